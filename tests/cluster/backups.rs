@@ -3,8 +3,10 @@
 use crate::harness::{
     Cluster, Load, Shape, Verb, after, bytes_below, eventually, margay, name_spaces, replica, text,
 };
-use margay_client::operator;
+use margay_client::operator::{self, Deadline, Line};
+use margay_engine::limits::BACKUP_PINS_MAX;
 use margay_types::{GroupId, Random};
+use margay_wire::admin::backup::{BackupAction, BackupStep};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
@@ -280,6 +282,149 @@ fn a_bad_backup_is_named_and_nothing_is_created() {
             .map(Vec::len),
         Some(1)
     );
+}
+
+/// The file agrees with the manifest, as it does when the state was damaged before the command wrote it.
+#[test]
+fn a_state_that_the_node_did_not_have_is_neither_verified_nor_restored() {
+    let cluster = formed(1);
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    cluster.succeeds(&["kv", "put", "kv", "ada", "balance=1000"]);
+    let to = cluster.directory().join("backup");
+    cluster.succeeds(&["backup", "create", "--to", text(&to)]);
+    rewrite_manifest(&to, |manifest| {
+        let file = &mut manifest["keyspaces"][0]["groups"][0]["state"];
+        change(&to.join("group-1.state.zst"), |bytes| {
+            let mut state = zstd::decode_all(&bytes[..]).expect("it is whole");
+            let at = state.windows(5).position(|it| it == b"=1000");
+            state[at.expect("it has the value") + 1] = b'9';
+            *bytes = zstd::encode_all(&state[..], 0).expect("it is in memory");
+            (file["bytes"], file["hash"]) = (
+                bytes.len().into(),
+                format!("{:032x}", xxh3_128(bytes)).into(),
+            );
+        });
+    });
+    let words = ["M181", "not the state that the node had"];
+    demand(&run(&["backup", "verify", text(&to)]), 10, &words);
+    let restore = [
+        "restore",
+        "--from",
+        text(&to),
+        "--keyspace",
+        "kv",
+        "--as",
+        "copy",
+    ];
+    demand(&cluster.operator(&restore), 10, &words);
+}
+
+#[test]
+fn without_pins_for_all_groups_they_are_saved_one_by_one_unless_one_moment_is_demanded() {
+    let cluster = formed(1);
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "kv",
+        "--machine",
+        "map",
+        "--groups",
+        "2",
+    ]);
+    let [first, second] = ["first", "second"].map(|name| cluster.directory().join(name));
+    let demanded =
+        |to: &Path| cluster.operator(&["backup", "create", "--one-moment", "--to", text(to)]);
+    demand(&demanded(&first), 0, &["all groups are of one moment"]);
+
+    let mut line = Line::to(cluster.nodes[0].address());
+    for run in 1..BACKUP_PINS_MAX as u64 {
+        let pin = BackupStep::new(GroupId::new(1), run, BackupAction::Pin);
+        let answer = line.ask(&pin, Deadline::after(Duration::from_secs(30)));
+        assert!(
+            answer
+                .as_ref()
+                .err()
+                .is_none_or(|it| it.refusal().is_some()),
+            "{answer:?}"
+        );
+    }
+    demand(&demanded(&second), 4, &["M187", "can pin 1"]);
+    assert!(!second.exists());
+    let saved = json(&cluster, &["backup", "create", "--to", text(&second)]);
+    assert_eq!(saved["one_moment"], false);
+    assert!(
+        saved["keyspaces"][0]["groups"][1]["state_hash"].is_string(),
+        "{saved}"
+    );
+    demand(
+        &run(&["backup", "verify", text(&second)]),
+        0,
+        &["saved one by one", "can pin 1"],
+    );
+}
+
+#[test]
+fn a_restore_into_another_cluster_warns_unless_the_clock_or_a_number_sets_it_apart() {
+    let restored = |options: &[&str]| {
+        let cluster = formed(1);
+        let restore = [
+            &["restore", "--from", RELEASED, "--keyspace", "kv"],
+            options,
+        ]
+        .concat();
+        let output = cluster.operator(&restore);
+        demand(&output, 0, &[]);
+        demand(
+            &cluster.operator(&restore),
+            5,
+            &["restored from this backup already"],
+        );
+        let version = json(&cluster, &["kv", "put", "kv", "e", "five"])["version"].to_string();
+        let version: u64 = version.trim_matches('"').parse().expect("a number");
+        (
+            String::from_utf8_lossy(&output.stderr).contains("--above now"),
+            margay_machine::era_of(version),
+        )
+    };
+    let (warns, plain) = restored(&[]);
+    assert!(warns && plain < 900);
+    let (warns, by_clock) = restored(&["--above", "now"]);
+    assert!(!warns && by_clock > 900);
+}
+
+/// The two nodes that were given up still have a quorum, and come first among the endpoints.
+#[test]
+fn a_backup_and_a_restore_go_to_the_recovered_history() {
+    let mut cluster = Cluster::with_groups(1);
+    cluster.demand_agreement(GroupId::SYSTEM);
+    cluster.nodes.iter_mut().for_each(|node| node.kill());
+    cluster.nodes[2].start();
+    cluster.succeeds(&["recover", "apply", "--all", "--lost", "1,2", "--yes"]);
+    cluster.nodes[2].kill();
+    cluster.nodes[2].change_port();
+    cluster.nodes.iter_mut().for_each(|node| node.start());
+    let to = cluster.directory().join("backup");
+    let saved = json(&cluster, &["backup", "create", "--to", text(&to)]);
+    let history = &saved["keyspaces"][0]["groups"][0]["history"];
+    assert_eq!(history.as_array().map(Vec::len), Some(1), "{saved}");
+    cluster.succeeds(&[
+        "restore",
+        "--from",
+        text(&to),
+        "--keyspace",
+        "bench",
+        "--as",
+        "copy",
+    ]);
+    let list = run(&[
+        "keyspace",
+        "list",
+        "-e",
+        &cluster.nodes[2].address(),
+        "--timeout",
+        "30s",
+    ]);
+    demand(&list, 0, &["copy"]);
 }
 
 /// The keyspace `kv` is being restored: it serves nobody, and holds up no other command.

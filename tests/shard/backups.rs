@@ -30,8 +30,8 @@ pub(crate) const ERA: u32 = 16;
 
 /// A backup of one group.
 pub(crate) struct Saved {
-    state: Vec<u8>,
-    entries: Vec<u8>,
+    pub(crate) state: Vec<u8>,
+    pub(crate) entries: Vec<u8>,
 }
 
 /// Asks a node once. `None` if it is down, or goes down.
@@ -51,7 +51,7 @@ pub(crate) fn try_ask<R: Request>(
     })
 }
 
-fn back_up(
+pub(crate) fn back_up(
     world: &mut World,
     place: usize,
     (group, run): (GroupId, u64),
@@ -60,8 +60,21 @@ fn back_up(
     try_ask(world, place, &BackupStep::new(group, run, action)).unwrap()
 }
 
+/// Asks again while the node is not ready.
+fn insist(
+    world: &mut World,
+    place: usize,
+    key: (GroupId, u64),
+    action: BackupAction,
+) -> Result<BackupAnswer, Refusal> {
+    world.until("it is ready", |world| {
+        Some(back_up(world, place, key, action))
+            .filter(|it| !matches!(it, Err(Refusal::NotReady { .. })))
+    })
+}
+
 /// Returns the number of chunks.
-fn pin(world: &mut World, place: usize, key: (GroupId, u64)) -> u32 {
+pub(crate) fn pin(world: &mut World, place: usize, key: (GroupId, u64)) -> u32 {
     world.until("it is pinned", |world| {
         let Ok(BackupAnswer::Pinned { chunks, .. }) = back_up(world, place, key, BackupAction::Pin)
         else {
@@ -71,9 +84,9 @@ fn pin(world: &mut World, place: usize, key: (GroupId, u64)) -> u32 {
     })
 }
 
-fn read(world: &mut World, place: usize, key: (GroupId, u64), chunks: u32) -> Saved {
+pub(crate) fn read(world: &mut World, place: usize, key: (GroupId, u64), chunks: u32) -> Saved {
     let mut piece = |action| {
-        let answer = back_up(world, place, key, action);
+        let answer = insist(world, place, key, action);
         let Ok(BackupAnswer::Piece(piece)) = answer else {
             panic!("{answer:?}")
         };
@@ -289,9 +302,13 @@ fn a_pin_keeps_entries_that_the_machine_has_released() {
 #[test]
 fn pins_are_limited_and_end_by_themselves() {
     let mut world = formed(1, 1);
-    (0..BACKUP_PINS_MAX as u64).for_each(|run| _ = pin(&mut world, 0, (GROUP, run)));
+    let (mut operator, one_more) = (Client::operate(&mut world, 0, 1), BACKUP_PINS_MAX as u64);
+    for run in 0..one_more {
+        operator.send_admin(&mut world, &BackupStep::new(GROUP, run, BackupAction::Pin));
+    }
+    pin(&mut world, 0, (GROUP, one_more - 1));
     for _ in 0..20 {
-        let refused = back_up(&mut world, 0, (GROUP, 99), BackupAction::Pin);
+        let refused = back_up(&mut world, 0, (GROUP, one_more), BackupAction::Pin);
         assert!(
             matches!(refused, Err(Refusal::NotReady { .. })),
             "{refused:?}"
@@ -300,7 +317,42 @@ fn pins_are_limited_and_end_by_themselves() {
     world.steps(usize::try_from(BACKUP_PATIENCE_NS / 10_000_000).unwrap());
     let ended = back_up(&mut world, 0, (GROUP, 0), BackupAction::Chunk(0));
     assert!(matches!(ended, Ok(BackupAnswer::Ended(_))), "{ended:?}");
-    pin(&mut world, 0, (GROUP, 99));
+    pin(&mut world, 0, (GROUP, one_more));
+}
+
+/// Shelves whose leader has pinned 14 entries, of which every other one is damaged at these distances from the leader.
+fn pinned_with_damage(distances: &[usize]) -> (Shelves, usize, u32) {
+    let mut shelves = Shelves::new(3, 1);
+    let entries: Vec<Index> = (0..14).map(|key| shelves.put(key, LARGE_BYTES)).collect();
+    let leader = shelves.leader();
+    let chunks = pin(&mut shelves.world, leader, (GROUP, 1));
+    for distance in distances {
+        let damaged = entries.iter().step_by(2);
+        damaged.for_each(|it| shelves.damage((leader + distance) % 3, *it));
+    }
+    (shelves, leader, chunks)
+}
+
+#[test]
+fn damaged_entries_of_the_leader_come_from_a_member_and_the_backup_goes_on() {
+    let (mut shelves, leader, chunks) = pinned_with_damage(&[0, 1]);
+    let saved = read(&mut shelves.world, leader, (GROUP, 1), chunks);
+    assert_eq!(
+        record::records(&saved.entries).map(Result::unwrap).count(),
+        14
+    );
+    assert!(shelves.world.shard(leader).copied_bytes() > 0);
+}
+
+#[test]
+fn a_backup_ends_if_no_member_has_a_damaged_entry() {
+    let (mut shelves, leader, _) = pinned_with_damage(&[0, 1, 2]);
+    let first = BackupAction::Entries(OperationId::new(0), Index::ZERO);
+    let ended = insist(&mut shelves.world, leader, (GROUP, 1), first);
+    assert!(
+        matches!(&ended, Ok(BackupAnswer::Ended(why)) if why.contains("no member")),
+        "{ended:?}"
+    );
 }
 
 #[test]

@@ -161,6 +161,18 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         Mutant::SessionsOutliveRestore,
         "backups::a_restored_group_ends_its_sessions_and_goes_on_in_a_later_era",
     ),
+    (
+        Mutant::HoldLetsEntryThrough,
+        "holds::a_leader_that_holds_appends_nothing",
+    ),
+    (
+        Mutant::HoldWithoutRound,
+        "holds::a_leader_that_was_replaced_does_not_call_its_hold_unbroken",
+    ),
+    (
+        Mutant::TwinAdmitted,
+        "twins::a_twin_is_refused_while_the_original_answers",
+    ),
 ];
 
 #[test]

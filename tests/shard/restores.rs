@@ -123,6 +123,21 @@ fn a_stream_with_another_hash_or_other_entries_begins_again() {
     shelves.demand_whole();
 }
 
+#[test]
+fn a_state_of_another_length_than_was_announced_is_not_installed() {
+    let saved = saved_counter();
+    let (mut world, mut actions) = (saved.new_cluster(1), saved.actions());
+    let RestoreAction::Begin { bytes, .. } = &mut actions[0] else {
+        panic!("it begins so")
+    };
+    *bytes += 1;
+    send(&mut world, 0, &actions);
+    assert_eq!(
+        step(&mut world, 0, &RestoreAction::Look),
+        Some(RestoreStage::Empty)
+    );
+}
+
 fn create(world: &mut World, request: &KeyspaceRestore) -> Keyspace {
     let answer = ask(world, request);
     let KeyspaceRestored::Answered(KeyspaceCreated::Created(keyspace)) = answer else {

@@ -6,5 +6,6 @@ pub(crate) mod events;
 pub mod hearing;
 pub mod histories;
 pub(crate) mod keeping;
+pub(crate) mod moments;
 pub mod replay;
 pub mod votes;

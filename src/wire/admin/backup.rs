@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   backup    leader:      Pin ──> Chunk 0, 1, .. ──> Entries, .. ──> Release
+//!             all leaders: Prepare ──> Hold ──> Release ──> each in turn: Look ──> Chunk, Entries, Release as above
 //!   restore   group 0:     KeyspaceRestore: new groups, which wait for their states
 //!             one member:  Begin ──> Chunk 0, 1, .. ──> Entries, .. ──> End        it is elected, and fills the others
 //!             leader:      Look, until all groups are `Ready` ──> Open
@@ -16,7 +17,7 @@ use super::members::Intent;
 use super::placement::KeyspacePlace;
 use super::slots::Spread;
 use super::system::{SystemCommand, SystemQuery};
-use margay_types::{GroupId, Index, OperationId, Rules, Term};
+use margay_types::{GroupId, History, Index, OperationId, Rules, Term};
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
@@ -177,7 +178,7 @@ pub enum RestoreAction {
     /// Some entries, framed for the new group.
     Entries(Blob),
     /// All was sent, and has passed the checks of the sender. This is the XXH3 of all chunks, also of those that had
-    /// arrived before. A replica that has other bytes drops them.
+    /// arrived before. A replica that has other bytes, or another number of them than `Begin` said, drops them.
     End(u128),
     /// The leader ends the sessions of before, and begins to serve.
     Open,
@@ -320,6 +321,149 @@ impl RestoreStep {
             group,
             state,
             action,
+        }
+    }
+}
+
+/// One step of a backup of one moment, for some groups of one shard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HoldStep {
+    /// Any group of that shard. It decides where the request goes, and the node need not have it.
+    pub group: GroupId,
+    /// Drawn at random for each attempt. It names the pins, which a [`BackupStep`] with the same run reads.
+    pub run: u64,
+    /// What to do.
+    pub action: HoldAction,
+    /// The groups that it is done for.
+    pub groups: Vec<GroupId>,
+}
+
+/// What a backup of one moment asks of a shard. Unless it says otherwise, the answer is a [`HoldStage`] for each group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum HoldAction {
+    /// Leaders begin no checkpoint of their own for some seconds, so that all get `Ready`.
+    Prepare,
+    /// Asks for the [`CheckpointRoom`].
+    Measure,
+    /// Each leader appends the entry of a checkpoint, reserves a pin for it, and holds. Repeat it until all are
+    /// `Committed`. A repeat does not make a hold longer.
+    Hold,
+    /// Ends the holds. Send it only when all groups are `Committed`, and repeat it until all are `Unbroken`.
+    Release,
+    /// Asks how far the pins are, also those of [`BackupAction::Pin`].
+    Look,
+    /// All pins of the run on this shard are still needed. The answer has no stages.
+    Keep,
+    /// Ends the holds and the pins of these groups. The answer has no stages.
+    Drop,
+}
+
+/// The answer to a [`HoldStep`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum HoldAnswer {
+    /// One for each group that was named, in order.
+    Stages(Vec<HoldStage>),
+    /// The answer to [`HoldAction::Measure`].
+    Room(CheckpointRoom),
+}
+
+/// How far one replica is with a backup of one moment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum HoldStage {
+    /// The node has no replica of the group, or one that does not lead.
+    NotLeader,
+    /// It waits for its first state.
+    BeingRestored,
+    /// It leads, but its machine has stopped.
+    Stopped,
+    /// Its log is short of space, or its shard has no pin left.
+    NoRoom,
+    /// It leads, and has other work to finish first. Ask again.
+    Busy,
+    /// A checkpoint is not complete yet. Ask again.
+    Writing {
+        /// Grows while the shard writes checkpoints. It writes the large ones in turn.
+        progress: u64,
+    },
+    /// It could hold now.
+    Ready,
+    /// It has appended the entry, which is not committed yet.
+    Appended,
+    /// The entry with this index is committed, and is the last of the log.
+    Committed(Index),
+    /// The hold has ended. The leader waits for a round to tell whether it still leads.
+    Confirming,
+    /// When the release came, the group had committed nothing behind the entry.
+    Unbroken,
+    /// The checkpoint can be read.
+    Pinned(Box<PinnedState>),
+    /// The hold is broken or the pin is gone, for this reason. Another run may succeed.
+    Lost(String),
+}
+
+/// What a node knows about a pinned state. It has counted and hashed the bytes as they left the encoder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PinnedState {
+    /// The last entry that the state has applied.
+    pub index: Index,
+    /// The term of that entry.
+    pub term: Term,
+    /// The history of the group at that entry.
+    pub history: History,
+    /// The number of chunks of the state.
+    pub chunks: u32,
+    /// The size of the state.
+    pub bytes: u64,
+    /// The XXH3-128 of the state.
+    pub hash: u128,
+    /// About the size of the entries that live at it.
+    pub kept_bytes: u64,
+}
+
+/// What new checkpoints would take on one shard, and what it has for them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CheckpointRoom {
+    /// For each group that was named, about the size of its next checkpoint; 0 if it has no replica here.
+    pub checkpoint_bytes: Vec<u64>,
+    /// The room in the files that the log has already. Commands are still accepted when it is used up.
+    pub log_bytes: u64,
+    /// By how much the log can grow. The shards of a node may share this space.
+    pub disk_bytes: u64,
+    /// The number of pins that the shard can still take.
+    pub pins_left: u64,
+}
+
+impl HoldStep {
+    /// The step for these groups, which belong to one shard. Without any, it goes to the first shard.
+    #[must_use]
+    pub fn new(run: u64, action: HoldAction, groups: Vec<GroupId>) -> Self {
+        Self {
+            group: groups.first().copied().unwrap_or(GroupId::SYSTEM),
+            run,
+            action,
+            groups,
+        }
+    }
+}
+
+impl PinnedState {
+    /// The description of an empty state at this entry.
+    #[must_use]
+    pub const fn at(index: Index, term: Term, history: History) -> Self {
+        Self {
+            index,
+            term,
+            history,
+            chunks: 0,
+            bytes: 0,
+            hash: 0,
+            kept_bytes: 0,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::files::unwritten;
 use super::pace::{self, Pace};
+use super::running::Demand;
 use super::target::Target;
 use super::{report, running, stopped};
 use crate::terminal::{Console, Globals, Outcome, argument_value};
@@ -33,6 +34,9 @@ pub(super) struct Create {
     /// Most bytes per second to take from the cluster, such as 20MiB
     #[arg(long, value_name = "SIZE", value_parser = pace::rate, conflicts_with = "data")]
     rate: Option<u64>,
+    /// Fail if the groups cannot be saved at one moment
+    #[arg(long, conflicts_with = "data")]
+    one_moment: bool,
 }
 
 impl Create {
@@ -56,7 +60,13 @@ impl Create {
         let target = Target::begin(&self.to)?;
         let manifest = match &node {
             Some(node) => stopped::save(node, &self.keyspace, machines, &target, &mut pace),
-            None => running::save(globals, &self.keyspace, &target, &mut pace),
+            None => {
+                let demand = match self.one_moment {
+                    true => Demand::OneMoment,
+                    false => Demand::AnyMoments,
+                };
+                running::save(globals, &self.keyspace, demand, &target, &mut pace)
+            }
         }?;
         drop(pace);
         target.finish(&manifest)?;

@@ -1,6 +1,6 @@
 //! Writes and reads the compressed files of a backup, a piece at a time.
 
-use super::manifest::{SavedFile, damaged};
+use super::manifest::{SavedFile, damaged, hash_text};
 use super::pace::Pace;
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::{CHECKPOINT_CHUNK_BYTES, RECORD_BYTES_MAX};
@@ -104,7 +104,7 @@ impl Writer {
                 .into_owned(),
             bytes: hashed.bytes,
             plain_bytes: self.plain_bytes,
-            hash: format!("{:032x}", hashed.hash.digest128()),
+            hash: hash_text(hashed.hash.digest128()),
         })
     }
 }
@@ -149,7 +149,7 @@ pub(super) fn demand_unchanged(
         file.consume(count);
         pace.count(0)?;
     }
-    match format!("{:032x}", hash.digest128()) == saved.hash {
+    match hash_text(hash.digest128()) == saved.hash {
         true => Ok(()),
         false => Err(damaged(&path, "it has other bytes than were written")),
     }
@@ -161,22 +161,23 @@ fn open(path: &Path) -> Result<Decoder<'static, BufReader<File>>, Failure> {
         .map_err(|error| damaged(path, error))
 }
 
-/// The size of a content, once it has been read to an intact end.
-type WholeBytes = Rc<Cell<Option<u64>>>;
+/// The size and the hash of a content, once it has been read to an intact end.
+type Whole = Rc<Cell<Option<(u64, u128)>>>;
 
-/// The content of a file, and its size. It ends early at an error.
-pub(super) fn stream(path: &Path) -> Result<(Stream, WholeBytes), Failure> {
-    let (mut decoder, whole_bytes) = (open(path)?, Rc::new(Cell::new(None)));
-    let (told, mut bytes) = (Rc::clone(&whole_bytes), 0);
+/// The content of a file, with its size and its hash. It ends early at an error.
+pub(super) fn stream(path: &Path) -> Result<(Stream, Whole), Failure> {
+    let (mut decoder, whole) = (open(path)?, Rc::new(Cell::new(None)));
+    let (told, mut bytes, mut hash) = (Rc::clone(&whole), 0, Xxh3::new());
     let pieces = std::iter::from_fn(move || {
         let mut piece = Vec::with_capacity(CHECKPOINT_CHUNK_BYTES);
         let mut limited = decoder.by_ref().take(CHECKPOINT_CHUNK_BYTES as u64);
         let count = limited.read_to_end(&mut piece).ok()?;
         bytes += count as u64;
-        told.set((count == 0).then_some(bytes));
+        hash.update(&piece);
+        told.set((count == 0).then(|| (bytes, hash.digest128())));
         (count > 0).then_some(piece)
     });
-    Ok((Stream::new(pieces.fuse()), whole_bytes))
+    Ok((Stream::new(pieces.fuse()), whole))
 }
 
 /// Reads a file of records.

@@ -11,12 +11,13 @@
 //! from a damaged one.
 
 use margay_engine::codes::{Code, Failure};
-use margay_types::GroupId;
+use margay_types::{GroupId, History};
 use margay_wire::admin::Slots;
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
 use std::fs;
 use std::path::Path;
+use std::time::SystemTime;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The format that this version writes, and the newest that it reads.
@@ -24,6 +25,16 @@ pub(super) const FORMAT: u32 = 1;
 
 pub(super) const MANIFEST: &str = "manifest.json";
 pub(super) const MANIFEST_HASH: &str = "manifest.xxh128";
+
+/// Where [`Hours`] are counted from. Restores that went by the clock rely on it, so it never changes.
+const FIRST_HOUR: &str = "2025-01-01T00:00:00Z";
+
+/// When a backup was taken, and when it is read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Hours {
+    pub(super) taken: u32,
+    pub(super) now: u32,
+}
 
 /// What a backup has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +49,12 @@ pub(super) struct Manifest {
     pub(super) keyspaces: Vec<SavedKeyspace>,
     /// What could not be saved, each with the reason.
     pub(super) left_out: Vec<String>,
+    /// Whether there was an instant at which the committed log of each group ended where its state does.
+    #[serde(default)]
+    pub(super) one_moment: bool,
+    /// Why the groups of a running cluster were saved one by one.
+    #[serde(default)]
+    pub(super) why_one_by_one: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +93,12 @@ pub(super) struct SavedGroup {
     pub(super) kept: SavedFile,
     /// What else an operator must know about a replica of a stopped node.
     pub(super) remarks: Vec<String>,
+    /// The XXH3-128 of the state without compression, from the node that encoded it. Older nodes tell none.
+    #[serde(default)]
+    pub(super) state_hash: Option<String>,
+    /// The ballots of the forced recoveries that the group had gone through, oldest first. Null if that is unknown.
+    #[serde(default)]
+    pub(super) history: Option<Vec<String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,18 +113,29 @@ pub(super) struct SavedFile {
 
 impl Manifest {
     /// The manifest of a backup that begins now.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the time is only shown, and decides nothing"
-    )]
     pub(super) fn new(cluster: impl Display) -> Self {
         Self {
             format: FORMAT,
-            taken: humantime::format_rfc3339_seconds(std::time::SystemTime::now()).to_string(),
+            taken: humantime::format_rfc3339_seconds(now()).to_string(),
             cluster: cluster.to_string(),
             stopped_node: None,
             keyspaces: Vec::new(),
             left_out: Vec::new(),
+            one_moment: false,
+            why_one_by_one: None,
+        }
+    }
+
+    /// The hour in which it was taken, and the present one. A time that cannot be read counts as the first hour.
+    pub(super) fn hours(&self) -> Hours {
+        let first = humantime::parse_rfc3339(FIRST_HOUR).expect("it is a time");
+        let hour_of = |time: SystemTime| {
+            let hours = time.duration_since(first).unwrap_or_default().as_secs() / 3_600;
+            u32::try_from(hours).unwrap_or(u32::MAX)
+        };
+        Hours {
+            taken: humantime::parse_rfc3339(&self.taken).map_or(0, hour_of),
+            now: hour_of(now()),
         }
     }
 
@@ -176,6 +210,25 @@ impl SavedGroup {
         let lines = tail.into_iter().chain(self.remarks.iter().cloned());
         lines.map(|line| format!("group {}: {line}", self.group))
     }
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the time is shown, and decides only what `--above now` asks for"
+)]
+fn now() -> SystemTime {
+    SystemTime::now()
+}
+
+/// How a manifest writes a hash.
+pub(super) fn hash_text(hash: u128) -> String {
+    format!("{hash:032x}")
+}
+
+/// How a manifest writes a history. A ballot has too many digits for a number of JSON.
+pub(super) fn ballots_of(history: &History) -> Vec<String> {
+    let ballots = history.recoveries().iter().map(|it| it.ballot.number());
+    ballots.map(|it| format!("{it:016x}")).collect()
 }
 
 fn hash_line(manifest: &[u8]) -> String {

@@ -4,22 +4,29 @@
 //!   running   leaders ───────┐                                                    ┌─> plan: what, and may it be?
 //!                            ├─> target ──> DIR: manifest, files ──> saved: checks ┤
 //!   stopped   a node's files ┘                                                    └─> filling ──> new groups
+//!
+//!   running ──> moment: all leaders hold at once ── shards, room ──> saving: one group after the other
 //! ```
 //!
 //! The command holds one piece of a state at a time. Only the backup of a stopped node runs machines, one after the
 //! other.
 
+mod above;
 mod create;
 mod files;
 mod filling;
 mod manifest;
+mod moment;
 mod nodes;
 mod pace;
 mod plan;
 mod report;
 mod restore;
+mod room;
 mod running;
 mod saved;
+mod saving;
+mod shards;
 mod stopped;
 mod target;
 mod verify;

@@ -1,11 +1,14 @@
 //! The nodes of a cluster, each with a connection that is kept for many requests.
 
-use crate::cluster::{read_map, with_members};
+use crate::cluster::node_tables::fetch_table;
+use crate::cluster::{at_once, read_map, with_members};
 use crate::terminal::Globals;
-use margay_client::operator::{Deadline, Line, OperatorError, Question, keyspace_list, locate};
-use margay_engine::codes::Failure;
-use margay_types::{GroupId, NodeId};
-use margay_wire::admin::{Keyspace, Map, NodeInfoRequest};
+use margay_client::operator::{
+    Deadline, Line, OperatorError, Question, ask, keyspace_list, locate,
+};
+use margay_engine::codes::{Code, Failure};
+use margay_types::{GroupId, History, Incarnation, NodeId};
+use margay_wire::admin::{Keyspace, Map, MapRequest, NodeInfo, NodeInfoRequest};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,7 +16,7 @@ use std::time::Duration;
 const GREETING_TIME: Duration = Duration::from_secs(1);
 
 /// A node that did not answer in time is passed over for this long. Otherwise each group would wait for it.
-const SILENT_TIME: Duration = Duration::from_secs(2);
+pub(super) const SILENT_TIME: Duration = Duration::from_secs(2);
 
 /// Is this keyspace known to be gone? Another one may have its name. A list without it proves nothing if it is from
 /// before its creation.
@@ -35,8 +38,8 @@ pub(super) struct Nodes {
 
 impl Nodes {
     pub(super) fn find(globals: &Globals) -> Result<Self, Failure> {
-        let globals = with_members(globals)?;
-        let map = read_map(&globals)?;
+        let (globals, map) = in_latest_history(&with_members(globals)?)?;
+        let map = map.map_or_else(|| read_map(&globals), Ok)?;
         let addresses = locate(
             &globals.addresses(),
             &map.nodes,
@@ -53,16 +56,29 @@ impl Nodes {
 
     /// Reads the map again. If nobody has a newer one, the old one stays.
     pub(super) fn refresh(&mut self) {
-        let read = read_map(&self.globals).ok();
-        if let Some(map) =
-            read.filter(|it| it.cluster == self.map.cluster && it.version >= self.map.version)
-        {
+        if let Ok(map) = read_map(&self.globals) {
+            self.follow(map);
+        }
+    }
+
+    /// Takes this map, unless it is older.
+    pub(super) fn follow(&mut self, map: Map) {
+        if map.cluster == self.map.cluster && map.version >= self.map.version {
             if map.nodes != self.map.nodes {
                 let deadline = Deadline::after(self.globals.timeout());
                 self.addresses = locate(&self.globals.addresses(), &map.nodes, deadline);
             }
             self.map = map;
         }
+    }
+
+    /// Where a node answers, and who must answer there.
+    pub(super) fn place(&self, node: NodeId) -> Option<Place> {
+        Some(Place {
+            address: self.addresses.get(&node)?.clone(),
+            incarnation: self.map.node(node)?.incarnation,
+            patience: greeting_time(&self.globals),
+        })
     }
 
     /// The members of a group, beginning with the one that is said to lead. None if the map does not have the group.
@@ -81,22 +97,20 @@ impl Nodes {
         node: NodeId,
         question: &Q,
     ) -> Result<Q::Answer, OperatorError> {
-        let address = self
-            .addresses
-            .get(&node)
-            .ok_or(OperatorError::NoAddress)?
-            .clone();
+        let place = self.place(node).ok_or(OperatorError::NoAddress)?;
         if self
             .silent
             .get(&node)
             .is_some_and(|until| until.left().is_some())
         {
-            return Err(OperatorError::TimedOut { address });
+            return Err(OperatorError::TimedOut {
+                address: place.address,
+            });
         }
         let line = self
             .lines
             .remove(&node)
-            .map_or_else(|| self.connect(node, address), Ok);
+            .map_or_else(|| place.connect().map(|(line, _)| line), Ok);
         let answer = line.and_then(|mut line| {
             let answer = line.ask(question, Deadline::after(self.globals.timeout()));
             if answer
@@ -113,18 +127,65 @@ impl Nodes {
         }
         answer
     }
+}
 
+/// How to reach a node.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Place {
+    pub(super) address: String,
+    incarnation: Incarnation,
+    /// For a request that takes the node no time.
+    pub(super) patience: Duration,
+}
+
+impl Place {
     /// A node of another cluster may have the address by now, and groups with the same numbers.
-    fn connect(&self, node: NodeId, address: String) -> Result<Line, OperatorError> {
-        let mut line = Line::to(address.clone());
-        let patience = GREETING_TIME.max(self.globals.timeout() / 5);
-        let info = line.ask(&NodeInfoRequest, Deadline::after(patience))?;
-        let is_meant = self
-            .map
-            .node(node)
-            .is_some_and(|it| it.incarnation == info.incarnation);
-        is_meant
-            .then_some(line)
+    pub(super) fn connect(&self) -> Result<(Line, NodeInfo), OperatorError> {
+        let (mut line, address) = (Line::to(self.address.clone()), self.address.clone());
+        let info = line.ask(&NodeInfoRequest, Deadline::after(self.patience))?;
+        (info.incarnation == self.incarnation)
+            .then_some((line, info))
             .ok_or(OperatorError::OtherCluster { address })
     }
+}
+
+fn greeting_time(globals: &Globals) -> Duration {
+    GREETING_TIME.max(globals.timeout() / 5)
+}
+
+/// Passes over the endpoints that have missed a forced recovery. They may still run, and have a map with a greater
+/// version. Also returns the newest map of those that have told the latest history.
+fn in_latest_history(globals: &Globals) -> Result<(Globals, Option<Map>), Failure> {
+    let (addresses, patience) = (globals.addresses(), greeting_time(globals));
+    let history_at = |address: &String| {
+        let known = fetch_table(address, Deadline::after(patience)).ok()??;
+        Some((address.clone(), known.table.revision.history))
+    };
+    let told: Vec<(String, History)> = at_once(&addresses, history_at)
+        .into_iter()
+        .flatten()
+        .collect();
+    let Some((newest, latest)) = told.iter().max_by_key(|(_, it)| it.recoveries().len()) else {
+        return Ok((globals.clone(), None));
+    };
+    if let Some((other, _)) = told.iter().find(|(_, it)| it.partial_cmp(latest).is_none()) {
+        return Err(Failure::new(Code::GroupForked)
+            .with(
+                "reason",
+                format!(
+                    "group 0 was recovered twice: {newest} and {other} have different histories"
+                ),
+            )
+            .with("changed", "nothing")
+            .remedy("name only the nodes of one of them with --endpoints, and stop the others"));
+    }
+    let (current, behind): (Vec<_>, Vec<_>) = told.iter().partition(|(_, it)| it == latest);
+    let maps = at_once(&current, |(address, _)| {
+        ask(address, &MapRequest, Deadline::after(patience))
+    });
+    let map = maps.into_iter().flatten().max_by_key(|it| it.version);
+    Ok((
+        globals.without(behind.into_iter().map(|(address, _)| address.clone())),
+        map,
+    ))
 }

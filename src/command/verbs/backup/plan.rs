@@ -1,6 +1,6 @@
 //! What a restore takes from its backups: the keyspaces, and for each group the newest state. All of it is checked.
 
-use super::manifest::{Keys, Manifest, SavedGroup, SavedKeyspace, damaged};
+use super::manifest::{Hours, Keys, Manifest, SavedGroup, SavedKeyspace, damaged};
 use super::pace::Pace;
 use margay_engine::codes::{Code, Failure};
 use margay_machine::Outline;
@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 
 /// A keyspace in one or more backups.
 pub(super) struct Found {
-    cluster: String,
+    pub(super) cluster: String,
+    /// Of the first of them.
+    pub(super) hours: Hours,
     /// Its `groups` are in `states`.
     pub(super) keyspace: SavedKeyspace,
     states: Vec<(PathBuf, SavedGroup)>,
@@ -35,6 +37,7 @@ pub(super) fn find(
         for lacking in manifest.left_out.iter().filter(|_| names.is_empty()) {
             pace.note(&format!("note: {} lacks {lacking}", directory.display()));
         }
+        let hours = manifest.hours();
         for mut keyspace in manifest.keyspaces {
             if !names.is_empty() && !names.contains(&keyspace.name) {
                 others.push(keyspace.name);
@@ -47,6 +50,7 @@ pub(super) fn find(
                 .collect();
             let found = Found {
                 cluster: manifest.cluster.clone(),
+                hours,
                 keyspace,
                 states,
             };
@@ -88,6 +92,17 @@ impl Found {
                 own.all_groups.sort_unstable();
                 own.all_groups.dedup();
             }
+        }
+        let is_forked = |(_, new): &&(PathBuf, SavedGroup)| {
+            self.states.iter().any(|(_, known)| are_forks(known, new))
+        };
+        if let Some((_, forked)) = other.states.iter().find(is_forked) {
+            let (group, directory) = (forked.group, directory.display());
+            let reason =
+                format!("group {group} was recovered twice, and {directory} has the other history");
+            return Err(self
+                .unfit(&reason)
+                .remedy("name only the backups of one of them"));
         }
         self.states.extend(other.states);
         Ok(())
@@ -152,11 +167,14 @@ impl Found {
         Ok(sources)
     }
 
-    /// As in an election: the log that is most up to date.
+    /// Of the latest history, and then as in an election: the log that is most up to date. Nodes that a recovery gave
+    /// up may have gone on to greater terms.
     fn newest(&self, group: u32) -> Option<&(PathBuf, SavedGroup)> {
         let states = self.states.iter().filter(|(_, it)| it.group == group);
+        let are_known = states.clone().all(|(_, it)| it.history.is_some());
         states.max_by_key(|(_, it)| {
             (
+                it.history.as_ref().filter(|_| are_known).map(Vec::len),
                 it.term,
                 it.index,
                 std::cmp::Reverse(it.remarks.len()),
@@ -173,10 +191,67 @@ impl Found {
     }
 }
 
+/// Are these states of one group, with histories of which neither continues the other?
+fn are_forks(one: &SavedGroup, other: &SavedGroup) -> bool {
+    let histories = one.history.as_ref().zip(other.history.as_ref());
+    one.group == other.group
+        && histories
+            .is_some_and(|(own, theirs)| own.iter().zip(theirs).any(|(own, theirs)| own != theirs))
+}
+
 fn numbers(groups: &[u32]) -> String {
     groups
         .iter()
         .map(u32::to_string)
         .collect::<Vec<_>>()
         .join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::manifest::SavedFile;
+    use super::*;
+
+    fn found(term: u32, history: &[&str]) -> Found {
+        let file = SavedFile {
+            name: String::new(),
+            bytes: 0,
+            plain_bytes: 0,
+            hash: String::new(),
+        };
+        let saved = SavedGroup {
+            group: 1,
+            index: 9,
+            term,
+            committed: 9,
+            state: file.clone(),
+            kept: file,
+            remarks: Vec::new(),
+            state_hash: None,
+            history: Some(history.iter().map(ToString::to_string).collect()),
+        };
+        let keyspace = SavedKeyspace {
+            name: "kv".to_owned(),
+            machine: "map".to_owned(),
+            created: 1,
+            replicas: 3,
+            keys: Some(Keys::FirstGroup),
+            all_groups: vec![1],
+            groups: Vec::new(),
+        };
+        Found {
+            cluster: String::new(),
+            hours: Hours { taken: 0, now: 0 },
+            keyspace,
+            states: vec![(PathBuf::new(), saved)],
+        }
+    }
+
+    #[test]
+    fn a_recovered_history_wins_over_a_greater_term_and_forks_are_refused() {
+        let mut all = found(70, &[]);
+        assert!(all.add(found(5, &["a"]), Path::new("two")).is_ok());
+        assert_eq!(all.newest(1).map(|(_, it)| it.term), Some(5));
+        assert!(all.add(found(6, &["b"]), Path::new("three")).is_err());
+    }
 }

@@ -48,6 +48,15 @@ fn text(
             "from a stopped node, which may lack the last commands of its cluster: {node}"
         ));
     }
+    if manifest.one_moment {
+        lines.push("all groups are of one moment".to_owned());
+    } else if manifest.stopped_node.is_none() {
+        let why = manifest.why_one_by_one.as_ref().map(|it| format!(": {it}"));
+        lines.push(format!(
+            "not of one moment; the groups were saved one by one{}",
+            why.unwrap_or_default()
+        ));
+    }
     for keyspace in &manifest.keyspaces {
         let unknown =
             "as a whole: the node does not know it any more, so it may have more groups than these";

@@ -5,6 +5,7 @@
 //!   each keyspace   create ──> fill each group ──> all have a quorum ──> open each group
 //! ```
 
+use super::above::{self, Above};
 use super::filling::{Filling, Reached};
 use super::manifest::Keys;
 use super::nodes::{Nodes, is_deleted};
@@ -16,7 +17,7 @@ use clap::Args;
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_engine::limits::REPLICAS_DEFAULT;
-use margay_machine::era_of;
+
 use margay_types::{GroupId, Rules};
 use margay_wire::Refusal;
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored};
@@ -25,13 +26,6 @@ use margay_wire::admin::{
 };
 use serde::Serialize;
 use std::path::PathBuf;
-
-/// The eras that a keyspace may have used after its backup, by recoveries or by being made anew. Another cluster
-/// cannot know.
-const ERAS_AFTER_BACKUP: u32 = 16;
-
-/// The greatest value of `--above`. The eras after it must have numbers left.
-const ABOVE_MAX: u64 = u64::MAX / 2;
 
 /// Make keyspaces from a backup; repeat it to go on after an interruption
 #[derive(Args, Debug)]
@@ -57,9 +51,9 @@ pub(crate) struct Restore {
     /// Most bytes per second to send to the cluster, such as 20MiB
     #[arg(long, value_name = "SIZE", value_parser = pace::rate)]
     rate: Option<u64>,
-    /// New versions and fences are above this one, too
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=ABOVE_MAX))]
-    above: Option<u64>,
+    /// New versions and fences are above N, too; `now` takes N from the clock
+    #[arg(long, value_name = "N", value_parser = Above::parse)]
+    above: Option<Above>,
     /// Groups that a stopped node did not have begin empty
     #[arg(long)]
     empty_if_missing: bool,
@@ -75,6 +69,8 @@ struct Job {
     request: KeyspaceRestore,
     /// The value of `--replicas`.
     replicas: Option<u16>,
+    /// The era that an earlier command must have asked for at least, so that this one goes on with it.
+    era_of_repeat: u32,
 }
 
 /// What was restored, for programs.
@@ -120,6 +116,15 @@ impl Restore {
         for job in &jobs {
             job.demand_machine(&offers, &nodes)?;
             known.push(job.ask(&nodes.globals, Intent::Plan)?);
+        }
+        let is_foreign = |job: &&Job| job.found.cluster != nodes.map.cluster.to_string();
+        let mut new = jobs
+            .iter()
+            .zip(&known)
+            .filter(|(_, it)| it.is_none())
+            .map(|(job, _)| job);
+        if let Some(job) = new.find(is_foreign).filter(|_| self.above.is_none()) {
+            console.warn(&above::warning(&job.found.cluster));
         }
         pace.catch_signals();
         let mut keyspaces = Vec::new();
@@ -168,11 +173,8 @@ impl Restore {
             groups: u32::try_from(sources.len()).unwrap_or(u32::MAX),
             replicas: self.replicas.unwrap_or(if keeps_count { had } else { 0 }),
         };
-        let eras = outlines().map(|it| it.era.saturating_add(ERAS_AFTER_BACKUP));
-        let era = eras
-            .chain(self.above.map(|it| era_of(it) + 1))
-            .max()
-            .unwrap_or(0);
+        let saved_era = outlines().map(|it| it.era).max().unwrap_or(0);
+        let (era, era_of_repeat) = above::eras(self.above, saved_era, found.hours);
         let states = sources.iter().map(|it| it.as_ref().map(|it| it.hash));
         let mut request = KeyspaceRestore::new(asked, era, states.collect());
         request.spread = (keys == Keys::Spread).then_some(Spread::Even);
@@ -181,6 +183,7 @@ impl Restore {
             sources,
             request,
             replicas: self.replicas,
+            era_of_repeat,
         })
     }
 }
@@ -223,6 +226,7 @@ impl Job {
         if intent == Intent::Plan {
             // A repeat that names no number goes on with any.
             request.asked.replicas = self.replicas.unwrap_or(0);
+            request.era = self.era_of_repeat;
         }
         match ask_cluster(
             &globals.addresses(),

@@ -1,71 +1,337 @@
-//! Saves the groups of a running cluster, one after the other. Each leader pins a checkpoint, and sends it in pieces.
+//! Saves the groups of a running cluster: at one moment if it can, and otherwise each at a moment of its own.
 
-use super::manifest::{Keys, Manifest, SavedGroup, SavedKeyspace};
-use super::nodes::{Nodes, is_deleted};
-use super::pace::{Pace, SHORT_PAUSE, Setback};
-use super::target::{GroupFiles, Target};
+use super::manifest::{Keys, Manifest, SavedKeyspace};
+use super::moment::{Moment, Obstacle};
+use super::nodes::Nodes;
+use super::pace::{Pace, Setback};
+use super::saving::{ATTEMPTS_MAX, DELETED, Saving, demand_undeleted};
+use super::shards::Shards;
+use super::target::Target;
 use crate::cluster::{Named, attempts, groups_being_restored, keyspaces, operator_failure};
 use crate::terminal::Globals;
-use margay_client::operator::{self, Deadline, OperatorError, PAUSE};
+use margay_client::operator::{self, Deadline, PAUSE};
 use margay_engine::codes::{Code, Failure};
-use margay_engine::storage::record;
-use margay_machine::CommandView;
-use margay_types::{GroupId, Index, NodeId, OperationId};
-use margay_wire::Refusal;
-use margay_wire::admin::backup::{BackupAction, BackupAnswer, BackupStep, Blob};
-use margay_wire::admin::{Keyspace, KeyspaceList, KeyspaceListRequest};
-use std::collections::BTreeSet;
+use margay_types::{GroupId, Index};
+use margay_wire::admin::backup::BackupAnswer;
+use margay_wire::admin::{Keyspace, KeyspaceList, KeyspaceListRequest, SlotMap, SlotMapRequest};
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-/// How often a group is begun. Then the backup fails.
-const ATTEMPTS_MAX: usize = 5;
+/// The least pause between two attempts at one moment, in which the commands that have waited get through. As much is
+/// added by chance, so that two backups do not spoil each other's holds again and again.
+const ATTEMPT_PAUSE_MS: u64 = 200;
 
-/// How many checkpoints a group may begin before one is pinned. A node without space begins one after the other.
-const CHECKPOINTS_MAX: usize = 5;
+/// Whether a backup may fall back to saving its groups one by one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Demand {
+    OneMoment,
+    AnyMoments,
+}
 
-/// How long a checkpoint may stand still, at least. It may wait for the encoder, which another group has.
-const STANDSTILL_TIME: Duration = Duration::from_secs(60);
-
-const DELETED: &str = "it was deleted meanwhile";
+/// A backup that is being taken.
+struct Backup<'a, 'b> {
+    nodes: Nodes,
+    pace: &'a mut Pace<'b>,
+    target: &'a Target,
+    /// Whether the operator has named no keyspaces.
+    is_of_all: bool,
+    /// The keyspaces that are to be saved, and the entry of group 0 up to which none is missing.
+    chosen: Vec<Keyspace>,
+    listed: Index,
+    slots: Option<SlotMap>,
+    manifest: Manifest,
+}
 
 /// Saves these keyspaces, or all.
 pub(super) fn save(
     globals: &Globals,
     names: &[String],
+    demand: Demand,
     target: &Target,
     pace: &mut Pace<'_>,
 ) -> Result<Manifest, Failure> {
     let mut nodes = Nodes::find(globals)?;
-    let mut manifest = Manifest::new(nodes.map.cluster);
-    let mut chosen = confirmed_list(&mut nodes, pace)?.keyspaces;
+    let manifest = Manifest::new(nodes.map.cluster);
+    let (list, slots) = confirmed_list(&mut nodes, pace)?;
+    let mut chosen = list.keyspaces;
     names
         .iter()
         .try_for_each(|name| keyspaces::named(&chosen, name).map(drop))?;
     chosen.retain(|it| names.is_empty() || names.contains(&it.name));
-    let (mut done, count) = (0, chosen.iter().map(|it| it.groups.len()).sum::<usize>());
-    for keyspace in &chosen {
-        match save_keyspace(&mut nodes, keyspace, target, pace, done, count) {
-            Ok(saved) => manifest.keyspaces.push(saved),
+    let mut backup = Backup {
+        nodes,
+        pace,
+        target,
+        is_of_all: names.is_empty(),
+        chosen,
+        listed: list.index,
+        slots,
+        manifest,
+    };
+    // A single group has nobody to wait for.
+    let needs_holds = backup.group_count() > usize::from(!backup.is_of_all);
+    let hindrance = match needs_holds {
+        true => backup.save_at_once()?,
+        false => None,
+    };
+    if let Some(reason) = &hindrance {
+        if demand == Demand::OneMoment {
+            return Err(Failure::new(Code::NotOneMoment)
+                .with("reason", reason)
+                .remedy("remove the cause, and repeat the command;")
+                .remedy("or leave out --one-moment, and the groups are saved one by one"));
+        }
+        backup
+            .pace
+            .note(&format!("the groups are saved one by one: {reason}"));
+    }
+    if hindrance.is_some() || !needs_holds {
+        backup.save_one_by_one()?;
+    }
+    let mut manifest = backup.manifest;
+    manifest.one_moment = hindrance.is_none();
+    manifest.why_one_by_one = hindrance;
+    Ok(manifest)
+}
+
+/// All keyspaces that were created before now, and the map of the node that has listed them. A deposed leader of group
+/// 0 would list too few. It cannot pin a checkpoint, because a quorum must commit an entry for that.
+fn confirmed_list(
+    nodes: &mut Nodes,
+    pace: &mut Pace<'_>,
+) -> Result<(KeyspaceList, Option<SlotMap>), Failure> {
+    let mut saving = Saving {
+        nodes,
+        pace,
+        keyspace: None,
+        group: GroupId::SYSTEM,
+        run: 0,
+    };
+    let mut reason = String::new();
+    for _ in 0..ATTEMPTS_MAX {
+        let node = match saving.pin() {
+            Ok((node, ..)) => node,
             Err(Setback::Final(failure)) => return Err(failure),
-            Err(Setback::Again(reason)) if names.is_empty() => {
-                if reason == BackupAnswer::BEING_RESTORED {
-                    demand_closed(globals, keyspace)?;
+            Err(Setback::Again(reason)) => return Err(saving.not_taken(&reason)),
+        };
+        saving.release(node);
+        match saving.nodes.ask(node, &KeyspaceListRequest) {
+            Ok(list) => {
+                let slots = saving.nodes.ask(node, &SlotMapRequest::All).ok();
+                if let Some(slots) = &slots {
+                    saving.nodes.follow(slots.map.clone());
                 }
-                keyspace.groups.iter().for_each(|it| target.drop_group(*it));
-                manifest
-                    .left_out
-                    .push(format!("keyspace {}: {reason}", keyspace.name));
+                return Ok((list, slots));
             }
-            Err(Setback::Again(reason)) => {
-                return Err(
-                    not_taken(keyspace, &reason).remedy("repeat the command without this keyspace")
-                );
+            Err(error) => reason = error.to_string(),
+        }
+    }
+    Err(saving.not_taken(&reason))
+}
+
+impl Backup<'_, '_> {
+    fn group_count(&self) -> usize {
+        self.chosen.iter().map(|it| it.groups.len()).sum()
+    }
+
+    /// Saves all groups at one moment, or returns why it cannot.
+    fn save_at_once(&mut self) -> Result<Option<String>, Failure> {
+        let mut attempts = 0;
+        loop {
+            let reason = match self.try_at_once() {
+                Ok(()) => return Ok(None),
+                Err(Obstacle::Final(failure)) => return Err(failure),
+                Err(Obstacle::Lasting(reason)) => return Ok(Some(reason)),
+                Err(Obstacle::Passing(reason)) => reason,
+                Err(Obstacle::Nothing(group, reason)) => {
+                    let found = self.chosen.iter().find(|it| it.groups.contains(&group));
+                    let Some(keyspace) = found.cloned() else {
+                        return Ok(Some(format!("group {group}: {reason}")));
+                    };
+                    self.leave_out(&keyspace, &reason)?;
+                    continue;
+                }
+            };
+            attempts += 1;
+            if attempts == ATTEMPTS_MAX {
+                return Ok(Some(format!(
+                    "{attempts} attempts have failed; the last one: {reason}"
+                )));
+            }
+            self.pace.note(&format!("all groups begin again: {reason}"));
+            let chance_ms = RandomState::new().hash_one(attempts) % ATTEMPT_PAUSE_MS;
+            self.pace
+                .wait(Duration::from_millis(ATTEMPT_PAUSE_MS + chance_ms))?;
+        }
+    }
+
+    fn try_at_once(&mut self) -> Result<(), Obstacle> {
+        // Group 0 tells which keyspaces there are at the moment. A new one may have the causes of what the others have.
+        let others: &[GroupId] = if self.is_of_all {
+            &[GroupId::SYSTEM]
+        } else {
+            &[]
+        };
+        let moment = Moment::take(&mut self.nodes, &self.chosen, others, self.pace)?;
+        let mut shards = Shards::default();
+        shards.follow(&self.nodes);
+        moment.keep_during(shards, || {
+            if self.is_of_all {
+                self.demand_all_at(moment.pin_of(GroupId::SYSTEM).1)?;
+            }
+            self.save_keyspaces(Some(&moment))
+                .map_err(|setback| match setback {
+                    Setback::Again(reason) => Obstacle::Passing(reason),
+                    Setback::Final(failure) => Obstacle::Final(failure),
+                })
+        })
+    }
+
+    /// Fails if a keyspace was created between the list and this entry of group 0. The next attempt has it.
+    fn demand_all_at(&mut self, index: Index) -> Result<(), Obstacle> {
+        let (globals, listed) = (&self.nodes.globals, self.listed);
+        let list = attempts(Deadline::after(globals.timeout()), PAUSE).find_map(|()| {
+            let list = operator::keyspace_list(&globals.addresses(), globals.timeout());
+            list.ok().filter(|it| it.index >= index)
+        });
+        let list = list.ok_or_else(|| {
+            Obstacle::Passing("group 0 has not listed the keyspaces in time".to_owned())
+        })?;
+        let mut new = list.keyspaces;
+        new.retain(|it| listed < it.created && it.created <= index);
+        let Some(reason) = new
+            .first()
+            .map(|it| format!("keyspace {} was created", it.name))
+        else {
+            return Ok(());
+        };
+        // One that has the name of a chosen one has taken its place.
+        for old in self.chosen.clone() {
+            if new.iter().any(|it| it.name == old.name) {
+                self.leave_out(&old, DELETED)?;
             }
         }
-        done += keyspace.groups.len();
+        self.chosen.extend(new);
+        self.chosen.sort_by(|one, other| one.name.cmp(&other.name));
+        self.listed = index;
+        Err(Obstacle::Passing(reason))
     }
-    Ok(manifest)
+
+    fn save_one_by_one(&mut self) -> Result<(), Failure> {
+        self.save_keyspaces(None).map_err(|setback| match setback {
+            Setback::Again(reason) => Failure::new(Code::BackupNotTaken).with("reason", reason),
+            Setback::Final(failure) => failure,
+        })
+    }
+
+    /// [`Setback::Again`] says why a pin of the moment is lost.
+    fn save_keyspaces(&mut self, moment: Option<&Moment>) -> Result<(), Setback> {
+        self.manifest.keyspaces.clear();
+        let (mut done, count) = (0, self.group_count());
+        for keyspace in self.chosen.clone() {
+            match self.save_keyspace(&keyspace, moment, (done, count)) {
+                Ok(saved) => self.manifest.keyspaces.push(saved),
+                Err(Setback::Again(reason)) if moment.is_some() => {
+                    if demand_undeleted(&self.nodes.globals, &keyspace).is_ok() {
+                        return Err(Setback::Again(format!(
+                            "keyspace {}: {reason}",
+                            keyspace.name
+                        )));
+                    }
+                    self.leave_out(&keyspace, DELETED)?;
+                }
+                Err(Setback::Again(reason)) => self.leave_out(&keyspace, &reason)?,
+                Err(Setback::Final(failure)) => return Err(Setback::Final(failure)),
+            }
+            done += keyspace.groups.len();
+        }
+        Ok(())
+    }
+
+    /// A keyspace is gone, or has no state yet. That is a failure if the operator has named it.
+    fn leave_out(&mut self, keyspace: &Keyspace, reason: &str) -> Result<(), Failure> {
+        if !self.is_of_all {
+            return Err(
+                not_taken(keyspace, reason).remedy("repeat the command without this keyspace")
+            );
+        }
+        if reason == BackupAnswer::BEING_RESTORED {
+            demand_closed(&self.nodes.globals, keyspace)?;
+        }
+        keyspace
+            .groups
+            .iter()
+            .for_each(|it| self.target.drop_group(*it));
+        self.chosen.retain(|it| it.groups != keyspace.groups);
+        self.manifest
+            .left_out
+            .push(format!("keyspace {}: {reason}", keyspace.name));
+        Ok(())
+    }
+
+    fn save_keyspace(
+        &mut self,
+        keyspace: &Keyspace,
+        moment: Option<&Moment>,
+        (done, count): (usize, usize),
+    ) -> Result<SavedKeyspace, Setback> {
+        let keys = self.keys_of(keyspace)?;
+        let mut groups = Vec::new();
+        for group in keyspace.groups.iter().copied() {
+            self.pace.enter(done + groups.len(), count);
+            let mut saving = Saving {
+                nodes: &mut self.nodes,
+                pace: self.pace,
+                keyspace: Some(keyspace),
+                group,
+                run: moment.map_or(0, Moment::run),
+            };
+            groups.push(match moment {
+                Some(moment) => saving.save_pinned(moment.pin_of(group), self.target)?,
+                None => saving.save(self.target)?,
+            });
+        }
+        Ok(SavedKeyspace {
+            replicas: keyspace
+                .groups
+                .first()
+                .map_or(0, |it| self.nodes.members(*it).len()),
+            name: keyspace.name.clone(),
+            machine: keyspace.machine.clone(),
+            created: keyspace.created.number(),
+            keys: Some(keys),
+            all_groups: keyspace.groups.iter().map(|it| it.number()).collect(),
+            groups,
+        })
+    }
+
+    /// How the keys of a keyspace are spread. The map is read again only if it lacks the keyspace.
+    fn keys_of(&mut self, keyspace: &Keyspace) -> Result<Keys, Setback> {
+        let globals = &self.nodes.globals;
+        let (mut endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
+        let knows_it = |slots: &&SlotMap| {
+            slots.map.keyspace(&keyspace.name).map(|it| it.created) == Some(keyspace.created)
+        };
+        for () in attempts(deadline, PAUSE) {
+            if self.slots.as_ref().filter(knows_it).is_none() {
+                let slots = operator::slot_map(&endpoints, globals.timeout());
+                self.slots =
+                    Some(slots.map_err(|error| operator_failure(error, Named::WithEndpoints))?);
+            }
+            if let Some(known) = self.slots.as_ref().filter(knows_it) {
+                return Keys::of(known.slots_of(&keyspace.name), &keyspace.groups).ok_or_else(
+                    || {
+                        let failure = not_taken(keyspace, "this version cannot save its slots");
+                        Setback::Final(failure.remedy("use the binary of the nodes"))
+                    },
+                );
+            }
+            demand_undeleted(globals, keyspace)?;
+            endpoints.rotate_left(1);
+        }
+        let failure = not_taken(keyspace, "the nodes that answer do not know it yet");
+        Err(Setback::Final(failure.remedy("repeat the command")))
+    }
 }
 
 /// A keyspace must not be left out if it may have acknowledged commands, as groups that began empty do.
@@ -81,349 +347,8 @@ fn demand_closed(globals: &Globals, keyspace: &Keyspace) -> Result<(), Failure> 
     }
 }
 
-/// All keyspaces that were created before now. A deposed leader of group 0 would list too few. It cannot pin a
-/// checkpoint, because a quorum must commit an entry for that.
-fn confirmed_list(nodes: &mut Nodes, pace: &mut Pace<'_>) -> Result<KeyspaceList, Failure> {
-    let mut saving = Saving {
-        nodes,
-        pace,
-        keyspace: None,
-        group: GroupId::SYSTEM,
-        run: 0,
-    };
-    let mut reason = String::new();
-    for _ in 0..ATTEMPTS_MAX {
-        let node = match saving.pin() {
-            Ok((node, ..)) => node,
-            Err(Setback::Final(failure)) => return Err(failure),
-            Err(Setback::Again(reason)) => return Err(saving.not_taken(&reason)),
-        };
-        // Otherwise the pin ends by itself.
-        let _ = saving.ask(node, BackupAction::Release);
-        match saving.nodes.ask(node, &KeyspaceListRequest) {
-            Ok(list) => return Ok(list),
-            Err(error) => reason = error.to_string(),
-        }
-    }
-    Err(saving.not_taken(&reason))
-}
-
-/// [`Setback::Again`] says why there is nothing to save: the keyspace is gone, or has no state yet.
-fn save_keyspace(
-    nodes: &mut Nodes,
-    keyspace: &Keyspace,
-    target: &Target,
-    pace: &mut Pace<'_>,
-    done: usize,
-    count: usize,
-) -> Result<SavedKeyspace, Setback> {
-    let keys = keys_of(&nodes.globals, keyspace)?;
-    let mut groups = Vec::new();
-    for group in keyspace.groups.iter().copied() {
-        pace.enter(done + groups.len(), count);
-        let mut saving = Saving {
-            nodes,
-            pace,
-            keyspace: Some(keyspace),
-            group,
-            run: 0,
-        };
-        groups.push(saving.save(target)?);
-    }
-    Ok(SavedKeyspace {
-        replicas: keyspace
-            .groups
-            .first()
-            .map_or(0, |it| nodes.members(*it).len()),
-        name: keyspace.name.clone(),
-        machine: keyspace.machine.clone(),
-        created: keyspace.created.number(),
-        keys: Some(keys),
-        all_groups: keyspace.groups.iter().map(|it| it.number()).collect(),
-        groups,
-    })
-}
-
-/// How the keys of a keyspace are spread. Some nodes may not know it yet.
-fn keys_of(globals: &Globals, keyspace: &Keyspace) -> Result<Keys, Setback> {
-    let (mut endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
-    for () in attempts(deadline, PAUSE) {
-        let known = operator::slot_map(&endpoints, globals.timeout())
-            .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
-        if known.map.keyspace(&keyspace.name).map(|it| it.created) == Some(keyspace.created) {
-            return Keys::of(known.slots_of(&keyspace.name), &keyspace.groups).ok_or_else(|| {
-                let failure = not_taken(keyspace, "this version cannot save its slots");
-                Setback::Final(failure.remedy("use the binary of the nodes"))
-            });
-        }
-        demand_undeleted(globals, keyspace)?;
-        endpoints.rotate_left(1);
-    }
-    let failure = not_taken(keyspace, "the nodes that answer do not know it yet");
-    Err(Setback::Final(failure.remedy("repeat the command")))
-}
-
-fn demand_undeleted(globals: &Globals, keyspace: &Keyspace) -> Result<(), Setback> {
-    match is_deleted(globals, keyspace) {
-        true => Err(Setback::Again(DELETED.to_owned())),
-        false => Ok(()),
-    }
-}
-
 fn not_taken(keyspace: &Keyspace, reason: &str) -> Failure {
     Failure::new(Code::BackupNotTaken)
         .with("keyspace", &keyspace.name)
         .with("reason", reason)
-}
-
-/// What a leader has said about the checkpoints that it writes.
-#[derive(Default)]
-struct Checkpoints {
-    begun: usize,
-    /// The bytes of the one that is being written.
-    written: Option<u64>,
-}
-
-impl Checkpoints {
-    /// Takes the bytes in the latest answer. Returns how long to wait from now on, if there is progress.
-    fn follow(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
-        let before = std::mem::replace(&mut self.written, written);
-        let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
-        self.begun += usize::from(is_new);
-        (written != before).then(|| written.map_or(timeout, |_| timeout.max(STANDSTILL_TIME)))
-    }
-}
-
-/// One group on its way into the backup.
-struct Saving<'a, 'b> {
-    nodes: &'a mut Nodes,
-    pace: &'a mut Pace<'b>,
-    /// `None` for group 0.
-    keyspace: Option<&'a Keyspace>,
-    group: GroupId,
-    run: u64,
-}
-
-impl Saving<'_, '_> {
-    /// [`Setback::Again`] is as for [`save_keyspace`].
-    fn save(&mut self, target: &Target) -> Result<SavedGroup, Setback> {
-        let mut attempts = 0;
-        loop {
-            let (node, chunks, bytes) = self.pin()?;
-            let title = self.title();
-            self.pace.begin(title, bytes);
-            let files = target.begin_group(self.group).map_err(Setback::Final);
-            let files = files.and_then(|files| self.copy(node, chunks, files));
-            // Otherwise the pin ends by itself.
-            let _ = self.ask(node, BackupAction::Release);
-            attempts += 1;
-            match files {
-                Ok(files) => return Ok(target.end_group(files, self.pace)?),
-                Err(Setback::Final(failure)) => return Err(Setback::Final(failure)),
-                Err(Setback::Again(reason)) if attempts == ATTEMPTS_MAX => {
-                    return Err(self.give_up(&reason));
-                }
-                Err(Setback::Again(reason)) => self
-                    .pace
-                    .note(&format!("group {} begins again: {reason}", self.group)),
-            }
-        }
-    }
-
-    /// Begins a run: finds the leader, and waits for its checkpoint. Returns the node, the number of chunks, and the
-    /// size. [`Setback::Again`] is as for [`save_keyspace`].
-    fn pin(&mut self) -> Result<(NodeId, u32, u64), Setback> {
-        self.run = RandomState::new().hash_one(self.group);
-        let title = self.title();
-        self.pace
-            .begin(format!("{title}: waiting for a checkpoint"), 0);
-        let timeout = self.nodes.globals.timeout();
-        let (mut deadline, mut reason) = (Deadline::after(timeout), None);
-        let mut members = self.nodes.members(self.group).into_iter().peekable();
-        let (mut checkpoints, mut empty) = (Checkpoints::default(), BTreeSet::new());
-        while deadline.left().is_some() {
-            let Some(node) = members.peek().copied() else {
-                self.pace.wait(PAUSE)?;
-                self.nodes.refresh();
-                members = self.nodes.members(self.group).into_iter().peekable();
-                empty.clear();
-                if members.peek().is_none() {
-                    self.demand_undeleted()?;
-                }
-                continue;
-            };
-            let answer = self.ask(node, BackupAction::Pin);
-            let written = if let Ok(BackupAnswer::Writing { bytes }) = &answer {
-                Some(*bytes)
-            } else {
-                None
-            };
-            deadline = checkpoints
-                .follow(written, timeout)
-                .map_or(deadline, Deadline::after);
-            match answer {
-                _ if checkpoints.begun > CHECKPOINTS_MAX => {
-                    return Err(self.give_up(&format!("node {node} cannot finish a checkpoint")));
-                }
-                Ok(BackupAnswer::Pinned { chunks, bytes }) => return Ok((node, chunks, bytes)),
-                Ok(BackupAnswer::Writing { .. }) => {
-                    reason = Some(format!("the checkpoint of node {node} makes no progress"));
-                }
-                Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::SHORT_OF_SPACE => {
-                    return Err(self.give_up(&format!("node {node} is {why} for a checkpoint")));
-                }
-                // One member without a state may only be behind the others.
-                Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::BEING_RESTORED => {
-                    empty.insert(node);
-                    if 2 * empty.len() > self.nodes.members(self.group).len() {
-                        return Err(Setback::Again(why));
-                    }
-                    members.next();
-                }
-                Err(error) if matches!(error.refusal(), Some(Refusal::NotReady { .. })) => {
-                    reason = Some(format!(
-                        "its leader, node {node}, has taken no checkpoint in time"
-                    ));
-                }
-                Err(error) if matches!(error.refusal(), Some(Refusal::NotLeader { .. })) => {
-                    _ = members.next()
-                }
-                other => {
-                    reason = Some(in_words(other));
-                    members.next();
-                }
-            }
-            self.pace.wait(SHORT_PAUSE)?;
-        }
-        Err(self.give_up(reason.as_deref().unwrap_or("it has no leader")))
-    }
-
-    fn copy(
-        &mut self,
-        node: NodeId,
-        chunks: u32,
-        mut files: GroupFiles,
-    ) -> Result<GroupFiles, Setback> {
-        for number in 0..chunks {
-            files
-                .state
-                .write(self.piece(node, BackupAction::Chunk(number))?.bytes())?;
-        }
-        let (mut operation, mut index) = (OperationId::new(0), Index::ZERO);
-        loop {
-            let piece = self.piece(node, BackupAction::Entries(operation, index))?;
-            let Some(last) = record::records(piece.bytes()).last() else {
-                return Ok(files);
-            };
-            let last = last.ok().and_then(|it| {
-                Some((
-                    CommandView::decode(it.payload()).ok()?.operation,
-                    it.index(),
-                ))
-            });
-            (operation, index) =
-                last.ok_or_else(|| Setback::Again("a kept entry is damaged".to_owned()))?;
-            files.kept.write(piece.bytes())?;
-        }
-    }
-
-    fn piece(&mut self, node: NodeId, action: BackupAction) -> Result<Blob, Setback> {
-        let deadline = Deadline::after(self.nodes.globals.timeout());
-        loop {
-            match self.ask(node, action) {
-                Ok(BackupAnswer::Piece(piece)) => {
-                    self.pace.transfer(piece.bytes().len())?;
-                    return Ok(piece);
-                }
-                Err(error)
-                    if error.refusal().is_some_and(Refusal::is_transient)
-                        && deadline.left().is_some() =>
-                {
-                    self.pace.wait(SHORT_PAUSE)?;
-                }
-                other => return Err(Setback::Again(in_words(other))),
-            }
-        }
-    }
-
-    fn ask(&mut self, node: NodeId, action: BackupAction) -> Result<BackupAnswer, OperatorError> {
-        self.nodes
-            .ask(node, &BackupStep::new(self.group, self.run, action))
-    }
-
-    fn title(&self) -> String {
-        let keyspace = self
-            .keyspace
-            .map_or("the list of keyspaces", |it| it.name.as_str());
-        format!("{keyspace}, group {}", self.group)
-    }
-
-    fn demand_undeleted(&self) -> Result<(), Setback> {
-        self.keyspace
-            .map_or(Ok(()), |it| demand_undeleted(&self.nodes.globals, it))
-    }
-
-    /// The group cannot be saved. That ends the backup, unless its keyspace is gone.
-    fn give_up(&self, reason: &str) -> Setback {
-        self.demand_undeleted()
-            .err()
-            .unwrap_or_else(|| Setback::Final(self.not_taken(reason)))
-    }
-
-    fn not_taken(&self, reason: &str) -> Failure {
-        let mut failure = Failure::new(Code::BackupNotTaken)
-            .remedy("margay health   shows what the group waits for; then repeat the command,");
-        if let Some(keyspace) = self.keyspace {
-            failure = failure
-                .with("keyspace", &keyspace.name)
-                .remedy("or name the other keyspaces with --keyspace,");
-        }
-        failure
-            .with("group", self.group)
-            .with("reason", reason)
-            .remedy("or stop a node that has the group, and save its files with --data")
-    }
-}
-
-/// Why an answer is not the one that was asked for.
-fn in_words(answer: Result<BackupAnswer, OperatorError>) -> String {
-    match answer {
-        Ok(BackupAnswer::Ended(reason)) => reason,
-        Ok(_) => "a node has answered another question".to_owned(),
-        Err(OperatorError::Refused {
-            address,
-            refusal: Refusal::BadRequest,
-        }) => {
-            format!(
-                "{address} runs a version without backups: upgrade it, or stop it and use --data"
-            )
-        }
-        Err(error) => error.to_string(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_checkpoint_that_moves_is_given_more_time() {
-        let (mut checkpoints, timeout) = (Checkpoints::default(), Duration::from_secs(1));
-        let answers = [
-            None,
-            Some(0),
-            Some(0),
-            Some(9),
-            Some(9),
-            Some(0),
-            None,
-            None,
-        ];
-        let long = Some(STANDSTILL_TIME);
-        assert_eq!(
-            answers.map(|it| checkpoints.follow(it, timeout)),
-            [None, long, None, long, None, long, Some(timeout), None]
-        );
-        assert_eq!(checkpoints.begun, 2);
-    }
 }

@@ -4,7 +4,7 @@
 //! group gets other records and another live set. Both files have the same order, and are read side by side.
 
 use super::files::{Records, demand_unchanged, stream};
-use super::manifest::{SavedGroup, damaged};
+use super::manifest::{SavedGroup, damaged, hash_text};
 use super::pace::{Pace, Setback};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::{CHECKPOINT_CHUNK_BYTES, KEPT_PIECE_BYTES};
@@ -36,7 +36,8 @@ impl SavedGroup {
         }
     }
 
-    /// Reads the state, in chunks, as the group `to` needs it.
+    /// Reads the state, in chunks, as the group `to` needs it. It fails at the end if that was not the state of the
+    /// node. A restore then does not send the hash of the chunks, without which no replica installs them.
     pub(super) fn read_state(
         &self,
         directory: &Path,
@@ -47,7 +48,7 @@ impl SavedGroup {
             directory.join(&self.state.name),
             directory.join(&self.kept.name),
         );
-        let (mut state, whole_bytes) = stream(&path)?;
+        let (mut state, whole) = stream(&path)?;
         let (mut records, mut unread) = (Records::open(kept_path.clone())?, None);
         let mut checksum_of = |entry: LiveEntry| {
             let record = records
@@ -74,8 +75,18 @@ impl SavedGroup {
             chunks.put(bytes);
         }
         chunks.taken?;
-        if whole_bytes.get() != Some(self.state.plain_bytes) {
+        let Some((_, hash)) = whole
+            .get()
+            .filter(|(bytes, _)| *bytes == self.state.plain_bytes)
+        else {
             return Err(damaged(&path, "it cannot be read to its end").into());
+        };
+        if self
+            .state_hash
+            .as_ref()
+            .is_some_and(|it| *it != hash_text(hash))
+        {
+            return Err(damaged(&path, "it is not the state that the node had").into());
         }
         match chunks.chunk.is_empty() {
             true => Ok(()),

@@ -238,6 +238,7 @@ impl Saving<'_, '_, '_, '_> {
 
     fn save_replayed(&mut self, target: &Target) -> Result<GroupFiles, Setback> {
         let mut replay = self.replay()?;
+        let history = replay.history().clone();
         let host = replay.host();
         if host.applied_index() == Index::ZERO {
             return Err(Setback::Again(
@@ -248,6 +249,7 @@ impl Saving<'_, '_, '_, '_> {
             .freeze()
             .map_err(|stopped| Setback::Again(stopped.to_string()))?;
         let mut files = target.begin_group(self.found.group.group)?;
+        files.history = Some(history);
         guard::catch(&mut || frozen.encode_to(&mut files.state)).map_err(Setback::Again)?;
         self.save_entries(&host.live().cloned().unwrap_or_default(), files)
     }
@@ -261,6 +263,7 @@ impl Saving<'_, '_, '_, '_> {
         let unread = || Setback::Again("this version cannot read its checkpoint".to_owned());
         let (live, mut state) = live.zip(self.stored.state()).ok_or_else(unread)?;
         let mut files = target.begin_group(self.found.group.group)?;
+        files.history = Some(self.stored.history().clone());
         while let Some(bytes) = state.take_some() {
             files.state.write(bytes)?;
         }

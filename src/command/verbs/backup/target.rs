@@ -3,10 +3,10 @@
 //! A command that fails removes it. One that is killed leaves it to the next command with the same `--to`.
 
 use super::files::{Writer, unwritten};
-use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup};
+use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, hash_text};
 use super::pace::Pace;
 use margay_engine::codes::Failure;
-use margay_types::GroupId;
+use margay_types::{GroupId, History};
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind, Write};
@@ -29,6 +29,9 @@ pub(super) struct GroupFiles {
     group: GroupId,
     pub(super) state: Writer,
     pub(super) kept: Writer,
+    /// The hash that the state has at the node, and the history of the group, as far as they are known.
+    pub(super) state_hash: Option<u128>,
+    pub(super) history: Option<History>,
 }
 
 impl Target {
@@ -88,6 +91,8 @@ impl Target {
             group,
             state: create("state")?,
             kept: create("kept")?,
+            state_hash: None,
+            history: None,
         })
     }
 
@@ -113,6 +118,8 @@ impl Target {
             state: files.state.finish()?,
             kept: files.kept.finish()?,
             remarks: Vec::new(),
+            state_hash: files.state_hash.map(hash_text),
+            history: files.history.as_ref().map(ballots_of),
         };
         let outline = saved.check(&self.partial, pace)?;
         (saved.index, saved.term) = (outline.index.number(), outline.term.number());

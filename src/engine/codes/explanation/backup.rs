@@ -73,3 +73,21 @@ pub(super) const BEING_RESTORED: Explanation = Explanation {
     avoid: "Do not use `margay recover apply` on the group: it has lost nothing.",
     concerns: &["margay restore", "margay keyspace delete", "M184"],
 };
+
+pub(super) const NOT_ONE_MOMENT: Explanation = Explanation {
+    meaning: "--one-moment was given, and the groups could not be saved at one moment: a group had no leader, nodes \
+        failed in five attempts, a node has no room for the checkpoints of all its groups at once, or a node runs an \
+        older version.",
+    danger: "There is no new backup. The cluster and older backups are as they were.",
+    done: "Removed what was written. No group holds its commands back any more.",
+    remedy: "Remove the cause that the message names, and repeat the command. Or save fewer keyspaces with \
+        --keyspace. Without --one-moment the groups are saved one by one, and such a backup may have an effect in one \
+        group without its cause in another.",
+    avoid: "Do not go without a backup because this kind cannot be had.",
+    concerns: &[
+        "margay backup create",
+        "margay health",
+        "--one-moment",
+        "--keyspace",
+    ],
+};

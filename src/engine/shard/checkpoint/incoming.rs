@@ -60,6 +60,8 @@ pub(super) struct Incoming {
     hash: Xxh3,
     /// Of those that an operator has sent: all but the preamble.
     sent_hash: Xxh3,
+    /// The size of the chunks so far.
+    stored_bytes: u64,
     /// When a chunk was last stored.
     stored_ns: u64,
     /// When chunks were last asked for again.
@@ -81,6 +83,7 @@ impl Incoming {
             asked: 0,
             hash: Xxh3::new(),
             sent_hash: Xxh3::new(),
+            stored_bytes: 0,
             stored_ns: now_ns,
             asked_ns: now_ns,
             without_space_ns: None,
@@ -92,9 +95,9 @@ impl Incoming {
         self.at == at && self.offer == *offer
     }
 
-    /// Do the chunks from operators have this hash?
+    /// Do the chunks from operators have this hash, and the size that was announced?
     pub(super) fn was_sent_with(&self, hash: u128) -> bool {
-        self.sent_hash.digest128() == hash
+        self.sent_hash.digest128() == hash && self.stored_bytes == self.offer.bytes
     }
 
     /// The chunks to ask for now: the first one, and how many.
@@ -137,6 +140,7 @@ impl Incoming {
     /// offered.
     pub(super) fn on_stored(&mut self, chunk: &[u8], batch: Sequence, now_ns: u64) -> bool {
         self.hash.update(chunk);
+        self.stored_bytes += chunk.len() as u64;
         if self.sender != Sender::Leader && self.next > 0 {
             self.sent_hash.update(chunk);
         }

@@ -8,7 +8,7 @@
 //!            (pins checkpoint and log)  <── Ask, some chunks at a time ──  (chunks go into its log)
 //!                                       ── Chunk ──> ...                   all there: decoding, fetching, installing
 //!
-//!   backup   pins ── pieces ──> operator ── pieces ──> restoring: one member of a new group takes them as a stream
+//!   backup   holds, pins, digest ── reading ──> operator ──> restoring: one member of a new group takes a stream
 //!            replay: the state of a replica in the files of a stopped node
 //! ```
 //!
@@ -16,14 +16,17 @@
 //! stream goes on after a lost connection, and with another leader that has the same checkpoint.
 
 mod decoding;
+mod digest;
 mod encoders;
 mod encoding;
 mod fetching;
 mod format;
+mod holds;
 mod incoming;
 mod installing;
 mod outgoing;
 mod pins;
+mod reading;
 mod receiving;
 mod release;
 mod replay;
@@ -50,8 +53,10 @@ use writing::Writing;
 pub(crate) use decoding::{DecodedState, NotRead};
 pub(crate) use encoding::Piece;
 pub(crate) use format::Stream;
+pub(crate) use holds::{Hold, on_hold_step};
 pub(crate) use incoming::StreamNumber;
-pub(crate) use pins::{Pins, end_pins, on_read_for_backup};
+pub(crate) use pins::{Pins, end_pins};
+pub(crate) use reading::on_read_for_backup;
 pub(crate) use release::mark_holders;
 pub use replay::{Replay, StoredReplica};
 pub(crate) use sending::waits_for_stream;
@@ -120,6 +125,8 @@ pub(crate) struct Workers {
     decoders: Encoders,
     /// The last stream that began to arrive.
     last_stream: StreamNumber,
+    /// The bytes of all chunks that this shard has written for its own checkpoints.
+    written_bytes: u64,
 }
 
 /// Streams go on, covered entries are released, and the next checkpoint is continued, taken, proposed or asked for.
@@ -131,11 +138,13 @@ impl Task for Checkpoints {
             || group.replays_without_versions()
             || group.checkpoints.incoming.is_some()
             || group.streamed_from().is_some()
+            || group.leader_state().is_some_and(|it| it.hold.is_begun())
             || (group.is_leading() && group.wants_checkpoint(false))
     }
 
     fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
         if let Some(mut leader) = group.as_leader() {
+            leader.state.hold.forget_if_over(context.now_ns);
             leader.run_streams(context);
         }
         group.run_incoming(context);
@@ -146,13 +155,15 @@ impl Task for Checkpoints {
         if holds_space {
             group.checkpoint_by_itself(context);
         }
-        let take_wish =
-            |leader: Leader<'_>| std::mem::take(&mut leader.state.streams.is_checkpoint_wanted);
-        let is_asked = group.as_leader().is_some_and(take_wish);
-        if group.wants_checkpoint(holds_space || is_asked)
-            && let Some(mut leader) = group.as_leader()
-        {
-            leader.propose_checkpoint(context);
+        if !group.is_quiet_for_backup(context) {
+            let take_wish =
+                |leader: Leader<'_>| std::mem::take(&mut leader.state.streams.is_checkpoint_wanted);
+            let is_asked = group.as_leader().is_some_and(take_wish);
+            if group.wants_checkpoint(holds_space || is_asked)
+                && let Some(mut leader) = group.as_leader()
+            {
+                leader.propose_checkpoint(context);
+            }
         }
         group.ask_for_checkpoint(holds_space || group.replays_without_versions());
     }

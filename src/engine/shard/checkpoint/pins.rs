@@ -1,105 +1,156 @@
-//! Keeps a checkpoint for a backup, with the entries that live at it, and reads both for the operator.
+//! Keeps a checkpoint for a backup, with the entries that live at it.
 //!
 //! ```text
-//!   Pin ──> the leader appends `Checkpoint` ──> committed, applied, durable ──> pinned ──> pieces ──> Release
+//!   reserved ──> the leader's `Checkpoint` is committed, applied, written ──> kept ──> durable: pieces ──> Release
 //! ```
 //!
 //! The checkpoint is at an entry that this leader has appended after it was asked. That entry is committed, so the
-//! state has all that any leader had acknowledged before, and nothing that could be lost again.
+//! state has all that any leader had acknowledged before, and nothing that could be lost again. A pin takes its
+//! checkpoint when the pointer is written, so no newer one can get in between.
 //!
 //! A pin outlasts the leadership. It ends when its operator is silent, or when it holds space that the log needs.
 
-use crate::limits::{BACKUP_PATIENCE_NS, BACKUP_PINS_MAX, KEPT_IDS_MAX, NOT_READY_RETRY_MS};
-use crate::shard::checkpoint::format::Opening;
-use crate::shard::cleaning::id_of;
+use crate::limits::{BACKUP_PATIENCE_NS, BACKUP_PINS_MAX, NOT_READY_RETRY_MS};
+use crate::shard::checkpoint::digest::Digest;
+use crate::shard::checkpoint::holds::Moment;
+use crate::shard::checkpoint::reading::{Reader, Wanted};
 use crate::shard::context::ShardContext;
 use crate::shard::group::{Group, Groups};
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
-use crate::shard::schedule::cold::{ColdDone, ForBackup};
-use crate::storage::{Disk, PinnedCheckpoint, Room};
+use crate::storage::{PinnedCheckpoint, Room, Sequence};
 use margay_machine::LiveSet;
 use margay_raft::Position;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{GroupId, Index, OperationId, ReplicaNumber};
-use margay_wire::admin::backup::{BackupAction, BackupAnswer, BackupStep, Blob};
+use margay_types::{GroupId, Index, ReplicaNumber};
+use margay_wire::admin::backup::{BackupAction, BackupAnswer, BackupStep, PinnedState};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 
-const NOT_READY: Refusal = Refusal::NotReady {
+pub(super) const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: NOT_READY_RETRY_MS,
 };
 
-/// The checkpoints that a shard keeps for backups, by group and run.
+/// Why there is no pin for a run that had one.
+pub(super) const PIN_GONE: &str =
+    "its checkpoint is kept no more: the node has restarted, or is short of space";
+
+/// The group and the run.
+pub(super) type PinKey = (GroupId, u64);
+
+/// The checkpoints that a shard keeps for backups.
 #[derive(Debug, Default)]
-pub(crate) struct Pins(BTreeMap<(GroupId, u64), Pin>);
+pub(crate) struct Pins(BTreeMap<PinKey, Pin>);
 
 #[derive(Debug)]
-struct Pin {
+pub(super) struct Pin {
     replica: ReplicaNumber,
-    /// The end of the leader's log when it was first asked.
-    behind: Position,
-    /// `None` until there is a checkpoint behind that.
-    kept: Option<(PinnedCheckpoint, LiveSet)>,
-    asked_ns: u64,
-    /// One piece is read at a time.
-    is_reading: bool,
+    pub(super) claim: Claim,
+    /// `None` until that checkpoint is written.
+    pub(super) kept: Option<Kept>,
+    pub(super) asked_ns: u64,
+    pub(super) reader: Reader,
+}
+
+/// The checkpoint that a pin is reserved for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Claim {
+    /// The first one of this term behind this entry, which ended the leader's log when it was asked.
+    Behind(Position),
+    /// The one at the entry of a hold, and no other.
+    At(Position, Moment),
+}
+
+#[derive(Debug)]
+pub(super) struct Kept {
+    pub(super) checkpoint: PinnedCheckpoint,
+    pub(super) live: LiveSet,
+    pub(super) state: PinnedState,
+    /// The batch with its pointer.
+    written: Sequence,
+}
+
+impl Pin {
+    fn awaits(&self, at: Position) -> bool {
+        let is_meant = match self.claim {
+            Claim::Behind(end) => at.term == end.term && at.index > end.index,
+            Claim::At(own, _) => at == own,
+        };
+        is_meant && self.kept.is_none()
+    }
+
+    /// Its checkpoint, if that can be read from a log that is durable up to this batch.
+    pub(super) fn readable(&self, durable: Sequence) -> Option<&Kept> {
+        self.kept.as_ref().filter(|it| it.written <= durable)
+    }
 }
 
 impl Pins {
+    pub(super) fn get(&self, key: PinKey) -> Option<&Pin> {
+        self.0.get(&key)
+    }
+
+    pub(super) fn get_mut(&mut self, key: PinKey) -> Option<&mut Pin> {
+        self.0.get_mut(&key)
+    }
+
+    /// How many more the shard can take.
+    pub(super) fn left(&self) -> usize {
+        BACKUP_PINS_MAX - self.0.len()
+    }
+
+    /// Reserves a pin. The caller has made sure that one is left.
+    pub(super) fn reserve(
+        &mut self,
+        key: PinKey,
+        replica: ReplicaNumber,
+        claim: Claim,
+        now_ns: u64,
+    ) {
+        assert!(self.left() > 0, "a shard has {} pins already", self.0.len());
+        let pin = Pin {
+            replica,
+            claim,
+            kept: None,
+            asked_ns: now_ns,
+            reader: Reader::default(),
+        };
+        let before = self.0.insert(key, pin);
+        assert!(before.is_none(), "{key:?} had a pin already");
+    }
+
+    /// The operator of this run still needs all its pins.
+    pub(super) fn keep(&mut self, run: u64, now_ns: u64) {
+        let own = self.0.iter_mut().filter(|((_, of), _)| *of == run);
+        own.for_each(|(_, pin)| pin.asked_ns = now_ns);
+    }
+
+    /// Does a pin wait for the checkpoint of a group at this entry?
+    pub(super) fn awaits(&self, group: GroupId, at: Position) -> bool {
+        self.of(group).any(|(_, pin)| pin.awaits(at))
+    }
+
     /// The live sets that are kept of a group, each with its index.
     pub(super) fn live_sets(&self, group: GroupId) -> impl Iterator<Item = (Index, &LiveSet)> {
-        let pins = self.0.range((group, 0)..=(group, u64::MAX));
-        let kept = pins.filter_map(|(_, pin)| pin.kept.as_ref());
-        kept.map(|(checkpoint, live)| (checkpoint.pointer.at.index, live))
+        let kept = self.of(group).filter_map(|(_, pin)| pin.kept.as_ref());
+        kept.map(|it| (it.state.index, &it.live))
     }
-}
 
-/// A piece was read. Damage is repaired like any that a read finds, so a later run may succeed.
-pub(crate) fn on_read_for_backup<S: Seams>(
-    context: &mut ShardContext<S>,
-    key: (GroupId, u64),
-    to: Requester,
-    read: ForBackup,
-) {
-    if let Some(pin) = context.pins.0.get_mut(&key) {
-        pin.is_reading = false;
+    fn of(&self, group: GroupId) -> impl Iterator<Item = (&PinKey, &Pin)> {
+        self.0.range((group, 0)..=(group, u64::MAX))
     }
-    let piece = match read {
-        ForBackup::Chunk(0, Ok(chunk)) => {
-            let opening = Opening::read(&mut std::iter::once(chunk));
-            opening
-                .map(|(_, state)| state)
-                .ok_or_else(|| "its options are too large".to_owned())
-        }
-        ForBackup::Chunk(_, Ok(chunk)) => Ok(chunk),
-        ForBackup::Chunk(_, Err(error)) | ForBackup::Entries(Err(error)) => {
-            context.on_unread(&error);
-            Err(error.to_string())
-        }
-        ForBackup::Entries(Ok(loaded)) => {
-            context.doubt_segments(&loaded.damaged);
-            match loaded.lacking.first() {
-                Some(lacking) => Err(format!("the kept entry {} cannot be read", lacking.index)),
-                None => Ok(loaded.bytes),
-            }
-        }
-    };
-    let answer = piece.map_or_else(BackupAnswer::Ended, |it| BackupAnswer::Piece(Blob::new(it)));
-    // A piece fits into a frame.
-    let _ = context.send_answer::<BackupStep>(to, &answer);
 }
 
 /// Periodic: gives back what no backup needs any more, or may keep.
 pub(crate) fn end_pins<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+    let is_short = context.log.room() > Room::Free;
     let over = context.pins.0.iter().filter(|((id, _), pin)| {
         let group = groups.get(id).filter(|it| !it.is_set_aside());
         let Some(group) = group.filter(|it| it.replica.number() == pin.replica) else {
             return true;
         };
-        let is_old =
-            |(it, _): &(PinnedCheckpoint, LiveSet)| it.pointer.at.index < group.checkpoints.newest;
-        let is_costly = context.log.room() > Room::Free && pin.kept.as_ref().is_some_and(is_old);
+        let is_old = |it: &Kept| it.state.index < group.checkpoints.newest;
+        let is_costly = is_short && pin.kept.as_ref().is_some_and(is_old);
         is_costly || context.now_ns - pin.asked_ns > BACKUP_PATIENCE_NS
     });
     for key in over.map(|(key, _)| *key).collect::<Vec<_>>() {
@@ -115,15 +166,17 @@ impl Group {
         to: Requester,
         asked: BackupStep,
     ) -> Result<(), Refusal> {
-        let key = (asked.group, asked.run);
+        let run = asked.run;
         let answer = match asked.action {
-            BackupAction::Pin => Some(self.pin(context, asked.run)?),
-            BackupAction::Chunk(number) => context.read_pinned(key, to, Wanted::Chunk(number))?,
+            BackupAction::Pin => Some(self.pin(context, run)?),
+            BackupAction::Chunk(number) => {
+                self.read_pinned(context, run, to, Wanted::Chunk(number))?
+            }
             BackupAction::Entries(operation, index) => {
-                context.read_pinned(key, to, Wanted::Entries(operation, index))?
+                self.read_pinned(context, run, to, Wanted::Entries(operation, index))?
             }
             BackupAction::Release => {
-                context.unpin(key);
+                context.unpin((asked.group, run));
                 Some(BackupAnswer::Ended(String::new()))
             }
             _ => return Err(Refusal::BadRequest),
@@ -136,47 +189,16 @@ impl Group {
         context: &mut ShardContext<S>,
         run: u64,
     ) -> Result<BackupAnswer, Refusal> {
-        let key = (self.id(), run);
-        let known = context.pins.0.get_mut(&key);
-        if let Some(Pin {
-            kept: Some(kept),
-            asked_ns,
-            ..
-        }) = known
-        {
-            *asked_ns = context.now_ns;
-            return Ok(pinned(kept));
+        let (key, durable) = ((self.id(), run), context.log.durable());
+        if let Some(pin) = context.pins.get_mut(key).filter(|it| it.kept.is_some()) {
+            pin.asked_ns = context.now_ns;
+            return pin.readable(durable).map(pinned).ok_or(NOT_READY);
         }
         if self.awaits_backup() {
             return Ok(BackupAnswer::Ended(BackupAnswer::BEING_RESTORED.to_owned()));
         }
         self.serving()?;
-        if !context.pins.0.contains_key(&key) && context.pins.0.len() >= BACKUP_PINS_MAX {
-            return Err(NOT_READY);
-        }
-        let end = Position {
-            term: self.replica.term(),
-            index: self.replica.last_index(),
-        };
-        let pin = context.pins.0.entry(key).or_insert(Pin {
-            replica: self.replica.number(),
-            behind: end,
-            kept: None,
-            asked_ns: 0,
-            is_reading: false,
-        });
-        pin.asked_ns = context.now_ns;
-        if pin.behind.term != end.term {
-            pin.behind = end;
-        }
-        let newest = context.log.checkpoint(key.0).map(|it| it.at);
-        let is_fresh = newest.is_some_and(|at| at.term == end.term && at.index > pin.behind.index);
-        let is_fresh = is_fresh || newest.is_some() && mutant::is(Mutant::BackupOfOldCheckpoint);
-        if is_fresh {
-            let checkpoint = context.log.pin_checkpoint(key.0).ok_or(NOT_READY)?;
-            let live = self.kept.live_at_checkpoint().clone();
-            return Ok(pinned(pin.kept.insert((checkpoint, live))));
-        }
+        self.reserve_behind_log(context, key)?;
         if let Some(writing) = &self.checkpoints.writing {
             return Ok(BackupAnswer::Writing {
                 bytes: writing.stream_bytes,
@@ -193,79 +215,87 @@ impl Group {
         self.serving()?.propose_checkpoint(context);
         Err(NOT_READY)
     }
-}
 
-fn pinned((checkpoint, live): &(PinnedCheckpoint, LiveSet)) -> BackupAnswer {
-    BackupAnswer::Pinned {
-        chunks: checkpoint.pointer.chunks,
-        bytes: checkpoint.pointer.stream_bytes + live.bytes(),
+    /// Reserves a pin for the next checkpoint of this leader, unless the run has one of this term.
+    fn reserve_behind_log<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        key: PinKey,
+    ) -> Result<(), Refusal> {
+        let end = Position {
+            term: self.replica.term(),
+            index: self.replica.last_index(),
+        };
+        if let Some(pin) = context.pins.get_mut(key) {
+            pin.asked_ns = context.now_ns;
+            if matches!(pin.claim, Claim::Behind(before) if before.term != end.term) {
+                pin.claim = Claim::Behind(end);
+            }
+            return Ok(());
+        }
+        if context.pins.left() == 0 {
+            return Err(NOT_READY);
+        }
+        let (replica, now_ns) = (self.replica.number(), context.now_ns);
+        context
+            .pins
+            .reserve(key, replica, Claim::Behind(end), now_ns);
+        if mutant::is(Mutant::BackupOfOldCheckpoint)
+            && let Some(at) = context.log.checkpoint(key.0).map(|it| it.at)
+        {
+            let state = PinnedState::at(at.index, at.term, self.history().clone());
+            self.fill_pin(context, key, state);
+        }
+        Ok(())
+    }
+
+    /// The pointer of a checkpoint was just written. The pins that wait for it take it.
+    pub(super) fn fill_pins<S: Seams>(&self, context: &mut ShardContext<S>, digest: Digest) {
+        let state = digest.finish(self.kept.live_at_checkpoint().bytes());
+        let at = Position {
+            term: state.term,
+            index: state.index,
+        };
+        let waiting = context.pins.of(self.id());
+        let waiting =
+            waiting.filter(|(_, it)| it.awaits(at) && it.replica == self.replica.number());
+        for key in waiting.map(|(key, _)| *key).collect::<Vec<_>>() {
+            self.fill_pin(context, key, state.clone());
+        }
+    }
+
+    fn fill_pin<S: Seams>(&self, context: &mut ShardContext<S>, key: PinKey, state: PinnedState) {
+        // A log that has failed has not taken the pointer.
+        let is_there = context
+            .log
+            .checkpoint(key.0)
+            .is_some_and(|it| it.at.index == state.index);
+        if let Some(pin) = context.pins.get_mut(key).filter(|_| is_there) {
+            pin.kept = context
+                .log
+                .pin_written_checkpoint(key.0)
+                .map(|checkpoint| Kept {
+                    checkpoint,
+                    live: self.kept.live_at_checkpoint().clone(),
+                    state,
+                    written: context.log.pointer_sequence(key.0),
+                });
+        }
     }
 }
 
-/// A piece of what is pinned.
-#[derive(Clone, Copy)]
-enum Wanted {
-    Chunk(u32),
-    /// Those after this one.
-    Entries(OperationId, Index),
+fn pinned(kept: &Kept) -> BackupAnswer {
+    BackupAnswer::Pinned {
+        chunks: kept.checkpoint.pointer.chunks,
+        bytes: kept.checkpoint.pointer.stream_bytes + kept.live.bytes(),
+    }
 }
 
 impl<S: Seams> ShardContext<S> {
-    /// Begins to read a piece. Returns the answer if there is nothing to read.
-    fn read_pinned(
-        &mut self,
-        key: (GroupId, u64),
-        to: Requester,
-        wanted: Wanted,
-    ) -> Result<Option<BackupAnswer>, Refusal> {
-        let Some(Pin {
-            kept: Some((checkpoint, live)),
-            asked_ns,
-            is_reading,
-            ..
-        }) = self.pins.0.get_mut(&key)
-        else {
-            let reason =
-                "its checkpoint is kept no more: the node has restarted, or is short of space";
-            return Ok(Some(BackupAnswer::Ended(reason.to_owned())));
-        };
-        if *is_reading {
-            return Err(NOT_READY);
-        }
-        let (inbox, log) = (self.cold.clone(), &self.log);
-        let done = move |read| inbox.push(ColdDone::ForBackup { key, to, read });
-        match wanted {
-            Wanted::Chunk(number) if number >= checkpoint.pointer.chunks => {
-                return Err(Refusal::BadRequest);
-            }
-            Wanted::Chunk(number) => {
-                let load = log.load_pinned(checkpoint, number);
-                log.disk().spawn(Box::pin(async move {
-                    done(ForBackup::Chunk(number, load.await))
-                }));
-            }
-            Wanted::Entries(operation, index) => {
-                let mut bytes = 0;
-                let entries = live.listed_after(operation, index).take(KEPT_IDS_MAX);
-                let fitting = entries.take_while(|it| {
-                    let is_first = bytes == 0;
-                    bytes += it.bytes as usize;
-                    is_first || bytes <= log.kept_piece_bytes()
-                });
-                let load = log.load_kept(key.0, &fitting.map(id_of).collect::<Vec<_>>());
-                log.disk().spawn(Box::pin(
-                    async move { done(ForBackup::Entries(load.await)) },
-                ));
-            }
-        }
-        (*asked_ns, *is_reading) = (self.now_ns, true);
-        Ok(None)
-    }
-
-    fn unpin(&mut self, key: (GroupId, u64)) {
-        if let Some((checkpoint, live)) = self.pins.0.remove(&key).and_then(|pin| pin.kept) {
-            self.log.unpin_checkpoint(checkpoint);
-            self.drop_live_set(live);
+    pub(super) fn unpin(&mut self, key: PinKey) {
+        if let Some(kept) = self.pins.0.remove(&key).and_then(|pin| pin.kept) {
+            self.log.unpin_checkpoint(kept.checkpoint);
+            self.drop_live_set(kept.live);
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::storage::payload::Created;
 use crate::storage::record::RecordView;
 use margay_machine::{Answers, Host, HostError, Input, Registry, Stopped, Stream};
 use margay_raft::{Configuration, EntryKind};
-use margay_types::{GroupId, Index, Stamp};
+use margay_types::{GroupId, History, Index, Stamp};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -48,6 +48,11 @@ impl StoredReplica {
         self.base.description.origin()
     }
 
+    /// The history of its group at its checkpoint.
+    pub fn history(&self) -> &History {
+        &self.base.configuration.1.history
+    }
+
     /// The state in its checkpoint, if it has one.
     pub fn state(&self) -> Option<Stream> {
         let pieces = Rc::clone(self.state.as_ref()?);
@@ -66,10 +71,9 @@ impl StoredReplica {
         if let Some(seed) = description.seed() {
             host.close_until(seed.era);
         }
-        let recoveries = self.base.configuration.1.history.recoveries().len();
         Ok(Replay {
             host,
-            recoveries,
+            history: self.history().clone(),
             answers: Answers::default(),
         })
     }
@@ -78,7 +82,7 @@ impl StoredReplica {
 /// A machine that applies records, and answers nobody.
 pub struct Replay {
     host: Host,
-    recoveries: usize,
+    history: History,
     answers: Answers,
 }
 
@@ -86,6 +90,11 @@ impl Replay {
     /// The host, as far as it has applied.
     pub fn host(&mut self) -> &mut Host {
         &mut self.host
+    }
+
+    /// The history of the group, as far as it has applied.
+    pub fn history(&self) -> &History {
+        &self.history
     }
 
     /// Gives the machine the kept entry that it needs next.
@@ -126,9 +135,9 @@ impl Replay {
         if entry.kind == EntryKind::Configuration {
             let members =
                 Configuration::decode(entry.payload).map_err(|_| host.stop_unfit(index))?;
-            let before =
-                std::mem::replace(&mut self.recoveries, members.history.recoveries().len());
-            host.on_recovered(self.recoveries.saturating_sub(before));
+            let before = std::mem::replace(&mut self.history, members.history);
+            let count = |history: &History| history.recoveries().len();
+            host.on_recovered(count(&self.history).saturating_sub(count(&before)));
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ use crate::limits::{
     CHECKPOINT_CHUNK_BYTES, CHECKPOINT_DELAY_BYTES_MAX, CHECKPOINT_DELAY_NS_MAX,
     CHECKPOINT_TRIGGER_BYTES,
 };
+use crate::shard::checkpoint::digest::Digest;
 use crate::shard::checkpoint::encoding::{Encoding, Flow, Piece, deliver};
 use crate::shard::checkpoint::format;
 use crate::shard::context::ShardContext;
@@ -57,6 +58,8 @@ pub(super) struct Writing {
     pub(super) without_space_ns: Option<u64>,
     /// See [`Checkpoints::is_versioned`].
     pub(super) is_versioned: bool,
+    /// Only if a backup waits for this checkpoint.
+    digest: Option<Digest>,
 }
 
 impl Group {
@@ -160,6 +163,10 @@ impl Group {
             frozen,
             registry: context.registry.clone(),
         };
+        let digest = context.pins.awaits(self.id(), at).then(|| {
+            let history = self.machine.applied_configuration.1.history.clone();
+            Digest::new(at, history, encoding.preamble.len())
+        });
         let flow = Rc::new(Flow::default());
         let mut writing = Writing {
             at,
@@ -175,6 +182,7 @@ impl Group {
                 self.machine.host.released_bytes(),
             ),
             without_space_ns: None,
+            digest,
             is_versioned: self.machine.host.rules() > Rules::FIRST,
         };
         let encoded = match S::Disk::HAS_THREADS {
@@ -293,6 +301,10 @@ impl Group {
                 writing.stream_hash.update(&chunk);
                 writing.stream_bytes += chunk.len() as u64;
                 writing.chunks_written += 1;
+                if let Some(digest) = &mut writing.digest {
+                    digest.add(&chunk);
+                }
+                context.workers.written_bytes += chunk.len() as u64;
                 let is_ahead = self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
                 let is_short = context.log.room() > Room::Free;
                 let is_hurried = is_ahead || is_short || context.workers.encoders.is_waited_for();
@@ -339,6 +351,9 @@ impl Group {
         self.checkpoints.outgrew_bytes = 0;
         self.checkpoints.is_versioned = writing.is_versioned;
         self.on_live_set_written(context, writing.kept.0, writing.kept.1);
+        if let Some(digest) = writing.digest {
+            self.fill_pins(context, digest);
+        }
     }
 
     /// Lets a checkpoint that would only free space wait for a backlog of timers, and returns whether it does. It would

@@ -65,6 +65,24 @@ impl Group {
         }
     }
 
+    /// A backup could not read these entries. The members are asked for them.
+    pub(crate) fn fetch_unreadable<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        ids: Vec<EntryId>,
+    ) {
+        let loaded = LoadedKept {
+            lacking: ids,
+            ..LoadedKept::default()
+        };
+        self.on_kept_read(context, &loaded);
+    }
+
+    /// Are the members still being asked for this entry?
+    pub(crate) fn lacks_kept(&self, id: EntryId) -> bool {
+        self.kept.lacking.has(id)
+    }
+
     /// The first of the entries that no member has sent, although all were asked for a while.
     pub(crate) fn lost_entries(&self, now_ns: u64) -> Vec<Index> {
         let lacking = &self.kept.lacking;

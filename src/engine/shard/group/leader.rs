@@ -11,7 +11,7 @@
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::catch_up::CatchUps;
-use crate::shard::checkpoint::{Checkpoints, Streams};
+use crate::shard::checkpoint::{Checkpoints, Hold, Streams};
 use crate::shard::cleaning::{KeptEntries, KeptProgress};
 use crate::shard::context::ShardContext;
 use crate::shard::divergence::ChainReports;
@@ -85,6 +85,7 @@ impl LeadingCore<'_> {
 pub(crate) struct LeaderState {
     /// The term in which this replica leads.
     pub(super) term: Term,
+    pub(crate) hold: Hold,
     /// Provides the log time of new entries.
     pub(super) clock: LogClock,
     /// Requests that wait for outputs.
@@ -182,8 +183,13 @@ impl Group {
         state.is_some_and(|state| self.machine.host.term() == state.term)
     }
 
-    /// Is there no other change of leader or members under way in this group?
+    /// Is there no other change of leader or members under way in this group, and no backup that it would spoil?
     pub(crate) fn is_settled(&self) -> bool {
+        self.is_steady() && !self.leader_state().is_some_and(|it| it.hold.is_begun())
+    }
+
+    /// Does this replica lead and apply, with no change of leader or members under way?
+    pub(crate) fn is_steady(&self) -> bool {
         self.has_applied_own_term()
             && self.machine.stopped.is_none()
             && !self.replica.is_transferring()
@@ -396,6 +402,7 @@ impl LeaderState {
     ) -> Self {
         Self {
             term,
+            hold: Hold::default(),
             clock: LogClock::new(inherited, observed),
             sequencing,
             waiters: Waiters::default(),

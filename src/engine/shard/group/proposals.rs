@@ -172,13 +172,18 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Appends an entry, in this turn.
+    /// Appends an entry, in this turn. Every entry that a shard proposes passes here, so a hold needs no other check.
     pub(crate) fn append<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
         kind: EntryKind,
         payload: &[u8],
     ) -> Result<Index, Refusal> {
+        if self.state.hold.bars_entries(context.now_ns) {
+            return Err(Refusal::NotReady {
+                retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
+            });
+        }
         let size_bytes = u32::try_from(record::record_bytes(payload.len()))
             .expect("payloads are far below 4 GiB");
         let proposed = self

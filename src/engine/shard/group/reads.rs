@@ -84,6 +84,8 @@ pub(crate) struct Reads {
     /// When a query arrived whose index a quorum has confirmed, and that index: the newest such pair. The state at that
     /// index has all that was committed by then, whatever has happened since.
     confirmed_last: Option<(u64, Index)>,
+    /// The number of the newest read that the core has confirmed.
+    last_ready: u64,
 }
 
 impl Reads {
@@ -109,6 +111,7 @@ impl Reads {
 
     /// The core has confirmed an index for a read.
     pub(super) fn on_ready(&mut self, read: ReadId, index: Index) {
+        self.last_ready = self.last_ready.max(read.0);
         if let Some(mut question) = self.unconfirmed.remove(&read) {
             self.confirmed_last = self.confirmed_last.max(Some((question.arrived_ns, index)));
             question.index = question.index.max(index);
@@ -204,6 +207,20 @@ impl Reads {
             self.bytes -= late.payload.len();
             refuse(context, late.to, head, &refusal);
         }
+    }
+}
+
+impl Group {
+    /// Asks the core for a round that starts after this call.
+    pub(crate) fn ask_for_round<S: Seams>(&mut self, context: &mut ShardContext<S>) -> ReadId {
+        let read = self.reads.next_id();
+        self.ask_core(context, |core, effects| core.read(read, effects));
+        read
+    }
+
+    /// Has a quorum answered that round, or a later one? It speaks for this replica only if that has led ever since.
+    pub(crate) fn is_round_answered(&self, read: ReadId) -> bool {
+        self.reads.last_ready >= read.0
     }
 }
 

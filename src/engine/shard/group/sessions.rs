@@ -241,7 +241,7 @@ impl Group {
     /// Called after all input of the turn was handled, so that no session expires whose keep-alive has already arrived.
     pub(crate) fn maintain_sessions<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         self.upkeep_ns = upkeep::NEVER;
-        if self.may_maintain() {
+        if self.may_maintain() && !self.is_holding(context) {
             self.advance_ticks(context);
             if let Some(mut leader) = self.as_leader() {
                 leader.keep_sessions(context);
@@ -410,7 +410,9 @@ impl Leader<'_> {
 
     fn can_refresh<S: Seams>(&self, context: &mut ShardContext<S>) -> bool {
         let bytes_max = REFRESHES_PER_ENTRY_MAX * size_of::<Refresh>();
-        !self.replica.is_transferring() && self.admit_upkeep(context, bytes_max).is_ok()
+        !self.replica.is_transferring()
+            && !self.state.hold.bars_entries(context.now_ns)
+            && self.admit_upkeep(context, bytes_max).is_ok()
     }
 
     /// Appends an entry for the leader's own upkeep. If that fails, the entry is due again at the next tick.

@@ -214,6 +214,9 @@ impl Group {
         context: &mut ShardContext<S>,
         target: Target,
     ) -> Result<(), ChangeError> {
+        if self.is_holding(context) {
+            return Err(ChangeError::TooEarly);
+        }
         // A full node needs this to get rid of its replicas, so it may use the reserve.
         let (log, bytes) = (&mut context.log, 2 * CONFIGURATION_BYTES_MAX);
         if !log.make_room(bytes) && !log.make_room_for_upkeep(bytes) {

@@ -17,6 +17,7 @@ use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, Loaded, LoadedKept, SegmentName, StorageError};
 use margay_raft::AppendEntries;
 use margay_types::{GroupId, Index, ReplicaNumber};
+use margay_wire::admin::backup::CheckpointRoom;
 use margay_wire::peer::{Envelope, Missing};
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -70,6 +71,8 @@ pub(crate) enum ForBackup {
     Chunk(u32, Result<Vec<u8>, StorageError>),
     /// Kept entries.
     Entries(Result<LoadedKept, StorageError>),
+    /// The room for checkpoints.
+    Room(Box<CheckpointRoom>),
 }
 
 /// The result of a cold task.

@@ -1,4 +1,4 @@
-//! Checkpoints that stay readable after newer ones have replaced them, because a member is receiving them.
+//! Checkpoints that stay readable after newer ones have replaced them, because a member or a backup is receiving them.
 
 use crate::storage::contents::RecordPlace;
 use crate::storage::device::disk::Disk;
@@ -22,11 +22,16 @@ impl<D: Disk> Log<D> {
     /// Keeps the group's newest checkpoint, if that is durable. `None` also while the `created` record is the
     /// checkpoint: then the log has all entries.
     pub fn pin_checkpoint(&mut self, group: GroupId) -> Option<PinnedCheckpoint> {
-        let checkpoint = &self.groups.expect(group).checkpoint;
-        let pointer = checkpoint.pointer?;
-        if checkpoint.place.sequence > self.commit.durable() {
+        if self.groups.expect(group).checkpoint.place.sequence > self.commit.durable() {
             return None;
         }
+        self.pin_written_checkpoint(group)
+    }
+
+    /// The same, also if it is not durable yet. It must not be read before [`Log::pointer_sequence`] is.
+    pub fn pin_written_checkpoint(&mut self, group: GroupId) -> Option<PinnedCheckpoint> {
+        let checkpoint = &self.groups.expect(group).checkpoint;
+        let pointer = checkpoint.pointer?;
         let chunks = checkpoint.chunks.clone();
         let segments = chunks.iter().map(|chunk| chunk.segment);
         self.ledger.add(Use::Checkpoint, segments);

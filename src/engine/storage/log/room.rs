@@ -26,6 +26,9 @@ use crate::storage::log::Log;
 /// a quarter of the block.
 const BATCHES_PER_BLOCK: usize = 3;
 
+/// With fewer ready spares than this, a log that cannot grow is at its soft mark.
+const FREE_SPARES_MIN: usize = 3;
+
 /// How much room the log has; see the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Room {
@@ -77,7 +80,7 @@ impl<D: Disk> Log<D> {
         match spares.ready_count() {
             0 => Room::Reserve,
             1 => Room::Hard,
-            ready if ready <= 2 + self.kept_reserve => Room::Soft,
+            ready if ready < FREE_SPARES_MIN + self.kept_reserve => Room::Soft,
             _ => Room::Free,
         }
     }
@@ -117,6 +120,24 @@ impl<D: Disk> Log<D> {
         let kept = self.segment_bytes / limits::UNASKED_SHARE;
         let tail = self.segment_bytes.saturating_sub(self.tail_offset + kept);
         tail + spares.ready_count() as u64 * self.segment_bytes
+    }
+
+    /// How many bytes fit before the soft mark: into the segments that the log has, and into those that it can make.
+    pub fn bytes_before_soft_mark(&self) -> impl Future<Output = (u64, u64)> + use<D> {
+        let (free, segment_bytes) = (self.free_bytes(), self.segment_bytes);
+        let is_free = self.room() == Room::Free;
+        let ready = self.spares.state().borrow().ready_count();
+        let needed = FREE_SPARES_MIN + self.kept_reserve;
+        let tail = segment_bytes.saturating_sub(self.tail_offset);
+        let own = tail + ready.saturating_sub(needed) as u64 * segment_bytes;
+        let missing = needed.saturating_sub(ready) as u64;
+        async move {
+            let segments = free.await.unwrap_or(0) / segment_bytes;
+            match is_free {
+                true => (own, segments.saturating_sub(missing) * segment_bytes),
+                false => (0, 0),
+            }
+        }
     }
 
     /// Makes room for head records or a witness. They may be all that is still missing before the oldest segment can be

@@ -1,0 +1,384 @@
+//! Saves one group of a running cluster: a leader has pinned a checkpoint, or does so now, and sends it in pieces.
+
+use super::manifest::SavedGroup;
+use super::nodes::{Nodes, is_deleted};
+use super::pace::{Pace, SHORT_PAUSE, Setback};
+use super::target::{GroupFiles, Target};
+use crate::terminal::Globals;
+use margay_client::operator::{Deadline, OperatorError, PAUSE, Question};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::storage::record;
+use margay_machine::CommandView;
+use margay_types::{GroupId, Index, NodeId, OperationId};
+use margay_wire::Refusal;
+use margay_wire::admin::Keyspace;
+use margay_wire::admin::backup::{
+    BackupAction, BackupAnswer, BackupStep, Blob, HoldAction, HoldAnswer, HoldStage, HoldStep,
+    PinnedState,
+};
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+use xxhash_rust::xxh3::Xxh3;
+
+/// How often a group is begun, and how often all groups are for one moment.
+pub(super) const ATTEMPTS_MAX: usize = 5;
+
+/// How many checkpoints a group may begin before one is pinned. A node without space begins one after the other.
+const CHECKPOINTS_MAX: usize = 5;
+
+/// How often a request is repeated after its connection was lost. The pin may still be there.
+const RECONNECTS_MAX: usize = 3;
+
+/// How long a checkpoint may stand still, at least. It may wait for the encoder, which another group has.
+pub(super) const STANDSTILL_TIME: Duration = Duration::from_secs(60);
+
+pub(super) const DELETED: &str = "it was deleted meanwhile";
+
+pub(super) fn demand_undeleted(globals: &Globals, keyspace: &Keyspace) -> Result<(), Setback> {
+    match is_deleted(globals, keyspace) {
+        true => Err(Setback::Again(DELETED.to_owned())),
+        false => Ok(()),
+    }
+}
+
+/// What a leader has said about the checkpoints that it writes.
+#[derive(Default)]
+struct Checkpoints {
+    begun: usize,
+    /// The bytes of the one that is being written.
+    written: Option<u64>,
+}
+
+impl Checkpoints {
+    /// Takes the bytes in the latest answer. Returns how long to wait from now on, if there is progress.
+    fn follow(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
+        let before = std::mem::replace(&mut self.written, written);
+        let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
+        self.begun += usize::from(is_new);
+        (written != before).then(|| written.map_or(timeout, |_| timeout.max(STANDSTILL_TIME)))
+    }
+}
+
+/// One group on its way into the backup.
+pub(super) struct Saving<'a, 'b> {
+    pub(super) nodes: &'a mut Nodes,
+    pub(super) pace: &'a mut Pace<'b>,
+    /// `None` for group 0.
+    pub(super) keyspace: Option<&'a Keyspace>,
+    pub(super) group: GroupId,
+    pub(super) run: u64,
+}
+
+impl Saving<'_, '_> {
+    /// Saves it at a moment of its own. [`Setback::Again`] says why there is nothing to save: its keyspace is gone, or
+    /// has no state yet.
+    pub(super) fn save(&mut self, target: &Target) -> Result<SavedGroup, Setback> {
+        let mut attempts = 0;
+        loop {
+            let (node, chunks, bytes) = self.pin()?;
+            let files = self.described(node).and_then(|state| match state {
+                Some(state) => self.copy_checked(node, &state, target),
+                None => self
+                    .copy(node, (chunks, bytes), target)
+                    .map(|(files, _)| files),
+            });
+            self.release(node);
+            attempts += 1;
+            match files {
+                Ok(files) => return Ok(target.end_group(files, self.pace)?),
+                Err(Setback::Final(failure)) => return Err(Setback::Final(failure)),
+                Err(Setback::Again(reason)) if attempts == ATTEMPTS_MAX => {
+                    return Err(self.give_up(&reason));
+                }
+                Err(Setback::Again(reason)) => self
+                    .pace
+                    .note(&format!("group {} begins again: {reason}", self.group)),
+            }
+        }
+    }
+
+    /// Saves the checkpoint at `index`, which that node has pinned for this run. [`Setback::Again`] says why it is
+    /// lost.
+    pub(super) fn save_pinned(
+        &mut self,
+        (node, index): (NodeId, Index),
+        target: &Target,
+    ) -> Result<SavedGroup, Setback> {
+        self.pace
+            .begin(format!("{}: waiting for its checkpoint", self.title()), 0);
+        let state = self.described(node)?.filter(|it| it.index == index);
+        let state =
+            state.ok_or_else(|| Setback::Again(format!("node {node} has another checkpoint")))?;
+        let files = self.copy_checked(node, &state, target)?;
+        self.release(node);
+        Ok(target.end_group(files, self.pace)?)
+    }
+
+    /// Otherwise the pin ends by itself.
+    pub(super) fn release(&mut self, node: NodeId) {
+        let _ = self.ask(node, BackupAction::Release);
+    }
+
+    /// Waits until the pin can be read, and returns what the node knows of its state. Older nodes tell nothing.
+    fn described(&mut self, node: NodeId) -> Result<Option<PinnedState>, Setback> {
+        let look = HoldStep::new(self.run, HoldAction::Look, vec![self.group]);
+        let patience = self.nodes.globals.timeout().max(STANDSTILL_TIME);
+        let (mut deadline, mut written) = (Deadline::after(patience), None);
+        while deadline.left().is_some() {
+            let stage = match self.insist(node, &look)? {
+                Ok(HoldAnswer::Stages(stages)) => stages.into_iter().next(),
+                Ok(_) => None,
+                Err(error) if error.refusal() == Some(&Refusal::BadRequest) => return Ok(None),
+                Err(error) => return Err(Setback::Again(error.to_string())),
+            };
+            match stage {
+                Some(HoldStage::Pinned(state)) => return Ok(Some(*state)),
+                Some(HoldStage::Writing { progress })
+                    if written.replace(progress) != Some(progress) =>
+                {
+                    deadline = Deadline::after(patience);
+                }
+                Some(HoldStage::Writing { .. }) => {}
+                Some(HoldStage::Lost(reason)) => return Err(Setback::Again(reason)),
+                _ => return Err(Setback::Again(format!("node {node} has the group no more"))),
+            }
+            self.pace.wait(SHORT_PAUSE)?;
+        }
+        Err(Setback::Again(format!(
+            "the checkpoint of node {node} makes no progress"
+        )))
+    }
+
+    /// Copies a state, and compares what has arrived with what the node has encoded.
+    fn copy_checked(
+        &mut self,
+        node: NodeId,
+        state: &PinnedState,
+        target: &Target,
+    ) -> Result<GroupFiles, Setback> {
+        let bytes = state.bytes.saturating_add(state.kept_bytes);
+        let (mut files, arrived) = self.copy(node, (state.chunks, bytes), target)?;
+        if arrived != (state.bytes, state.hash) {
+            return Err(Setback::Again(format!(
+                "the state that has arrived is not the one that node {node} has encoded"
+            )));
+        }
+        (files.state_hash, files.history) = (Some(state.hash), Some(state.history.clone()));
+        Ok(files)
+    }
+
+    /// Begins a run: finds the leader, and waits for its checkpoint. Returns the node, the number of chunks, and the
+    /// size. [`Setback::Again`] is as for [`Self::save`].
+    pub(super) fn pin(&mut self) -> Result<(NodeId, u32, u64), Setback> {
+        self.run = RandomState::new().hash_one(self.group);
+        let title = self.title();
+        self.pace
+            .begin(format!("{title}: waiting for a checkpoint"), 0);
+        let timeout = self.nodes.globals.timeout();
+        let (mut deadline, mut reason) = (Deadline::after(timeout), None);
+        let mut members = self.nodes.members(self.group).into_iter().peekable();
+        let (mut checkpoints, mut empty) = (Checkpoints::default(), BTreeSet::new());
+        while deadline.left().is_some() {
+            let Some(node) = members.peek().copied() else {
+                self.pace.wait(PAUSE)?;
+                self.nodes.refresh();
+                members = self.nodes.members(self.group).into_iter().peekable();
+                empty.clear();
+                if members.peek().is_none() {
+                    self.demand_undeleted()?;
+                }
+                continue;
+            };
+            let answer = self.ask(node, BackupAction::Pin);
+            let written = if let Ok(BackupAnswer::Writing { bytes }) = &answer {
+                Some(*bytes)
+            } else {
+                None
+            };
+            deadline = checkpoints
+                .follow(written, timeout)
+                .map_or(deadline, Deadline::after);
+            match answer {
+                _ if checkpoints.begun > CHECKPOINTS_MAX => {
+                    return Err(self.give_up(&format!("node {node} cannot finish a checkpoint")));
+                }
+                Ok(BackupAnswer::Pinned { chunks, bytes }) => return Ok((node, chunks, bytes)),
+                Ok(BackupAnswer::Writing { .. }) => {
+                    reason = Some(format!("the checkpoint of node {node} makes no progress"));
+                }
+                Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::SHORT_OF_SPACE => {
+                    return Err(self.give_up(&format!("node {node} is {why} for a checkpoint")));
+                }
+                // One member without a state may only be behind the others.
+                Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::BEING_RESTORED => {
+                    empty.insert(node);
+                    if 2 * empty.len() > self.nodes.members(self.group).len() {
+                        return Err(Setback::Again(why));
+                    }
+                    members.next();
+                }
+                Err(error) if matches!(error.refusal(), Some(Refusal::NotReady { .. })) => {
+                    reason = Some(format!(
+                        "its leader, node {node}, has taken no checkpoint in time"
+                    ));
+                }
+                Err(error) if matches!(error.refusal(), Some(Refusal::NotLeader { .. })) => {
+                    _ = members.next()
+                }
+                other => {
+                    reason = Some(in_words(other));
+                    members.next();
+                }
+            }
+            self.pace.wait(SHORT_PAUSE)?;
+        }
+        Err(self.give_up(reason.as_deref().unwrap_or("it has no leader")))
+    }
+
+    /// Also returns the size and the hash of the state.
+    fn copy(
+        &mut self,
+        node: NodeId,
+        (chunks, bytes): (u32, u64),
+        target: &Target,
+    ) -> Result<(GroupFiles, (u64, u128)), Setback> {
+        self.pace.begin(self.title(), bytes);
+        let mut files = target.begin_group(self.group)?;
+        let (mut state_bytes, mut hash) = (0, Xxh3::new());
+        for number in 0..chunks {
+            let piece = self.piece(node, BackupAction::Chunk(number))?;
+            state_bytes += piece.bytes().len() as u64;
+            hash.update(piece.bytes());
+            files.state.write(piece.bytes())?;
+        }
+        let (mut operation, mut index) = (OperationId::new(0), Index::ZERO);
+        loop {
+            let piece = self.piece(node, BackupAction::Entries(operation, index))?;
+            let Some(last) = record::records(piece.bytes()).last() else {
+                return Ok((files, (state_bytes, hash.digest128())));
+            };
+            let last = last.ok().and_then(|it| {
+                Some((
+                    CommandView::decode(it.payload()).ok()?.operation,
+                    it.index(),
+                ))
+            });
+            (operation, index) =
+                last.ok_or_else(|| Setback::Again("a kept entry is damaged".to_owned()))?;
+            files.kept.write(piece.bytes())?;
+        }
+    }
+
+    fn piece(&mut self, node: NodeId, action: BackupAction) -> Result<Blob, Setback> {
+        match self.insist(node, &BackupStep::new(self.group, self.run, action))? {
+            Ok(BackupAnswer::Piece(piece)) => {
+                self.pace.transfer(piece.bytes().len())?;
+                Ok(piece)
+            }
+            other => Err(Setback::Again(in_words(other))),
+        }
+    }
+
+    /// Asks again while the node is busy, and a few times if the connection is lost.
+    fn insist<Q: Question>(
+        &mut self,
+        node: NodeId,
+        question: &Q,
+    ) -> Result<Result<Q::Answer, OperatorError>, Failure> {
+        let (deadline, mut reconnects) = (Deadline::after(self.nodes.globals.timeout()), 0);
+        loop {
+            match self.nodes.ask(node, question) {
+                Err(OperatorError::NotReached { .. }) if reconnects < RECONNECTS_MAX => {
+                    reconnects += 1
+                }
+                Err(error)
+                    if error.refusal().is_some_and(Refusal::is_transient)
+                        && deadline.left().is_some() => {}
+                answer => return Ok(answer),
+            }
+            self.pace.wait(SHORT_PAUSE)?;
+        }
+    }
+
+    fn ask(&mut self, node: NodeId, action: BackupAction) -> Result<BackupAnswer, OperatorError> {
+        self.nodes
+            .ask(node, &BackupStep::new(self.group, self.run, action))
+    }
+
+    fn title(&self) -> String {
+        let keyspace = self
+            .keyspace
+            .map_or("the list of keyspaces", |it| it.name.as_str());
+        format!("{keyspace}, group {}", self.group)
+    }
+
+    fn demand_undeleted(&self) -> Result<(), Setback> {
+        self.keyspace
+            .map_or(Ok(()), |it| demand_undeleted(&self.nodes.globals, it))
+    }
+
+    /// The group cannot be saved. That ends the backup, unless its keyspace is gone.
+    fn give_up(&self, reason: &str) -> Setback {
+        self.demand_undeleted()
+            .err()
+            .unwrap_or_else(|| Setback::Final(self.not_taken(reason)))
+    }
+
+    pub(super) fn not_taken(&self, reason: &str) -> Failure {
+        let mut failure = Failure::new(Code::BackupNotTaken)
+            .remedy("margay health   shows what the group waits for; then repeat the command,");
+        if let Some(keyspace) = self.keyspace {
+            failure = failure
+                .with("keyspace", &keyspace.name)
+                .remedy("or name the other keyspaces with --keyspace,");
+        }
+        failure
+            .with("group", self.group)
+            .with("reason", reason)
+            .remedy("or stop a node that has the group, and save its files with --data")
+    }
+}
+
+/// Why an answer is not the one that was asked for.
+fn in_words(answer: Result<BackupAnswer, OperatorError>) -> String {
+    match answer {
+        Ok(BackupAnswer::Ended(reason)) => reason,
+        Ok(_) => "a node has answered another question".to_owned(),
+        Err(OperatorError::Refused {
+            address,
+            refusal: Refusal::BadRequest,
+        }) => {
+            format!(
+                "{address} runs a version without backups: upgrade it, or stop it and use --data"
+            )
+        }
+        Err(error) => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_checkpoint_that_moves_is_given_more_time() {
+        let (mut checkpoints, timeout) = (Checkpoints::default(), Duration::from_secs(1));
+        let answers = [
+            None,
+            Some(0),
+            Some(0),
+            Some(9),
+            Some(9),
+            Some(0),
+            None,
+            None,
+        ];
+        let long = Some(STANDSTILL_TIME);
+        assert_eq!(
+            answers.map(|it| checkpoints.follow(it, timeout)),
+            [None, long, None, long, None, long, Some(timeout), None]
+        );
+        assert_eq!(checkpoints.begun, 2);
+    }
+}

@@ -1,0 +1,78 @@
+//! Checks that a backup which claims one moment had one: an instant at which the committed log of each of its groups
+//! ended at the pinned entry.
+//!
+//! An entry counts as committed from the step in which any replica knows that it is.
+
+use crate::checkers::agreement::Agreement;
+use margay_types::{GroupId, Index};
+use std::collections::BTreeMap;
+
+/// When the commit index of each group has moved.
+#[derive(Debug, Default)]
+pub(crate) struct Moments {
+    step: u64,
+    /// For each commit index that a group had, the step in which it got it.
+    reached: BTreeMap<GroupId, BTreeMap<Index, u64>>,
+}
+
+impl Moments {
+    /// Called after each step.
+    pub(crate) fn look(&mut self, agreement: &Agreement) {
+        self.step += 1;
+        for (group, agreed) in &agreement.groups {
+            let reached = self.reached.entry(*group).or_default();
+            reached.entry(agreed.commit_index()).or_insert(self.step);
+        }
+    }
+
+    /// Judges the pinned entries of a backup whose holds were all called unbroken.
+    pub(crate) fn judge(&self, pins: &BTreeMap<GroupId, Index>) -> Result<(), String> {
+        let step_at = |group: &GroupId, index: Index| {
+            let first = self
+                .reached
+                .get(group)
+                .and_then(|it| it.range(index..).next());
+            first.map_or(u64::MAX, |(_, step)| *step)
+        };
+        let last_in = pins
+            .iter()
+            .map(|(group, index)| (step_at(group, *index), group))
+            .max();
+        let first_out = pins
+            .iter()
+            .map(|(group, index)| (step_at(group, index.next()), group))
+            .min();
+        match last_in.zip(first_out) {
+            Some(((begun, late), (ended, early))) if ended <= begun => Err(format!(
+                "a backup claims one moment, but group {early} went past its pin \
+                 before group {late} reached its own: {pins:?}"
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::Term;
+
+    #[test]
+    fn only_entries_that_ended_their_logs_at_the_same_time_are_a_moment() {
+        let (mut moments, mut agreement) = (Moments::default(), Agreement::default());
+        for (group, index) in [(1, 1), (2, 1), (1, 2), (2, 2)] {
+            let agreed = agreement.groups.entry(GroupId::new(group)).or_default();
+            agreed.committed.insert(Index::new(index), Term::new(1));
+            moments.look(&agreement);
+        }
+        let is_moment = |(one, two)| {
+            let pins =
+                [(1, one), (2, two)].map(|(group, at)| (GroupId::new(group), Index::new(at)));
+            moments.judge(&pins.into()).is_ok()
+        };
+        assert_eq!(
+            [(1, 1), (2, 1), (2, 2), (1, 2), (2, 3)].map(is_moment),
+            [true, true, true, false, false]
+        );
+    }
+}

@@ -1,5 +1,6 @@
 """Scenes in which nodes lose their data for good."""
 
+import itertools
 import re
 import time
 
@@ -52,10 +53,16 @@ def lose_majority(stage: Stage) -> None:
     # The only survivor must not have left.
     with operators(stage, but=("join", "leave") if len(hosts.members) - len(lost) < 2 else ("join",)):
         stage.nap(0.5, 2)
+        if draw.random() < 0.6:
+            # Otherwise the survivors nearly always have every write.
+            for node, survivor in itertools.product(lost, [it for it in hosts.members if it not in lost]):
+                hosts.cut(node, survivor)
+            stage.nap(1, 2)
         for node in lost:
             hosts.stop(node)
             hosts.members.remove(node)
         stage.ledger.excuses = Excuses(healthy, lost=time.monotonic())
+        hosts.mend()
     numbers = [rows[it.address]["node"] for it in lost]
     recover(stage, numbers)
     hosts.delete_keyspace("restored")

@@ -17,6 +17,7 @@ use margay_simulation::booting::write_blank;
 use margay_types::{
     ClientId, GroupId, Incarnation, NodeId, ProcessLife, SequenceNumber, SessionId, ShardId,
 };
+use margay_wire::Checksums;
 use margay_wire::Splitter;
 use margay_wire::admin::{
     self, Bootstrap, Durability, IoSettings, KeyspaceCreate, Request, write_request,
@@ -194,6 +195,7 @@ impl Cluster {
             node.turn(self.now_ns, is_tick);
             let wires = node.wires.clone();
             let mut put = wires.0.borrow_mut();
+            Checksums::default().add(&mut put.clients);
             for frame in Splitter::default().split(&put.clients) {
                 let frame = frame.expect("a shard writes good frames");
                 let response = client::response(frame.body).expect("a good answer");
@@ -394,12 +396,14 @@ impl Node {
             self.shard.on_written(token, Ok(bytes));
         }
         for (from, bytes) in self.from_peers.iter_mut().enumerate() {
+            Checksums::default().add(bytes);
             for frame in Splitter::default().split_any(bytes) {
                 let frame = frame.expect("a shard writes good frames");
                 self.shard.on_peer_frame(peer(from), &frame);
             }
             bytes.clear();
         }
+        Checksums::default().add(&mut self.from_clients);
         for frame in Splitter::default().split(&self.from_clients) {
             let frame = frame.expect("clients write good frames");
             self.shard.on_client_frame(CONNECTION, &frame);

@@ -4,6 +4,7 @@ use margay_engine::storage::record::{self, RecordFields, RecordKind};
 use margay_machine::{CommandHeader, CommandView};
 use margay_raft::{AppendEntries, EntryKind, Position, Round};
 use margay_types::{GroupId, Index, OperationId, ReplicaNumber, SequenceNumber, SessionId, Term};
+use margay_wire::Checksums;
 use margay_wire::Splitter;
 use margay_wire::client::{Attachment, Command, command};
 use margay_wire::peer::{AppendHead, Envelope, append};
@@ -30,6 +31,7 @@ pub(crate) fn commands() -> Vec<u8> {
         }
         .write(&mut out, number);
     }
+    Checksums::default().add(&mut out);
     out
 }
 
@@ -64,6 +66,7 @@ pub(crate) fn appended() -> Vec<u8> {
     let mut out = Vec::new();
     AppendHead::new(envelope, &entries).write(&mut out, records.len());
     out.extend_from_slice(&records);
+    Checksums::default().add(&mut out);
     out
 }
 

@@ -1,4 +1,4 @@
-//! CRC-32C of frame headers and records.
+//! CRC-32C of frames and records.
 //!
 //! Most of these are short. The library first cuts its input into aligned parts for three parallel streams, which takes
 //! more instructions than the checksum of a few hundred bytes. So short inputs go to the processor directly.
@@ -29,23 +29,40 @@ const PARALLEL_BYTES_MIN: usize = 768;
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "sse4.2")]
 fn in_one_stream(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
-    use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u32, _mm_crc32_u64};
+    use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u16, _mm_crc32_u32, _mm_crc32_u64};
 
-    let (words, mut rest) = bytes.as_ref().as_chunks();
-    let mut wide = u64::from(!before);
-    for word in words {
-        wide = _mm_crc32_u64(wide, u64::from_le_bytes(*word));
+    let add = |sum: u64, bytes: &[u8]| {
+        let words = bytes.as_chunks().0.iter();
+        words.fold(sum, |sum, word| {
+            _mm_crc32_u64(sum, u64::from_le_bytes(*word))
+        })
+    };
+    // One step for each bit of the length: a loop over words would spend more on counting than on summing.
+    let (lines, mut rest) = bytes.as_ref().as_chunks::<64>();
+    let mut wide = lines
+        .iter()
+        .fold(u64::from(!before), |sum, line| add(sum, line));
+    if let Some((part, behind)) = rest.split_first_chunk::<32>() {
+        (wide, rest) = (add(wide, part), behind);
+    }
+    if let Some((part, behind)) = rest.split_first_chunk::<16>() {
+        (wide, rest) = (add(wide, part), behind);
+    }
+    if let Some((part, behind)) = rest.split_first_chunk::<8>() {
+        (wide, rest) = (add(wide, part), behind);
     }
     #[expect(clippy::cast_possible_truncation, reason = "the upper half is zero")]
     let mut sum = wide as u32;
-    if let Some((half, behind)) = rest.split_first_chunk() {
-        sum = _mm_crc32_u32(sum, u32::from_le_bytes(*half));
-        rest = behind;
+    if rest.is_empty() {
+        return !sum;
     }
-    for byte in rest {
-        sum = _mm_crc32_u8(sum, *byte);
+    if let Some((part, behind)) = rest.split_first_chunk() {
+        (sum, rest) = (_mm_crc32_u32(sum, u32::from_le_bytes(*part)), behind);
     }
-    !sum
+    if let Some((part, behind)) = rest.split_first_chunk() {
+        (sum, rest) = (_mm_crc32_u16(sum, u16::from_le_bytes(*part)), behind);
+    }
+    !rest.first().map_or(sum, |byte| _mm_crc32_u8(sum, *byte))
 }
 
 #[cfg(test)]

@@ -301,6 +301,21 @@ mutants! {
     /// A frame hops to a shard that did not give its attachment out.
     /// Noticed by its seed.
     AttachmentHomeWrong = "attachment-home-wrong",
+    /// The checksum of a frame's body is not compared.
+    /// Test: `a_flipped_bit_in_a_body_ends_the_frames`.
+    BodyUnchecked = "body-unchecked",
+    /// A copy of a node takes the place of the original, although the link to that one answers.
+    /// Test: `a_twin_is_refused_while_the_original_answers`.
+    TwinAdmitted = "twin-admitted",
+    /// A leader that holds for a backup appends a command.
+    /// Test: `a_leader_that_holds_appends_nothing`.
+    HoldLetsEntryThrough = "hold-lets-entry-through",
+    /// A leader calls its hold unbroken without asking whether it still leads.
+    /// Test: `a_leader_that_was_replaced_does_not_call_its_hold_unbroken`.
+    HoldWithoutRound = "hold-without-round",
+    /// A voter that forgot what it had acknowledged counts when the effect of a failure is judged.
+    /// Test: `a_voter_that_has_forgotten_counts_for_nothing`.
+    ForgetfulVoterCounted = "forgetful-voter-counted",
     // The client.
     /// A client acknowledges outputs that it has not received.
     /// Noticed by its seed.

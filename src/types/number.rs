@@ -100,8 +100,10 @@ impl Rules {
     pub const RESTORING: Self = Self::new(9);
     /// The first rules by which principals have roles and own sessions, and group 0 keeps an audit.
     pub const ACCESS: Self = Self::new(10);
+    /// The first rules by which frames have checksums, moves of nodes are counted, and leaders hold for a backup.
+    pub const TRUST: Self = Self::new(11);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::ACCESS;
+    pub const NEWEST: Self = Self::TRUST;
 }
 
 number! {

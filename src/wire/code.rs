@@ -172,6 +172,10 @@ codes! {
         NotANode = 409, "TLS: the certificate is not that of a node of this cluster";
         /// The certificate of a peer does not name the host that the cluster has for it.
         WrongHost = 410, "TLS: the certificate does not name the host that the cluster has for its node";
+        /// Another process with the sender's data directory is connected, and still answers.
+        TwinConnected = 411, "another process of this node is connected";
+        /// `node move` has put a copy of the sender's data directory in its place.
+        MovedAway = 412, "the node was moved to another data directory";
         /// Lets the tests of this crate take the way of an added code.
         #[cfg(test)]
         Example = 499, "an example";

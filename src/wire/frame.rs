@@ -1,13 +1,13 @@
 //! Frames: the header before every body, and how frames are written.
 //!
 //! ```text
-//!   0        4      6       8           16        20      24
-//!   │ length │ kind │ flags │  request  │ crc32c  │ zero  │ body ...
+//!   0        4      6       8           16             20           24
+//!   │ length │ kind │ flags │  request  │ header's sum │ body's sum │ body ...
 //! ```
 //!
-//! `length` is the length of the whole frame. The client chooses `request`, and the answer repeats it. The checksum
-//! covers the 16 bytes before it; records in a body have their own. The module `splitter` splits received bytes into
-//! frames.
+//! `length` is the length of the whole frame. The client chooses `request`, and the answer repeats it. Both sums are
+//! CRC-32C. The first covers the 16 bytes before it. The second is zero, unless bit 0 of the flags is set: the module
+//! `checksums` adds both to frames that are written. The module `splitter` splits received bytes into frames.
 
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -32,7 +32,7 @@ pub(crate) struct Header {
     pub(crate) flags: U16,
     pub(crate) request: U64,
     pub(crate) crc: U32,
-    pub(crate) zero: U32,
+    pub(crate) body_crc: U32,
 }
 
 impl Header {
@@ -64,7 +64,7 @@ pub fn header(kind: impl Into<AnyKind>, request: u64, body_bytes: usize) -> [u8;
         flags: U16::ZERO,
         request: U64::new(request),
         crc: U32::ZERO,
-        zero: U32::ZERO,
+        body_crc: U32::ZERO,
     };
     header.crc = U32::new(header.checksum());
     zerocopy::transmute!(header)
@@ -135,7 +135,7 @@ pub(crate) fn close(out: &mut [u8], start: usize, kind: AnyKind, request: u64) {
 pub struct Frame<'a, K = FrameKind> {
     /// The kind of the body.
     pub kind: K,
-    /// Zero in this version.
+    /// Always zero: the splitter has acted on the flags.
     pub flags: u16,
     /// The asker's number for it.
     pub request: u64,

@@ -3,8 +3,8 @@
 //! ```text
 //!   0        8          12     13     14        16           32        48          64
 //!   │ magic  │ min max  │ kind │ zero │ refusal │ cluster id │ sender  │ receiver  │
-//!   64       72            74         76            78     80              84     92    96
-//!   │ life   │ from shard  │ to shard │ shard count │ zero │ largest frame │ zero │ crc │
+//!   64       72            74         76            78     80              84           88     92    96
+//!   │ life   │ from shard  │ to shard │ shard count │ zero │ largest frame │ move count │ zero │ crc │
 //! ```
 //!
 //! Identities of zero mean *not known* (cluster, sender) or *any* (receiver). The answer has the same layout. If it
@@ -115,7 +115,8 @@ struct Layout {
     shard_count: U16,
     zero_after_count: U16,
     frame_bytes_max: U32,
-    zero: [u8; 8],
+    move_count: U32,
+    zero: U32,
     crc: U32,
 }
 
@@ -157,6 +158,12 @@ impl Hello {
     /// The same with `refusal` in the place of the field, which cannot hold an added code.
     #[must_use]
     pub fn encode_with(&self, refusal: Option<AnyCode>) -> [u8; HELLO_BYTES] {
+        self.encode_moved(refusal, 0)
+    }
+
+    /// The same for a node whose data directory has confirmed this many moves.
+    #[must_use]
+    pub fn encode_moved(&self, refusal: Option<AnyCode>, move_count: u32) -> [u8; HELLO_BYTES] {
         let mut layout = Layout {
             magic: MAGIC,
             protocol_min: U16::new(self.protocol_min),
@@ -173,7 +180,8 @@ impl Hello {
             shard_count: U16::new(self.shard_count),
             zero_after_count: U16::ZERO,
             frame_bytes_max: U32::new(self.frame_bytes_max),
-            zero: [0; 8],
+            move_count: U32::new(move_count),
+            zero: U32::ZERO,
             crc: U32::ZERO,
         };
         layout.crc = U32::new(layout.checksum());
@@ -186,18 +194,23 @@ impl Hello {
     /// If the bytes have another format, are damaged, or contain a number that this version does not know.
     pub fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Self, WireError> {
         let layout: &Layout = layout::exactly(WHAT, bytes)?;
-        let [name @ .., high, low] = layout.magic;
-        if !MAGIC.starts_with(&name) {
-            return Err(WireError::NotThisFormat { what: WHAT });
-        }
-        if layout.magic != MAGIC {
+        let (stored, computed) = (layout.crc.get(), layout.checksum());
+        // A hello whose magic was damaged is not that of a stranger, or of another version.
+        let mended = Layout {
+            magic: MAGIC,
+            ..*layout
+        };
+        if layout.magic != MAGIC && mended.checksum() != stored {
+            let [name @ .., high, low] = layout.magic;
             let version = u16::from_be_bytes([high, low]);
-            return Err(WireError::OtherVersion {
-                what: WHAT,
-                version,
+            return Err(match MAGIC.starts_with(&name) {
+                true => WireError::OtherVersion {
+                    what: WHAT,
+                    version,
+                },
+                false => WireError::NotThisFormat { what: WHAT },
             });
         }
-        let (stored, computed) = (layout.crc.get(), layout.checksum());
         if stored != computed {
             return Err(WireError::BadChecksum {
                 what: WHAT,
@@ -231,6 +244,13 @@ impl Hello {
     pub fn exact_refusal(bytes: &[u8; HELLO_BYTES]) -> Option<AnyCode> {
         let layout: &Layout = zerocopy::transmute_ref!(bytes);
         AnyCode::from_number(layout.refusal.get()).filter(|code| *code != AnyCode::Done)
+    }
+
+    /// The moves that the sender's data directory has confirmed, in a hello that [`Self::decode`] accepts.
+    #[must_use]
+    pub fn move_count(bytes: &[u8; HELLO_BYTES]) -> u32 {
+        let layout: &Layout = zerocopy::transmute_ref!(bytes);
+        layout.move_count.get()
     }
 
     /// The protocol that both sides speak, if there is one: the newest in common.
@@ -313,7 +333,11 @@ mod tests {
         for bit in 0..HELLO_BYTES * 8 {
             let mut bytes = good;
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(Hello::decode(&bytes).is_err(), "bit {bit} went unnoticed");
+            let read = Hello::decode(&bytes);
+            assert!(
+                matches!(read, Err(WireError::BadChecksum { .. })),
+                "bit {bit}: {read:?}"
+            );
         }
     }
 
@@ -335,6 +359,7 @@ mod tests {
     fn another_version_of_the_hello_is_told_from_what_is_not_ours() {
         let mut bytes = hello().encode();
         bytes[6..8].copy_from_slice(&[1, 2]);
+        bytes[HELLO_BYTES - 1] ^= 1;
         let other = WireError::OtherVersion {
             what: WHAT,
             version: 0x0102,

@@ -242,6 +242,12 @@ kinds! {
         Security = 0x0443, Operator;
         /// Records for the audit (`admin::audit::AuditAppend`). Since rules version 10.
         PeerAudit = 0x011C, Peer;
+        /// Counts the moves of data directories (`admin::MovesConfirm`). Since protocol 11.
+        MovesConfirm = 0x0444, Operator;
+        /// Whom a node hears, and its joint configurations (`admin::QuorumsRequest`). Since protocol 11.
+        Quorums = 0x0445, Operator;
+        /// A step of a backup of one moment (`admin::backup::HoldStep`). Since protocol 11.
+        HoldStep = 0x0446, Operator;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -4,7 +4,7 @@
 //!   connection   hello (96 bytes, both ways)   frame   frame   frame ...
 //!                                                │
 //!              ┌─────────────────────────────────┴───────────────────────────┐
-//!   frame      │ length · kind · flags · request · crc32c · zero │   body     │
+//!   frame      │ length · kind · flags · request · two checksums │   body     │
 //!              └──────────────────── 24 bytes ──────────────────┴────────────┘
 //!   bodies     peer      one append, or many small messages of many groups
 //!              client    open, attach, command, query, keep-alive, close, map; response, event
@@ -51,6 +51,7 @@
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 
 pub mod admin;
+pub mod checksums;
 pub mod client;
 pub mod code;
 pub mod error;
@@ -64,6 +65,7 @@ pub mod refusal;
 pub mod splitter;
 pub mod vanishing;
 
+pub use checksums::Checksums;
 pub use code::{AnyCode, Code};
 pub use error::WireError;
 pub use frame::{AnyFrame, AnyKind, FRAME_BYTES_MAX, Frame, FrameKind, FrameWriter};

@@ -10,18 +10,21 @@
 //!
 //! Invariants:
 //! * Length, kind and checksum are checked before any byte of the body is stored.
+//! * No frame is lent whose body differs from its checksum.
 //! * The buffer grows with the received bytes, not with the length in a header, unless the sender is trusted.
 //! * After a [`FrameError`] there are no more frames, because the start of the next one is unknown.
 
+use crate::checksums::{HAS_CHECKSUM, covered_bytes};
 use crate::frame::{AnyKind, FRAME_BYTES_MAX, Frame, FrameKind, HEADER_BYTES, Header};
+use margay_types::checksum::crc32c;
+use margay_types::mutant::{self, Mutant};
 use thiserror::Error;
 use zerocopy::FromBytes;
-use zerocopy::little_endian::{U16, U32};
 
 /// A buffer larger than this is given back once its frame was taken.
 const KEPT_BYTES_MAX: usize = 64 << 10;
 
-/// What is wrong with a frame's header.
+/// What is wrong with a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FrameFault {
     /// The length does not even cover the header, or is above the limit.
@@ -38,8 +41,8 @@ pub enum FrameFault {
         /// What stands there.
         kind: u16,
     },
-    /// The header was damaged, or is none.
-    #[error("header checksum mismatch: stored {stored:08x}, computed {computed:08x}")]
+    /// The frame was damaged, or is none.
+    #[error("checksum mismatch: stored {stored:08x}, computed {computed:08x}")]
     BadChecksum {
         /// What stands there.
         stored: u32,
@@ -67,9 +70,14 @@ struct Checked<K> {
     length: usize,
     kind: K,
     request: u64,
+    /// The checksum of the body, if there is one.
+    body_crc: Option<u32>,
+    /// The bytes of the body that it covers.
+    covered_bytes: usize,
 }
 
 impl<K: TryFrom<u16>> Checked<K> {
+    #[inline(always)]
     fn new(header: &Header, max: usize) -> Result<Self, FrameFault> {
         let computed = header.checksum();
         if header.crc.get() != computed {
@@ -84,25 +92,36 @@ impl<K: TryFrom<u16>> Checked<K> {
         if !(HEADER_BYTES..=max).contains(&size_bytes) {
             return Err(bad_length);
         }
-        if header.flags != U16::ZERO || header.zero != U32::ZERO {
-            return Err(FrameFault::Reserved);
-        }
+        let body_crc = match (header.flags.get(), header.body_crc.get()) {
+            (HAS_CHECKSUM, crc) => Some(crc),
+            (0, 0) => None,
+            _ => return Err(FrameFault::Reserved),
+        };
         let number = header.kind.get();
         let kind = K::try_from(number).map_err(|_| FrameFault::UnknownKind { kind: number })?;
         Ok(Self {
             length: size_bytes,
             kind,
             request: header.request.get(),
+            body_crc,
+            covered_bytes: covered_bytes(header, size_bytes - HEADER_BYTES),
         })
     }
 
-    fn frame(self, body: &[u8]) -> Frame<'_, K> {
-        Frame {
+    #[inline(always)]
+    fn frame(self, body: &[u8]) -> Result<Frame<'_, K>, FrameFault> {
+        if let Some(stored) = self.body_crc {
+            let computed = crc32c(body.get(..self.covered_bytes).unwrap_or(body));
+            if stored != computed && !mutant::is(Mutant::BodyUnchecked) {
+                return Err(FrameFault::BadChecksum { stored, computed });
+            }
+        }
+        Ok(Frame {
             kind: self.kind,
             flags: 0,
             request: self.request,
             body,
-        }
+        })
     }
 }
 
@@ -243,9 +262,16 @@ pub struct Frames<'a, K = FrameKind> {
 }
 
 impl<'a, K: TryFrom<u16>> Frames<'a, K> {
-    fn take_whole(&mut self, checked: Checked<K>, bytes: &'a [u8]) -> Frame<'a, K> {
+    #[inline(always)]
+    fn take_whole(
+        &mut self,
+        checked: Checked<K>,
+        bytes: &'a [u8],
+    ) -> Result<Frame<'a, K>, FrameError> {
+        let at = *self.at;
         *self.at += checked.length as u64;
-        checked.frame(bytes.get(HEADER_BYTES..).unwrap_or_default())
+        let frame = checked.frame(bytes.get(HEADER_BYTES..).unwrap_or_default());
+        frame.map_err(|fault| self.break_off(FrameError { at, fault }))
     }
 
     fn break_off(&mut self, error: FrameError) -> FrameError {
@@ -265,7 +291,7 @@ impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
             return None;
         }
         match self.first.take() {
-            Some(Ok((checked, bytes))) => return Some(Ok(self.take_whole(checked, bytes))),
+            Some(Ok((checked, bytes))) => return Some(self.take_whole(checked, bytes)),
             Some(Err(error)) => return Some(Err(self.break_off(error))),
             None => {}
         }
@@ -289,7 +315,7 @@ impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
             return None;
         };
         self.rest = behind;
-        Some(Ok(self.take_whole(checked, bytes)))
+        Some(self.take_whole(checked, bytes))
     }
 }
 

@@ -84,7 +84,7 @@ fn an_unknown_kind_and_reserved_bits_are_refused() {
         fault_of(&forged(4, &[0xff, 0xff])).fault,
         FrameFault::UnknownKind { kind: 0xffff }
     );
-    assert_eq!(fault_of(&forged(6, &[1, 0])).fault, FrameFault::Reserved);
+    assert_eq!(fault_of(&forged(6, &[2, 0])).fault, FrameFault::Reserved);
     assert_eq!(
         fault_of(&forged(20, &[1, 0, 0, 0])).fault,
         FrameFault::Reserved

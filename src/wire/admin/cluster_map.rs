@@ -14,7 +14,7 @@ use super::slots::KeyspaceSlots;
 use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};
 use crate::layout;
-use margay_types::Rules;
+use margay_types::{History, Rules};
 
 const ANSWER: &str = "operator answer";
 
@@ -74,6 +74,10 @@ fields! {
     slots: Vec<KeyspaceSlots> = Rules::SLOTS;
     /// Whether the node has answered without word from a quorum of group 0. Then the map may be of any age.
     is_unconfirmed: bool = Rules::MEMBERS;
+    /// The recoveries of group 0 that the map has passed. A later history outranks a greater version.
+    history: Option<History> = Rules::TRUST;
+    /// Whether the node lacks a connection to another one. Then a recovery may have given it up without its knowledge.
+    misses_nodes: bool = Rules::TRUST;
 }
 
 /// A request for the map: how many fields of [`ClusterMap`] shall follow the [`Map`].

@@ -3,6 +3,7 @@
 //! The files exist once the nodes differ from those of the genesis. They are a copy: a node that has lost both gets the
 //! table back from group 0 or from a peer.
 
+use super::moves::MoveCounts;
 use super::node_table::{NodeAddress, NodeEnd, NodeRow, NodeTable};
 use margay_types::{Ballot, Incarnation};
 use serde::{Deserialize, Serialize};
@@ -20,13 +21,31 @@ pub struct KeptNodes {
     pub former: Vec<NodeRow>,
     /// Addresses from an operator that the table does not have yet.
     pub addresses: Vec<NodeAddress>,
+    /// The moves that data directories have confirmed. They follow the other fields, if there are any.
+    #[serde(skip)]
+    pub moves: MoveCounts,
 }
 
 impl KeptNodes {
     /// Reads the body of a copy. `None` if it does not decode.
     #[must_use]
     pub fn decode(body: &[u8]) -> Option<Self> {
-        postcard::from_bytes(body).ok()
+        let (kept, behind): (Self, _) = postcard::take_from_bytes(body).ok()?;
+        let moves = postcard::from_bytes(behind).unwrap_or_default();
+        Some(Self { moves, ..kept })
+    }
+
+    /// The body of a copy.
+    ///
+    /// # Panics
+    /// Never: the fields are plain data.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let body = match self.moves.is_empty() {
+            true => postcard::to_allocvec(self),
+            false => postcard::to_allocvec(&(self, &self.moves)),
+        };
+        body.expect("plain data is encoded")
     }
 
     /// Why a data directory is gone, if it is.

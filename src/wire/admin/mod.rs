@@ -25,11 +25,13 @@ mod keyspace;
 mod losses;
 mod map;
 mod members;
+mod moves;
 mod node;
 mod node_requests;
 mod node_table;
 pub mod placement;
 mod places;
+mod quorums;
 mod recovery;
 mod requests;
 pub mod security;
@@ -64,6 +66,7 @@ pub use keyspace::{
 pub use losses::GroupAcknowledge;
 pub use map::{LeaderHint, Map, MapGroup, MapNode, MapRequest};
 pub use members::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
+pub use moves::{ConfirmedMove, MoveCounts, MovesConfirm};
 pub use node::{Bootstrap, BootstrapAnswer, Formation, NodeInfo, NodeInfoRequest};
 pub use node_requests::{
     AddressesSet, KnownNodes, KnownNodesRequest, NodeChangeAnswer, NodeChangeRequest, NodeChanged,
@@ -72,6 +75,7 @@ pub use node_table::{
     CLUSTER_NODES_MAX, NodeAddress, NodeChange, NodeEnd, NodeRefusal, NodeRow, NodeState, NodeTable,
 };
 pub use places::{NodeReplace, NodeReplaced, Welcome};
+pub use quorums::{JointVoters, QuorumsReport, QuorumsRequest};
 pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
 #[cfg(test)]
 pub use requests::Example;

@@ -6,7 +6,8 @@
 use super::access::{AccessChange, AccessChanged, AccessListRequest, AccessTable};
 use super::audit::{AuditPage, AuditRequest};
 use super::backup::{
-    BackupAnswer, BackupStep, KeyspaceRestore, KeyspaceRestored, RestoreStage, RestoreStep,
+    BackupAnswer, BackupStep, HoldAnswer, HoldStep, KeyspaceRestore, KeyspaceRestored,
+    RestoreStage, RestoreStep,
 };
 use super::ballots::{
     GroupsCountOn, RecoveryAnswer, RecoveryPromise, RecoveryRestart, RecoveryStep,
@@ -24,12 +25,14 @@ use super::keyspace::{
 use super::losses::GroupAcknowledge;
 use super::map::{Map, MapRequest};
 use super::members::{Replacement, ReplicaReplace};
+use super::moves::{MoveCounts, MovesConfirm};
 use super::node::{Bootstrap, BootstrapAnswer, NodeInfo, NodeInfoRequest};
 use super::node_requests::{
     AddressesSet, KnownNodes, KnownNodesRequest, NodeChangeAnswer, NodeChangeRequest,
 };
 use super::node_table::NodeRefusal;
 use super::places::{NodeReplace, NodeReplaced};
+use super::quorums::{QuorumsReport, QuorumsRequest};
 use super::recovery::{ReplicaRecover, ReplicaRecovered};
 use super::security::{SecurityReport, SecurityRequest};
 use super::sessions::{SessionExpire, SessionListRequest, SessionPage};
@@ -152,6 +155,8 @@ requests! {
     KnownNodes(KnownNodesRequest) = KnownNodes -> KnownNodes, for Cluster;
     NodeChange(NodeChangeRequest) = NodeChange -> NodeChangeAnswer, for Cluster;
     AddressesSet(AddressesSet) = AddressesSet -> Result<(), NodeRefusal>, for Cluster;
+    MovesConfirm(MovesConfirm) = MovesConfirm -> Option<MoveCounts>, for Cluster;
+    Quorums(QuorumsRequest) = Quorums -> QuorumsReport, for Cluster;
     ChangeOrder(ChangeRequest) = ChangeOrder -> Result<Vec<Move>, ChangeRefusal>, for Cluster;
     ChangeList(ChangeListRequest) = ChangeList -> Result<Vec<Change>, ChangeRefusal>, for Cluster;
     Settings(SettingsRequest) = Settings -> Result<Vec<(String, u64)>, ChangeRefusal>, for Cluster;
@@ -159,6 +164,7 @@ requests! {
     Logs(LogsRequest) = Logs -> LogsReport, for Cluster;
     Kept(KeptRequest) = Kept -> KeptReport, for Group;
     BackupStep(BackupStep) = BackupStep -> BackupAnswer, for Group;
+    HoldStep(HoldStep) = HoldStep -> HoldAnswer, for Group;
     KeyspaceRestore(KeyspaceRestore) = KeyspaceRestore -> KeyspaceRestored, for Cluster;
     RestoreStep(RestoreStep) = RestoreStep -> RestoreStage, for Group;
     Chain(ChainRequest) = Chain -> Chain, for Group;

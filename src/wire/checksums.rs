@@ -1,0 +1,164 @@
+//! Checksums of the bodies of frames.
+//!
+//! Frames are written without one, because most writers do not know their connection. A [`Checksums`] adds it when the
+//! bytes leave, if the other side knows it and TLS does not do the same. The splitter checks every frame that has one.
+//!
+//! The sum of an append covers only its head. Its records have sums of their own, and are not read twice.
+
+use crate::frame::{AnyKind, HEADER_BYTES, Header};
+use crate::hello::Hello;
+use crate::peer::APPEND_HEAD_BYTES;
+use margay_types::Rules;
+use margay_types::checksum::crc32c;
+use zerocopy::FromBytes;
+use zerocopy::little_endian::{U16, U32};
+
+/// In the flags of a header: it has the checksum of the body.
+pub(crate) const HAS_CHECKSUM: u16 = 1;
+
+/// What that flag changes in the checksum of any header. A CRC is linear, so the header need not be summed again.
+const FLAG_IN_CHECKSUM: u32 = {
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    // The flag is the first bit of the last 10 bytes that the sum covers.
+    let (mut sum, mut bits_left) = (1, 10 * 8);
+    while bits_left > 0 {
+        sum = (sum >> 1) ^ (POLYNOMIAL * (sum & 1));
+        bits_left -= 1;
+    }
+    sum
+};
+
+/// How many bytes at the start of a body its checksum covers.
+#[inline(always)]
+pub(crate) fn covered_bytes(header: &Header, body_bytes: usize) -> usize {
+    match header.kind.get() == AnyKind::PeerAppend.number() {
+        true => APPEND_HEAD_BYTES.min(body_bytes),
+        false => body_bytes,
+    }
+}
+
+/// Adds checksums to the frames that leave on one connection.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Checksums {
+    /// The bytes until the next frame begins.
+    rest_bytes: usize,
+}
+
+impl Checksums {
+    /// Does the sender of this hello take frames with checksums?
+    #[must_use]
+    pub fn are_known_by(hello: &Hello) -> bool {
+        hello.common_version() >= Some(Rules::TRUST.number())
+    }
+
+    /// For a connection whose first frame follows `bytes` that are none, such as a hello.
+    #[must_use]
+    pub const fn behind(bytes: usize) -> Self {
+        Self { rest_bytes: bytes }
+    }
+
+    /// Adds the checksum to each frame in the next bytes of the connection. They may begin or end in the records of an
+    /// append, and nowhere else inside a frame.
+    ///
+    /// # Panics
+    /// If they end elsewhere.
+    #[inline]
+    pub fn add(&mut self, bytes: &mut [u8]) {
+        let (mut at, end) = (self.rest_bytes, bytes.len());
+        while at < end {
+            let frame = bytes.get_mut(at..).unwrap_or_default();
+            let (header, behind) =
+                Header::mut_from_prefix(frame).expect("a header is in one piece");
+            debug_assert!(header.flags == U16::ZERO, "a frame leaves once");
+            let length = header.length.get() as usize;
+            let covered = behind.get(..covered_bytes(header, length - HEADER_BYTES));
+            header.body_crc = U32::new(crc32c(covered.expect("a body is in one piece")));
+            header.flags = U16::new(HAS_CHECKSUM);
+            header.crc ^= FLAG_IN_CHECKSUM;
+            at += length;
+        }
+        self.rest_bytes = at - end;
+    }
+
+    /// The next `bytes` of the connection are records, and leave as they are.
+    ///
+    /// # Panics
+    /// If no append has announced them.
+    pub fn pass(&mut self, bytes: usize) {
+        let rest_bytes = self.rest_bytes.checked_sub(bytes);
+        self.rest_bytes = rest_bytes.expect("records follow the head of their append");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frame::header;
+    use crate::splitter::Splitter;
+
+    fn frame(kind: AnyKind, body: &[u8]) -> Vec<u8> {
+        [&header(kind, 7, body.len()), body].concat()
+    }
+
+    /// The bodies before the first error, and whether there was one.
+    fn split(bytes: &[u8], piece_bytes: usize) -> (Vec<Vec<u8>>, bool) {
+        let (mut splitter, mut bodies, mut is_broken) = (Splitter::default(), Vec::new(), false);
+        for piece in bytes.chunks(piece_bytes) {
+            for frame in splitter.split_any(piece) {
+                is_broken |= frame.is_err();
+                bodies.extend(frame.map(|it| it.body.to_vec()));
+            }
+        }
+        (bodies, is_broken)
+    }
+
+    #[test]
+    fn a_flipped_bit_in_a_body_ends_the_frames() {
+        let bodies = [vec![], vec![5; 77], vec![9; 3]];
+        let mut good = bodies
+            .each_ref()
+            .map(|it| frame(AnyKind::Command, it))
+            .concat();
+        Checksums::default().add(&mut good);
+        for piece_bytes in [1, 30, good.len()] {
+            assert_eq!(split(&good, piece_bytes), (bodies.to_vec(), false));
+            for bit in 0..good.len() * 8 {
+                let mut bytes = good.clone();
+                bytes[bit / 8] ^= 1 << (bit % 8);
+                let (taken, is_broken) = split(&bytes, piece_bytes);
+                assert!(is_broken && bodies[..2].starts_with(&taken), "bit {bit}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_broken_rule_of_checksums_is_noticed() {
+        use margay_types::mutant::{self, Guard, Mutant};
+        let test = "checksums::tests::a_flipped_bit_in_a_body_ends_the_frames";
+        mutant::demand_noticed([Guard::of(Mutant::BodyUnchecked, test)]);
+    }
+
+    #[test]
+    fn a_hello_and_records_leave_as_they_are() {
+        let (head, next) = (
+            5 + HEADER_BYTES + APPEND_HEAD_BYTES,
+            frame(AnyKind::PeerRoom, b"room"),
+        );
+        let append = frame(AnyKind::PeerAppend, &[3; APPEND_HEAD_BYTES + 40]);
+        let mut bytes = [&b"hello"[..], &append, &next].concat();
+        let mut checksums = Checksums::behind(5);
+        checksums.add(&mut bytes[..head]);
+        checksums.pass(30);
+        checksums.add(&mut bytes[head + 30..]);
+        assert_eq!(
+            (&bytes[..5], &bytes[head..head + 40]),
+            (&b"hello"[..], &[3; 40][..])
+        );
+        assert_eq!(split(&bytes[5..], 9).0.len(), 2);
+        for (at, is_covered) in [(head - 1, true), (head, false), (bytes.len() - 1, true)] {
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1;
+            assert_eq!(split(&flipped[5..], 9).1, is_covered, "byte {at}");
+        }
+    }
+}

@@ -321,6 +321,7 @@ impl Replica {
             return;
         }
         self.keep_in_mind(member);
+        self.note_earlier_lives(member);
         match &mut self.role {
             RoleState::Leader(leader) => {
                 leader.reads.forget(member);

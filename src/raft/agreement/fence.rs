@@ -40,7 +40,7 @@ use crate::state::role::RoleState;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, ReplicaNumber};
+use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
     /// May others count on this replica?
@@ -64,6 +64,26 @@ impl Replica {
             self.lose_standing(Standing::Split, effects);
             self.settle(effects);
         }
+    }
+
+    /// Another replica on the same disk has forgotten something, so this one may have, too. Returns `false` if it
+    /// keeps its standing, because the other voters are no quorum and could never readmit it.
+    pub fn on_older_disk(&mut self, effects: &mut Vec<Effect>) -> bool {
+        let is_other = |number: ReplicaNumber| u64::from(number != self.number);
+        let can_return = self.memory.heals && quorum::reached(self.configuration(), is_other) > 0;
+        if can_return && self.standing() == Standing::Whole {
+            self.lose_standing(Standing::Fenced, effects);
+            self.settle(effects);
+        }
+        self.standing() != Standing::Whole
+    }
+
+    /// Has a member proven that this replica lost promises? One that was removed from its group has lost none.
+    pub fn has_lost_promises(&self) -> bool {
+        let evidence = self
+            .evidence()
+            .filter(|_| self.standing() == Standing::Fenced);
+        evidence.is_some_and(|it| it.remembered.answered > Term::ZERO)
     }
 
     /// Must the log stay as it is? Until the members compare lineages, a split replica needs the entries of a leader to

@@ -237,9 +237,28 @@ impl Replica {
         }
     }
 
-    /// A member says what its disk had at its start. All that is remembered of it here is from before.
+    /// The process of a member was restarted: all that is remembered of it now is from before.
+    pub(crate) fn note_earlier_lives(&mut self, member: ReplicaNumber) {
+        let remembered = self.memory.of(member);
+        let members = &self.configurations;
+        if let Some(ancestry) = &mut self.memory.ancestry {
+            let is_member = |it| members.iter().any(|(_, all)| all.is_member(it));
+            ancestry
+                .earlier_lives
+                .retain(|(it, _)| *it != member && is_member(*it));
+            ancestry.earlier_lives.push((member, remembered));
+        }
+    }
+
+    /// A member says what its disk had at its start. What it has said since may have arrived first, and proves nothing.
     fn on_started(&mut self, member: ReplicaNumber, found: Position, effects: &mut Vec<Effect>) {
-        let remembered = self.promises_of(member);
+        let now = self.promises_of(member);
+        let earlier = self
+            .ancestry()
+            .earlier_lives
+            .iter()
+            .find(|(it, _)| *it == member);
+        let remembered = earlier.map_or(now, |(_, remembered)| *remembered);
         if remembered.committed.index <= found.index && remembered.matched <= found {
             return;
         }

@@ -36,7 +36,7 @@ use crate::state::memory::{Asked, Evidence};
 use crate::state::role::RoleState;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use margay_types::{Index, ReplicaNumber};
+use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
     /// This process created the replica. It promises at once: others know its number already only if an older copy of
@@ -67,6 +67,23 @@ impl Replica {
         let asked = self.memory.asked.as_ref();
         if asked.is_some_and(|asked| !asked.heard.contains(&member)) {
             self.ask(member, effects);
+            self.settle(effects);
+        }
+    }
+
+    /// Others on the same disk have not asked yet, and may learn that it is older: the silent start lasts for another
+    /// election timeout.
+    pub fn stay_silent(&mut self) {
+        if self.is_silent() {
+            let until_ticks = self.age_ticks + self.options.election_ticks_min.number();
+            self.silence_ticks = self.silence_ticks.max(until_ticks);
+        }
+    }
+
+    /// Tells a member what is remembered of it, although it has not asked: a copy of its node has acted in its name.
+    pub fn remind(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
+        if self.memory.heals {
+            self.on_recall(member, effects);
             self.settle(effects);
         }
     }
@@ -172,20 +189,22 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) {
         let remembered = it.remembered;
-        let has_forgotten = self.has_forgotten(&remembered);
+        let is_reminder = self.memory.heals && remembered.answered > Term::ZERO;
+        if (is_reminder || self.memory.asked.is_some()) && self.has_forgotten(&remembered) {
+            self.become_fenced(
+                Evidence {
+                    by: from,
+                    remembered,
+                },
+                effects,
+            );
+        }
         let Some(asked) = &mut self.memory.asked else {
             return;
         };
         let is_first_answer = !asked.heard.contains(&from);
         if is_first_answer {
             asked.heard.push(from);
-        }
-        if has_forgotten {
-            let evidence = Evidence {
-                by: from,
-                remembered,
-            };
-            self.become_fenced(evidence, effects);
         }
         self.learn_term(it.term, effects);
         self.end_asking();

@@ -52,6 +52,8 @@ pub(crate) struct Ancestry {
     /// The term in which entries were deleted last, and the first of them.
     pub(crate) deleted: Option<(Term, Index)>,
     pub(crate) losses: PossibleLosses,
+    /// What was remembered of members when their processes were restarted.
+    pub(crate) earlier_lives: Vec<(ReplicaNumber, Remembered)>,
 }
 
 /// What a replica found out about itself since its start.

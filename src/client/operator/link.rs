@@ -12,7 +12,7 @@ use margay_wire::admin::read_answer;
 use margay_wire::client::{Answer, response};
 use margay_wire::code::AnyCode;
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
-use margay_wire::{AnyFrame, AnyKind, Code, Refusal, Splitter};
+use margay_wire::{AnyFrame, AnyKind, Checksums, Code, Refusal, Splitter, WireError};
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -30,6 +30,7 @@ pub(super) struct Link {
     /// The effect of what was sent. After a change, silence does not say whether it was carried out.
     effect: Effect,
     newest_rules: Rules,
+    has_checksums: bool,
 }
 
 impl Link {
@@ -49,6 +50,7 @@ impl Link {
                         deadline,
                         effect: Effect::Reads,
                         newest_rules: Rules::FIRST,
+                        has_checksums: false,
                     };
                     link.greet()?;
                     return Ok(link);
@@ -85,7 +87,11 @@ impl Link {
         }
         self.deadline = deadline;
         self.effect = Q::EFFECT;
-        self.send(frame)?;
+        let mut frame = frame.to_vec();
+        if self.has_checksums {
+            Checksums::default().add(&mut frame);
+        }
+        self.send(&frame)?;
         self.answer::<Q>()
     }
 
@@ -104,7 +110,13 @@ impl Link {
                 Err(error) => return Err(self.lost(&error)),
             }
         }
-        let hello = Hello::decode(&bytes).map_err(|error| self.stranger(error))?;
+        let hello = Hello::decode(&bytes).map_err(|error| {
+            match matches!(error, WireError::BadChecksum { .. }) {
+                true => self.lost(&io::Error::other(error)),
+                false => self.stranger(error),
+            }
+        })?;
+        self.has_checksums = !self.stream.is_secure() && Checksums::are_known_by(&hello);
         if let Some(code @ AnyCode::TlsRequired) = Hello::exact_refusal(&bytes) {
             return Err(self.lost(&io::Error::other(code.text())));
         }
@@ -152,7 +164,7 @@ impl Link {
                 Err(error) => return Err(self.lost(&error)),
             };
             for frame in splitter.split_any(piece.get(..count).unwrap_or_default()) {
-                let frame = frame.map_err(|error| self.garbled(error))?;
+                let frame = frame.map_err(|error| self.lost(&io::Error::other(error)))?;
                 if frame.kind == AnyKind::Response && frame.request == REQUEST {
                     return self.read::<Q>(frame);
                 }

@@ -1,8 +1,11 @@
 //! The requests of operators, and whether they change anything.
 
 use margay_types::Rules;
+use margay_wire::admin::MovesConfirm;
+use margay_wire::admin::QuorumsRequest;
 use margay_wire::admin::access::{AccessChange, AccessListRequest};
 use margay_wire::admin::audit::AuditRequest;
+use margay_wire::admin::backup::HoldStep;
 use margay_wire::admin::backup::{BackupStep, KeyspaceRestore, RestoreStep};
 use margay_wire::admin::security::SecurityRequest;
 use margay_wire::admin::{
@@ -207,4 +210,21 @@ impl Question for AuditRequest {
 impl Question for SecurityRequest {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::ACCESS;
+}
+
+/// Safe to repeat.
+impl Question for MovesConfirm {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::TRUST;
+}
+
+impl Question for QuorumsRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::TRUST;
+}
+
+/// Safe to repeat.
+impl Question for HoldStep {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::TRUST;
 }

@@ -46,6 +46,11 @@ impl Socket {
         })
     }
 
+    /// Whether the connection has TLS.
+    pub(super) const fn is_secure(&self) -> bool {
+        self.channel.is_some()
+    }
+
     /// The connection, for its options.
     #[must_use]
     pub const fn stream(&self) -> &TcpStream {

@@ -94,9 +94,10 @@ impl Protocol {
         let Some(link) = link.filter(|link| link.protocol >= Rules::EVENTS.number()) else {
             return;
         };
-        let was_empty = link.out.is_empty();
+        let before_bytes = link.out.len();
         write(&mut link.out);
-        if was_empty {
+        link.on_written(before_bytes);
+        if before_bytes == 0 {
             self.unsent.push_back(connection);
         }
     }

@@ -391,6 +391,9 @@ impl Protocol {
     /// Called after frames were appended to an output buffer that had `before_bytes`. They must be sent, and an answer
     /// is expected.
     pub(super) fn on_written(&mut self, connection: ConnectionId, before_bytes: usize) {
+        if let Some(link) = self.link_mut(connection) {
+            link.on_written(before_bytes);
+        }
         if before_bytes == 0 {
             self.unsent.push_back(connection);
         }

@@ -12,7 +12,7 @@ use super::Protocol;
 use super::contacts::CHECK_NS;
 use super::number::{Kind, Number};
 use crate::protocol::keys::ConnectionId;
-use crate::protocol::state::link::Target;
+use crate::protocol::state::link::{LinkState, Target};
 use crate::protocol::state::timer::Timer;
 use margay_wire::admin::{self, ClusterMap, Formation, MapFields, NodeInfoRequest};
 use margay_wire::client::{Answer, Response};
@@ -24,6 +24,9 @@ const NEXT_ADDRESS_NS: u64 = 200_000_000;
 /// How long callers wait for a confirmed map when there is an unconfirmed one. Not for ever: the other groups go on
 /// serving while group 0 has no quorum.
 const CONFIRMED_PATIENCE_NS: u64 = 800_000_000;
+
+/// How long a client that starts waits for silent endpoints, if the node that has answered misses others.
+const CROSS_CHECK_NS: u64 = 250_000_000;
 
 /// The number of a request for the name of the cluster.
 const NAME_REQUEST: Number = Number {
@@ -156,8 +159,13 @@ impl Protocol {
     /// No map arrived. Asks again after a delay.
     pub(super) fn pause_map(&mut self) {
         let bounds = self.retry_bounds();
+        let pause_ns = self.maps.backoff.delay_ns(&mut self.random, bounds, 0);
+        self.pause_map_for(pause_ns);
+    }
+
+    fn pause_map_for(&mut self, pause_ns: u64) {
         self.maps.asked = None;
-        let due_ns = self.now_ns + self.maps.backoff.delay_ns(&mut self.random, bounds, 0);
+        let due_ns = self.now_ns + pause_ns;
         self.maps.paused_until_ns = due_ns;
         self.maps.late_ns = u64::MAX;
         self.timers.insert((due_ns, Timer::Map));
@@ -225,18 +233,24 @@ impl Protocol {
         }
         let (known, is_unconfirmed) = (self.router.nodes().to_vec(), whole.is_unconfirmed);
         let (now_ns, number) = (self.now_ns, self.maps.asked_count);
+        let is_doubted = whole.misses_nodes && self.maps.answered == 0;
         if !self.router.install(whole) {
             // The node may be cut off from the others, so the next request goes elsewhere.
             self.endpoint_cursor += 1;
         }
         if let Some(link) = self.link_mut(connection) {
-            link.unconfirmed_map = if is_unconfirmed { number } else { 0 };
+            link.unconfirmed_map = if is_unconfirmed || is_doubted {
+                number
+            } else {
+                0
+            };
         }
         (self.maps.received, self.maps.received_ns) = (number, now_ns);
         let since_ns = self.maps.unconfirmed_since_ns.or(Some(now_ns));
         self.maps.unconfirmed_since_ns = since_ns.filter(|_| is_unconfirmed);
         match self.maps.unconfirmed_since_ns {
             Some(since_ns) if now_ns - since_ns < CONFIRMED_PATIENCE_NS => self.pause_map(),
+            Some(_) | None if is_doubted => self.cross_check(),
             Some(_) | None => self.end_search(),
         }
         self.follow_nodes(&known);
@@ -246,6 +260,43 @@ impl Protocol {
         }
         self.on_map();
         self.ask_map();
+    }
+
+    /// The first map is from a node that misses others, and may have been given up. Another endpoint would know, so
+    /// the search goes on while one of them may still answer.
+    fn cross_check(&mut self) {
+        let until_ns = *self
+            .maps
+            .cross_check_until_ns
+            .get_or_insert(self.now_ns + CROSS_CHECK_NS);
+        if self.now_ns >= until_ns {
+            return self.end_search();
+        }
+        let mut pauses_ns = Vec::new();
+        for place in 0..self.endpoints.len() {
+            let number = self.link_to(Target::Endpoint(place));
+            if self.links[number as usize].life == 0 {
+                self.want_link(number);
+            }
+            let link = &self.links[number as usize];
+            if link.unconfirmed_map == 0 && link.state != LinkState::Idle {
+                pauses_ns.push(if link.is_ready() {
+                    0
+                } else {
+                    CROSS_CHECK_NS / 25
+                });
+            }
+        }
+        match pauses_ns.into_iter().min() {
+            Some(pause_ns) => self.pause_map_for(pause_ns),
+            None => self.end_search(),
+        }
+    }
+
+    /// Takes the first map without asking the other endpoints. The simulator's seeds were kept without those dials.
+    #[doc(hidden)]
+    pub fn skip_cross_check(&mut self) {
+        self.maps.cross_check_until_ns = Some(0);
     }
 
     /// The callers get the present map.

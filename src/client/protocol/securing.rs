@@ -30,9 +30,9 @@ impl Protocol {
         if link.plain_life == link.life {
             return true;
         }
-        match tls.channel(&link.address) {
-            Ok(channel) => link.secure = Some(Box::new(Secure::new(channel))),
-            Err(reason) => self.hang_up(connection, &reason),
+        let secure = tls.channel(&link.address).map(Secure::new).map(Box::new);
+        if let Err(reason) = secure.map(|it| link.secure = Some(it)) {
+            self.hang_up(connection, &reason);
         }
         self.link(connection).is_some()
     }

@@ -15,7 +15,7 @@ use crate::tls::Channel;
 use margay_types::{Incarnation, NodeId, ShardId};
 use margay_wire::admin::MapNode;
 use margay_wire::hello::{HELLO_BYTES, Hello};
-use margay_wire::{Refusal, Splitter};
+use margay_wire::{Checksums, Refusal, Splitter};
 use std::collections::BTreeMap;
 
 /// Sent bytes stay in the buffer up to this limit, so that the bytes after them need not be moved each time.
@@ -115,6 +115,8 @@ pub(crate) struct Link {
     pub(crate) is_silence_armed: bool,
     /// The newest protocol that both sides support, known after the hellos.
     pub(crate) protocol: u16,
+    /// Whether frames leave with checksums.
+    has_checksums: bool,
     /// Why the last hello was refused, if the last dial ended that way.
     pub(crate) refused: Option<Refusal>,
     /// When the next keep-alive is due.
@@ -153,6 +155,7 @@ impl Link {
             asked_at_ns: None,
             is_silence_armed: false,
             protocol: 0,
+            has_checksums: false,
             refused: None,
             keep_alive_at_ns: u64::MAX,
             attachments: BTreeMap::new(),
@@ -207,6 +210,7 @@ impl Link {
     pub(crate) fn become_ready(&mut self, hello: &Hello, now_ns: u64) {
         self.state = LinkState::Ready;
         self.protocol = hello.common_version().unwrap_or_default();
+        self.has_checksums = self.secure.is_none() && Checksums::are_known_by(hello);
         self.ready_ns = now_ns;
         self.asked_at_ns = None;
         self.greeting_ns = now_ns - self.greeted_ns;
@@ -221,6 +225,7 @@ impl Link {
         self.out.clear();
         self.out_sent = 0;
         self.secure = None;
+        self.has_checksums = false;
         self.hello.clear();
         self.splitter = Splitter::default();
         self.asked_at_ns = None;
@@ -240,6 +245,13 @@ impl Link {
         self.hello.extend_from_slice(head);
         let hello = <[u8; HELLO_BYTES]>::try_from(self.hello.as_slice()).ok()?;
         Some((hello, behind))
+    }
+
+    /// Frames were appended to [`Self::out`], which had `before_bytes`.
+    pub(crate) fn on_written(&mut self, before_bytes: usize) {
+        if self.has_checksums {
+            Checksums::behind(before_bytes).add(&mut self.out);
+        }
     }
 
     /// With TLS, turns the frames that were written into records.

@@ -24,6 +24,8 @@ pub(crate) struct MapSearch {
     pub(crate) received: u64,
     /// Since when all maps were unconfirmed.
     pub(crate) unconfirmed_since_ns: Option<u64>,
+    /// Until when the first search waits for the maps of all endpoints, once it does.
+    pub(crate) cross_check_until_ns: Option<u64>,
     /// The position in the map of the node that was last dialed for a map.
     pub(crate) node_cursor: usize,
     /// The name that the cluster must have.

@@ -7,6 +7,8 @@
 //!   hint(term >= known) ──> leader known ──unreachable, "not me"──> unknown: members[cursor], cursor + 1, ...
 //! ```
 
+use core::cmp::Ordering;
+use margay_types::History;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, NodeId, ShardId, Term};
 use margay_wire::admin::{ClusterMap, Map, MapGroup, MapNode, SlotMap};
@@ -25,6 +27,8 @@ struct Route {
 /// The map, and the hints from later answers.
 #[derive(Debug)]
 pub(crate) struct Router {
+    /// The history of the map, if a node has told it.
+    history: Option<History>,
     map: Option<ClusterMap>,
     routes: BTreeMap<GroupId, Route>,
     /// The member at which this client starts.
@@ -36,6 +40,7 @@ pub(crate) struct Router {
 impl Router {
     pub(crate) const fn new(start: usize) -> Self {
         Self {
+            history: None,
             map: None,
             routes: BTreeMap::new(),
             start,
@@ -83,11 +88,24 @@ impl Router {
     pub(crate) fn install(&mut self, whole: ClusterMap) -> bool {
         let map = &whole.map;
         let known = self.map();
-        let is_newer = known.is_none_or(|known| known.version < map.version);
-        let is_older = known.is_some_and(|known| known.version > map.version);
+        // Nodes that a recovery gave up may go on, and count further than the survivors.
+        let histories = self.history.as_ref().zip(whole.history.as_ref());
+        let by_history = histories.and_then(|(known, new)| known.partial_cmp(new));
+        let order = known.map(|it| {
+            by_history
+                .unwrap_or(Ordering::Equal)
+                .then(it.version.cmp(&map.version))
+        });
+        let (is_newer, is_older) = (
+            order.is_none_or(Ordering::is_lt),
+            order.is_some_and(Ordering::is_gt),
+        );
         let is_older = is_older && !mutant::is(Mutant::OlderMapTaken);
         if is_older {
             return false;
+        }
+        if whole.history.is_some() {
+            self.history.clone_from(&whole.history);
         }
         for group in &map.groups {
             self.last_group = self.last_group.max(group.group);

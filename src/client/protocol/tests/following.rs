@@ -296,3 +296,24 @@ fn a_session_soon_finds_a_new_member_at_which_it_wants_to_read() {
     scene.demand_present_map();
     assert!(scene.connections_to("n4") > 0);
 }
+
+/// The given-up nodes have counted further, and one of them is the first endpoint.
+#[test]
+fn a_client_that_knows_a_successor_does_not_take_the_map_of_given_up_nodes() {
+    let mut scene = Scene::new(&["n1", "n2", "n3"]);
+    for (address, is_given_up) in [("n1", true), ("n2", true), ("n3", false)] {
+        let mut own = ClusterMap::from(scene.map.clone());
+        let old = margay_types::History::default();
+        (own.history, own.misses_nodes) =
+            (old.and(margay_types::Ballot::new(1), Index::new(1)), true);
+        if is_given_up {
+            (own.history, own.map.version) = (Some(old), Index::new(1_000));
+        }
+        scene.hosts.get_mut(address).expect("it runs").own = Some(own);
+    }
+    let number = scene.protocol.ask_for_map();
+    while !scene.protocol.has_map(number) {
+        scene.pass(10);
+    }
+    scene.demand_present_map();
+}

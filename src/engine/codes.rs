@@ -18,7 +18,7 @@
 //! | M200..M219 | the log of a running node |
 //! | M260..M264 | the door for the clients of etcd |
 //! | M270..M279 | certificates and roles |
-//! | M300..M319 | the cluster as a whole |
+//! | M300..M379 | the cluster as a whole |
 //! | M400..M419 | connections of a running node |
 //!
 //! The numbers are the interface, and the type [`Code`] is not: no program meets it, so a new code is a new row here.
@@ -213,6 +213,8 @@ codes! {
     RestoreUnfinished = 184, OutcomeUnknown, "the restore is not finished";
     /// A group waits for `margay restore`.
     BeingRestored = 185, Done, "a keyspace is being restored";
+    /// The groups could not be saved at one moment.
+    NotOneMoment = 187, NotReached, "the backup is not of one moment";
 
     /// A variable gives a setting another value than the configuration file does.
     FileOverridden = 190, Done, "a variable overrides the file";
@@ -273,6 +275,8 @@ codes! {
     EntriesSetAside = 224, Done, "a replica has entries that its group lost";
     /// Two survivors of a group were each recovered, and know nothing of each other.
     GroupForked = 225, Done, "a group was recovered twice";
+    /// A replica on a disk that went back in time could not be fenced.
+    OlderDiskInUse = 226, Done, "a group goes on with an older disk";
     /// Groups go on without their replicas on this node, and these are gone.
     ReplicasLeft = 235, Done, "replicas have left their groups";
 
@@ -340,6 +344,12 @@ codes! {
     ChangeStuck = 306, Done, "a change cannot go on";
     /// A command has stopped waiting for a change, which the cluster goes on with.
     ChangeUnfinished = 307, NotReached, "the change has not finished";
+    /// A zone has too many voters of some groups.
+    ZoneStopsGroups = 370, Done, "the loss of one zone would stop groups";
+    /// A node runs, and is still drained.
+    DrainForgotten = 371, Done, "a node is drained";
+    /// A verb would give up what may be the only copy of acknowledged writes.
+    WouldLoseWrites = 372, Refused, "this could lose acknowledged writes";
 
     /// Something connected that does not speak Margay's protocol.
     StrangerConnected = 401, Done, "a stranger connected";
@@ -367,6 +377,10 @@ codes! {
     FrameUnfinished = 412, Done, "a frame did not end";
     /// A peer reads nothing, although its machine answers.
     PeerDoesNotRead = 413, Done, "a peer does not read";
+    /// Another process with the data directory of a peer is not let in.
+    TwinRefused = 414, Done, "a copy of a node is refused";
+    /// This process runs on a copy of a data directory, or on one that was moved away from.
+    NodeIsTwin = 415, DirectoryLocked, "another process is this node";
 }
 
 impl Code {

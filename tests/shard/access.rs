@@ -106,6 +106,7 @@ fn blank_requests() -> Vec<(Rank, Vec<u8>)> {
         let seen = [
             Kind::Status, Kind::Security, Kind::Timing, Kind::Logs, Kind::Kept, Kind::Chain,
             Kind::KnownNodes, Kind::ChangeList, Kind::KeyspaceList, Kind::Upgrade, Kind::Settings,
+            Kind::Quorums,
         ];
         let rank = match (open.contains(kind), seen.contains(kind)) {
             (true, _) => Rank::Nobody,

@@ -10,23 +10,28 @@ use margay_wire::admin::{HealthReason, StatusRequest};
 use margay_wire::client::QueryLevel;
 
 /// In this time memories are written down.
-const SECOND: usize = 100;
+pub(crate) const SECOND: usize = 100;
 
-fn standing(world: &World, place: usize, group: GroupId) -> Option<Standing> {
+pub(crate) fn standing(world: &World, place: usize, group: GroupId) -> Option<Standing> {
     let shard = world.nodes[place].shard.as_ref()?;
     let mut replicas = shard.replicas();
     let found = replicas.find(|view| view.group == group)?;
     Some(found.replica.standing())
 }
 
-fn count(world: &mut World, client: &mut Client, session: Session, numbers: std::ops::Range<u64>) {
+pub(crate) fn count(
+    world: &mut World,
+    client: &mut Client,
+    session: Session,
+    numbers: std::ops::Range<u64>,
+) {
     for number in numbers {
         let request = client.count(world, session, (number, 1), 0);
         assert!(matches!(client.wait(world, request), Told::Done(_)));
     }
 }
 
-fn health(world: &mut World, place: usize) -> Vec<HealthReason> {
+pub(crate) fn health(world: &mut World, place: usize) -> Vec<HealthReason> {
     let asked = StatusRequest {
         from_group: GroupId::SYSTEM,
         groups_max: 1,
@@ -37,20 +42,26 @@ fn health(world: &mut World, place: usize) -> Vec<HealthReason> {
 
 /// Three nodes. The last place is down while commands are answered that another follower acknowledges; then that
 /// follower's disk goes back to where it was before.
-struct Scene {
-    world: World,
-    leader: usize,
-    forgetful: usize,
+pub(crate) struct Scene {
+    pub(crate) world: World,
+    pub(crate) leader: usize,
+    pub(crate) forgetful: usize,
     away: usize,
 }
 
 impl Scene {
-    fn play() -> Self {
+    pub(crate) fn play() -> Self {
+        Self::play_with(|_| ())
+    }
+
+    /// `meanwhile` happens after the copy is made, while all nodes run.
+    pub(crate) fn play_with(meanwhile: impl FnOnce(&mut World)) -> Self {
         let mut world = formed(3, 1);
         let leader = world.until("a leader", |world| leader_of(world, GROUP));
         let [forgetful, away] = [1, 2].map(|more| (leader + more) % 3);
         world.steps(2 * SECOND);
         let copy = world.nodes[forgetful].disk.fork();
+        meanwhile(&mut world);
         world.crash(away);
         let mut client = Client::connect(&mut world, leader, 1);
         let session = client.open(&mut world);

@@ -76,6 +76,8 @@ struct FrozenSystem1 {
 impl Residual for System {
     type Frozen = FrozenSystem;
 
+    const FROZEN_SINCE: u32 = 10;
+
     fn freeze(&self) -> FrozenSystem {
         let first = FrozenSystem6 {
             first: self.freeze_4(),

@@ -18,9 +18,11 @@ mod lock;
 mod log;
 mod monitor;
 mod nodes;
+mod outage;
 mod process;
 mod reaching;
 mod security;
+mod twins;
 mod whole;
 
 use super::Code;
@@ -122,6 +124,7 @@ impl Code {
             Self::BackupNotTaken => &backup::BACKUP_NOT_TAKEN,
             Self::RestoreUnfinished => &backup::RESTORE_UNFINISHED,
             Self::BeingRestored => &backup::BEING_RESTORED,
+            Self::NotOneMoment => &backup::NOT_ONE_MOMENT,
             Self::LogDeviceFailed => &log::LOG_DEVICE_FAILED,
             Self::ReplicaDiverged => &log::REPLICA_DIVERGED,
             Self::ReplicaForgot => &forgetting::REPLICA_FORGOT,
@@ -160,6 +163,7 @@ impl Code {
             Self::GroupsDeleted => &history::GROUPS_DELETED,
             Self::EntriesSetAside => &history::ENTRIES_SET_ASIDE,
             Self::GroupForked => &history::GROUP_FORKED,
+            Self::OlderDiskInUse => &twins::OLDER_DISK_IN_USE,
             Self::ReplicasLeft => &history::REPLICAS_LEFT,
             Self::KeyspaceFull => &log::KEYSPACE_FULL,
             Self::CertificateUnfit => &security::CERTIFICATE_UNFIT,
@@ -175,6 +179,9 @@ impl Code {
             Self::NoQuorum => &whole::NO_QUORUM,
             Self::ChangeStuck => &whole::CHANGE_STUCK,
             Self::ChangeUnfinished => &whole::CHANGE_UNFINISHED,
+            Self::ZoneStopsGroups => &outage::ZONE_STOPS_GROUPS,
+            Self::DrainForgotten => &outage::DRAIN_FORGOTTEN,
+            Self::WouldLoseWrites => &outage::WOULD_LOSE_WRITES,
             Self::StrangerConnected => &connections::STRANGER_CONNECTED,
             Self::HelloRefused => &connections::HELLO_REFUSED,
             Self::HelloLate => &connections::HELLO_LATE,
@@ -188,6 +195,8 @@ impl Code {
             Self::ShardTakesNoConnections => &connections::SHARD_TAKES_NO_CONNECTIONS,
             Self::FrameUnfinished => &connections::FRAME_UNFINISHED,
             Self::PeerDoesNotRead => &connections::PEER_DOES_NOT_READ,
+            Self::TwinRefused => &twins::TWIN_REFUSED,
+            Self::NodeIsTwin => &twins::NODE_IS_TWIN,
         }
     }
 }

@@ -18,6 +18,8 @@
 //! | `catch_up` | how fast a follower that is far behind gets its entries |
 //! | `repair` | what becomes of a damaged replica, and of a callback that fails everywhere |
 //! | `forced_recovery` | how a group goes on without its quorum, and what follows from a second history |
+//! | `twins` | which of two processes with the same data directory is let in |
+//! | `older_disk` | what follows for all replicas when one has forgotten its promises |
 //! | `divergence` | which replica stops when results differ |
 //! | `health` | what operators see |
 //! | `journal` | what the node's log tells of leaders, members, versions and the commands of operators |
@@ -60,6 +62,7 @@ mod journal;
 mod leader_balance;
 mod links;
 mod membership;
+mod older_disk;
 mod quiescence;
 mod repair;
 mod requests;
@@ -72,6 +75,7 @@ mod shard;
 mod space;
 mod stand_in;
 mod timing;
+mod twins;
 mod upkeep;
 mod versions;
 
@@ -85,7 +89,7 @@ pub use facts::NodeFacts;
 pub use health::News;
 pub use health::{Counts, Inventory, KeyspaceInventory, Latencies, Pulse};
 pub use inspection::ReplicaView;
-pub use links::address::{ConnectionId, PeerAddress, PeerId};
+pub use links::address::{ConnectionId, PeerAddress, PeerId, Places};
 pub use links::clock::{Clock, ThreadTime};
 pub use links::message::SiblingMessage;
 pub use links::outbox::Outbox;

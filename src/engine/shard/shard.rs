@@ -36,7 +36,8 @@ use crate::shard::requests::askers::Operators;
 use crate::shard::schedule::cold::ColdDone;
 use crate::shard::space::Space;
 use crate::shard::stand_in::StandIn;
-use crate::shard::{catch_up, checkpoint, cleaning, versions};
+use crate::shard::twins::Twins;
+use crate::shard::{catch_up, checkpoint, cleaning, older_disk, versions};
 use crate::storage::WriteToken;
 use margay_machine::Registry;
 use margay_types::{GroupId, ReplicaNumber};
@@ -66,6 +67,7 @@ pub struct Shard<S: Seams> {
     pub(crate) tombstones: Tombstones,
     pub(crate) repairs: Repairs,
     pub(crate) health: Health,
+    pub(crate) twins: Twins,
     pub(crate) balancer: Balancer,
     pub(crate) space: Space,
     pub(crate) operators: Operators,
@@ -76,6 +78,7 @@ pub struct Shard<S: Seams> {
     pub(crate) requests: u64,
     /// Ticks of this turn that the groups have not received yet.
     pub(crate) pending_ticks: u64,
+
     /// Group 0 has applied entries in this turn and may have created groups.
     is_system_served: bool,
     stop_by_ticks: Option<u64>,
@@ -116,6 +119,7 @@ impl<S: Seams> Shard<S> {
             context,
             balancer: Balancer::default(),
             space: Space::default(),
+            twins: Twins::default(),
             operators: Operators::default(),
             access: Access::default(),
             audit: Audit::default(),
@@ -124,6 +128,7 @@ impl<S: Seams> Shard<S> {
             turns: 0,
             requests: 0,
             pending_ticks: 0,
+
             // The first turn learns the versions and continues creations. The log writes nothing before that.
             is_system_served: true,
             stop_by_ticks: None,
@@ -133,6 +138,7 @@ impl<S: Seams> Shard<S> {
         }
         shard.restart_replicas(recovered.found.whole);
         shard.context.tell_siblings(|| Word::Ready);
+        older_disk::resume(&shard.groups, &mut shard.context);
         shard.follow_format();
         shard.resume_bootstrap();
         let system = &mut SystemGroup::of(&mut shard.groups, &mut shard.context);
@@ -293,6 +299,9 @@ impl<S: Seams> Shard<S> {
             return;
         }
         self.announce_started();
+        if self.context.older_disk.is_news() {
+            older_disk::fence_all(&mut self.groups, &mut self.context);
+        }
         self.run_ticks();
         if let Some(error) = self.context.failure.take() {
             // The refused write is not in the log, so nothing of this turn may be sent or applied.

@@ -25,7 +25,7 @@ use crate::shard::membership::Reconfiguration;
 use crate::shard::repair::Skips;
 use crate::shard::shard::Shard;
 use crate::shard::versions::Versions;
-use crate::shard::{checkpoint, cleaning, divergence, journal, timing};
+use crate::shard::{checkpoint, cleaning, divergence, journal, older_disk, timing};
 use margay_types::GroupId;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -112,6 +112,8 @@ impl<S: Seams> Shard<S> {
         } = self;
         self.space.check(groups, context, repairs);
         self.health.watch(groups, context, repairs);
+        let have_all_started = self.siblings.ready_count() == context.siblings().count();
+        older_disk::tend(groups, context, have_all_started);
         journal::write(groups, context, &mut self.audit, Moment::Running);
         self.audit.send(&mut SystemGroup::of(groups, context));
         self.access.learn(groups, context);

@@ -96,7 +96,7 @@ impl Wishes {
     fn kept<'a>(&self, scene: &'a Scene, nodes: &Nodes) -> Result<&'a Survivor, Failure> {
         let refused = |reason: &str| refused(scene.group, reason);
         if scene.has_only_new() && scene.best().is_none() {
-            return Err(unfilled(scene, ""));
+            return Err(unfilled(scene, "", |it| nodes.gone.contains(it)));
         }
         if !scene.are_voters_known() {
             return Err(refused(
@@ -175,10 +175,13 @@ impl Wishes {
 }
 
 /// The refusal for a group of which nothing can be kept, with the ways out. `more` is added to the reason.
-pub fn unfilled(scene: &Scene, more: &str) -> Failure {
+pub fn unfilled(scene: &Scene, more: &str, is_gone: impl Fn(&NodeId) -> bool) -> Failure {
     let group = scene.group;
     let reason = format!("no node that answers has a filled replica of it{more}");
-    let failure = refused(group, reason).remedy("start the other nodes, with their data");
+    let failure = match !scene.silent.is_empty() && scene.silent.iter().all(is_gone) {
+        true => refused(group, reason),
+        false => refused(group, reason).remedy("start the other nodes, with their data"),
+    };
     match scene.replicas.first().map(|it| it.remains.node) {
         _ if group == GroupId::SYSTEM => failure,
         None => failure.remedy("if that is lost for good, add --empty"),

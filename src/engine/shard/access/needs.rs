@@ -118,6 +118,7 @@ fn need_of_operator<'a, S: Seams>(
         | Asked::Security(_)
         | Asked::Timing(_)
         | Asked::Logs(_)
+        | Asked::Quorums(_)
         | Asked::Kept(_)
         | Asked::Chain(_)
         | Asked::KnownNodes(_)

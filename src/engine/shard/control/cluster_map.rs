@@ -35,6 +35,12 @@ pub(crate) fn send_maps<S: Seams>(
 ) -> Result<(), Refusal> {
     let mut map = ClusterMap::from(map);
     map.slots = system.ask(&SpreadKeyspaces)?;
+    map.history = system.replica().map(|it| it.applied_revision().history);
+    let peers = &system.context.peers;
+    map.misses_nodes = peers
+        .addresses()
+        .iter()
+        .any(|it| peers.heard_on(it.peer).is_none());
     let mut by_form: BTreeMap<(MapFields, Freshness), Vec<Requester>> = BTreeMap::new();
     for to in to {
         if let Purpose::Map(fields, freshness) = to.purpose {

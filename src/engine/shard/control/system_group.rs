@@ -7,6 +7,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use margay_machine::CommandHeader;
 use margay_raft::EntryKind;
+
 use margay_types::{GroupId, Index, Rules};
 use margay_wire::admin::system::{SystemCommand, SystemQuery};
 use margay_wire::refusal::Refusal;
@@ -87,6 +88,16 @@ impl<'a, S: Seams> SystemGroup<'a, S> {
                 .append(context, EntryKind::CommandPlain, &payload)
                 .map(drop),
         }
+    }
+
+    /// Has the replica here applied all that its leader has called committed?
+    pub(crate) fn is_current(&self) -> bool {
+        self.replica().is_some_and(|it| {
+            let applied = it.machine.host.applied_index();
+            it.replica.leader().is_some()
+                && applied > Index::ZERO
+                && applied >= it.leader_commit().max(it.replica.commit_index())
+        })
     }
 
     /// Checks that this replica leads group 0 and has applied everything that was committed before its term.

@@ -119,7 +119,7 @@ pub async fn boot<D: Disk>(
     options: LogOptions,
 ) -> Result<RecoveredShard<D>, BootError> {
     let directory = log_directory(place.data, u32::from(place.shard.number()));
-    let nodes = NodeCopy::read(disk, place.data).await?;
+    let nodes = NodeCopy::read(disk, place.data, manifest.incarnation).await?;
     let recovery = RecoveryOptions {
         log: options,
         process_life: manifest.process_life,

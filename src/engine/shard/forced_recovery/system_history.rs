@@ -4,7 +4,8 @@
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::links::seams::Seams;
-use margay_types::{Index, Stamp};
+use crate::storage::node_manifest::NodeManifest;
+use margay_types::{Ballot, Index, Stamp};
 
 /// Whether the manifest matches the history of this node's replica of group 0.
 pub(crate) enum SystemHistory {
@@ -46,6 +47,24 @@ impl SystemHistory {
             .map(|recovery| recovery.kept)
             .min()
             .unwrap_or_default();
+        // A node that has only just joined is not told the history of its entry. All recoveries came before that entry.
+        let own = system
+            .context
+            .nodes
+            .row_of(system.context.facts.incarnation);
+        let NodeManifest {
+            created_up_to,
+            promised,
+            ..
+        } = *manifest.current();
+        let is_new = recorded == 0
+            && promised == Ballot::default()
+            && own.is_some_and(|it| it.since == created_up_to);
+        let kept = if is_new {
+            kept.max(created_up_to)
+        } else {
+            kept
+        };
         let shared = kept.min(manifest.current().created_up_to);
         manifest.try_write(system, |manifest| {
             manifest.created_history = history.number();

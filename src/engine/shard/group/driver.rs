@@ -146,6 +146,15 @@ impl Group {
         }
     }
 
+    /// Tells the members on a node what is remembered of them: another process has acted in their name.
+    pub(crate) fn remind<S: Seams>(&mut self, context: &mut ShardContext<S>, node: NodeId) {
+        let members = self.replica.configuration().members();
+        let there: Vec<_> = members.filter(|member| member.node == node).collect();
+        for member in there {
+            self.step(context, |core, effects| core.remind(member.number, effects));
+        }
+    }
+
     /// The process of that member's node was restarted.
     fn on_new_life<S: Seams>(&mut self, context: &mut ShardContext<S>, member: ReplicaNumber) {
         self.advance_ticks(context);
@@ -187,10 +196,14 @@ impl Group {
         let wants_checkpoint =
             matches!(&message, Message::HeartbeatResponse(answer) if answer.wants_checkpoint);
         let is_heard = matches!(&message, Message::HeartbeatResponse(_));
+        let may_prove = matches!(&message, Message::Recollection(_));
         if let Message::Heartbeat(heartbeat) = &message {
             self.on_leader_commit(context, heartbeat.commit_index);
         }
         self.step(context, |core, effects| core.step(from, message, effects));
+        if may_prove && self.replica.has_lost_promises() {
+            context.older_disk.on_proof();
+        }
         if is_heard && let Some(mut leader) = self.as_leader() {
             leader.check_need_of_state(context, from);
             if wants_checkpoint {

@@ -13,7 +13,7 @@ impl Group {
     pub(crate) fn acknowledge_losses<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
         let had_any = self.replica.possible_losses() != PossibleLosses::default();
         self.step(context, Replica::acknowledge_losses);
-        had_any
+        context.older_disk.acknowledge(self.id()) || had_any
     }
 
     /// The state of the others is about to replace the machine's. That is no news if the machine runs or never began,

@@ -17,6 +17,7 @@ mod laggards;
 mod losses;
 mod meters;
 mod news;
+mod quorums;
 mod reason;
 mod samples;
 mod slow_machine;
@@ -38,6 +39,7 @@ use hung_disk::DiskWatch;
 use laggards::Laggards;
 use margay_types::{GroupId, ReplicaNumber, ShardId};
 use margay_wire::admin::HealthReason;
+use quorums::LinkWatch;
 use reason::{HOLDERS_NAMED_MAX, entries};
 use space_forecast::SpaceForecast;
 use surveys::Surveys;
@@ -58,6 +60,7 @@ pub(crate) struct Health {
     disk_watch: DiskWatch,
     forecast: SpaceForecast,
     laggards: Laggards,
+    links: LinkWatch,
     surveys: Surveys,
 }
 
@@ -79,6 +82,7 @@ impl Health {
         self.disk_watch.check(groups, context);
         self.forecast.update(groups, context, repairs);
         self.check_laggards(groups, context);
+        self.links.check(context);
     }
 }
 
@@ -101,6 +105,7 @@ impl<S: Seams> Shard<S> {
         let forgot = self.groups.values();
         let forgot = forgot.filter_map(|group| group.news_of_standing());
         let forgot = forgot.chain(self.groups.values().flat_map(|it| it.news_of_losses()));
+        let forgot = forgot.chain(self.context.older_disk.news(&self.groups));
         let lost = self.groups.values().filter_map(|it| {
             it.news_of_lost_entries(now_ns)
                 .or_else(|| it.news_of_rebuilding())
@@ -117,6 +122,7 @@ impl<S: Seams> Shard<S> {
                 .or_else(|| self.health.forecast.reason(&self.context)),
         );
         reasons.extend(self.health.laggards.reasons(&self.groups, &self.context));
+        reasons.extend(self.twins.reasons(&self.context));
         reasons.extend(self.changes.stuck());
         reasons.extend(self.changes.short_groups());
         reasons.extend(self.groups.values().filter_map(|it| full(own, it)));

@@ -201,8 +201,9 @@ impl News {
                 "{by} remembers entry {committed} from it, and its log ends at {last}; it does not vote until it has \
                  everything again"
             ),
-            Some(_) | None => format!(
-                "{by} remembers votes or entries from it that its disk did not have; it does not vote until it has \
+            None => "the disk of this node may have gone back in time; the replica does not vote until it has \
+                     everything again".to_owned(),
+Some(_) => format!( "{by} remembers votes or entries from it that its disk did not have; it does not vote until it has \
                  everything again"
             ),
         };

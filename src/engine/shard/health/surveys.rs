@@ -1,6 +1,7 @@
 //! Shard 0 asks the other shards of its node, and answers an operator or a client for all of them.
 
 use super::kept::{logs_part, merge_logs};
+use super::quorums::{merge_quorums, quorums_part};
 use crate::codes::Code;
 use crate::limits::{OVERLOADED_RETRY_MS, SURVEY_TICKS, SURVEYS_MAX};
 use crate::shard::context::ShardContext;
@@ -14,7 +15,7 @@ use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use crate::shard::versions;
 use margay_types::ShardId;
-use margay_wire::admin::{HealthReason, LogsRequest, StatusRequest};
+use margay_wire::admin::{HealthReason, LogsRequest, QuorumsRequest, StatusRequest};
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
@@ -116,6 +117,11 @@ impl<S: Seams> Shard<S> {
             Question::Status(asked) => Part::Status(self.status_part(asked)),
             Question::Leaders => Part::Leaders(cluster_map::leader_hints(&self.groups)),
             Question::Behind => Part::Behind(versions::count_behind(&self.groups, &self.context)),
+            Question::Quorums => Part::Quorums(quorums_part(
+                &mut self.health.links,
+                &self.groups,
+                &self.context,
+            )),
             Question::Logs => Part::Logs(Box::new(logs_part(
                 &self.groups,
                 &self.context,
@@ -166,7 +172,7 @@ impl<S: Seams> Shard<S> {
             Question::Status(asked) => {
                 let parts = survey.parts.into_values().filter_map(|part| match part {
                     Part::Status(part) => Some(part),
-                    Part::Leaders(_) | Part::Behind(_) | Part::Logs(_) => None,
+                    Part::Leaders(_) | Part::Behind(_) | Part::Logs(_) | Part::Quorums(_) => None,
                 });
                 let status = self.merge_status(&asked, parts.collect(), silent);
                 self.context.send_answer::<StatusRequest>(to, &status)
@@ -174,7 +180,9 @@ impl<S: Seams> Shard<S> {
             Question::Leaders => {
                 let parts = survey.parts.into_values().flat_map(|part| match part {
                     Part::Leaders(hints) => hints,
-                    Part::Status(_) | Part::Behind(_) | Part::Logs(_) => Vec::new(),
+                    Part::Status(_) | Part::Behind(_) | Part::Logs(_) | Part::Quorums(_) => {
+                        Vec::new()
+                    }
                 });
                 let hints = parts.collect();
                 let map = cluster_map::map(
@@ -192,7 +200,7 @@ impl<S: Seams> Shard<S> {
             Question::Behind => {
                 let parts = survey.parts.into_values().map(|part| match part {
                     Part::Behind(count) => count,
-                    Part::Status(_) | Part::Leaders(_) | Part::Logs(_) => 0,
+                    Part::Status(_) | Part::Leaders(_) | Part::Logs(_) | Part::Quorums(_) => 0,
                 });
                 // A silent shard may still have replicas that are behind, so it counts as one.
                 let silent = u32::try_from(silent.len()).unwrap_or(u32::MAX);
@@ -202,10 +210,19 @@ impl<S: Seams> Shard<S> {
             Question::Logs => {
                 let parts = survey.parts.into_values().filter_map(|part| match part {
                     Part::Logs(part) => Some(*part),
-                    Part::Status(_) | Part::Leaders(_) | Part::Behind(_) => None,
+                    Part::Status(_) | Part::Leaders(_) | Part::Behind(_) | Part::Quorums(_) => None,
                 });
                 let logs = merge_logs(&self.context, parts.collect());
                 self.context.send_answer::<LogsRequest>(to, &logs)
+            }
+            Question::Quorums => {
+                let parts = survey.parts.into_values().filter_map(|part| match part {
+                    Part::Quorums(part) => Some(part),
+                    Part::Status(_) | Part::Leaders(_) | Part::Behind(_) | Part::Logs(_) => None,
+                });
+                let mut report = merge_quorums(parts);
+                report.wanted = self.changes.wanted_voters();
+                self.context.send_answer::<QuorumsRequest>(to, &report)
             }
         };
         if let Err(refusal) = answered {

@@ -47,6 +47,11 @@ impl Siblings {
         self.hopped_requests
     }
 
+    /// The number of other shards that serve.
+    pub(crate) fn ready_count(&self) -> usize {
+        self.ready.len()
+    }
+
     /// Sends a word about members to another shard. It counts like a request, and is dropped if there is no room.
     pub(crate) fn hop_step_word<S: Seams>(
         &mut self,

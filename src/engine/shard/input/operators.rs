@@ -46,6 +46,7 @@ impl<S: Seams> Shard<S> {
             Asked::NodeInfo(asked) => answer(to, asked, |_| Ok(self.node_info())),
             Asked::Status(asked) => return self.survey(to, Question::Status(asked)),
             Asked::Logs(_) => return self.survey(to, Question::Logs),
+            Asked::Quorums(_) => return self.survey(to, Question::Quorums),
             Asked::Timing(asked) => answer(to, asked, |_| Ok(self.context.timing.report())),
             Asked::Security(asked) => answer(to, asked, |_| Ok(self.access.report().clone())),
             Asked::Map(fields) => return self.route_map(to, fields),
@@ -67,6 +68,9 @@ impl<S: Seams> Shard<S> {
             }),
             Asked::AddressesSet(asked) => answer(to, asked, |it| {
                 nodes.set_addresses(system, manifest, repairs, it)
+            }),
+            Asked::MovesConfirm(asked) => answer(to, asked, |it| {
+                nodes.confirm_moves(system, manifest, repairs, it)
             }),
             Asked::NodeReplace(asked) => answer(to, asked, |it| self.replace_node(it)),
             Asked::Upgrade(asked) => return self.on_upgrade(to, &asked),
@@ -96,6 +100,7 @@ impl<S: Seams> Shard<S> {
                 let (group, context) = self.enter(asked.group)?;
                 return group.on_backup_step(context, to, asked);
             }
+            Asked::HoldStep(asked) => return checkpoint::on_hold_step(groups, context, to, asked),
             Asked::RestoreStep(asked) => answer(to, asked, |it| {
                 let (group, context) = self.enter(it.group)?;
                 group.restore_step(context, it)
@@ -200,7 +205,10 @@ impl<S: Seams> Shard<S> {
     fn restart_lost_group(&mut self, asked: RecoveryRestart) -> Result<RecoveryAnswer, Refusal> {
         let home = self.context.home_of(asked.1);
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
-        match forced_recovery::plan_restart(system, &mut self.promise, asked)? {
+        let planned = forced_recovery::plan_restart(system, &mut self.promise, asked);
+        // The same run may just have had the replica of group 0 here replaced, which then knows no group yet.
+        let is_early = |it: &Refusal| *it == Refusal::UnknownGroup && !system.is_current();
+        match planned.map_err(|it| if is_early(&it) { NOT_READY } else { it })? {
             Err(answer) => return Ok(answer),
             Ok(new_replica) if home == self.context.facts.shard => self.create_empty(new_replica),
             Ok(new_replica) => {

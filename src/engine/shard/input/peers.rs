@@ -2,19 +2,43 @@
 
 use crate::shard::control::{SystemGroup, audit, nodes};
 use crate::shard::forced_recovery::Replicas;
-use crate::shard::links::address::PeerId;
+use crate::shard::links::address::{PeerId, Places};
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use crate::shard::{cleaning, divergence, forced_recovery, membership, quiescence, repair, space};
 use crate::storage::record::{self, RecordView};
 use margay_raft::AppendEntries;
 use margay_types::{ProcessLife, Rules};
+use margay_wire::AnyCode;
 use margay_wire::admin::NodeTable;
 use margay_wire::frame::{AnyFrame, AnyKind, Frame};
 use margay_wire::peer::{Envelope, NodeWord, PeerFrame, StreamWord};
 use smallvec::SmallVec;
 
 impl<S: Seams> Shard<S> {
+    /// Decides whether this process may connect as a peer. Its data directory has confirmed `move_count` moves.
+    ///
+    /// # Errors
+    /// The code with which its hello is refused.
+    pub fn admit_peer(
+        &mut self,
+        peer: PeerId,
+        life: ProcessLife,
+        move_count: u32,
+    ) -> Result<(), AnyCode> {
+        self.twins
+            .judge(&mut self.context, peer, life, move_count)?;
+        let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
+        self.nodes
+            .learn_move(system, &self.manifest, &self.repairs, peer.node, move_count);
+        Ok(())
+    }
+
+    /// What the driver must know to keep two processes of one node apart. It asks now and then.
+    pub fn places(&self) -> Places {
+        nodes::places(&self.context, self.twins.moved_away(&self.context))
+    }
+
     /// A connection to a peer is established. It concerns the groups that live on exactly that shard of the other node.
     pub fn on_peer_up(&mut self, peer: PeerId, life: ProcessLife) {
         let (groups, context) = (&mut self.groups, &mut self.context);
@@ -26,9 +50,13 @@ impl<S: Seams> Shard<S> {
         self.nodes.send_places(context, peer);
         self.nodes.send_table(context, peer);
         self.tombstones.doubt_leaders();
+        let was_displaced = self.twins.on_up(peer, life);
         for (id, group) in groups.iter_mut() {
             if context.peers.peer_of(peer.node, id) == peer {
                 group.on_peer_up(context, peer.node, life);
+                if was_displaced {
+                    group.remind(context, peer.node);
+                }
             }
         }
     }
@@ -37,6 +65,11 @@ impl<S: Seams> Shard<S> {
     pub fn on_peer_down(&mut self, peer: PeerId) {
         quiescence::wake_groups_with(&mut self.groups, &mut self.context, peer);
         self.context.peers.on_down(peer);
+    }
+
+    /// Has an append with a damaged record arrived since the last call? It was dropped, and its connection should end.
+    pub fn take_damaged_append(&mut self) -> bool {
+        self.context.peers.take_damaged_append()
     }
 
     /// A frame from a peer arrived. One that is malformed, or that peers do not send, is ignored.
@@ -143,6 +176,7 @@ impl<S: Seams> Shard<S> {
             .prefetch_for_append(&self.context, envelope.group);
         let Some(records) = checked_records(records, append.last.since(append.previous.index))
         else {
+            self.context.peers.on_damaged_append();
             return;
         };
         let Some(group) = self.groups.receiver_of(&self.context, peer, &envelope) else {

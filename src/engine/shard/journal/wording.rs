@@ -71,6 +71,9 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::AccessList(_)
         | Asked::Audit(_)
         | Asked::Security(_)
+        | Asked::Quorums(_)
+        | Asked::MovesConfirm(_)
+        | Asked::HoldStep(_)
         | Asked::SessionList(_) => return None,
         Asked::AccessChange(it) => Wording::of(
             it,

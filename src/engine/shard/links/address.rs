@@ -30,3 +30,17 @@ pub struct PeerAddress {
     /// The `host:port` that the cluster has for the node.
     pub address: String,
 }
+
+/// What a driver must know to keep two processes of one node apart.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Places {
+    /// The address of this node in the table. If another process of this node answers there, this one must end.
+    pub own: Option<PeerAddress>,
+    /// The moves that this data directory has confirmed, for its hellos.
+    pub move_count: u32,
+    /// The addresses of nodes that a recovery gave up. One that runs again ends when it gets the table.
+    pub given_up: Vec<PeerAddress>,
+    /// The peers whose connections must end, because they lack a confirmed move.
+    pub moved_away: Vec<PeerId>,
+}

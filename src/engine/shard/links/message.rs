@@ -67,6 +67,10 @@ pub(crate) enum Word {
         /// How many replicas it still holds.
         count: u32,
     },
+    /// A replica of the sender has forgotten its promises.
+    OlderDisk,
+    /// From shard 0: the node may have carried out the creations up to here before, and forgotten them.
+    CreationsDoubted(Index),
     /// From shard 0: the versions that groups should have.
     Versions(Versions),
     /// From shard 0: the grants of the cluster.

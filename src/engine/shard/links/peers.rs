@@ -54,6 +54,8 @@ pub(crate) struct Peers {
     links: Vec<(PeerId, Link)>,
     /// The number of peers whose log accepts no commands, according to their last report.
     full_count: usize,
+    /// An append had a damaged record, and the driver has not asked yet.
+    has_damaged_append: bool,
     scratch: Vec<u8>,
 }
 
@@ -129,6 +131,16 @@ impl Peers {
     pub(crate) fn on_down(&mut self, peer: PeerId) {
         self.links.retain(|(known, _)| *known != peer);
         self.count_full();
+    }
+
+    /// An append had a damaged record.
+    pub(crate) fn on_damaged_append(&mut self) {
+        self.has_damaged_append = true;
+    }
+
+    /// Had one since the last call?
+    pub(crate) fn take_damaged_append(&mut self) -> bool {
+        std::mem::take(&mut self.has_damaged_append)
     }
 
     /// The peers that should be connected.
@@ -212,6 +224,12 @@ impl Peers {
     /// The tick of the last beat from the shard that has this group on a node.
     pub(crate) fn beat_of(&self, node: NodeId, group: GroupId) -> Option<u64> {
         self.link(self.peer_of(node, group))?.beat_tick
+    }
+
+    /// The tick of the last sign of life on the link to a peer. `None` if there is no link.
+    pub(crate) fn heard_on(&self, peer: PeerId) -> Option<u64> {
+        self.link(peer)
+            .map(|link| link.beat_tick.unwrap_or(link.up_tick))
     }
 
     /// The tick of the last sign of life from any shard of a node. `None` if the node is not connected.

@@ -2,7 +2,7 @@
 
 use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::{
-    GroupStatus, HealthReason, LeaderHint, LogsReport, ShardStatus, StatusRequest,
+    GroupStatus, HealthReason, LeaderHint, LogsReport, QuorumsReport, ShardStatus, StatusRequest,
 };
 
 /// A question to every shard.
@@ -16,6 +16,8 @@ pub(crate) enum Question {
     Behind,
     /// The state of the log.
     Logs,
+    /// The links, and the joint configurations.
+    Quorums,
 }
 
 /// The answer of one shard.
@@ -29,6 +31,8 @@ pub(crate) enum Part {
     Behind(u32),
     /// The state of its log.
     Logs(Box<LogsReport>),
+    /// Its links and joint configurations.
+    Quorums(QuorumsReport),
 }
 
 /// The state of one shard.

@@ -17,6 +17,7 @@ use crate::shard::group::Group;
 use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::NewReplica;
+use crate::shard::older_disk;
 use crate::shard::shard::Shard;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::NodeManifest;
@@ -220,6 +221,12 @@ impl<S: Seams> Shard<S> {
             LogTime::ZERO,
         );
         self.add_group(group);
+        let description = &new_replica.description;
+        if description.is_first_member(new_replica.created.replica)
+            && let Some(group) = self.groups.get_mut(&id)
+        {
+            older_disk::on_created(group, &mut self.context, description.created);
+        }
         Ok(())
     }
 

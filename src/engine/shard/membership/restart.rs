@@ -7,6 +7,7 @@ use crate::shard::group::{Group, Groups};
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::identity::{Description, Identity, NewReplica, is_tombstone};
+use crate::shard::older_disk;
 use crate::shard::shard::Shard;
 use crate::storage::EntryId;
 use crate::storage::payload::Created;
@@ -143,6 +144,8 @@ impl<S: Seams> Shard<S> {
             let _ = self
                 .take_overs
                 .take_over(&mut self.groups, &mut self.context, id, take_over);
+        } else if let Some(group) = self.groups.get_mut(&id) {
+            older_disk::on_repaired(group, &mut self.context);
         }
         connect_members(&mut self.groups, &mut self.context, id);
     }

@@ -17,11 +17,39 @@ use crate::storage::{Disk, SegmentName, StorageError};
 /// The checks of a log.
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
-    /// Sequence of the first batch of the segment that was read last.
-    last_sequence: u64,
+    pass: Pass,
     /// When the next one is read. 0 before the first look.
     next_ns: u64,
     is_under_way: bool,
+}
+
+/// One way through the segments that the log had at its beginning. Later ones wait for the next pass: a busy log would
+/// otherwise keep the scrub at its end for ever.
+#[derive(Clone, Copy, Debug, Default)]
+struct Pass {
+    /// Sequence of the first batch of the segment that was read last.
+    last_sequence: u64,
+    /// The newest batch when the pass began.
+    end_sequence: u64,
+}
+
+impl Pass {
+    /// Goes on to the segment that begins with the batch `found`. If that is not of this pass, the next pass begins
+    /// and this returns `false`.
+    fn go_to(&mut self, found: u64, newest: u64) -> bool {
+        let is_of_pass = self.last_sequence < found && found <= self.end_sequence;
+        *self = match is_of_pass {
+            true => Self {
+                last_sequence: found,
+                ..*self
+            },
+            false => Self {
+                last_sequence: 0,
+                end_sequence: newest,
+            },
+        };
+        is_of_pass
+    }
 }
 
 impl Repairs {
@@ -37,12 +65,19 @@ impl Repairs {
 
     /// Reads the next segment of the log, and has it emptied if it is damaged.
     pub(crate) fn scrub_next<S: Seams>(&mut self, context: &ShardContext<S>) {
-        let wanted = context.log.next_to_check(self.scrub.last_sequence);
         self.scrub.next_ns = context.now_ns + scrub_pause_ns(context);
-        let Some(wanted) = wanted.filter(|_| !self.scrub.is_under_way) else {
+        if self.scrub.is_under_way {
+            return;
+        }
+        let (log, pass) = (&context.log, &mut self.scrub.pass);
+        let mut next = || {
+            let found = log.next_to_check(pass.last_sequence)?;
+            let newest = log.durable().0.max(found.first_sequence);
+            pass.go_to(found.first_sequence, newest).then_some(found)
+        };
+        let Some(wanted) = next().or_else(next) else {
             return;
         };
-        self.scrub.last_sequence = wanted.first_sequence;
         self.scrub.is_under_way = true;
         let (disk, inbox) = (context.log.disk().clone(), context.cold.clone());
         context.log.disk().spawn(Box::pin(async move {
@@ -89,7 +124,24 @@ impl<S: Seams> ShardContext<S> {
     }
 }
 
-/// So long that each segment has its turn within the period.
+/// So long that two passes fit into the period: a new segment may just have missed one.
 fn scrub_pause_ns<S: Seams>(context: &ShardContext<S>) -> u64 {
-    CHECK_PERIOD_NS / (context.log.used_segments() as u64 + 1)
+    CHECK_PERIOD_NS / (2 * context.log.used_segments() as u64 + 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_that_grows_between_any_two_checks_is_read_from_its_start_again() {
+        let (mut pass, mut read) = (Pass::default(), Vec::new());
+        for newest in 3..13 {
+            if !pass.go_to(pass.last_sequence + 1, newest) {
+                assert!(pass.go_to(1, newest));
+            }
+            read.push(pass.last_sequence);
+        }
+        assert_eq!(read, [1, 2, 3, 1, 2, 3, 4, 5, 6, 1]);
+    }
 }

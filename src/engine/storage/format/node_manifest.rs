@@ -28,8 +28,8 @@ use margay_types::{
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The newest format: the logs may contain records of rules 10. [`format_of`] has the older ones.
-pub const FORMAT: u16 = 8;
+/// The newest format: the logs may contain records of rules 11. [`format_of`] has the older ones.
+pub const FORMAT: u16 = 9;
 
 /// The format that a manifest must have before records of these rules are written.
 #[must_use]
@@ -42,6 +42,7 @@ pub const fn format_of(rules: Rules) -> u16 {
         7 => 5,
         8 => 6,
         9 => 7,
+        10 => 8,
         _ => FORMAT,
     }
 }

@@ -35,10 +35,21 @@ pub(super) fn changes(mirror: &Mirror, layout: &Layout, steps: &StepQueue) -> Ve
             count(cause, placement.group, obstacle);
         }
     }
+    let mut last_steps = Vec::new();
     for (cause, node) in system_causes(mirror, layout, steps) {
         let down = node.filter(|it| !layout.answers(*it)).map(Obstacle::Down);
         let obstacle = down.or_else(|| steps.obstacle(GroupId::SYSTEM).cloned());
+        if obstacle.is_none() && matches!(cause, Cause::Leave(_)) {
+            last_steps.push(cause.clone());
+        }
         count(cause, GroupId::SYSTEM, obstacle);
+    }
+    // A node leaves group 0 last, so that group is stuck while all others are.
+    for cause in last_steps {
+        let change = all
+            .get_mut(&cause)
+            .filter(|it| it.stuck.is_some() && it.stuck_count + 1 == it.left_count);
+        change.into_iter().for_each(|it| it.stuck_count += 1);
     }
     all.into_values().collect()
 }

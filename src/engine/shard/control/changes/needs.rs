@@ -278,7 +278,31 @@ pub(super) fn of_system(system: &Placement, layout: &Layout, busy: &BTreeSet<Nod
     if voters.is_empty() {
         return wanted.clone();
     }
-    Members::new(voters, all)
+    Members::new(
+        surviving_any_zone(layout, &voters, &actual).unwrap_or(voters),
+        all,
+    )
+}
+
+/// As many of these voters as survive the loss of any zone. `None` if no choice of them does.
+fn surviving_any_zone(layout: &Layout, voters: &[NodeId], actual: &Members) -> Option<Vec<NodeId>> {
+    let mut voters = voters.to_vec();
+    loop {
+        let in_zone = |node: NodeId| layout.neighbour_count(node, &voters) + 1;
+        let dispensable = |node: &NodeId| {
+            (
+                in_zone(*node),
+                !layout.answers(*node),
+                !actual.voters.contains(node),
+                *node,
+            )
+        };
+        let crowded = voters.iter().copied().max_by_key(dispensable)?;
+        if 2 * in_zone(crowded) < voters.len() {
+            return Some(voters);
+        }
+        voters.retain(|it| *it != crowded);
+    }
 }
 
 #[cfg(test)]

@@ -158,7 +158,8 @@ fn the_voters_of_group_0_spread_over_the_zones_and_then_stay() {
         row.zone = zone.to_string();
     }
     assert_eq!((sample.plan(), sample.plan()), (1, 0));
-    assert_eq!(*sample.wanted(0), members(&[1, 2, 3, 6, 7], &[4, 5]));
+    // With five, the first zone would have three.
+    assert_eq!(*sample.wanted(0), members(&[1, 6, 7], &[2, 3, 4, 5]));
 }
 
 #[test]
@@ -187,4 +188,25 @@ fn reported_members_are_adopted_and_only_filled_up() {
         (&members(&[4, 6], &[]), (3, 0))
     );
     assert_eq!((more.members.voters.len(), more.counts), (5, (5, 0)));
+}
+
+#[test]
+fn group_0_gets_no_voter_with_which_one_zone_could_stop_it() {
+    for (count, voters) in [(4, 3), (5, 5)] {
+        let mut sample = Sample::new(count, 1);
+        sample.zone(3);
+        sample.plan();
+        sample.settle();
+        assert_eq!((sample.wanted(0).voters.len(), sample.plan()), (voters, 0));
+    }
+}
+
+#[test]
+fn a_leave_is_stuck_as_a_whole_when_only_group_0_could_go_on() {
+    let mut sample = Sample::new(3, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.put(3, NodeState::Leaving);
+    let (mirror, layout) = sample.seen();
+    let leave = &changes(&mirror, &layout, &StepQueue::default())[0];
+    assert_eq!((leave.left_count, leave.stuck_count), (2, 2));
 }

@@ -163,6 +163,16 @@ impl Changes {
             Some(reason(ShardId::FIRST, Code::ChangeStuck, None, text))
         })
     }
+
+    /// The groups that are to get other voters, with these. Only the leader of group 0 knows any.
+    pub(crate) fn wanted_voters(&self) -> Vec<(GroupId, Vec<NodeId>)> {
+        let all = self.driver.iter().flat_map(|driver| driver.mirror.all());
+        let open = all.filter(|it| {
+            it.wanted.is_open && it.wanted.members.voters != it.actual.members().voters
+        });
+        open.map(|it| (it.group, it.wanted.members.voters.clone()))
+            .collect()
+    }
 }
 
 impl Driver {

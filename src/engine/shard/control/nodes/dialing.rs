@@ -5,7 +5,7 @@
 use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::control::nodes::{NodeCopy, NodeStates};
+use crate::shard::control::nodes::{NodeCopy, NodeStates, moves};
 use crate::shard::health::News;
 use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
@@ -103,16 +103,23 @@ impl<D: Disk> NodeCopy<D> {
         context: &ShardContext<S>,
         table: NodeTable,
     ) -> NodeStates {
+        let is_member = self.own_end(context).is_none();
+        let mut given_up = moves::given_up(&table);
+        given_up.retain(|_| is_member);
         let NodeTable {
             revision, mut rows, ..
         } = table;
-        if mutant::is(Mutant::GoneNodeAdmitted) {
-            rows.dedup_by_key(|row| row.node);
-            return NodeStates { revision, rows };
+        match mutant::is(Mutant::GoneNodeAdmitted) {
+            true => rows.dedup_by_key(|row| row.node),
+            false => rows.retain(|row| is_member && !row.is_gone()),
         }
-        let is_member = self.own_end(context).is_none();
-        rows.retain(|row| is_member && !row.is_gone());
-        NodeStates { revision, rows }
+        NodeStates {
+            revision,
+            rows,
+            given_up,
+            moves: self.kept.moves.clone(),
+            own_moves: self.own_moves,
+        }
     }
 }
 

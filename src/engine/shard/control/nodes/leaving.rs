@@ -23,6 +23,10 @@ use margay_wire::admin::{NodeChange, NodeState};
 use margay_wire::peer::NodeWord;
 use std::collections::BTreeMap;
 
+/// The pause before a group is handed over for the second time, and the longest one.
+const SHEDDING_PAUSE_TICKS_MIN: u64 = 50;
+const SHEDDING_PAUSE_TICKS_MAX: u64 = 3_000;
+
 /// What a shard knows of the departure of its node.
 #[derive(Debug, Default)]
 pub(crate) struct Leaving {
@@ -30,6 +34,8 @@ pub(crate) struct Leaving {
     held: BTreeMap<ShardId, (Revision, u32)>,
     /// Whether the replicas of this shard were last told to let others campaign first.
     was_shedding: bool,
+    /// For each group that was handed over: from which tick it may be again, and the pause before that.
+    handed_over: BTreeMap<GroupId, (u64, u64)>,
 }
 
 impl Leaving {
@@ -48,11 +54,42 @@ impl Leaving {
                 group.replica.set_reluctant(is_shedding);
             }
         }
-        if is_shedding {
-            shed_leaderships(groups, context);
+        match is_shedding {
+            true => self.shed_leaderships(groups, context),
+            false => self.handed_over.clear(),
         }
         if context.is_leaving() {
             self.report_held(groups, context, nodes, repairs, membership);
+        }
+    }
+
+    /// Hands over the groups that have a voter on a node that may lead. If no other can win, the lead returns, and each
+    /// attempt interrupts the group. So the attempts become rarer.
+    fn shed_leaderships<S: Seams>(&mut self, groups: &mut Groups, context: &mut ShardContext<S>) {
+        let tick = context.alarms.tick();
+        self.handed_over
+            .retain(|_, (next_tick, _)| tick < *next_tick + SHEDDING_PAUSE_TICKS_MAX);
+        for group in groups.values_mut().filter(|group| group.is_leading()) {
+            let voters = group.replica.configuration().voters.iter();
+            let heirs = voters.filter(|voter| !context.nodes.is_shedding(voter.node));
+            let heirs: Vec<_> = heirs.map(|voter| voter.number).collect();
+            let (next_tick, pause_ticks) = self
+                .handed_over
+                .get(&group.id())
+                .copied()
+                .unwrap_or_default();
+            if heirs.is_empty() || tick < next_tick || group.replica.is_transferring() {
+                continue;
+            }
+            group.hand_over(context, |member| {
+                member.applies && heirs.contains(&member.number)
+            });
+            if group.replica.is_transferring() {
+                let pause_ticks =
+                    (4 * pause_ticks).clamp(SHEDDING_PAUSE_TICKS_MIN, SHEDDING_PAUSE_TICKS_MAX);
+                self.handed_over
+                    .insert(group.id(), (tick + pause_ticks, pause_ticks));
+            }
         }
     }
 
@@ -100,20 +137,6 @@ impl<S: Seams> ShardContext<S> {
     /// Is this node leaving? Then it takes no new replica but one of group 0.
     pub(crate) fn is_leaving(&self) -> bool {
         self.nodes.state_of(self.node) == Some(NodeState::Leaving)
-    }
-}
-
-/// Hands over the groups that have a voter on a node that may lead.
-fn shed_leaderships<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
-    for group in groups.values_mut().filter(|group| group.is_leading()) {
-        let voters = group.replica.configuration().voters.iter();
-        let heirs = voters.filter(|voter| !context.nodes.is_shedding(voter.node));
-        let heirs: Vec<_> = heirs.map(|voter| voter.number).collect();
-        if !heirs.is_empty() {
-            group.hand_over(context, |member| {
-                member.applies && heirs.contains(&member.number)
-            });
-        }
     }
 }
 

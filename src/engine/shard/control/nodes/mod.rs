@@ -11,6 +11,7 @@
 
 mod dialing;
 mod leaving;
+mod moves;
 mod places;
 mod replacement;
 mod requests;
@@ -32,13 +33,14 @@ use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, StorageError};
 use margay_types::{Ballot, GroupId, History, Incarnation, NodeId, Revision, Rules, ShardId};
 use margay_wire::admin::system::{NodeRows, Placed};
-use margay_wire::admin::{KeptNodes, NodeEnd, NodeRow, NodeState, NodeTable};
+use margay_wire::admin::{KeptNodes, MoveCounts, NodeEnd, NodeRow, NodeState, NodeTable};
 use margay_wire::peer::NodeWord;
 use std::io::ErrorKind::StorageFull;
 use std::path::Path;
 
 pub(crate) use dialing::on_membership;
 pub(crate) use leaving::{Leaving, on_node_empty};
+pub(crate) use moves::places;
 pub(crate) use replacement::{Joining, change_place};
 pub(crate) use requests::change_nodes;
 
@@ -52,19 +54,27 @@ pub struct NodeCopy<D: Disk> {
     is_unwritten: bool,
     /// The nodes with another data directory than at first, from group 0 and from peers that know more of it.
     places: Vec<Placed>,
+    /// The count of this directory in the files. Peers must not hear of a greater one, which a crash could take back.
+    own_moves: u32,
     /// That a fork of group 0 has been heard of since the process started.
     fork: Option<News>,
 }
 
 impl<D: Disk> NodeCopy<D> {
     /// Reads the files in a data directory, if there are any.
-    pub(crate) async fn read(disk: &D, data: &Path) -> Result<Self, StorageError> {
+    pub(crate) async fn read(
+        disk: &D,
+        data: &Path,
+        own: Incarnation,
+    ) -> Result<Self, StorageError> {
         let (files, chosen) = ManifestFiles::find(disk.clone(), data, ManifestKind::Nodes).await?;
         let kept = chosen
             .as_ref()
             .and_then(|it| KeptNodes::decode(&it.copy.body));
+        let kept: KeptNodes = kept.unwrap_or_default();
         Ok(Self {
-            kept: kept.unwrap_or_default(),
+            own_moves: kept.moves.of(own),
+            kept,
             files: Some(files),
             is_unwritten: chosen.is_some_and(|chosen| !chosen.agree),
             places: Vec::new(),
@@ -205,7 +215,7 @@ impl<D: Disk> NodeCopy<D> {
             return;
         };
         self.is_unwritten = false;
-        let body = postcard::to_allocvec(&self.kept).expect("plain data is encoded");
+        let body = self.kept.encode();
         let inbox = context.cold.clone();
         context.log.disk().clone().spawn(Box::pin(async move {
             let result = files.rewrite(body).await;
@@ -268,13 +278,28 @@ pub(crate) struct NodeStates {
     revision: Revision,
     /// The rows that are not gone, by number.
     rows: Vec<NodeRow>,
+    /// The rows that a recovery has ended, and whose addresses no member has.
+    given_up: Vec<NodeRow>,
+    moves: MoveCounts,
+    /// The count that this node says in its hellos.
+    own_moves: u32,
 }
 
 impl NodeStates {
     /// `None` for a node that is gone, or not known yet.
     pub(crate) fn state_of(&self, node: NodeId) -> Option<NodeState> {
+        Some(self.row_numbered(node)?.state)
+    }
+
+    fn row_numbered(&self, node: NodeId) -> Option<&NodeRow> {
         let at = self.rows.binary_search_by_key(&node, |row| row.node);
-        Some(self.rows[at.ok()?].state)
+        self.rows.get(at.ok()?)
+    }
+
+    /// The moves that the data directory of a node has confirmed.
+    pub(crate) fn confirmed_moves(&self, node: NodeId) -> u32 {
+        self.row_numbered(node)
+            .map_or(0, |row| self.moves.of(row.incarnation))
     }
 
     /// The row of a data directory, unless it is gone.

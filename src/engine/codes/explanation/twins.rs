@@ -1,0 +1,44 @@
+//! M226, M414 and M415: copies of a data directory.
+
+use super::Explanation;
+
+pub(super) const OLDER_DISK_IN_USE: Explanation = Explanation {
+    meaning: "A member has proven that the disk of this node went back in time. All its replicas then stop \
+              voting until they have caught up. This group has no quorum without the replica, so the replica \
+              keeps its vote.",
+    danger: "Writes that were acknowledged after the copy of the disk was made may be missing from this group.",
+    done: "Kept the group in service, and named it. The reason lasts until the process ends or an operator \
+           acknowledges it.",
+    remedy: "If the newer disk still exists, stop the node and put that disk back. Otherwise compare the \
+             keyspace with its last backup, and run `margay group acknowledge`.",
+    avoid: "Do not restore the disk of a node from a snapshot. Give the host a blank directory, and run `margay \
+            node replace`.",
+    concerns: &["margay group acknowledge", "margay node replace", "M204"],
+};
+
+pub(super) const TWIN_REFUSED: Explanation = Explanation {
+    meaning: "Two processes run with the same data directory: one has a copy. This node keeps its connection to \
+              the first one. Or a node was moved with `margay node move`, and its old directory was started \
+              again.",
+    danger: "If the first process stops or is cut off, a copy that cannot see it takes its place. Two copies \
+             that no node sees together can split a group.",
+    done: "Refused the later process. Nothing that it said was counted.",
+    remedy: "Find the copy, stop it, and delete its directory. The log of the copy names this refusal, too.",
+    avoid: "Do not rehearse with copies of data directories on a network that reaches the cluster. Restore a \
+            backup into a new cluster instead.",
+    concerns: &["margay node move", "margay restore", "M415"],
+};
+
+pub(super) const NODE_IS_TWIN: Explanation = Explanation {
+    meaning: "Another process is this node. Either it answers at the address that the cluster has for the node, \
+              and this directory is a copy. Or `margay node move` has put a copy of this directory in its \
+              place.",
+    danger: "None for the cluster, which goes on with the other process.",
+    done: "Ended this process, and changed none of its data.",
+    remedy: "Take this process out of the service manager. To move a node, stop it, copy its directory, start \
+             the copy, and run `margay node move`. If the directory that was moved is lost, use `margay node \
+             replace` with a blank one.",
+    avoid: "Do not block the other address to make this process start: two copies that cannot see each other \
+            can split a group.",
+    concerns: &["margay node move", "margay node replace", "M414"],
+};

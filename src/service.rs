@@ -50,6 +50,7 @@ struct Plan {
     machines: Registry,
     secret: u64,
     security: Option<Arc<Security>>,
+    lacks_security_mode: bool,
 }
 
 /// Runs the shards of a node until it is told to stop. Returns the reason if a shard stopped by itself.
@@ -89,6 +90,7 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         data: config.data,
         secret,
         security: security.clone(),
+        lacks_security_mode: config.lacks_security_mode,
     };
     let preparation = Preparation::new();
     let kept = lock.file().map_err(|source| RuntimeError::Lock {
@@ -254,7 +256,9 @@ impl Plan {
             seams.outbox,
             seams.clock,
         );
-        Ok(ShardCore::new(facts, shard).with_security(self.security))
+        Ok(ShardCore::new(facts, shard)
+            .lacking_security_mode(self.lacks_security_mode)
+            .with_security(self.security))
     }
 }
 

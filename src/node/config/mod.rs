@@ -36,7 +36,7 @@ pub use fact::Fact;
 pub use layers::Layers;
 pub use problem::{Problem, Problems, Subject};
 pub use profile::Profile;
-pub use security::{HttpTls, SecurityConfig, SecurityMode};
+pub use security::{HttpTls, LACKS_MODE, SecurityConfig, SecurityMode};
 pub use setting::{Range, Restart, SETTINGS, Setting};
 pub use source::Source;
 
@@ -61,6 +61,8 @@ pub struct Config {
     pub election_timeout_min_ms: u64,
     /// `security.*`; `None` in the mode `off`.
     pub security: Option<SecurityConfig>,
+    /// `security.cert` is set and `security.mode` is not, not even to `off`: the node is open by mistake.
+    pub lacks_security_mode: bool,
 }
 
 /// Settings of the log of each shard.
@@ -109,6 +111,7 @@ impl Config {
         let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
         let security = SecurityConfig::read(layers, problems);
         Some(Self {
+            lacks_security_mode: security::lacks_mode(layers),
             security,
             election_timeout_min_ms: timeout_ms?,
             data: data?,

@@ -3,6 +3,7 @@
 use super::layers::Layers;
 use super::problem::{Problem, Subject};
 use super::setting::{self, Setting};
+use super::source::Source;
 use margay_engine::codes::Code;
 use margay_tls::Files;
 use std::path::PathBuf;
@@ -122,6 +123,22 @@ impl SecurityConfig {
             http: http?,
         })
     }
+}
+
+/// What is said of a node whose mode was forgotten.
+pub const LACKS_MODE: &str = "`security.cert` is set and `security.mode` is not, so whoever reaches the port can do \
+                              everything: set it to required or mixed, or write out off";
+
+/// Has the node a certificate, and only the default for its mode?
+pub(super) fn lacks_mode(layers: &Layers) -> bool {
+    let is_default = |it: &Setting| {
+        layers
+            .get(it.key)
+            .is_none_or(|(_, source)| *source == Source::Default)
+    };
+    let certificate = layers.get(setting::SECURITY_CERT.key);
+    is_default(&setting::SECURITY_MODE)
+        && certificate.is_some_and(|(path, _)| path.trim() != setting::NONE)
 }
 
 fn missing(setting: &Setting, reason: &str) -> Problem {

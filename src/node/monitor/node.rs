@@ -130,8 +130,9 @@ impl Node {
         for pulse in shards.iter().filter_map(|shard| shard.pulse.as_ref()) {
             counts.add(&pulse.counts);
         }
-        let facts = self.attached.get().into_iter();
-        let facts = facts.flat_map(|it| it.shards.numbers().map(|shard| it.shards.facts_of(shard)));
+        let attached = || self.attached.get().into_iter();
+        let facts =
+            || attached().flat_map(|it| it.shards.numbers().map(|shard| it.shards.facts_of(shard)));
         let (looked_ns, usage) = *self.usage.borrow();
         let usage = (since(looked_ns) < USAGE_AGE_MAX).then_some(usage);
         Snapshot {
@@ -141,7 +142,8 @@ impl Node {
             usage: usage.unwrap_or_default(),
             up_seconds: since(self.started_ns).as_secs_f64(),
             clients_max: self.clients_max,
-            tls_refusals: facts.map(|it| it.tls_refusals()).sum(),
+            broken_frames: facts().map(|it| it.broken_frames()).sum(),
+            tls_refusals: facts().map(|it| it.tls_refusals()).sum(),
         }
     }
 

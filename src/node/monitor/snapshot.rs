@@ -41,6 +41,7 @@ pub struct Snapshot {
     /// Of each shard.
     pub(super) clients_max: usize,
     pub(super) tls_refusals: u64,
+    pub(super) broken_frames: u64,
 }
 
 impl Snapshot {

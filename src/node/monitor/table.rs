@@ -103,6 +103,9 @@ metrics! {
         CONNECTIONS: Gauge "connections" ["shard"], "Connections",
             "Connections of clients and operators.",
             |it| by_shard(it, |pulse| pulse.connections);
+        BROKEN_FRAMES: Counter "broken_frames_total" [], "Damaged frames",
+            "Connections that were closed because a frame was damaged on its way, or invalid.",
+            |it| one(it.broken_frames);
         CONNECTIONS_LIMIT: Gauge "connections_limit" [], "Limit of connections",
             "Most connections of clients and operators that one shard takes.",
             |it| one(it.clients_max as u64);

@@ -5,10 +5,10 @@
 //! overlap.
 
 use margay_engine::codes::Code;
-use margay_engine::shard::{ConnectionId, PeerId, Principal, SiblingMessage};
+use margay_engine::shard::{ConnectionId, PeerId, Places, Principal, SiblingMessage};
 use margay_engine::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, Rules, ShardId};
-use margay_wire::{AnyFrame, Hello};
+use margay_wire::{AnyCode, AnyFrame, Hello};
 use std::io;
 
 /// How this core identifies itself to others. It changes once, when a blank node joins a cluster.
@@ -65,11 +65,37 @@ pub trait Core {
     /// The connection is gone; its id is not used again.
     fn on_client_closed(&mut self, connection: ConnectionId);
 
+    /// Decides whether this process may connect as a peer. Its data directory has confirmed `_move_count` moves.
+    ///
+    /// # Errors
+    /// The code with which its hello is refused.
+    fn admit_peer(
+        &mut self,
+        _peer: PeerId,
+        _life: ProcessLife,
+        _move_count: u32,
+    ) -> Result<(), AnyCode> {
+        Ok(())
+    }
+
+    /// The addresses and counts that keep two processes of one node apart.
+    fn places(&self) -> Places {
+        Places::default()
+    }
+
+    /// Another process is this node, for the reason given. This one must end.
+    fn on_twin(&mut self, _reason: &str) {}
+
     /// A connection to a peer is up. Between two such calls for the same peer there is always an `on_peer_down`.
     fn on_peer_up(&mut self, peer: PeerId, hello: PeerHello);
 
     /// A frame of a peer that is up.
     fn on_peer_frame(&mut self, peer: PeerId, frame: AnyFrame<'_>);
+
+    /// Had one of the frames since the last call a damaged record?
+    fn take_damaged_append(&mut self) -> bool {
+        false
+    }
 
     /// The connection to a peer is gone, with whatever was on its way.
     fn on_peer_down(&mut self, peer: PeerId);

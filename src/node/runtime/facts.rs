@@ -14,6 +14,7 @@ pub struct Facts {
     handed: AtomicUsize,
     clients: AtomicUsize,
     tls_refusals: AtomicU64,
+    broken_frames: AtomicU64,
 }
 
 impl Facts {
@@ -57,6 +58,15 @@ impl Facts {
 
     pub(crate) fn set_tls_refusals(&self, count: u64) {
         self.tls_refusals.store(count, Ordering::Relaxed);
+    }
+
+    /// Connections that ended because of a damaged or invalid frame so far.
+    pub(crate) fn broken_frames(&self) -> u64 {
+        self.broken_frames.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_broken_frames(&self, count: u64) {
+        self.broken_frames.store(count, Ordering::Relaxed);
     }
 
     /// A socket is about to be put into the mailbox. Returns how many are there before it.

@@ -133,6 +133,15 @@ pub const EARLY_SOCKETS_MAX: usize = 256;
 /// How long a node with a greater id waits after its start for a peer to dial, before it does so itself, once.
 pub const FIRST_DIAL: Duration = Duration::from_millis(40);
 
+/// Longest time for which a core that starts waits for an answer at its node's own address, before it dials peers.
+pub const FIRST_PROBE_WAIT: Duration = Duration::from_millis(200);
+
+/// Pause between two probes of an address: the node's own, or that of a given-up node.
+pub const PROBE_PAUSE: Duration = Duration::from_secs(2);
+
+/// How often a core asks its shard for the addresses to probe, and for the counts of moves.
+pub const PLACES_PERIOD: Duration = Duration::from_millis(100);
+
 /// Shortest wait before a peer is dialed again.
 pub const REDIAL_MIN: Duration = Duration::from_millis(20);
 

@@ -349,16 +349,16 @@ impl<C: Core + 'static> CoreLoop<C> {
         if let Some(core) = &mut self.core {
             core.on_tick();
             let Parts {
-                ring, network, io, ..
+                ring,
+                network,
+                io,
+                facts,
+                ..
             } = &mut self.parts;
             network.on_tick(ring, io, &mut Surroundings { core, now_ns });
-            self.parts
-                .facts
-                .set_tls_refusals(self.parts.network.tls_refusals);
-            self.parts.facts.set_connections(
-                self.parts.network.connection_count(),
-                self.parts.network.client_count(),
-            );
+            facts.set_tls_refusals(network.tls_refusals);
+            facts.set_broken_frames(network.broken_frames);
+            facts.set_connections(network.connection_count(), network.client_count());
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Cores of two nodes: they find each other, and whoever is not wanted is refused.
 
 use super::*;
+use margay_wire::peer::APPEND_HEAD_BYTES;
 
 fn peers_of(node: u16, address: SocketAddr) -> Vec<PeerAddress> {
     vec![PeerAddress {
@@ -26,12 +27,13 @@ fn peers_find_each_other_and_notice_the_end() {
     assert_eq!(second.event(), Event::PeerUp(peer(1), ProcessLife::new(1)));
     first.visit(|core| {
         let records = Block::holding(&[3; 10_000]).whole();
-        let head = margay_wire::frame::header(FrameKind::PeerAppend, 0, records.len() + 2);
-        core.outbox.send_peer(peer(2), &head);
-        core.outbox.send_peer(peer(2), b"ab");
+        let header =
+            margay_wire::frame::header(FrameKind::PeerAppend, 0, records.len() + APPEND_HEAD_BYTES);
+        core.outbox
+            .send_peer(peer(2), &[&header[..], &[7; APPEND_HEAD_BYTES]].concat());
         core.outbox.send_peer_records(peer(2), records);
     });
-    let mut body = b"ab".to_vec();
+    let mut body = vec![7; APPEND_HEAD_BYTES];
     body.extend([3; 10_000]);
     assert_eq!(second.event(), Event::PeerFrame(peer(1), body));
     second.stop().unwrap();

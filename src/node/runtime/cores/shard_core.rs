@@ -1,5 +1,6 @@
 //! A shard as the loop drives it.
 
+use crate::config::LACKS_MODE;
 use crate::runtime::clock::BootClock;
 use crate::runtime::cold::disk::RingDisk;
 use crate::runtime::driven::{Core, Identity, PeerHello};
@@ -8,12 +9,12 @@ use crate::runtime::security::Security;
 use crate::runtime::sockets::outbox::RingOutbox;
 use margay_engine::codes::Code;
 use margay_engine::shard::{
-    ConnectionId, News, NodeFacts, PeerId, Principal, Shard, ShardError, SiblingMessage,
+    ConnectionId, News, NodeFacts, PeerId, Places, Principal, Shard, ShardError, SiblingMessage,
 };
 use margay_engine::storage::WriteToken;
-use margay_types::{ClusterId, NodeId, ShardId};
+use margay_types::{ClusterId, NodeId, ProcessLife, ShardId};
 use margay_wire::admin::security::SecurityReport;
-use margay_wire::{AnyFrame, Hello, HelloKind};
+use margay_wire::{AnyCode, AnyFrame, Hello, HelloKind};
 use std::io;
 use std::sync::Arc;
 
@@ -34,6 +35,7 @@ pub struct ShardCore {
     /// Only the first shard has it, and tells operators of it.
     security: Option<Arc<Security>>,
     ticks: u64,
+    lacks_security_mode: bool,
 }
 
 impl ShardCore {
@@ -46,6 +48,7 @@ impl ShardCore {
             failure: None,
             security: None,
             ticks: 0,
+            lacks_security_mode: false,
         }
     }
 
@@ -56,11 +59,22 @@ impl ShardCore {
         self
     }
 
+    /// The same in a node that may have a certificate and no `security.mode`, which `health` then tells.
+    pub fn lacking_security_mode(mut self, is_lacking: bool) -> Self {
+        self.lacks_security_mode = is_lacking && self.facts.shard == ShardId::FIRST;
+        self
+    }
+
     fn report_security(&mut self) {
         let Some(security) = &self.security else {
             let mut report = SecurityReport::default();
             "off".clone_into(&mut report.mode);
-            return self.shard.on_security(report, Vec::new());
+            let problem = self
+                .lacks_security_mode
+                .then(|| (Code::Unprotected, LACKS_MODE.to_owned()));
+            return self
+                .shard
+                .on_security(report, problem.into_iter().collect());
         };
         let address = self.shard.known_address();
         if let Some(address) = address {
@@ -131,6 +145,31 @@ impl Core for ShardCore {
 
     fn on_client_closed(&mut self, connection: ConnectionId) {
         self.shard.on_client_closed(connection);
+    }
+
+    fn admit_peer(
+        &mut self,
+        peer: PeerId,
+        life: ProcessLife,
+        move_count: u32,
+    ) -> Result<(), AnyCode> {
+        self.shard.admit_peer(peer, life, move_count)
+    }
+
+    fn places(&self) -> Places {
+        self.shard.places()
+    }
+
+    fn on_twin(&mut self, reason: &str) {
+        let (code, own) = (Code::NodeIsTwin, &self.facts.address);
+        if self.failure.is_none() {
+            tracing::error!(%code, "this process, at {own}, ends: {reason}");
+        }
+        self.give_up(code);
+    }
+
+    fn take_damaged_append(&mut self) -> bool {
+        self.shard.take_damaged_append()
     }
 
     fn on_peer_up(&mut self, peer: PeerId, hello: PeerHello) {

@@ -110,6 +110,8 @@ pub(crate) struct Connection {
     pub(crate) farewell_by_ns: Option<u64>,
     /// It was refused, but the other side is a node of this cluster, and may send its table of nodes.
     pub(crate) is_introduced: bool,
+    /// Its hello says that the other side takes frames with checksums.
+    pub(crate) knows_checksums: bool,
     pub(crate) tls: Option<Box<Tls>>,
     /// It has no TLS, although the node does.
     pub(crate) speaking: Option<Box<Speaking>>,
@@ -132,6 +134,7 @@ impl Connection {
             is_sending: false,
             farewell_by_ns: None,
             is_introduced: false,
+            knows_checksums: false,
             tls: None,
             speaking: None,
         }

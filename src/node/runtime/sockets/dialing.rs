@@ -27,8 +27,10 @@ impl Network {
         // A blank node has no number yet, so its peers would refuse it.
         let due = if me.cluster.is_zero() {
             Vec::new()
-        } else {
+        } else if self.probes.lets_dial(now_ns) {
             self.links.take_due(me.node, now_ns)
+        } else {
+            self.links.take_due_probes(now_ns)
         };
         for Due {
             wanted,
@@ -86,6 +88,7 @@ impl Network {
             (LookedUp::Awaited, Err(error)) => {
                 self.tell_unresolved(wanted, &error, now_ns);
                 self.links.on_failed(wanted.peer, now_ns);
+                self.probes.on_ended(wanted.peer);
             }
         }
     }
@@ -105,6 +108,7 @@ impl Network {
             Err(error) => {
                 self.tell_unreachable(peer, &error, now_ns);
                 self.links.on_failed(peer, now_ns);
+                self.probes.on_ended(peer);
             }
         }
     }
@@ -155,7 +159,8 @@ impl Network {
         ) {
             (Ok(()), Some(wanted)) => {
                 let hello = handshake::dialing_hello(&around.core.identity(), wanted);
-                self.outgoing.borrow_mut().append(key, &hello.encode());
+                let hello = hello.encode_moved(None, around.core.places().move_count);
+                self.outgoing.borrow_mut().append(key, &hello);
             }
             (Ok(()), None) => self.end(key, around),
             (Err(code), _) => {

@@ -31,6 +31,7 @@ impl Network {
     /// The core stops: every connection ends when its last bytes have left.
     pub(crate) fn leave_all<C: Core>(&mut self, around: &mut Surroundings<'_, C>) {
         self.links = PeerLinks::new(1);
+        self.probes.stop();
         for key in self.keys() {
             self.announce_end(key, around);
             if let Some(connection) = self.connections.find_mut(key) {
@@ -97,7 +98,10 @@ impl Network {
             Phase::Dialing(peer)
             | Phase::Greeting(Greeting {
                 dialed: Some(peer), ..
-            }) => self.links.on_down(peer, key, around.now_ns),
+            }) => {
+                self.links.on_down(peer, key, around.now_ns);
+                self.probes.on_ended(peer);
+            }
             Phase::Greeting(_) | Phase::HandingOver(_) | Phase::Leaving => {}
             Phase::Dead => connection.phase = Phase::Dead,
         }

@@ -11,6 +11,7 @@ use std::os::fd::OwnedFd;
 pub(crate) struct Handover {
     pub(crate) to: ShardId,
     pub(crate) hello: Hello,
+    pub(crate) move_count: u32,
     /// Bytes after the hello. One more than the limit means that there were too many.
     pub(crate) behind: Vec<u8>,
     pub(crate) is_cancelled: bool,
@@ -29,6 +30,7 @@ impl Handover {
 pub(crate) struct HandedSocket {
     pub(crate) socket: OwnedFd,
     pub(crate) hello: Hello,
+    pub(crate) move_count: u32,
     pub(crate) behind: Vec<u8>,
     pub(crate) tls: Option<Box<Tls>>,
 }

@@ -22,10 +22,11 @@ use std::rc::Rc;
 
 impl Network {
     /// The hello asks for another core of this node.
-    pub(crate) fn begin_handover(&mut self, key: Key, to: ShardId, hello: &Hello) {
+    pub(crate) fn begin_handover(&mut self, key: Key, to: ShardId, hello: &Hello, move_count: u32) {
         let handover = Handover {
             to,
             hello: *hello,
+            move_count,
             behind: Vec::new(),
             is_cancelled: false,
         };
@@ -62,6 +63,7 @@ impl Network {
         let handed = HandedSocket {
             socket,
             hello: handover.hello,
+            move_count: handover.move_count,
             behind: handover.behind,
             tls: connection.tls,
         };
@@ -95,7 +97,7 @@ impl Network {
         }
         self.connections.find_mut(key).expect("opened above").tls = handed.tls;
         self.arm_receive(ring, key);
-        self.greet(key, &handed.hello, around);
+        self.greet(key, &handed.hello, handed.move_count, around);
         if !handed.behind.is_empty() {
             self.take_frames(key, &handed.behind, around);
         }
@@ -123,7 +125,7 @@ mod tests {
         .unwrap();
         let key = network.open(ours, Phase::Greeting(Greeting::new(None)), 0);
         let hello = Hello::of_client(HelloKind::Client, ClusterId::ZERO);
-        network.begin_handover(key, ShardId::new(1), &hello);
+        network.begin_handover(key, ShardId::new(1), &hello, 0);
         let connection = network.connections.find_mut(key).unwrap();
         let Phase::HandingOver(handover) = &mut connection.phase else {
             panic!("its handover has begun");

@@ -2,6 +2,7 @@
 //!
 //! The functions are pure. They depend on the hello, the identity of this core and the peers that the shard wants.
 
+use super::probes::is_probe;
 use crate::runtime::driven::{Identity, PeerHello};
 use margay_engine::shard::{PeerAddress, PeerId};
 use margay_types::{ClusterId, Rules, ShardId};
@@ -49,9 +50,15 @@ fn peer_hello(hello: &Hello) -> PeerHello {
 
 /// The hello by which we dial `wanted`.
 pub(crate) fn dialing_hello(me: &Identity, wanted: &PeerAddress) -> Hello {
+    // Only the first shard of a given-up node takes the table of nodes.
+    let is_given_up = is_probe(wanted.peer) && wanted.incarnation != me.incarnation;
     Hello {
         receiver: wanted.incarnation,
-        to_shard: wanted.peer.shard,
+        to_shard: if is_given_up {
+            ShardId::FIRST
+        } else {
+            wanted.peer.shard
+        },
         ..own_hello(me, HelloKind::Peer)
     }
 }

@@ -15,6 +15,7 @@ use super::handed::HandedSocket;
 use super::notice::{Notice, Notices};
 use super::outbox::{Outgoing, Wish};
 use super::peer_link::PeerLinks;
+use super::probes::Probes;
 use super::tls::Securing;
 use crate::runtime::cold::io::Io;
 use crate::runtime::driven::Core;
@@ -75,6 +76,9 @@ pub(crate) struct Network {
     pub(crate) securing: Option<Securing>,
     /// Connections that failed because of TLS, or for the lack of it.
     pub(crate) tls_refusals: u64,
+    /// Connections that ended because of a damaged or invalid frame.
+    pub(crate) broken_frames: u64,
+    pub(super) probes: Probes,
 }
 
 /// The shard and the time, which most calls need.
@@ -108,6 +112,8 @@ impl Network {
             notices: Notices::new(),
             securing: None,
             tls_refusals: 0,
+            broken_frames: 0,
+            probes: Probes::default(),
         }
     }
 
@@ -254,9 +260,8 @@ impl Network {
         self.hear_the_unheard(ring);
         let wanted = self.outgoing.borrow_mut().take_wanted();
         if let Some(wanted) = wanted {
-            for dropped in self.links.set(wanted, around.now_ns) {
-                self.end(dropped.0, around);
-            }
+            self.probes.set_peers(wanted);
+            self.follow_places(around);
         }
         for key in std::mem::take(&mut self.said_all) {
             self.on_all_said(key, around);
@@ -302,6 +307,9 @@ impl Network {
             self.on_deadline(ring, key, around);
         }
         self.end_distrusted(around);
+        if self.probes.is_due(around.now_ns) {
+            self.follow_places(around);
+        }
         self.dial_due(ring, io, &around.core.identity(), around.now_ns);
     }
 

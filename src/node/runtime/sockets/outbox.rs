@@ -22,6 +22,7 @@ use crate::runtime::slots::{Key, Slots};
 use margay_engine::shard::{ConnectionId, Outbox, PeerAddress, PeerId, SiblingMessage};
 use margay_engine::storage::Slice;
 use margay_types::ShardId;
+use margay_wire::Checksums;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -51,6 +52,8 @@ pub(crate) struct Queue {
     spare: Vec<u8>,
     is_dirty: bool,
     wants_close: bool,
+    /// `None` while frames leave without checksums.
+    checksums: Option<Checksums>,
 }
 
 /// What to do with a queue after a turn.
@@ -113,7 +116,15 @@ impl Queue {
     fn take_parts(&mut self) -> Vec<Part> {
         let count = self.parts.len().min(SEND_PARTS_MAX);
         let behind = self.parts.split_off(count);
-        let parts = std::mem::replace(&mut self.parts, behind);
+        let mut parts = std::mem::replace(&mut self.parts, behind);
+        if let Some(checksums) = &mut self.checksums {
+            for part in &mut parts {
+                match part {
+                    Part::Bytes(bytes) => checksums.add(bytes),
+                    Part::Records(records) => checksums.pass(records.len()),
+                }
+            }
+        }
         let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
         self.sending_bytes = bytes as u64;
         self.queued_bytes -= bytes as u64;
@@ -204,6 +215,14 @@ impl Outgoing {
                 self.clients_bytes -= queue.backlog_bytes();
             }
             queue.holder = holder;
+        }
+    }
+
+    /// The frames that are appended from now on leave with checksums.
+    pub(crate) fn begin_checksums(&mut self, key: Key) {
+        if let Some(queue) = self.queues.find_mut(key) {
+            let waiting = queue.parts.iter().map(|part| part.bytes().len());
+            queue.checksums = Some(Checksums::behind(waiting.sum()));
         }
     }
 

@@ -19,7 +19,9 @@
 //!
 //! The back-off has jitter, so that nodes that lost each other at the same time do not all retry at the same time.
 
-use crate::runtime::limits::{FIRST_DIAL, REASONS_TOLD_MAX, REDIAL_MAX, REDIAL_MIN};
+use super::probes::is_probe;
+use crate::runtime::clock::nanoseconds;
+use crate::runtime::limits::{FIRST_DIAL, PROBE_PAUSE, REASONS_TOLD_MAX, REDIAL_MAX, REDIAL_MIN};
 use crate::runtime::slots::Key;
 use margay_engine::shard::{PeerAddress, PeerId};
 use margay_types::{NodeId, ShardId};
@@ -123,12 +125,15 @@ impl PeerLinks {
         keys.map(Dropped).collect()
     }
 
-    /// The addresses of all peers.
+    /// The addresses of all peers, without the probes.
     pub(crate) fn wanted(&self) -> Vec<PeerAddress> {
-        self.links
-            .values()
-            .map(|link| link.wanted.clone())
-            .collect()
+        let wanted = self.links.values().map(|link| link.wanted.clone());
+        wanted.filter(|it| !is_probe(it.peer)).collect()
+    }
+
+    /// The connection to a peer, or the attempt at one.
+    pub(crate) fn connection(&self, peer: PeerId) -> Option<Key> {
+        self.links.get(&peer)?.state.connection()
     }
 
     /// The address of one peer.
@@ -136,10 +141,25 @@ impl PeerLinks {
         self.links.get(&peer).map(|link| &link.wanted)
     }
 
-    /// Peers to dial now.
+    /// Peers and probes to dial now.
     pub(crate) fn take_due(&mut self, me: NodeId, now_ns: u64) -> Vec<Due> {
+        self.take_due_of(Some(me), now_ns)
+    }
+
+    /// Probes to dial now.
+    pub(crate) fn take_due_probes(&mut self, now_ns: u64) -> Vec<Due> {
+        self.take_due_of(None, now_ns)
+    }
+
+    fn take_due_of(&mut self, me: Option<NodeId>, now_ns: u64) -> Vec<Due> {
         let due = self.links.values_mut().filter(|link| {
             let State::Waiting { until_ns } = link.state else {
+                return false;
+            };
+            if is_probe(link.wanted.peer) {
+                return link.is_new || until_ns + nanoseconds(PROBE_PAUSE) <= now_ns;
+            }
+            let Some(me) = me else {
                 return false;
             };
             match me < link.wanted.peer.node {
@@ -180,7 +200,7 @@ impl PeerLinks {
 
     /// Is this another reason than those that were told since the peer was last up?
     pub(crate) fn is_news(&self, peer: PeerId, reason: &str) -> bool {
-        let link = self.links.get(&peer);
+        let link = self.links.get(&peer).filter(|_| !is_probe(peer));
         link.is_some_and(|link| {
             link.told.len() < REASONS_TOLD_MAX && link.told.iter().all(|told| told != reason)
         })

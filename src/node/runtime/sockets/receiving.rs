@@ -5,20 +5,18 @@
 //! announced.
 
 use super::connection::{Greeting, Phase};
-use super::handshake::{self, Arrival};
 use super::network::{Network, Surroundings};
 use super::notice::Notice;
 use super::silence;
-use crate::runtime::driven::{Core, PeerHello};
+use crate::runtime::driven::Core;
 use crate::runtime::kernel::listener;
 use crate::runtime::slots::Key;
-use margay_engine::shard::PeerId;
 use margay_tls::begins_handshake;
 use margay_wire::client::{ResponseHead, write_refusal};
 use margay_wire::code::AnyCode;
-use margay_wire::hello::HELLO_BYTES;
 use margay_wire::splitter::{FrameError, Frames};
-use margay_wire::{AnyFrame, AnyKind, Code, Hello, HelloKind, Refusal, WireError};
+use margay_wire::{AnyFrame, AnyKind, HelloKind, Refusal};
+use std::fmt::Display;
 use std::io;
 
 impl Network {
@@ -92,7 +90,11 @@ impl Network {
             Phase::Peer(peer) => {
                 connection.splitter.trust();
                 let frames = connection.splitter.split_any(bytes);
-                frames_to(frames, |frame| around.core.on_peer_frame(peer, frame))
+                let broken = frames_to(frames, |frame| around.core.on_peer_frame(peer, frame));
+                if around.core.take_damaged_append() {
+                    return self.refuse_frames(key, &"checksum mismatch in a record", around);
+                }
+                broken
             }
             Phase::HandingOver(ref mut handover) => {
                 handover.take(bytes);
@@ -113,9 +115,10 @@ impl Network {
     fn refuse_frames<C: Core>(
         &mut self,
         key: Key,
-        error: &FrameError,
+        error: &dyn Display,
         around: &mut Surroundings<'_, C>,
     ) {
+        self.broken_frames += 1;
         let text = format!("{}: {error}", self.remote(key));
         self.notices
             .tell(Notice::BrokenFrames, around.now_ns, &text);
@@ -140,220 +143,6 @@ impl Network {
         let mut outgoing = self.outgoing.borrow_mut();
         outgoing.append(key, &refusal);
         outgoing.close_after(key);
-    }
-
-    fn take_hello<C: Core>(
-        &mut self,
-        key: Key,
-        dialed: Option<PeerId>,
-        bytes: &[u8; HELLO_BYTES],
-        around: &mut Surroundings<'_, C>,
-    ) {
-        match (Hello::decode(bytes), dialed) {
-            (Ok(hello), None) => self.greet(key, &hello, around),
-            (Ok(hello), Some(peer)) => match Hello::exact_refusal(bytes) {
-                Some(code @ (AnyCode::TlsRequired | AnyCode::NotANode | AnyCode::WrongHost)) => {
-                    let cause = format_args!("it refuses this node: {}", code.text());
-                    self.tell_tls(&self.remote(key), &cause, around.now_ns);
-                    let cluster = around.core.identity().cluster;
-                    match hello.is_introduced(cluster, Code::OtherNode) {
-                        true => self.introduce(key, around),
-                        false => self.end(key, around),
-                    }
-                }
-                Some(_) | None => self.take_answer(key, peer, &hello, around),
-            },
-            (Err(WireError::OtherVersion { .. }), None)
-                if let Err(code) = self.check_kind(key, HelloKind::Client) =>
-            {
-                self.turn_away(key, (HelloKind::Client, code), around);
-            }
-            (Err(error @ WireError::OtherVersion { .. }), None) => {
-                let from = self.remote(key);
-                self.notices
-                    .tell_calmly(Notice::HelloRefused, around.now_ns, &from, &error);
-                let answer = handshake::unread_answer(&around.core.identity());
-                self.send_away(key, &answer.encode());
-            }
-            (Err(error), _) => {
-                let from = self.remote(key);
-                self.notices
-                    .tell_calmly(Notice::NotOurs, around.now_ns, &from, &error);
-                self.end(key, around);
-            }
-        }
-    }
-
-    /// Checks the hello of a new connection, and answers it.
-    pub(crate) fn greet<C: Core>(
-        &mut self,
-        key: Key,
-        hello: &Hello,
-        around: &mut Surroundings<'_, C>,
-    ) {
-        if let Err(code) = self.check_kind(key, hello.kind) {
-            return self.turn_away(key, (hello.kind, code), around);
-        }
-        let me = around.core.identity();
-        if let Some(to) = handshake::other_shard(hello, &me) {
-            self.begin_handover(key, to, hello);
-            return;
-        }
-        let judged = handshake::judge_arrival(hello, &me, &self.links.wanted());
-        let judged = match judged {
-            Ok(Arrival::Client) if !self.has_place_for(hello.kind) => Err(Code::TooManyConnections),
-            judged => judged,
-        };
-        let answer = hello.answer(handshake::own_hello(&me, hello.kind), judged.err());
-        match judged {
-            Ok(Arrival::Client) => {
-                self.outgoing.borrow_mut().append(key, &answer.encode());
-                self.become_client(key, hello, around);
-            }
-            Ok(Arrival::Peer(peer, _)) if self.is_of_other_host(key, peer) => {
-                self.tell_unwelcome(key, AnyCode::WrongHost, around.now_ns);
-                let answer = answer.encode_with(Some(AnyCode::WrongHost));
-                // The node may have moved, which its table of nodes would tell.
-                self.refuse_hello(
-                    key,
-                    &answer,
-                    hello.is_introduced(me.cluster, Code::OtherNode),
-                    around,
-                );
-            }
-            Ok(Arrival::Peer(peer, said)) => {
-                self.outgoing.borrow_mut().append(key, &answer.encode());
-                self.become_peer(key, peer, said, around);
-            }
-            Err(code) => {
-                let reason = handshake::describe(code, hello, &me);
-                let from = self.remote(key);
-                // The others tell it of its cluster next, or say themselves that it does not belong to theirs.
-                let is_blank = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
-                // A shard that has just started learns its peers from the first one.
-                let is_early = code == Code::UnknownPeer && self.links.wanted().is_empty();
-                if !is_blank && !is_early {
-                    self.notices
-                        .tell_calmly(Notice::HelloRefused, around.now_ns, &from, &reason);
-                }
-                self.refuse_hello(
-                    key,
-                    &answer.encode(),
-                    hello.is_introduced(me.cluster, code),
-                    around,
-                );
-            }
-        }
-    }
-
-    fn become_client<C: Core>(
-        &mut self,
-        key: Key,
-        hello: &Hello,
-        around: &mut Surroundings<'_, C>,
-    ) {
-        let id = self.connection_id(key);
-        self.clients += 1;
-        self.set_phase(key, Phase::Client);
-        self.count_if_plain(key, hello.kind);
-        around.core.on_client_open(id, hello);
-        around.core.on_client_origin(id, self.remote(key));
-        if let Some(principal) = self.principal(key) {
-            around.core.on_client_principal(id, principal);
-        }
-    }
-
-    fn refuse_hello<C: Core>(
-        &mut self,
-        key: Key,
-        answer: &[u8],
-        is_introduced: bool,
-        around: &mut Surroundings<'_, C>,
-    ) {
-        if !is_introduced {
-            return self.send_away(key, answer);
-        }
-        self.outgoing.borrow_mut().append(key, answer);
-        self.introduce(key, around);
-    }
-
-    /// Ends a connection to a node of this cluster that is no peer, once both have sent their tables of nodes.
-    fn introduce<C: Core>(&mut self, key: Key, around: &mut Surroundings<'_, C>) {
-        self.announce_end(key, around);
-        if let Some(connection) = self.connections.find_mut(key) {
-            connection.is_introduced = true;
-        }
-        let mut outgoing = self.outgoing.borrow_mut();
-        let table = around.core.introduction();
-        if !table.is_empty() {
-            outgoing.append(key, &table);
-        }
-        outgoing.close_after(key);
-    }
-
-    /// Ends a connection that was refused, once the answer has left.
-    pub(crate) fn send_away(&mut self, key: Key, answer: &[u8]) {
-        self.set_phase(key, Phase::Leaving);
-        let mut outgoing = self.outgoing.borrow_mut();
-        outgoing.append(key, answer);
-        outgoing.close_after(key);
-    }
-
-    /// Takes the answer of a peer that we dialed.
-    fn take_answer<C: Core>(
-        &mut self,
-        key: Key,
-        peer: PeerId,
-        hello: &Hello,
-        around: &mut Surroundings<'_, C>,
-    ) {
-        let me = around.core.identity();
-        let is_mistake = self.settle_guess(key, peer, hello.protocol_max);
-        let Some(wanted) = self.links.address_of(peer) else {
-            self.end(key, around);
-            return;
-        };
-        match handshake::judge_answer(hello, &me, wanted) {
-            Ok(_) if is_mistake => self.end(key, around),
-            Ok(said) => self.become_peer(key, peer, said, around),
-            Err(code) => {
-                let reason = handshake::describe(code, hello, &me);
-                let text = format!("{}: {reason}", wanted.address);
-                let may_be_starting = hello.cluster.is_zero() || code == Code::UnknownPeer;
-                if !may_be_starting || self.links.keeps_failing(peer) {
-                    self.notices.tell_unless_said(
-                        Notice::HelloRefused,
-                        around.now_ns,
-                        text.clone(),
-                        &text,
-                    );
-                }
-                if hello.is_introduced(me.cluster, code) {
-                    self.introduce(key, around);
-                } else {
-                    self.end(key, around);
-                }
-            }
-        }
-    }
-
-    fn become_peer<C: Core>(
-        &mut self,
-        key: Key,
-        peer: PeerId,
-        said: PeerHello,
-        around: &mut Surroundings<'_, C>,
-    ) {
-        self.set_phase(key, Phase::Peer(peer));
-        self.count_if_plain(key, HelloKind::Peer);
-        if let Some(address) = self.links.missed(peer) {
-            tracing::info!("peer reached again: {address}");
-        }
-        if let Some(older) = self.links.on_up(peer, key) {
-            self.end(older.0, around);
-        }
-        self.outgoing.borrow_mut().bind_peer(peer, key);
-        around.core.on_peer_up(peer, said);
     }
 
     pub(crate) fn set_phase(&mut self, key: Key, phase: Phase) {

@@ -1,0 +1,135 @@
+//! Addresses that a core greets although no peer is there.
+//!
+//! ```text
+//!   the node's own address ─┬─ this process answers ────> no more probes
+//!                           ├─ another life of the node ─> this process ends
+//!                           └─ silence ─────────────────> again later: the port may be forwarded
+//!   a given-up node ─────────── it answers ──────────────> it gets the table of nodes, and ends
+//! ```
+//!
+//! A probe is a link whose shard is [`ShardId::ANY`]. It is dialed like any other, and never comes up. A core dials no
+//! peer before its first probe has ended, so a copy takes no part while the original can be seen.
+
+use super::network::{Network, Surroundings};
+use crate::runtime::clock::nanoseconds;
+use crate::runtime::driven::Core;
+use crate::runtime::limits::{FIRST_PROBE_WAIT, PLACES_PERIOD};
+use crate::runtime::slots::Key;
+use margay_engine::shard::{PeerAddress, PeerId, Places};
+use margay_types::ShardId;
+use margay_wire::Hello;
+
+/// Is this the link of a probe?
+pub(super) fn is_probe(peer: PeerId) -> bool {
+    peer.shard == ShardId::ANY
+}
+
+/// The probes of a core, and the peers beside them.
+#[derive(Debug, Default)]
+pub(super) struct Probes {
+    peers: Vec<PeerAddress>,
+    places: Places,
+    /// The addresses that need no more probes: this process has answered there, or another node than the expected one.
+    settled: Vec<PeerAddress>,
+    /// Peers wait for the first probe until then. `None` before that probe.
+    peers_wait_until_ns: Option<u64>,
+    next_look_ns: u64,
+}
+
+impl Probes {
+    /// The shard wants these peers.
+    pub(super) fn set_peers(&mut self, peers: Vec<PeerAddress>) {
+        self.peers = peers;
+    }
+
+    /// Is it time to ask the shard for its places again?
+    pub(super) fn is_due(&self, now_ns: u64) -> bool {
+        self.next_look_ns <= now_ns
+    }
+
+    /// The core stops, and dials no more.
+    pub(super) fn stop(&mut self) {
+        self.next_look_ns = u64::MAX;
+    }
+
+    /// May peers be dialed?
+    pub(super) fn lets_dial(&self, now_ns: u64) -> bool {
+        self.peers_wait_until_ns.is_none_or(|it| it <= now_ns)
+    }
+
+    /// An attempt to reach an address has ended, in whatever way.
+    pub(super) fn on_ended(&mut self, peer: PeerId) {
+        if self.places.own.as_ref().is_some_and(|own| own.peer == peer) {
+            self.peers_wait_until_ns = Some(0);
+        }
+    }
+
+    /// All links that the core should have.
+    fn links(&mut self, shard: ShardId, now_ns: u64) -> Vec<PeerAddress> {
+        let Places { own, given_up, .. } = &self.places;
+        self.settled
+            .retain(|it| own.as_ref() == Some(it) || given_up.contains(it));
+        let Some(own) = own else {
+            return self.peers.clone();
+        };
+        let until_ns = now_ns + nanoseconds(FIRST_PROBE_WAIT);
+        let is_first = now_ns < *self.peers_wait_until_ns.get_or_insert(until_ns);
+        // Only a node that has found itself ends others: a copy that was recovered must not end the originals.
+        let probed = match self.settled.contains(own) {
+            true => given_up.as_slice(),
+            false if is_first || shard == ShardId::FIRST => std::slice::from_ref(own),
+            false => &[],
+        };
+        let probed = probed.iter().filter(|it| !self.settled.contains(it));
+        self.peers.iter().chain(probed).cloned().collect()
+    }
+}
+
+impl Network {
+    /// Makes the links those that the shard wants now.
+    pub(super) fn follow_places<C: Core>(&mut self, around: &mut Surroundings<'_, C>) {
+        let probes = &mut self.probes;
+        probes.places = around.core.places();
+        probes.next_look_ns = probes
+            .next_look_ns
+            .max(around.now_ns + nanoseconds(PLACES_PERIOD));
+        let moved_away = probes
+            .places
+            .moved_away
+            .iter()
+            .filter_map(|it| self.links.connection(*it));
+        let moved_away: Vec<Key> = moved_away.collect();
+        let dropped = self
+            .links
+            .set(probes.links(self.shard, around.now_ns), around.now_ns);
+        for key in dropped.into_iter().map(|it| it.0).chain(moved_away) {
+            self.end(key, around);
+        }
+    }
+
+    /// Somebody has answered a probe.
+    pub(super) fn on_probed<C: Core>(
+        &mut self,
+        key: Key,
+        probed: PeerAddress,
+        hello: &Hello,
+        around: &mut Surroundings<'_, C>,
+    ) {
+        let me = around.core.identity();
+        let is_own = probed.incarnation == me.incarnation;
+        let is_expected = hello.sender == probed.incarnation && hello.cluster == me.cluster;
+        match (is_own, is_expected) {
+            (true, true) if hello.life != me.life => {
+                let (node, address) = (me.node, &probed.address);
+                around.core.on_twin(&format!(
+                    "it has a copy of the data directory of node {node}, which runs at its own address, {address}"
+                ));
+            }
+            (false, true) => return self.introduce(key, around),
+            (true, true) | (false, false) => self.probes.settled.push(probed),
+            (true, false) => {}
+        }
+        self.end(key, around);
+        self.follow_places(around);
+    }
+}

@@ -69,7 +69,10 @@ fn a_directory_that_is_taken_from_a_running_node_ends_it_with_the_place() {
     for (number, (harm, missing)) in HARMS.iter().enumerate() {
         let mut node = cluster.stranger(&format!("n{number}"));
         node.start();
+        // It must not see the harm half done.
+        node.pause();
         harm(node.data());
+        node.resume();
         let data = node.data().to_owned();
         let place = data.join(missing);
         demand_end(&mut node, 22, &["M203", text(&data), text(&place)]);

@@ -5,7 +5,7 @@
 
 use crate::harness::{Cluster, Load, Node, Shape, demand_hangup, demand_printed, now, replica};
 use margay_client::operator;
-use margay_types::{ClusterId, GroupId, Incarnation, ProcessLife, Rules, ShardId};
+use margay_types::{ClusterId, GroupId, Incarnation, Rules, ShardId};
 use margay_wire::admin::{Formation, NodeInfo};
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
 use margay_wire::peer::{ChainSays, ChainWord, Envelope, write_chains};
@@ -38,7 +38,7 @@ fn dialing_hello(from: &Node, to: &Node) -> Hello {
     Hello {
         sender: info(from).incarnation,
         receiver: info(to).incarnation,
-        life: ProcessLife::new(7),
+        life: info(from).life,
         from_shard: ShardId::FIRST,
         to_shard: ShardId::FIRST,
         shard_count: 1,
@@ -155,6 +155,7 @@ fn a_hello_of_a_later_version_is_not_taken_for_a_stranger() {
     let node = &cluster.nodes[0];
     let mut later = Hello::of_client(HelloKind::Client, ClusterId::ZERO).encode();
     later[6..8].copy_from_slice(&[0, 2]);
+    later[92..].fill(0);
     let (socket, answer) = say(node, &later);
     assert_eq!(answer.refusal, Some(Code::VersionRefused));
     demand_hangup(socket);

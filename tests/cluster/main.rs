@@ -25,6 +25,10 @@
 //! * `deletions` — a keyspace that is deleted while a node is away.
 //! * `descriptors` — processes that may open few files.
 //! * `directories` — data directories that are taken away, or refuse.
+//! * `copies`, `damaged_frames` — copies of data directories, and bits that flip in the network.
+//! * `outages` — what verbs say that they would stop or lose.
+//! * `moments` — backups of one moment.
+//! * `walk` — random verbs and faults.
 //! * `names` — peers whose names do not resolve.
 //! * `other_sessions` — clients that speak for the sessions of others.
 //! * `pauses` — a leader whose time stands still for a while.
@@ -59,7 +63,9 @@ mod addresses;
 mod backups;
 mod bootstraps;
 mod clocks;
+mod copies;
 mod crowds;
+mod damaged_frames;
 mod deletions;
 mod descriptors;
 mod dev;
@@ -90,6 +96,7 @@ mod lost_entries;
 mod manual;
 mod many_groups;
 mod measurements;
+mod moments;
 mod monitoring;
 mod moves;
 mod names;
@@ -98,6 +105,7 @@ mod older_disks;
 mod open_loop;
 mod operators;
 mod other_sessions;
+mod outages;
 mod own_sessions;
 mod pauses;
 mod queues;
@@ -120,4 +128,5 @@ mod studies;
 mod timeouts;
 mod tokens_in_shell;
 mod unread_output;
+mod walk;
 mod watches;

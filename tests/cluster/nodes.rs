@@ -186,18 +186,16 @@ fn a_copy_of_a_data_directory_is_not_taken_for_the_node() {
     cluster.succeeds(&["node", "join", &second.address()]);
     second.stop();
     let mut old = copy_of(&cluster, &second, "old");
-    for node in [&mut second, &mut blank, &mut old] {
-        node.start();
-    }
-    let (blank, old) = (blank.address(), old.address());
+    second.start();
+    blank.start();
+    old.spawn();
+    assert_eq!(old.wait().code(), Some(20));
+    let blank = blank.address();
     for verb in [&["move", "2"][..], &["replace", "2"], &["join"]] {
         let command = [&["node"], verb, &[&blank]].concat();
         refuses(&cluster, &command, (5, "a blank copy"));
     }
-    let (first, twin) = (cluster.nodes[0].address(), (5, "a copy of its data"));
-    refuses(&cluster, &["node", "move", "2", &old], twin);
-    let all = format!("{first},{old}");
-    refuses(&cluster, &["node", "move", "--all", &all], twin);
+    let first = cluster.nodes[0].address();
     let mut elsewhere = margay(&["node", "move", "--all", &first]);
     let refused = elsewhere.env("MARGAY_CLUSTER", "staging").output();
     let said = String::from_utf8(refused.expect("it starts").stderr).expect("it is text");
@@ -215,10 +213,16 @@ fn a_survivor_may_move_to_the_address_of_a_dead_node() {
     cluster.nodes[1].change_port();
     cluster.nodes.iter_mut().for_each(Node::start);
     let all = cluster.endpoints().join(",");
+    // The dead node would still take an old directory for a member.
     for _ in 0..2 {
-        cluster.succeeds(&["node", "move", "--all", &all]);
+        refuses(
+            &cluster,
+            &["node", "move", "--all", &all],
+            (10, "not told  node 3"),
+        );
     }
     cluster.succeeds(&["node", "remove", "3", "--yes", "--no-wait"]);
+    cluster.succeeds(&["node", "move", "--all", &all]);
 }
 
 /// The change waits for a node that is paused, so the endpoint fails before its end.

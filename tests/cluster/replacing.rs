@@ -173,7 +173,7 @@ fn a_keyspace_that_is_deleted_meanwhile_is_passed_over() {
     cluster.nodes[2].wipe();
     cluster.nodes[2].start();
     let (one, three) = (cluster.nodes[0].address(), cluster.nodes[2].address());
-    let mut replace = margay(&["node", "replace", "3", &three, "--yes", "-e", &one]);
+    let mut replace = margay(&["node", "replace", "3", &three, "--lose-writes", "-e", &one]);
     let replace = replace.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
     let mut replace = replace.expect("the binary was built");
     let told = BufReader::new(replace.stderr.take().expect("it is piped"));

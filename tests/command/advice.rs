@@ -57,8 +57,8 @@ fn a_group_without_any_replica_holds_up_no_other_and_is_named() {
     cluster.start_node(3);
     let (one, three) = (cluster.node(1).address(), cluster.node(3).address());
     let run = margay(&["node", "replace", "3", &three, "-e", &one]);
-    run.fails_with(5, &["it would be replaced", "add --yes"]);
-    let run = margay(&["node", "replace", "3", &three, "-e", &one, "--yes"]);
+    run.fails_with(5, &["M372", "of keyspace single", "add --lose-writes"]);
+    let run = margay(&["node", "replace", "3", &three, "-e", &one, "--lose-writes"]);
     run.fails_with(5, &["lacks its replicas of 1 of 4 groups", "no leader"]);
     assert!(!run.stderr.contains("delete"), "{run:?}");
     cluster.margay(&["keyspace", "delete", "single", "--yes"]);

@@ -143,14 +143,14 @@ fn run_refuses_a_newer_format_and_names_both_versions() {
     for name in ["manifest.a", "manifest.b"] {
         let mut bytes = fs::read(data.join(name)).expect("format made it");
         // The frame is the same in every format: checksum at 8, format at 12, length at 24, body from 32.
-        bytes[12..14].copy_from_slice(&9_u16.to_le_bytes());
+        bytes[12..14].copy_from_slice(&99_u16.to_le_bytes());
         let length = usize::try_from(u32::from_le_bytes(bytes[24..28].try_into().expect("4")));
         let end = 32 + length.expect("it fits");
         let checksum = crc32c::crc32c(&bytes[12..end]);
         bytes[8..12].copy_from_slice(&checksum.to_le_bytes());
         fs::write(data.join(name), bytes).expect("it is writable");
     }
-    run(&data).fails_with(3, &["M113", "9", "up to"]);
+    run(&data).fails_with(3, &["M113", "99", "up to"]);
 }
 
 #[test]

@@ -145,6 +145,11 @@ fn has_ended(change: &Change) -> bool {
     change.stuck_count == change.left_count && (is_aside || is_homeless)
 }
 
+/// Only group 0 is left of a leave. It lets the node go as soon as that holds nothing else.
+fn awaits_empty_node(change: &Change) -> bool {
+    matches!(change.cause, Cause::Leave(_)) && (change.left_count, change.stuck_count) == (1, 0)
+}
+
 /// How far some changes are, in thousandths and in words. `count` groups were left at most.
 pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
     let sum = |of: fn(&Change) -> u64| changes.iter().map(of).sum::<u64>();
@@ -198,8 +203,15 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
                 let Some(first) = changes.first() else {
                     return Ok(());
                 };
-                if changes.iter().any(|it| it.stuck_count < it.left_count) {
+                if changes
+                    .iter()
+                    .any(|it| it.stuck_count < it.left_count && !awaits_empty_node(it))
+                {
                     moved = whole.elapsed();
+                }
+                if changes.iter().any(awaits_empty_node) {
+                    let why = "the node still holds a replica that no group counts on; margay health   names it";
+                    failure = failure.with("stuck", why);
                 }
                 count = count.max(changes.iter().map(|it| u64::from(it.left_count)).sum());
                 let (permille, text) = progress_of(&changes, count);

@@ -3,10 +3,11 @@
 use super::map::read_map;
 use super::operator_failure::{Named, operator_failure};
 use super::parallel::at_once;
+
 use crate::terminal::{Console, Globals, refused};
-use margay_client::operator::{ChoiceError, Sighting, choose_cluster, node_info};
+use margay_client::operator::{ChoiceError, Deadline, Sighting, ask, choose_cluster, node_info};
 use margay_engine::codes::{Code, Failure};
-use margay_wire::admin::{Formation, MapNode, NodeInfo};
+use margay_wire::admin::{Formation, KnownNodesRequest, MapNode, NodeInfo};
 use std::time::Duration;
 
 /// How long the address of a member may take to show that another node has it now.
@@ -23,8 +24,32 @@ pub(crate) fn choose(console: &Console, globals: &mut Globals) -> Result<(), Fai
     for stranger in &chosen.strangers {
         console.note(&format!("passing over {stranger}"));
     }
-    globals.take_choice(chosen);
+    let given_up = given_up(&chosen.members, globals.timeout());
+    for address in &given_up {
+        console.note(&format!("passing over {address}, which a recovery gave up"));
+    }
+    globals.take_choice(chosen, given_up);
     Ok(())
+}
+
+/// The endpoints of nodes that another endpoint knows to be gone, in a later history than theirs.
+fn given_up(endpoints: &[String], timeout: Duration) -> Vec<String> {
+    if endpoints.len() < 2 {
+        return Vec::new();
+    }
+    let deadline = Deadline::after(timeout).share(4);
+    let known = at_once(endpoints, |at| {
+        Some((at.clone(), ask(at, &KnownNodesRequest, deadline).ok()?))
+    });
+    let known: Vec<_> = known.into_iter().flatten().collect();
+    let gone = known.iter().filter(|(_, node)| {
+        known.iter().any(|(_, other)| {
+            let row = other.table.row_of(node.incarnation);
+            other.table.revision.history > node.table.revision.history
+                && row.is_some_and(|it| it.is_gone())
+        })
+    });
+    gone.map(|(address, _)| address.clone()).collect()
 }
 
 /// Checks `--cluster` for a node that a verb asks without the endpoints.

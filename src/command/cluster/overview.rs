@@ -1,9 +1,9 @@
 //! The state of a cluster, combined from the reports of its nodes.
 
-use super::disk_warning::DiskWarning;
 use super::groups::{GroupOverview, GroupState};
 use super::reason::{Reason, own_reasons, reasons};
 use super::survey::Survey;
+use super::warning::Warning;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{MapNode, MemberType, SpaceMark, Status};
 use serde::Serialize;
@@ -16,7 +16,7 @@ pub(crate) struct Overview {
     pub(crate) nodes: Vec<NodeOverview>,
     pub(crate) groups: GroupsOverview,
     pub(crate) health: Vec<Reason>,
-    pub(crate) warnings: Vec<DiskWarning>,
+    pub(crate) warnings: Vec<Warning>,
 }
 
 /// The state of a node.
@@ -76,7 +76,7 @@ impl Overview {
             nodes: survey.map.nodes.iter().map(node).collect(),
             groups: GroupsOverview::new(&groups),
             health: reasons(survey, &groups),
-            warnings: DiskWarning::all(survey),
+            warnings: Warning::all(survey, &groups),
         }
     }
 

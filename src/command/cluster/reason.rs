@@ -4,11 +4,12 @@
 //!   of a node      the problems that it reports, or why it does not answer
 //!   of a group     it has no leader: too few voters answer, or they do not agree on one
 //!                  it has one, but a voter's node is up without its replica
-//!   between nodes  both answer here, but the leader does not hear the other
+//!   between nodes  both answer here, but one does not hear the other
 //! ```
 
 use super::groups::{GroupOverview, GroupState, MemberOverview};
 use super::named_node::{node_at, node_name, node_names, with_addresses};
+use super::outage::{is_intact, outage};
 use super::restores::awaits_restore;
 use super::survey::Survey;
 use crate::terminal::{counted, time};
@@ -16,7 +17,7 @@ use margay_engine::codes::{Code, program};
 use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::admin::{GroupStatus, HealthReason, ReplicaRole};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A member is cut off when its leader has not heard from it for this long. Leaders send requests many times per
 /// second.
@@ -109,6 +110,9 @@ fn of_node(survey: &Survey, node: NodeId) -> Vec<Reason> {
             let replace = format!("margay node replace {node} {}", survey.address(node));
             text += &format!("; if its data is lost: `{}`", program::commands(&replace));
         }
+        if survey.is_heard(node) {
+            text += "; other nodes hear it, so it runs";
+        }
         return vec![Reason {
             node: address,
             node_number: Some(node.number()),
@@ -144,7 +148,10 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
         node_names(&survey.map, members.map(|it| it.node))
     };
     let (present, voters) = (group.voters_present().count(), group.voters().count());
-    let fit = present - unfit(survey, group);
+    let fit = group
+        .voters()
+        .filter(|it| is_intact(survey, group.group, it))
+        .count();
     let is_unseen = group.voters().all(|it| survey.is_out_of_reach(it.node));
     let hung = group.voters_present().filter(|it| hangs(survey, it.node));
     let lacking = names(&mut group.voters().filter(|it| lacks_replica(survey, group, it)));
@@ -215,23 +222,6 @@ fn hangs(survey: &Survey, node: NodeId) -> bool {
     told.any(|reason| reason.code == Code::DiskHangs.number())
 }
 
-/// The number of voters that answer, but may not vote, because they forgot something or are damaged.
-fn unfit(survey: &Survey, group: &GroupOverview<'_>) -> usize {
-    let codes = [
-        Code::ReplicaForgot,
-        Code::GroupSplit,
-        Code::DamagedReplica,
-        Code::ReplicasLeft,
-    ]
-    .map(Code::number);
-    let is_unfit = |member: &&MemberOverview<'_>| {
-        let health = survey.status(member.node).map(|status| &status.health);
-        let mut reasons = health.into_iter().flatten();
-        reasons.any(|it| it.group == Some(group.group) && codes.contains(&it.code))
-    };
-    group.voters_present().filter(is_unfit).count()
-}
-
 /// Finds nodes that answer, but lost everything, or have not heard from the leaders yet. Nobody knows what they lack.
 fn of_newcomers(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut waiting: BTreeMap<NodeId, usize> = BTreeMap::new();
@@ -287,6 +277,7 @@ fn of_links(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
             }
         }
     }
+    let between_followers = of_dead_links(survey, groups, |pair| cut.contains_key(&pair));
     cut.into_iter()
         .map(|((leader, member), (longest_ms, count))| {
             let member = node_name(&survey.map, member);
@@ -298,7 +289,56 @@ fn of_links(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
                 ..Reason::new(Code::PeerUnreachable, text)
             }
         })
+        .chain(between_followers)
         .collect()
+}
+
+/// Finds nodes that answer here, and say that they do not hear each other. No leader needs their link yet.
+fn of_dead_links(
+    survey: &Survey,
+    groups: &[GroupOverview<'_>],
+    is_told: impl Fn((NodeId, NodeId)) -> bool,
+) -> Vec<Reason> {
+    let silent = survey
+        .quorums
+        .iter()
+        .flat_map(|(node, it)| it.silent.iter().map(|(_, other)| (*node, *other)));
+    let is_well =
+        |node| survey.status(node).is_some_and(|it| it.up_ms >= CUT_OFF_MS) && !hangs(survey, node);
+    let pairs = silent.filter(|(node, other)| {
+        is_well(*other) && !is_told((*node, *other)) && !is_told((*other, *node))
+    });
+    let pairs: BTreeSet<_> = pairs
+        .map(|(node, other)| (node.min(other), node.max(other)))
+        .collect();
+    if pairs.is_empty() {
+        return Vec::new();
+    }
+    let stopping = survey.up().map(|(node, _)| {
+        let outages = outage(survey, groups, &[node.node], |_, _| true);
+        (
+            outages.iter().filter(|it| !it.needs_recovery).count(),
+            node.node,
+        )
+    });
+    let worst = stopping.max().filter(|(count, _)| *count > 0);
+    let then = worst.map(|(count, node)| {
+        format!(
+            "; {} would stop without node {node}",
+            counted(count, "group")
+        )
+    });
+    let reason = |(node, other)| {
+        let text = format!(
+            "node {other} is up, but the two do not hear each other{}",
+            then.as_deref().unwrap_or_default()
+        );
+        Reason {
+            node: Some(survey.address(node)),
+            ..Reason::new(Code::PeerUnreachable, text)
+        }
+    };
+    pairs.into_iter().map(reason).collect()
 }
 
 /// The rows of a table: `M212`, its title, its place, and the facts. Problems that differ only in their group share a

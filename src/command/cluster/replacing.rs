@@ -3,6 +3,7 @@
 //! The group does the work by itself. So whoever waits here may give up at any time, and wait again later.
 
 use super::leader::ask_leader;
+use super::lines::ask_on_line;
 use super::named_node::node_name;
 use super::unanswered::Unanswered;
 use crate::terminal::{Globals, refused};
@@ -42,8 +43,23 @@ impl ReplicaPlace<'_> {
     /// # Errors
     /// Why the replica cannot be replaced, or why nobody says.
     pub(crate) fn plan(&self, replica: Option<ReplicaNumber>) -> Result<Replacement, Unanswered> {
-        let deadline = Deadline::after(self.globals.timeout());
-        self.ask(replica, Intent::Plan, deadline)
+        let (group, node, intent) = (self.group, self.node, Intent::Plan);
+        let leader = self
+            .map
+            .group(group)
+            .and_then(|it| self.map.node(it.leader?.node));
+        // The map is mostly right, and a node has thousands of groups.
+        let asked = ReplicaReplace {
+            group,
+            node,
+            replica,
+            intent,
+        };
+        let at_once = leader.map(|it| ask_on_line(&it.address, &asked, Deadline::after(LOOK_MAX)));
+        match at_once {
+            Some(Ok(answer)) if !matches!(answer, Replacement::Refused(_)) => Ok(answer),
+            Some(_) | None => self.ask(replica, intent, Deadline::after(self.globals.timeout())),
+        }
     }
 
     /// Replaces a replica, and waits until the new one votes. Returns its number. `tell` gets each new step.

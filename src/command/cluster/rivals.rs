@@ -1,9 +1,10 @@
 //! Finds endpoints that belong to the cluster, and go on in another history of group 0.
 //!
-//! Nodes do not dial those that a recovery gave up. So both sides may run for ever, and only whoever has the addresses
-//! of both can tell.
+//! Nodes that a recovery gave up end when they meet a survivor. Until then both sides run, and only whoever has the
+//! addresses of both can tell.
 
 use super::node_tables::fetch_table;
+
 use margay_client::operator::Deadline;
 use margay_engine::codes::Code;
 use margay_types::{ClusterId, History};

@@ -124,5 +124,7 @@ pub(crate) fn survey(groups: &[u32], one: Seen, two: Seen) -> Survey {
         seen: BTreeMap::from([(ONE, one), (TWO, two)]),
         detours: BTreeMap::new(),
         rivals: Vec::new(),
+        quorums: BTreeMap::new(),
+        table: None,
     }
 }

@@ -15,11 +15,14 @@
 use super::operator_failure::{Named, operator_failure};
 use super::parallel::at_once;
 use super::rivals::{Rival, history_at, judge};
-use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster, locate};
+use margay_client::operator::{Deadline, Line, OperatorError, ask, ask_cluster, locate};
+use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId};
+use margay_wire::Refusal;
 use margay_wire::admin::{
-    Formation, Map, MapNode, MapRequest, NodeInfoRequest, Status, StatusRequest, is_elsewhere,
+    Formation, KnownNodes, KnownNodesRequest, Map, MapNode, MapRequest, NodeInfoRequest, NodeRow,
+    NodeTable, QuorumsReport, QuorumsRequest, Status, StatusRequest, is_elsewhere,
 };
 use std::collections::BTreeMap;
 
@@ -37,6 +40,10 @@ pub(crate) struct Survey {
     pub(super) detours: BTreeMap<NodeId, String>,
     /// Endpoints of this cluster that have another history.
     pub(super) rivals: Vec<Rival>,
+    /// The links and open changes of the nodes that answer, unless they are too old to tell.
+    pub(super) quorums: BTreeMap<NodeId, QuorumsReport>,
+    /// The newest table of nodes that one of them has.
+    pub(super) table: Option<NodeTable>,
 }
 
 /// The state of a node.
@@ -55,6 +62,7 @@ impl Survey {
     /// Why no endpoint knows the cluster. A node that cannot be reached is not an error, but counts as down.
     pub(crate) fn of(endpoints: &[String], deadline: Deadline) -> Result<Self, Failure> {
         let mut survey = Self::with(endpoints, deadline, all_pages)?;
+        survey.ask_for_quorums(deadline.share(2));
         survey.rivals = survey.find_rivals(endpoints, deadline.share(4));
         Ok(survey)
     }
@@ -119,11 +127,50 @@ impl Survey {
             seen,
             detours,
             rivals: Vec::new(),
+            quorums: BTreeMap::new(),
+            table: None,
         };
         survey.demand_access()?;
         survey.judge_directories();
         survey.judge_detours(deadline);
         Ok(survey)
+    }
+
+    /// A node that does not say whom it hears counts as down: nothing may be concluded from its silence.
+    fn ask_for_quorums(&mut self, deadline: Deadline) {
+        let nodes: Vec<(NodeId, String)> = self
+            .up()
+            .map(|(it, _)| (it.node, self.reach(it).to_owned()))
+            .collect();
+        let told = at_once(&nodes, |(_, address)| {
+            let mut line = Line::to(address.clone());
+            let known = unless_too_old(line.ask(&KnownNodesRequest, deadline))?;
+            Ok((known, unless_too_old(line.ask(&QuorumsRequest, deadline))?))
+        });
+        let mut tables: Vec<KnownNodes> = Vec::new();
+        for ((node, _), told) in nodes.iter().zip(told) {
+            match told {
+                Ok((known, quorums)) => {
+                    tables.extend(known);
+                    self.quorums.extend(quorums.map(|it| (*node, it)));
+                }
+                Err(error) => drop(self.seen.insert(
+                    *node,
+                    Seen::Down(operator_failure(error, Named::WithEndpoints)),
+                )),
+            }
+        }
+        self.table = (!tables.is_empty()).then(|| newest_table(&tables));
+    }
+
+    /// The nodes of the table that are not gone.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &NodeRow> {
+        self.table.iter().flat_map(NodeTable::members)
+    }
+
+    /// Does a node that answers have a live connection to this one?
+    pub(crate) fn is_heard(&self, node: NodeId) -> bool {
+        self.quorums.values().any(|it| it.heard.contains(&node))
     }
 
     /// Every certificate may read the map. One without a role must not be told that all nodes are down.
@@ -239,6 +286,14 @@ impl Survey {
             Some(known) => known.address.clone(),
             None => format!("node {node}"),
         }
+    }
+}
+
+/// `None` from a node that does not know the request.
+fn unless_too_old<T>(answer: Result<T, OperatorError>) -> Result<Option<T>, OperatorError> {
+    match answer {
+        Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(None),
+        answer => answer.map(Some),
     }
 }
 

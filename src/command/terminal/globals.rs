@@ -37,10 +37,17 @@ pub(crate) struct Globals {
     /// What the endpoints have said about their cluster.
     #[arg(skip)]
     chosen: Option<ChosenCluster>,
+    /// The endpoints of nodes that the newest history among the endpoints has given up.
+    #[arg(skip)]
+    given_up: Vec<String>,
 
     /// Members that are asked when no endpoint answers.
     #[arg(skip)]
     others: Vec<String>,
+
+    /// Addresses that are never asked.
+    #[arg(skip)]
+    passed_over: Vec<String>,
 
     /// Whether the command line has `--`, after which no word has a special meaning.
     #[arg(skip)]
@@ -136,8 +143,13 @@ impl Globals {
     }
 
     /// Takes what the endpoints have said about their cluster.
-    pub(crate) fn take_choice(&mut self, chosen: ChosenCluster) {
-        self.chosen = Some(chosen);
+    pub(crate) fn take_choice(&mut self, chosen: ChosenCluster, given_up: Vec<String>) {
+        (self.chosen, self.given_up) = (Some(chosen), given_up);
+    }
+
+    /// The addresses to ask, and after them those of nodes that a recovery gave up, for verbs that report on these.
+    pub(crate) fn addresses_with_given_up(&self) -> Vec<String> {
+        [self.addresses(), self.given_up.clone()].concat()
     }
 
     /// The addresses of the nodes to ask, beginning with those that have answered. With `--cluster` there are no
@@ -147,7 +159,9 @@ impl Globals {
             (Some(chosen), Some(_)) => chosen.members.clone(),
             (Some(_), None) | (None, _) => self.addresses_for_client().1,
         };
+        addresses.retain(|it| !self.given_up.contains(it));
         addresses.extend_from_slice(&self.others);
+        addresses.retain(|it| !self.passed_over.contains(it));
         addresses
     }
 
@@ -159,6 +173,13 @@ impl Globals {
             others,
             ..self.clone()
         }
+    }
+
+    /// The same options, with which these addresses are not asked.
+    pub(crate) fn without(&self, addresses: impl Iterator<Item = String>) -> Self {
+        let mut without = self.clone();
+        without.passed_over.extend(addresses);
+        without
     }
 
     /// The same options for nodes that this process has started, whichever the user has named.

@@ -11,7 +11,7 @@
 //! Each check, including the last one, has its own timeout, so a node that answers is never reported as silent for lack
 //! of time.
 
-use crate::cluster::{Overview, Reason, Survey, rows};
+use crate::cluster::{Overview, Reason, Survey, Warning, rows};
 use crate::terminal::{Console, Globals, Outcome, columns, counted};
 use clap::Args;
 use margay_client::operator::{Deadline, PAUSE};
@@ -35,6 +35,8 @@ struct Report {
     nodes: usize,
     groups: usize,
     reasons: Vec<ReportReason>,
+    /// What is no reason, but should be known.
+    warnings: Vec<Warning>,
 }
 
 /// A problem, with the title of its code.
@@ -61,7 +63,7 @@ impl Health {
     }
 
     fn overview(&self, console: &Console, globals: &Globals) -> Result<Overview, Failure> {
-        let addresses = globals.addresses();
+        let addresses = globals.addresses_with_given_up();
         let deadline = Deadline::after(globals.timeout());
         let look = if self.wait {
             check_timeout(globals.timeout())
@@ -109,6 +111,7 @@ impl Report {
             cluster: overview.cluster,
             nodes: overview.nodes.len(),
             groups: overview.groups.count,
+            warnings: overview.warnings,
             reasons: overview
                 .health
                 .into_iter()

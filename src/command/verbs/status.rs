@@ -73,7 +73,7 @@ impl Status {
 
 fn ask_nodes(globals: &Globals) -> Result<(Report, Survey), Failure> {
     let deadline = Deadline::after(globals.timeout());
-    let survey = Survey::of(&globals.addresses(), deadline)?;
+    let survey = Survey::of(&globals.addresses_with_given_up(), deadline)?;
     let report = Report {
         overview: Overview::new(&survey),
         timing: TimingOverview::all(&survey, deadline.share(2)),

@@ -235,7 +235,9 @@ fn only_the_certificate_of_that_node_opens_the_connection_of_a_peer() {
     ] {
         let heard = certs.exchange((name, node), &hello.encode(), |it| it.len() >= HELLO_BYTES);
         assert_eq!(
-            Hello::exact_refusal(heard.first_chunk().unwrap()),
+            // That refusal comes after the checks of the certificate, while the node itself is connected.
+            Hello::exact_refusal(heard.first_chunk().unwrap())
+                .filter(|it| *it != AnyCode::TwinConnected),
             refusal,
             "{name}"
         );

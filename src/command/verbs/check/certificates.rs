@@ -2,16 +2,13 @@
 
 use crate::local::identity;
 use margay_engine::codes::Code;
-use margay_node::config::{Config, Layers, Problem, Subject};
+use margay_node::config::{Config, LACKS_MODE, Layers, Problem, Subject};
 use margay_node::runtime::limits::EXPIRY_NOTICE;
 use margay_node::runtime::security::{expiry_in_words, missing_host_in_words};
 use margay_tls::{Credentials, Usage};
 
 /// A file that a start would refuse; or else a missing host, and an expiry that is near.
 pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
-    let Some(security) = &config.security else {
-        return Vec::new();
-    };
     let problem = |key: &str, code: Code, reason: String| Problem {
         code,
         subject: Subject::Setting(key.to_owned()),
@@ -20,6 +17,14 @@ pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
         reason: Some(reason),
         nearest: None,
         remedy: None,
+    };
+    let Some(security) = &config.security else {
+        let forgotten = || problem("security.mode", Code::Unprotected, LACKS_MODE.to_owned());
+        return config
+            .lacks_security_mode
+            .then(forgotten)
+            .into_iter()
+            .collect();
     };
     let paths @ [(own, _), ..] = security.paths();
     let credentials = match Credentials::read(&security.files(), Usage::Node) {

@@ -4,8 +4,11 @@
 //!   one node    it answers there ──> group 0 has the address
 //!   --all       each says who it is ──> each gets the whole list, without a quorum ──> they meet ──> group 0 has it
 //! ```
+//!
+//! Then `move_counts` shuts out the directories that the nodes were copied from.
 
-use super::change::{self, demand_original, find};
+use super::change::{self, demand_original, find, info_of};
+use super::move_counts::confirm;
 use crate::cluster::node_tables::{fetch_table, node_refused, row_name};
 use crate::cluster::{
     Named, NamedNode, at_once, demand_named, demand_one_machine, operator_failure,
@@ -13,12 +16,11 @@ use crate::cluster::{
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_client::input::Endpoint;
-use margay_client::operator::{Deadline, ask, ask_cluster};
+use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::{Exit, Failure};
 use margay_wire::admin::{
-    AddressesSet, KnownNodes, NodeAddress, NodeChange, NodeInfo, NodeInfoRequest, NodeRefusal,
-    NodeRow, NodeTable,
+    AddressesSet, KnownNodes, NodeAddress, NodeChange, NodeRefusal, NodeRow, NodeTable,
 };
 use serde::Serialize;
 
@@ -71,7 +73,7 @@ impl Move {
         named.try_for_each(demand_one_machine)?;
         let found = match (&self.node, &self.address) {
             (Some(node), Some(address)) => {
-                vec![self.move_one(globals, node, address.to_string())?]
+                vec![self.move_one(console, globals, node, address.to_string())?]
             }
             _ => self.move_all(console, globals)?,
         };
@@ -90,6 +92,7 @@ impl Move {
 
     fn move_one(
         &self,
+        console: &Console,
         globals: &Globals,
         named: &NamedNode,
         address: String,
@@ -122,7 +125,15 @@ impl Move {
         }
         let found = (row, address);
         let moved = NodeChange::Move(addresses(std::slice::from_ref(&found)));
-        change::ask(&endpoints, globals, moved, self.dry_run)?;
+        let changed = change::ask(&endpoints, globals, moved, self.dry_run)?;
+        if !self.dry_run {
+            confirm(
+                console,
+                globals,
+                &changed.table,
+                std::slice::from_ref(&found),
+            )?;
+        }
         Ok(found)
     }
 
@@ -158,7 +169,7 @@ impl Move {
             told.map_err(|refusal| node_refused(&refusal))?;
         }
         match change::ask(&all, globals, NodeChange::Move(set.0), false) {
-            Ok(_) => Ok(found),
+            Ok(changed) => confirm(console, globals, &changed.table, &found).map(|()| found),
             Err(failure) => Err(failure
                 .with("done", "the listed nodes have the addresses, and keep them")
                 .remedy("start the other nodes, and repeat this command with all addresses")),
@@ -170,15 +181,6 @@ impl Move {
 fn identify(globals: &Globals, address: &str) -> Result<KnownNodes, Failure> {
     let known = fetch_table(address, Deadline::after(globals.timeout()))?;
     known.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
-}
-
-fn info_of(globals: &Globals, address: &str) -> Result<NodeInfo, Failure> {
-    let info = ask(
-        address,
-        &NodeInfoRequest,
-        Deadline::after(globals.timeout()),
-    );
-    info.map_err(|error| operator_failure(error, Named::Plainly))
 }
 
 /// Is a node of the cluster of the first endpoint that has one?

@@ -4,15 +4,18 @@ use crate::cluster::changes::ReportMove;
 use crate::cluster::node_tables::{
     LOOK_PAUSE, change_table, fetch_table, leader_table, node_refused, row_name,
 };
-use crate::cluster::{NamedNode, attempts};
+use crate::cluster::{
+    GroupOverview, Named, NamedNode, Outage, Survey, attempts, node_name, operator_failure, outage,
+    would_lose_writes,
+};
 use crate::terminal::{Globals, counted, refused};
 use clap::Args;
-use margay_client::operator::{Deadline, node_info};
+use margay_client::operator::{self, Deadline, node_info};
 use margay_engine::codes::{Code, Failure};
-use margay_types::Incarnation;
+use margay_types::{Incarnation, NodeId};
 use margay_wire::admin::{
-    Formation, MapNode, Move, NodeChange, NodeChangeRequest, NodeChanged, NodeInfo, NodeRefusal,
-    NodeRow, NodeState, NodeTable,
+    Formation, MapNode, Move, NodeChange, NodeChangeRequest, NodeChanged, NodeInfo,
+    NodeInfoRequest, NodeRefusal, NodeRow, NodeState, NodeTable,
 };
 use serde::Serialize;
 use std::fmt::Display;
@@ -200,4 +203,30 @@ pub(super) fn demand_original(
             .remedy("stop the one with the older data, and never start it again"));
     }
     Ok(())
+}
+
+/// The groups that would need a recovery if a node never returned.
+///
+/// # Errors
+/// If no endpoint answers, or the node may have the only copy of acknowledged writes.
+pub(super) fn demand_no_loss(globals: &Globals, node: NodeId) -> Result<Vec<Outage>, Failure> {
+    let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
+    let mut outages = outage(&survey, &GroupOverview::all(&survey), &[node], |_, _| true);
+    outages.retain(|it| it.needs_recovery);
+    let mut at_risk = outages.iter().filter(|it| it.may_lose_writes).peekable();
+    if at_risk.peek().is_some() {
+        let groups = at_risk.map(|it| (it.group, it.keyspace.as_str()));
+        return Err(would_lose_writes(&node_name(&survey.map, node), groups));
+    }
+    Ok(outages)
+}
+
+/// Who runs at an address.
+pub(super) fn info_of(globals: &Globals, address: &str) -> Result<NodeInfo, Failure> {
+    let info = operator::ask(
+        address,
+        &NodeInfoRequest,
+        Deadline::after(globals.timeout()),
+    );
+    info.map_err(|error| operator_failure(error, Named::Plainly))
 }

@@ -1,14 +1,14 @@
 //! `margay node leave` for a node that runs, and `margay node remove` for a dead one.
 
-use super::change::{self, Report, Target, is_running, wait_for_row};
+use super::change::{self, Report, Target, demand_no_loss, is_running, wait_for_row};
 use crate::cluster::changes::{self, moves_text};
 use crate::cluster::node_tables::row_name;
-use crate::cluster::{Overview, Survey, with_members};
+use crate::cluster::{read_map, with_members};
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
-use margay_client::operator::Deadline;
+
 use margay_engine::codes::{Exit, Failure};
-use margay_types::GroupId;
+
 use margay_wire::admin::{Cause, NodeChange, NodeRow, NodeState};
 
 /// Move all replicas off a node, and take it out of the cluster; its process then ends
@@ -31,6 +31,9 @@ pub(super) struct Remove {
     /// Really do it: the node can never return with its data
     #[arg(long)]
     yes: bool,
+    /// Do it even if the node may have the only copy of acknowledged writes
+    #[arg(long)]
+    lose_writes: bool,
 
     /// Return once the change has begun; the cluster goes on with it
     #[arg(long, conflicts_with = "dry_run")]
@@ -68,7 +71,17 @@ impl Remove {
         let globals = &with_members(globals)?;
         let (row, dry_run) = (self.target.row(globals)?, self.target.dry_run);
         if !row.is_gone() {
-            demand_dispensable(globals, &row)?;
+            self.demand_dispensable(globals, &row)?;
+            if dry_run || !self.yes {
+                let groups = read_map(globals)?.groups.into_iter();
+                let groups = counted(
+                    groups.filter(|it| it.members.contains(&row.node)).count(),
+                    "group",
+                );
+                console.note(&format!(
+                    "{groups} would lack a member until another node takes its replica"
+                ));
+            }
         }
         let remove = NodeChange::Remove(row.incarnation);
         let changed = change::ask(&globals.addresses(), globals, remove, dry_run || !self.yes)?;
@@ -85,30 +98,30 @@ impl Remove {
         });
         Ok(Exit::Done)
     }
-}
 
-/// Checks that a node is dead, and that no group waits for it to come back.
-fn demand_dispensable(globals: &Globals, row: &NodeRow) -> Result<(), Failure> {
-    let failure = refused::node(row_name(row));
-    if is_running(&row.into()) {
-        return Err(failure
-            .because("it runs, and has its data")
-            .remedy(format!("margay node leave {}", row.node)));
+    /// Checks that a node is dead, and that no group waits for it to come back.
+    fn demand_dispensable(&self, globals: &Globals, row: &NodeRow) -> Result<(), Failure> {
+        let failure = refused::node(row_name(row));
+        // One that cannot finish its join cannot leave, either. If the cluster hears it, the removal is refused.
+        if row.state != NodeState::Joining && is_running(&row.into()) {
+            return Err(failure
+                .because("it runs, and has its data")
+                .remedy(format!("margay node leave {}", row.node)));
+        }
+        if self.lose_writes {
+            return Ok(());
+        }
+        let waiting = demand_no_loss(globals, row.node)?;
+        let Some(first) = waiting.first() else {
+            return Ok(());
+        };
+        let groups = counted(waiting.len(), "group");
+        Err(failure
+            .because(format!(
+                "{groups} would have no quorum without it, such as group {}",
+                first.group
+            ))
+            .remedy("start the other nodes of these groups, or this one")
+            .remedy("if they are lost for good: margay recover plan"))
     }
-    let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
-    let mut waiting = Overview::new(&survey).groups.without_quorum;
-    waiting.retain(|group| {
-        let group = survey.map.group(GroupId::new(*group));
-        group.is_some_and(|group| group.members.contains(&row.node))
-    });
-    let Some(first) = waiting.first() else {
-        return Ok(());
-    };
-    let groups = counted(waiting.len(), "group");
-    Err(failure
-        .because(format!(
-            "{groups} would have no quorum without it, such as group {first}"
-        ))
-        .remedy("start the other nodes of these groups, or this one")
-        .remedy("if they are lost for good: margay recover plan"))
 }

@@ -5,6 +5,7 @@ mod change;
 mod drain;
 mod join;
 mod leave;
+mod move_counts;
 mod refill;
 mod replace;
 mod set;

@@ -4,7 +4,7 @@
 //! or stuck holds up no other, and is named at the end. One that is deleted meanwhile is passed over.
 
 use crate::cluster::{
-    Named, Patience, ReplicaPlace, Unanswered, node_name, operator_failure, read_map,
+    Named, Patience, ReplicaPlace, Unanswered, ask_on_line, node_name, operator_failure, read_map,
 };
 use crate::terminal::{Console, Globals, counted};
 use margay_client::operator::{Deadline, ask_cluster};
@@ -192,7 +192,8 @@ impl<'a> Refill<'a> {
             groups_max: 1,
         };
         let deadline = Deadline::after(self.globals.timeout());
-        let told = ask_cluster(&[self.address.to_owned()], &asked, deadline);
+        let told = ask_on_line(self.address, &asked, deadline)
+            .or_else(|_| ask_cluster(&[self.address.to_owned()], &asked, deadline));
         let told = told.map_err(|error| operator_failure(error, Named::Plainly))?;
         let mut groups = told.groups.iter();
         Ok(groups.any(|known| (known.group, known.replica) == (group, replica)))

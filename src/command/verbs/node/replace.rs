@@ -9,7 +9,7 @@
 //!
 //! Each step can be repeated, so the command continues where it ended.
 
-use super::change::{demand_original, is_running};
+use super::change::{demand_no_loss, demand_original, is_running};
 use super::join::demand_fit_binary;
 use super::refill::Refill;
 use crate::cluster::changes::{self, Pace};
@@ -44,9 +44,12 @@ pub(super) struct Replace {
     #[arg(value_name = "NEW")]
     new: Endpoint,
 
-    /// Do it even if groups have no quorum without the old node; it is shut out for good
+    /// Do it even if groups have no quorum without the old node, which never returns
     #[arg(short, long)]
     yes: bool,
+    /// Do it even if the old node may have the only copy of some writes
+    #[arg(long)]
+    lose_writes: bool,
 
     #[command(flatten)]
     pace: Pace,
@@ -84,7 +87,10 @@ impl Replace {
         }
         // The old node may only be away, and have what these groups need.
         let is_member = map.node(old.node).is_some() && old.incarnation != new.incarnation;
-        if is_member && !self.yes {
+        if is_member && !self.lose_writes {
+            demand_no_loss(globals, old.node)?;
+        }
+        if is_member && !self.yes && !self.lose_writes {
             refill.demand_no_trouble(true).map_err(|failure| {
                 failure.remedy("if the data of this node is lost for good, add --yes")
             })?;

@@ -6,17 +6,17 @@
 //! ```
 //!
 //! Under load, a voter nearly always lacks the newest entries. So it is up to date if it has, at a second look, what
-//! was committed at the first.
+//! was committed at the first. Other draining nodes count as stopped: their operators may have been told yes already.
 
 use crate::cluster::{
-    GroupOverview, MemberOverview, NamedNode, Survey, awaits_restore, logs_of, node_names,
+    GroupOverview, MemberOverview, NamedNode, Outage, Survey, logs_of, node_names, outage,
 };
 use crate::terminal::{Console, Globals, Outcome, counted, table};
 use clap::Args;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit};
 use margay_types::{GroupId, Index, NodeId};
-use margay_wire::admin::{LogsReport, ReplicaRole, SpaceMark};
+use margay_wire::admin::{LogsReport, NodeState, ReplicaRole, SpaceMark};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,6 +40,8 @@ pub(super) struct StopCheck {
 struct Report {
     safe: bool,
     nodes: Vec<u16>,
+    /// Other nodes that are draining, and count as stopped.
+    draining: Vec<u16>,
     /// The groups that would stop.
     groups: Vec<Stopping>,
     /// The groups with lost kept entries whose machines still run on these nodes.
@@ -54,7 +56,7 @@ struct Stopping {
     needed: usize,
     /// The other nodes whose voters are up to date, and can store entries.
     left: Vec<u16>,
-    /// The other nodes whose voters are not, or cannot.
+    /// The other nodes whose voters are not, cannot, or are cut off from these.
     lacking: Vec<u16>,
 }
 
@@ -79,7 +81,8 @@ impl StopCheck {
         let unrebuildable = unrebuildable(&first, &nodes);
         let report = Report {
             safe: groups.is_empty() && unrebuildable.is_empty(),
-            nodes: nodes.iter().map(|it| it.number()).collect(),
+            nodes: numbers(&nodes),
+            draining: numbers(&draining(&first, &nodes)),
             groups,
             unrebuildable,
         };
@@ -96,39 +99,43 @@ fn commits_of(survey: &Survey) -> BTreeMap<GroupId, Index> {
     groups.map(|it| (it.group, it.commit)).collect()
 }
 
+fn numbers(nodes: &[NodeId]) -> Vec<u16> {
+    nodes.iter().map(|it| it.number()).collect()
+}
+
+fn draining(survey: &Survey, nodes: &[NodeId]) -> Vec<NodeId> {
+    let rows = survey.rows().filter(|it| it.state == NodeState::Draining);
+    rows.map(|it| it.node)
+        .filter(|it| !nodes.contains(it))
+        .collect()
+}
+
 fn stopping(
     [first, survey]: [&Survey; 2],
     logs: &BTreeMap<NodeId, LogsReport>,
     nodes: &[NodeId],
     commits: &BTreeMap<GroupId, Index>,
 ) -> Vec<Stopping> {
-    let of = |group: GroupOverview<'_>| {
+    let draining = draining(survey, nodes);
+    let is_ready = |group: &GroupOverview<'_>, it: &MemberOverview<'_>| {
         let commit = commits.get(&group.group).copied().unwrap_or(group.commit);
-        let others = || group.voters().filter(|it| !nodes.contains(&it.node));
-        let numbers = |is_fit: bool| -> Vec<u16> {
-            let counts = |it: &MemberOverview<'_>| {
-                let log = logs.get(&it.node).zip(it.told);
-                let was_full = log.is_some_and(|(log, own)| log.lately_full.contains(&own.shard));
-                let can_store = !was_full && !cannot_store(first, it) && !cannot_store(survey, it);
-                is_up_to_date(it, commit) && can_store && !reports(survey, it, Code::MemberBehind)
-            };
-            let meant = others().filter(|it| counts(it) == is_fit);
-            meant.map(|it| it.node.number()).collect()
-        };
-        let (left, needed) = (numbers(true), group.quorum());
-        let is_concerned = others().count() < group.voters().count();
-        // Such a group serves nobody, and its state is still in the backup.
-        let awaits_backup = || group.leader.is_none() && awaits_restore(survey, &group);
-        (is_concerned && left.len() < needed && !awaits_backup()).then(|| Stopping {
-            group: group.group.number(),
-            keyspace: group.keyspace.to_owned(),
-            needed,
-            left,
-            lacking: numbers(false),
-        })
+        let log = logs.get(&it.node).zip(it.told);
+        let was_full = log.is_some_and(|(log, own)| log.lately_full.contains(&own.shard));
+        let can_store = !was_full && !cannot_store(first, it) && !cannot_store(survey, it);
+        is_up_to_date(it, commit)
+            && can_store
+            && !reports(survey, it, Code::MemberBehind)
+            && !draining.contains(&it.node)
     };
-    let groups = GroupOverview::all(survey).into_iter();
-    groups.filter_map(of).collect()
+    let stopping = |it: Outage| Stopping {
+        group: it.group.number(),
+        keyspace: it.keyspace,
+        needed: it.needed,
+        left: numbers(&it.left),
+        lacking: numbers(&it.lacking),
+    };
+    let outages = outage(survey, &GroupOverview::all(survey), nodes, is_ready);
+    outages.into_iter().map(stopping).collect()
 }
 
 /// A member that runs may not know yet that its own copy of a lost entry is damaged, so the word of any member counts.
@@ -201,13 +208,27 @@ fn text(report: &Report, survey: &Survey) -> String {
         let keyspace = it.keyspace.clone();
         vec![group, keyspace, needed, names(&it.left), names(&it.lacking)]
     });
-    let header = ["GROUP", "KEYSPACE", "NEEDS", "LEFT", "DOWN, BEHIND OR FULL"];
+    let header = [
+        "GROUP",
+        "KEYSPACE",
+        "NEEDS",
+        "LEFT",
+        "DOWN, BEHIND, FULL OR CUT OFF",
+    ];
     if !report.groups.is_empty() {
         lines.push(format!(
             "safe to stop: no   {} would have no quorum without {nodes}\n{}",
             counted(report.groups.len(), "group"),
             table(&header, rows)
         ));
+        let is_lacking = |node: &u16| report.groups.iter().any(|it| it.lacking.contains(node));
+        let draining: Vec<u16> = report.draining.iter().copied().filter(is_lacking).collect();
+        if !draining.is_empty() {
+            lines.push(format!(
+                "draining, and so counted as stopped: {}",
+                names(&draining)
+            ));
+        }
     }
     lines.join("\n")
 }

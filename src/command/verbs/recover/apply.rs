@@ -1,5 +1,6 @@
 //! `margay recover apply`: lets groups continue with the log of one node each.
 
+use super::giving_up::{demand_no_other_loss, demand_silent};
 use super::nodes;
 use super::report::Summary;
 use super::scenes::{self, GROUPS_AT_ONCE};
@@ -43,6 +44,9 @@ pub(super) struct Apply {
     /// Start groups again, empty, of which no replica is left
     #[arg(long)]
     empty: bool,
+    /// Give up nodes that other groups need, and perhaps lose their writes
+    #[arg(long)]
+    lose_writes: bool,
 
     /// Do it; without this, only show the groups
     #[arg(short, long)]
@@ -142,7 +146,7 @@ impl Apply {
             if left_out.is_empty() {
                 console.result(&Summary::new(&[], &nodes), Summary::text);
             }
-            return demand_none(&left_out);
+            return demand_none(&left_out, |it| nodes.gone.contains(it));
         };
         if self.all && recovered.groups.first().is_some_and(|it| it.group == 0) {
             // Group 0 has applied the rest of its log only now, and may have created groups.
@@ -159,7 +163,9 @@ impl Apply {
             }
         }
         console.result(&recovered, |it| it.text(&nodes));
-        demand_none(&left_out)
+        demand_none(&left_out, |it| {
+            nodes.gone.contains(it) || recovered.lost.contains(&it.number())
+        })
     }
 
     /// `None` if there is nothing to do.
@@ -188,6 +194,17 @@ impl Apply {
         let is_repeated = lost.iter().any(|it| !nodes.gone.contains(it)) && nodes.has_recovered();
         if kept.is_empty() && !is_repeated {
             return Ok(None);
+        }
+        let ending: Vec<NodeId> = lost
+            .iter()
+            .copied()
+            .filter(|it| !nodes.gone.contains(it))
+            .collect();
+        if !ending.is_empty() {
+            demand_silent(&ending, &runner)?;
+            if !self.lose_writes {
+                demand_no_other_loss(&ending, scenes, &runner)?;
+            }
         }
         if !self.yes {
             console.result(&Summary::new(scenes, nodes), Summary::text);
@@ -251,12 +268,12 @@ impl Apply {
     }
 }
 
-fn demand_none(left_out: &[Scene]) -> Outcome {
+fn demand_none(left_out: &[Scene], is_gone: impl Fn(&NodeId) -> bool) -> Outcome {
     let Some(first) = left_out.first() else {
         return Ok(Exit::Done);
     };
     let count = counted(left_out.len(), "group");
-    Err(unfilled(first, &format!("; left out: {count}")))
+    Err(unfilled(first, &format!("; left out: {count}"), is_gone))
 }
 
 fn unconfirmed(scenes: &[Scene], kept: &[Kept], lost: &[NodeId], runner: &Runner<'_>) -> Failure {

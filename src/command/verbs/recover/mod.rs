@@ -12,6 +12,7 @@ mod apply;
 #[cfg(test)]
 mod choice_tests;
 mod drop;
+mod giving_up;
 mod nodes;
 mod report;
 mod scenes;

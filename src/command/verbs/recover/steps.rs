@@ -1,8 +1,8 @@
 //! The requests of one run, and what their answers mean. A node of an older version gets them without the ballot.
 
-use crate::cluster::{Named, at_once, operator_failure, retry};
+use crate::cluster::{Named, ask_on_line, at_once, operator_failure, retry};
 use crate::terminal::refused;
-use margay_client::operator::{Deadline, OperatorError, Question, ask};
+use margay_client::operator::{Deadline, OperatorError, Question};
 use margay_engine::admin::recovery::{Nodes, refused};
 use margay_engine::codes::{Code, Failure};
 use margay_types::{Ballot, GroupId, NodeId, Rules, Stamp};
@@ -128,7 +128,7 @@ pub(super) fn insist<Q: Question>(
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    let attempt = || ask(address, question, deadline);
+    let attempt = || ask_on_line(address, question, deadline);
     retry(deadline, PAUSE, attempt, |it| {
         it.as_ref().is_err_and(is_not_ready)
     })

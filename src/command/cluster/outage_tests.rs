@@ -1,0 +1,173 @@
+//! Tests of what a failure would do.
+
+use super::*;
+use crate::cluster::samples::{ONE, Seen, TWO, down, group, map, up};
+use crate::cluster::{Overview, samples};
+use margay_types::mutant::Guard;
+use margay_types::{ReplicaNumber, Revision, ShardId};
+use margay_wire::admin::{
+    HealthReason, JointVoters, MapNode, MemberStatus, NodeRow, NodeState, NodeTable, QuorumsReport,
+    ReplicaRole,
+};
+
+const THREE: NodeId = NodeId::new(3);
+const FOUR: NodeId = NodeId::new(4);
+const GROUP: GroupId = GroupId::new(1);
+
+/// These nodes vote in group 1, and the first has this role.
+fn voting(count: u16, first: ReplicaRole) -> Survey {
+    let mut survey = samples::survey(&[1], down(), down());
+    let nodes: Vec<NodeId> = (1..=count).map(NodeId::new).collect();
+    survey.map.groups[0].members.clone_from(&nodes);
+    survey.map.nodes.clear();
+    for node in nodes.iter().copied() {
+        let mut replica = group(
+            1,
+            if node == ONE {
+                first
+            } else {
+                ReplicaRole::Follower
+            },
+            9,
+            9,
+        );
+        let member = |node: &NodeId| MemberStatus {
+            node: *node,
+            replica: ReplicaNumber::new(node.number()),
+            ..replica.members[0]
+        };
+        replica.members = nodes.iter().map(member).collect();
+        let mut seen = up(node, vec![replica]);
+        if let Seen::Up(status) = &mut seen {
+            status.up_ms = 9_000;
+        }
+        survey.seen.insert(node, seen);
+        survey.quorums.insert(node, QuorumsReport::default());
+        survey.map.nodes.push(MapNode {
+            node,
+            address: format!("n{node}:7400"),
+            ..map(&[]).nodes[0].clone()
+        });
+    }
+    survey
+}
+
+fn without(survey: &Survey, away: &[NodeId]) -> Option<Outage> {
+    outage(survey, &GroupOverview::all(survey), away, |_, _| true).pop()
+}
+
+#[test]
+fn a_voter_that_has_forgotten_counts_for_nothing() {
+    let mut survey = voting(3, ReplicaRole::Follower);
+    survey.seen.insert(THREE, down());
+    assert_eq!(without(&survey, &[THREE]), None);
+    let Some(Seen::Up(status)) = survey.seen.get_mut(&TWO) else {
+        unreachable!("it is up")
+    };
+    let code = Code::ReplicaForgot.number();
+    status.health.push(HealthReason {
+        code,
+        since_ms: 0,
+        shard: None,
+        group: Some(GROUP),
+        text: String::new(),
+    });
+    let outage = without(&survey, &[THREE]).unwrap();
+    assert!(outage.may_lose_writes && outage.needs_recovery);
+    assert_eq!((outage.left, outage.lacking), (vec![ONE], vec![TWO]));
+}
+
+#[test]
+fn a_broken_rule_of_outages_is_noticed() {
+    let test = "cluster::outage::tests::a_voter_that_has_forgotten_counts_for_nothing";
+    mutant::demand_noticed([Guard::of(Mutant::ForgetfulVoterCounted, test)]);
+}
+
+#[test]
+fn one_of_two_voters_has_all_writes_and_no_quorum() {
+    let outage = without(&voting(2, ReplicaRole::Follower), &[TWO]).unwrap();
+    assert!(outage.needs_recovery && !outage.may_lose_writes);
+}
+
+#[test]
+fn followers_that_cannot_reach_each_other_need_their_leader_and_health_says_so() {
+    let mut survey = voting(3, ReplicaRole::Leader);
+    assert!(Overview::new(&survey).is_healthy());
+    survey
+        .quorums
+        .get_mut(&TWO)
+        .unwrap()
+        .silent
+        .push((ShardId::FIRST, THREE));
+    assert_eq!(without(&survey, &[TWO]), None);
+    assert!(!without(&survey, &[ONE]).unwrap().needs_recovery);
+    let reasons = Overview::new(&survey).health;
+    assert_eq!(reasons[0].code, Code::PeerUnreachable.number());
+    assert!(
+        reasons[0]
+            .text
+            .contains("1 group would stop without node 1"),
+        "{reasons:?}"
+    );
+}
+
+#[test]
+fn each_half_of_a_joint_configuration_needs_its_majority() {
+    let mut survey = voting(5, ReplicaRole::Leader);
+    assert_eq!(without(&survey, &[TWO, THREE]), None);
+    let halves = [vec![ONE, TWO, THREE], vec![ONE, FOUR, NodeId::new(5)]];
+    survey
+        .quorums
+        .get_mut(&ONE)
+        .unwrap()
+        .joint
+        .push(JointVoters::new(GROUP, halves));
+    assert_eq!(without(&survey, &[TWO, THREE]).unwrap().left, [ONE]);
+    assert_eq!(without(&survey, &[TWO, FOUR]), None);
+}
+
+#[test]
+fn the_voters_that_an_open_change_wants_count_too() {
+    let mut survey = voting(3, ReplicaRole::Leader);
+    assert_eq!(without(&survey, &[THREE, FOUR]), None);
+    survey
+        .quorums
+        .get_mut(&ONE)
+        .unwrap()
+        .wanted
+        .push((GROUP, vec![ONE, THREE, FOUR]));
+    assert_eq!(without(&survey, &[THREE, FOUR]).unwrap().left, [ONE]);
+    assert_eq!(without(&survey, &[THREE]), None);
+}
+
+#[test]
+fn a_zone_that_can_stop_a_group_and_a_drained_node_are_warned_of() {
+    let codes = |zones: [&str; 4], state| {
+        let mut survey = voting(3, ReplicaRole::Leader);
+        let row = |(node, zone): (u16, &str)| {
+            let mut row = NodeRow::from(&MapNode {
+                node: NodeId::new(node),
+                ..survey.map.nodes[0].clone()
+            });
+            (row.zone, row.state) = (
+                zone.to_owned(),
+                if node == 2 { state } else { NodeState::Active },
+            );
+            row
+        };
+        survey.table = Some(NodeTable::new(
+            Revision::default(),
+            (1..).zip(zones).map(row).collect(),
+        ));
+        let warnings = Overview::new(&survey).warnings;
+        warnings
+            .iter()
+            .map(|it| it.to_string()[9..13].to_owned())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(codes(["a", "a", "b", "c"], NodeState::Active), ["M370"]);
+    assert_eq!(codes(["a", "b", "c", "a"], NodeState::Draining), ["M371"]);
+    // No placement survives the loss of either of two zones.
+    assert!(codes(["a", "a", "b", "b"], NodeState::Active).is_empty());
+    assert!(codes([""; 4], NodeState::Active).is_empty());
+}

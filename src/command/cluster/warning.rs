@@ -1,0 +1,121 @@
+//! What an operator should know although everything serves. It is no reason of `health`: a cluster for tests may live
+//! in memory, and a drain may be intended.
+
+use super::groups::GroupOverview;
+use super::outage::outage;
+use super::survey::Survey;
+use crate::terminal::counted;
+use margay_engine::codes::{Code, program};
+use margay_types::NodeId;
+use margay_wire::admin::{Durability, IoSettings, NodeRow, NodeState};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// With fewer zones, or fewer voters, no placement survives the loss of any zone.
+const SPREAD_MIN: usize = 3;
+
+/// A risk on one node, or in the zone of that node.
+#[derive(Debug, Serialize)]
+pub(crate) struct Warning {
+    code: u16,
+    title: &'static str,
+    node: u16,
+    address: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<String>,
+}
+
+impl Warning {
+    pub(super) fn all(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Self> {
+        let disks = survey.up().filter_map(|(node, status)| {
+            let shard = status.shards.first()?;
+            let code = match shard.durability {
+                Durability::Memory => Code::DataInMemory,
+                Durability::Unproven if shard.io.sync == IoSettings::WITHOUT_FLUSHES => {
+                    Code::NoFlushes
+                }
+                Durability::Unproven | Durability::Proven => return None,
+            };
+            Some(Self::new(survey, code, node.node, None))
+        });
+        let drained = survey
+            .rows()
+            .filter(|it| it.state == NodeState::Draining && survey.status(it.node).is_some());
+        let drained = drained.map(|row| {
+            let text = program::commands(&format!(
+                "when its host is ready: `margay node undrain {}`",
+                row.node
+            ));
+            Self::new(survey, Code::DrainForgotten, row.node, Some(text))
+        });
+        disks
+            .chain(drained)
+            .chain(Self::of_zones(survey, groups))
+            .collect()
+    }
+
+    fn of_zones(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Self> {
+        let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
+        for NodeRow { zone, node, .. } in survey.rows().filter(|it| !it.zone.is_empty()) {
+            zones.entry(zone).or_default().push(*node);
+        }
+        let is_spread = |group| {
+            groups
+                .binary_search_by_key(&group, |it| it.group)
+                .is_ok_and(|at| groups[at].voters().count() >= SPREAD_MIN)
+        };
+        let warning = |(zone, nodes): (&&str, &Vec<NodeId>)| {
+            // The others stop because a voter is unwell, which has a reason of its own.
+            let outages = outage(survey, groups, nodes, |_, _| true).into_iter();
+            let misplaced = outages
+                .filter(|it| it.left.len() + it.lacking.len() < it.needed && is_spread(it.group));
+            let count = misplaced.count();
+            let text = format!(
+                "{} would stop without zone {zone}: `margay group rebalance --apply`",
+                counted(count, "group")
+            );
+            (count > 0).then(|| {
+                Self::new(
+                    survey,
+                    Code::ZoneStopsGroups,
+                    nodes[0],
+                    Some(program::commands(&text)),
+                )
+            })
+        };
+        zones
+            .iter()
+            .filter(|_| zones.len() >= SPREAD_MIN)
+            .filter_map(warning)
+            .collect()
+    }
+
+    fn new(survey: &Survey, code: Code, node: NodeId, text: Option<String>) -> Self {
+        Self {
+            code: code.number(),
+            title: code.title(),
+            node: node.number(),
+            address: survey.address(node),
+            text,
+        }
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            code,
+            title,
+            node,
+            address,
+            text,
+        } = self;
+        write!(
+            formatter,
+            "warning: M{code} node {node} ({address}): {title}"
+        )?;
+        text.iter()
+            .try_for_each(|text| write!(formatter, "; {text}"))
+    }
+}

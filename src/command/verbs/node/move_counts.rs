@@ -1,0 +1,121 @@
+//! The last step of `margay node move`: the directory that a node was copied from must never be that node again.
+//!
+//! The moved directory takes the count of its row first. Only then do the others learn it, or they would refuse it.
+
+use super::change::info_of;
+use crate::cluster::{GroupOverview, Named, Survey, at_once, node_names, operator_failure};
+use crate::terminal::{Console, Globals, counted};
+use margay_client::operator::{Deadline, ask_cluster};
+use margay_engine::codes::{Code, Failure};
+use margay_types::NodeId;
+use margay_wire::Refusal;
+use margay_wire::admin::{ConfirmedMove, MovesConfirm, NodeRow, NodeTable};
+use std::slice::from_ref;
+use std::time::Duration;
+
+/// How long a node that did not move may take to learn the counts. It may be down.
+const TELLING_TIME: Duration = Duration::from_secs(3);
+
+/// Has the moves that `table` has for these nodes confirmed.
+///
+/// # Errors
+/// If a moved node does not answer, or the nodes that lack the count are a quorum together with an old directory.
+pub(super) fn confirm(
+    console: &Console,
+    globals: &Globals,
+    table: &NodeTable,
+    found: &[(NodeRow, String)],
+) -> Result<(), Failure> {
+    let rows = found
+        .iter()
+        .filter_map(|(row, _)| table.row_of(row.incarnation));
+    let moved: Vec<&NodeRow> = rows.filter(|it| it.move_count > 0).collect();
+    let own = at_once(&moved, |row| confirm_own(globals, row)).into_iter();
+    let Some(confirmed) = own.collect::<Result<Option<Vec<_>>, _>>()? else {
+        console
+            .warn("the rules in force do not count moves: never start an old data directory again");
+        return Ok(());
+    };
+    let (all, asked) = (table.members().collect::<Vec<_>>(), MovesConfirm(confirmed));
+    let deadline = Deadline::after(globals.timeout()).at_most(TELLING_TIME);
+    let untold = at_once(&all, |row| {
+        let counts = ask_cluster(from_ref(&row.address), &asked, deadline)
+            .ok()
+            .flatten();
+        let knows = |it: &ConfirmedMove| {
+            counts
+                .as_ref()
+                .is_some_and(|known| known.of(it.incarnation) >= it.count)
+        };
+        (!asked.0.iter().all(knows)).then_some(row.node)
+    });
+    let untold: Vec<NodeId> = untold.into_iter().flatten().collect();
+    match untold.is_empty() {
+        true => Ok(()),
+        false => demand_no_quorum(globals, &moved, &untold),
+    }
+}
+
+/// `None` if the node cannot count moves.
+fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>, Failure> {
+    let confirmed = ConfirmedMove::new(
+        row.incarnation,
+        info_of(globals, &row.address)?.life,
+        row.move_count,
+    );
+    let deadline = Deadline::after(globals.timeout());
+    let failure = match ask_cluster(
+        from_ref(&row.address),
+        &MovesConfirm(vec![confirmed]),
+        deadline,
+    ) {
+        Ok(Some(counts)) if counts.of(row.incarnation) >= row.move_count => {
+            return Ok(Some(confirmed));
+        }
+        Ok(Some(_)) => Failure::new(Code::NodeNotDone)
+            .with("node", &row.address)
+            .with("reason", "it was restarted meanwhile"),
+        Err(error) if error.refusal() != Some(&Refusal::BadRequest) => {
+            operator_failure(error, Named::Plainly)
+        }
+        Ok(None) | Err(_) => return Ok(None),
+    };
+    Err(failure
+        .with("done", "the cluster has the new address")
+        .remedy("repeat this command before an old data directory can start"))
+}
+
+fn demand_no_quorum(
+    globals: &Globals,
+    moved: &[&NodeRow],
+    untold: &[NodeId],
+) -> Result<(), Failure> {
+    let addresses: Vec<String> = moved.iter().map(|it| it.address.clone()).collect();
+    let survey = Survey::of(&addresses, Deadline::after(globals.timeout()))?;
+    let could_split = |group: &GroupOverview<'_>| {
+        let untold = group
+            .voters()
+            .filter(|it| untold.contains(&it.node))
+            .count();
+        let has_moved = group
+            .voters()
+            .any(|voter| moved.iter().any(|it| it.node == voter.node));
+        has_moved && untold > 0 && untold + 1 >= group.quorum()
+    };
+    let count = GroupOverview::all(&survey)
+        .iter()
+        .filter(|it| could_split(it))
+        .count();
+    if count == 0 {
+        return Ok(());
+    }
+    let (nodes, groups) = (
+        node_names(&survey.map, untold.iter().copied()),
+        counted(count, "group"),
+    );
+    Err(Failure::new(Code::NodeNotDone)
+        .with("done", "the cluster has the new address")
+        .with("not told", nodes)
+        .with("reason", format!("together with an old data directory, they are a quorum of {groups}"))
+        .remedy("start these nodes, and repeat this command; until then, keep the old directory from starting"))
+}

@@ -1,0 +1,79 @@
+//! What must hold before nodes are given up. They never return, so it concerns all groups, not only the recovered ones.
+
+use super::scenes;
+use super::steps::{PAUSE, Runner};
+use crate::cluster::{ask_on_line, retry, would_lose_writes};
+use crate::terminal::refused;
+use margay_client::operator::Deadline;
+use margay_engine::admin::recovery::Scene;
+use margay_engine::codes::Failure;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::QuorumsRequest;
+use std::time::Duration;
+
+/// A host that has just failed still counts as heard for some seconds.
+const SILENCE_WAIT: Duration = Duration::from_secs(4);
+
+/// Checks that no survivor is connected to one of these nodes, which only this host cannot reach.
+///
+/// # Errors
+/// Names the node that runs.
+pub(super) fn demand_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(), Failure> {
+    let nodes = runner.nodes;
+    let look = || {
+        nodes.up.iter().find_map(|(survivor, address)| {
+            let heard = ask_on_line(address, &QuorumsRequest, runner.deadline())
+                .ok()?
+                .heard;
+            Some((*survivor, *lost.iter().find(|it| heard.contains(it))?))
+        })
+    };
+    let Some((survivor, heard)) =
+        retry(Deadline::after(SILENCE_WAIT), PAUSE, look, Option::is_some)
+    else {
+        return Ok(());
+    };
+    Err(refused::node(nodes.name(heard))
+        .because(format!("it is not lost: {} hears it", nodes.name(survivor)))
+        .remedy("run this command on a host that reaches it, or stop it for good"))
+}
+
+/// Checks that the run recovers every group that needs one of these nodes.
+///
+/// # Errors
+/// Lists the other groups.
+pub(super) fn demand_no_other_loss(
+    lost: &[NodeId],
+    recovered: &[Scene],
+    runner: &Runner<'_>,
+) -> Result<(), Failure> {
+    let nodes = runner.nodes;
+    let needs_lost = |scene: &Scene| {
+        let mapped = nodes.map.iter().filter_map(|map| map.group(scene.group));
+        let mut members = mapped.flat_map(|it| &it.members).chain(&scene.silent);
+        members.any(|it| lost.contains(it))
+    };
+    let is_left_out = |scene: &Scene| {
+        recovered
+            .binary_search_by_key(&scene.group, |it| it.group)
+            .is_err()
+    };
+    let stuck = scenes::all_stuck(runner)?.into_iter();
+    let stuck = stuck.filter(|it| is_left_out(it) && needs_lost(it) && !it.awaits_restore());
+    let named = |scene: Scene| {
+        (
+            scene.group,
+            nodes.keyspace_of(scene.group).unwrap_or_default(),
+        )
+    };
+    let at_risk: Vec<(GroupId, String)> = stuck.map(named).collect();
+    if at_risk.is_empty() {
+        return Ok(());
+    }
+    let groups = at_risk
+        .iter()
+        .map(|(group, keyspace)| (*group, keyspace.as_str()));
+    let failure = would_lose_writes(&nodes.names(lost), groups);
+    Err(failure
+        .remedy("or recover them in the same run: --all, and --empty for those without a replica"))
+}

@@ -1,0 +1,70 @@
+//! Copies of data directories: for a rehearsal, and to move a node.
+
+use crate::harness::{Cluster, Node, copy_data, demand_printed, node_on};
+
+/// A node on a copy of the directory of one that is stopped, at another address.
+fn copy_of(node: &Node) -> Node {
+    copy_data(node);
+    node_on(&node.data().with_extension("copy"))
+}
+
+fn demand_end_as_twin(node: &mut Node, words: &str) {
+    assert_eq!(node.wait().code(), Some(20), "{}", node.log());
+    demand_printed(node, &["M415", words]);
+}
+
+#[test]
+fn copies_of_all_nodes_end_and_leave_the_cluster_alone() {
+    let mut cluster = Cluster::with_groups(1);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let mut copies: Vec<Node> = cluster.nodes.iter().map(copy_of).collect();
+    cluster.nodes.iter_mut().for_each(Node::start);
+    copies.iter_mut().for_each(Node::spawn);
+    for (copy, original) in copies.iter_mut().zip(&cluster.nodes) {
+        demand_end_as_twin(copy, &original.address());
+    }
+    cluster.succeeds(&["health", "--wait"]);
+    assert!(cluster.nodes.iter().all(|it| !it.log().contains("M204")));
+    cluster.finish();
+}
+
+/// The directory that was moved is down when the old one returns, so only the count tells them apart.
+#[test]
+fn the_directory_that_a_node_was_moved_from_never_returns() {
+    let mut cluster = Cluster::with_groups(1);
+    let number = cluster.nodes[0].number().to_string();
+    cluster.nodes[0].stop();
+    let mut moved = copy_of(&cluster.nodes[0]);
+    moved.start();
+    cluster.succeeds(&["node", "move", &number, &moved.address()]);
+    cluster.succeeds(&["health", "--wait"]);
+    moved.kill();
+    cluster.nodes[0].spawn();
+    demand_end_as_twin(&mut cluster.nodes[0], "node move");
+    moved.start();
+    cluster.nodes[0] = moved;
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.finish();
+}
+
+#[test]
+fn a_move_names_the_node_that_would_still_form_a_quorum_with_the_old_directory() {
+    let mut cluster = Cluster::with_groups(1);
+    let (number, away) = (
+        cluster.nodes[0].number().to_string(),
+        cluster.nodes[2].address(),
+    );
+    cluster.nodes[0].stop();
+    cluster.nodes[2].stop();
+    let mut moved = copy_of(&cluster.nodes[0]);
+    moved.start();
+    let words = ["node", "move", &number, &moved.address()];
+    let unfinished = cluster.operator(&words);
+    assert_eq!(unfinished.status.code(), Some(10), "{unfinished:?}");
+    assert!(
+        String::from_utf8_lossy(&unfinished.stderr).contains(&away),
+        "{unfinished:?}"
+    );
+    cluster.nodes[2].start();
+    cluster.succeeds(&words);
+}

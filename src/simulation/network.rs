@@ -1,4 +1,4 @@
-//! A virtual network: connections between places. Their bytes may be late, held up, split or lost.
+//! A virtual network: connections between places. Their bytes may be late, held up, split, damaged or lost.
 //!
 //! ```text
 //!   place a ──way 0──> [ parcel | parcel | end ] ──> place b
@@ -98,10 +98,16 @@ pub struct Network {
     wakes: BTreeSet<(u64, ConnectionNumber, usize)>,
     cuts: BTreeSet<(Place, Place)>,
     clogs: BTreeMap<(Place, Place), u64>,
+    /// Bits flip between the places below this one. 0 while none do.
+    flips_below: Place,
+    flip_count: u64,
 }
 
 /// How long a parcel on a cut path waits until the path is checked again.
 const HELD_NS: u64 = 3_000_000;
+
+/// While bits flip, one send in so many has one flipped.
+const SENDS_PER_FLIP: u64 = 50;
 
 impl Network {
     /// A network without connections.
@@ -115,12 +121,37 @@ impl Network {
             wakes: BTreeSet::new(),
             cuts: BTreeSet::new(),
             clogs: BTreeMap::new(),
+            flips_below: 0,
+            flip_count: 0,
         }
     }
 
     /// Replaces the rates, when the world heals.
     pub fn set_options(&mut self, options: NetworkOptions) {
         self.options = options;
+    }
+
+    /// From now on, bits flip between the places below this one. 0 ends that.
+    pub fn flip_bits_below(&mut self, place: Place) {
+        self.flips_below = place;
+    }
+
+    /// How many bits have flipped.
+    pub fn flip_count(&self) -> u64 {
+        self.flip_count
+    }
+
+    /// A copy of bytes with one bit flipped, if that is their fate.
+    fn flipped(&mut self, number: ConnectionNumber, bytes: &[u8]) -> Option<Vec<u8>> {
+        let places = self.connections.get(&number)?.places;
+        let is_exposed = places.iter().all(|it| *it < self.flips_below) && !bytes.is_empty();
+        if !is_exposed || !self.random.chance(1, SENDS_PER_FLIP) {
+            return None;
+        }
+        let (mut bytes, bit) = (bytes.to_vec(), self.random.below(8 * bytes.len() as u64));
+        bytes[usize::try_from(bit / 8).ok()?] ^= 1 << (bit % 8);
+        self.flip_count += 1;
+        Some(bytes)
     }
 
     /// Opens a connection from `from` (end 0) to `to` (end 1).
@@ -193,6 +224,8 @@ impl Network {
         else {
             return;
         };
+        let flipped = self.flipped(number, bytes);
+        let bytes = flipped.as_deref().unwrap_or(bytes);
         match order {
             Order::Stream => {
                 let mut rest = bytes;

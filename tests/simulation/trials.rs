@@ -106,3 +106,24 @@ fn a_repeated_opening_keeps_its_session() {
 fn a_kept_entry_with_a_flipped_bit_is_released_elsewhere() {
     demand_kept(&[], 20_000, [3_700_830]);
 }
+
+/// No damaged frame is acted on, and each side goes on as after any lost connection.
+#[test]
+fn bits_flip_in_the_network() {
+    let reports = demand_kept(&[Trial::DamagedFrames], 2_000, 1..=6);
+    assert!(reports.iter().map(|it| it.flipped_bits).sum::<u64>() > 50);
+}
+
+/// A copy is refused beside its node. After it has acted for the paused node, that one is fenced.
+#[test]
+fn a_twin_harms_nobody() {
+    let reports = demand_kept(&[Trial::Twins], 1_000, 1..=6);
+    assert!(reports.iter().any(|it| it.fences > 0));
+}
+
+/// Holds harm no client, and each backup whose holds were all called unbroken had its moment.
+#[test]
+fn backups_are_of_one_moment_under_all_faults() {
+    let reports = demand_kept(&[Trial::Holds], 3_000, 1..=10);
+    assert!(reports.iter().map(|it| it.moments).sum::<u64>() >= 10);
+}

@@ -12,6 +12,9 @@ const FIRST_WITH_PRINCIPALS: u64 = 3_500_000;
 /// The same for [`Trial::BusyShards`].
 const FIRST_WITH_BUSY_SHARDS: u64 = 4_000_000;
 
+/// The same for [`Trial::DamagedFrames`], [`Trial::Twins`] and [`Trial::Holds`].
+const FIRST_WITH_TWINS: u64 = 7_000_000;
+
 /// A fault or a checker that can be turned on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trial {
@@ -41,11 +44,17 @@ pub enum Trial {
     Principals,
     /// A fault: all background work shares its budgets with 31 more shards, which are always busy.
     BusyShards,
+    /// A fault: bits flip on their way between nodes, and between nodes and clients.
+    DamagedFrames,
+    /// A fault: a copy of a node's disk is started beside it, and takes its place while it is paused.
+    Twins,
+    /// An operator takes backups of one moment, whatever else goes wrong.
+    Holds,
 }
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 23] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -66,6 +75,9 @@ impl Trial {
         Self::Recovery,
         Self::Principals,
         Self::BusyShards,
+        Self::DamagedFrames,
+        Self::Twins,
+        Self::Holds,
     ];
 
     /// Its name on the command line.
@@ -92,6 +104,9 @@ impl Trial {
             Self::Heard => "heard",
             Self::Principals => "principals",
             Self::BusyShards => "busy-shards",
+            Self::DamagedFrames => "damaged-frames",
+            Self::Twins => "twins",
+            Self::Holds => "holds",
         }
     }
 
@@ -106,8 +121,9 @@ impl Trial {
         match self {
             Self::Mistake(_) | Self::LargeState | Self::Heard => 1,
             Self::Replacing | Self::Flips | Self::Principals => 4,
-            Self::Moving | Self::BusyShards => 5,
+            Self::Moving | Self::BusyShards | Self::DamagedFrames | Self::Holds => 5,
             Self::Deleting => 8,
+            Self::Twins => 12,
             Self::Rest | Self::Nodes => 20,
             Self::OlderDisk => 32,
             Self::Recovery => 64,
@@ -119,6 +135,7 @@ impl Trial {
         match self {
             Self::Principals => FIRST_WITH_PRINCIPALS,
             Self::BusyShards => FIRST_WITH_BUSY_SHARDS,
+            Self::DamagedFrames | Self::Twins | Self::Holds => FIRST_WITH_TWINS,
             Self::Mistake(_)
             | Self::LargeState
             | Self::Replacing

@@ -8,6 +8,7 @@
 
 pub mod booting;
 mod facts;
+mod hellos;
 pub mod input;
 pub(crate) mod mailboxes;
 #[expect(

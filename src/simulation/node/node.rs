@@ -48,7 +48,7 @@ pub enum Phase {
 
 /// A shard of a running process, with the inputs for its next turn.
 pub struct Core {
-    shard: Box<Shard<VirtualSeams>>,
+    pub(super) shard: Box<Shard<VirtualSeams>>,
     inputs: Vec<Input>,
 }
 

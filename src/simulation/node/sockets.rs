@@ -42,6 +42,9 @@ impl Own {
     }
 }
 
+/// Asks a shard whether this process may connect as that peer.
+pub type Admits<'a> = &'a mut dyn FnMut(ShardId, PeerId, ProcessLife) -> bool;
+
 /// The other end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Other {
@@ -165,7 +168,13 @@ impl Sockets {
     }
 
     /// Takes in bytes that arrived. A datagram always holds whole frames.
-    pub fn on_bytes(&mut self, connection: ConnectionNumber, bytes: &[u8], own: &Own) -> Reaction {
+    pub fn on_bytes(
+        &mut self,
+        connection: ConnectionNumber,
+        bytes: &[u8],
+        own: &Own,
+        admits: Admits<'_>,
+    ) -> Reaction {
         let mut reaction = Reaction::default();
         let Some(socket) = self.sockets.get_mut(&connection) else {
             return reaction;
@@ -180,7 +189,7 @@ impl Sockets {
                 return reaction;
             };
             let dialed = socket.other;
-            self.on_hello(connection, dialed, &hello, own, &mut reaction);
+            self.on_hello(connection, dialed, &hello, own, admits, &mut reaction);
         }
         let Some(socket) = self.sockets.get_mut(&connection) else {
             return reaction;
@@ -212,6 +221,7 @@ impl Sockets {
         dialed: Other,
         bytes: &[u8; HELLO_BYTES],
         own: &Own,
+        admits: Admits<'_>,
         reaction: &mut Reaction,
     ) {
         let judged = Hello::decode(bytes).ok().ok_or(Code::BadRequest);
@@ -226,15 +236,8 @@ impl Sockets {
             socket.shard = hello.to_shard;
         }
         let shard = socket.shard;
-        let arrived = judged.and_then(|hello| {
-            match dialed {
-                Other::Dialed(peer) => judge_answer(&hello, shard, peer, own),
-                Other::Unknown | Other::Client | Other::Peer(_) | Other::Introduced => {
-                    judge_arrival(&hello, shard, own)
-                }
-            }
-            .map(|peer| (hello, peer))
-        });
+        let arrived =
+            judged.and_then(|hello| Ok((hello, judge(&hello, shard, dialed, own, admits)?)));
         if let Ok(hello) = Hello::decode(bytes)
             && dialed == Other::Unknown
         {
@@ -284,6 +287,29 @@ impl Sockets {
 /// The id of a connection, as shards use it.
 const fn name_of(shard: ShardId, number: ConnectionNumber) -> ConnectionId {
     ConnectionId { shard, number }
+}
+
+/// The peer that a hello comes from; `None` for a client.
+fn judge(
+    hello: &Hello,
+    shard: ShardId,
+    dialed: Other,
+    own: &Own,
+    admits: Admits<'_>,
+) -> Result<Option<PeerId>, Code> {
+    let peer = match dialed {
+        Other::Dialed(peer) => judge_answer(hello, shard, peer, own)?,
+        Other::Unknown | Other::Client | Other::Peer(_) | Other::Introduced => {
+            judge_arrival(hello, shard, own)?
+        }
+    };
+    // A code with which no tables are exchanged.
+    let is_twin = peer.is_some_and(|peer| !admits(shard, peer, hello.life));
+    if is_twin {
+        Err(Code::TooManyConnections)
+    } else {
+        Ok(peer)
+    }
 }
 
 fn judge_arrival(hello: &Hello, shard: ShardId, own: &Own) -> Result<Option<PeerId>, Code> {

@@ -4,8 +4,8 @@ use crate::checkers::histories::Histories;
 use crate::faults::trials::Trial;
 use crate::node::node::Node;
 use crate::plan::options::RunOptions;
-use crate::run::disaster;
 use crate::run::making::make_world;
+use crate::run::{disaster, holding};
 use crate::trace::Trace;
 use crate::users::history::Readings;
 use crate::world::world::World;
@@ -39,8 +39,12 @@ pub struct Report {
     pub keeping_entries: u64,
     /// How many bytes of kept entries the present processes have copied.
     pub copied_bytes: u64,
-    /// How many replicas were found fenced after an older disk was put back.
+    /// How many replicas were found fenced after an older disk was put back, or a copy had acted for them.
     pub fences: u64,
+    /// How many bits flipped in the network.
+    pub flipped_bits: u64,
+    /// How many backups of several groups were of one moment.
+    pub moments: u64,
     /// How often the term at an index fell.
     pub falls: u64,
     /// How often a group was recovered by force.
@@ -64,23 +68,36 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
         let options = disaster::fit(options);
         let mut world = make_world(&options, trace.clone());
         world.run_for(options.faulty_ns)?;
-        return Ok(report_of(&disaster::recover(world, &options)?, 0));
+        return Ok(report_of(&disaster::recover(world, &options)?, 0, 0));
     }
     let mut world = make_world(options, trace.clone());
-    world.run_for(options.faulty_ns)?;
-    let fences = match options.trials.has(Trial::OlderDisk) {
+    if options.trials.has(Trial::DamagedFrames) {
+        world.network.flip_bits_below(world.operator.place());
+    }
+    let mut moments = 0;
+    match options.trials.has(Trial::Holds) {
+        true => {
+            (world, moments) = holding::run_with_backups(world, options.seed, options.faulty_ns)?
+        }
+        false => world.run_for(options.faulty_ns)?,
+    }
+    world.network.flip_bits_below(0);
+    let mut fences = match options.trials.has(Trial::OlderDisk) {
         true => world.put_older_disk_back(options.faulty_ns)?,
         false => 0,
     };
+    if options.trials.has(Trial::Twins) {
+        fences += world.run_twin(options.faulty_ns)?;
+    }
     world.limp(options.seed)?;
     world.settle()?;
     if options.trials.has(Trial::Rest) {
         world.rest()?;
     }
-    Ok(report_of(&world, fences))
+    Ok(report_of(&world, fences, moments))
 }
 
-fn report_of(world: &World, fences: u64) -> Report {
+fn report_of(world: &World, fences: u64, moments: u64) -> Report {
     let count = |of: fn(&Histories) -> u64| world.histories.as_ref().map_or(0, of);
     let groups = || world.agreement.groups.values();
     let committed = |kind| groups().map(|group| group.count_committed(kind)).sum();
@@ -107,6 +124,8 @@ fn report_of(world: &World, fences: u64) -> Report {
             .map(|view| view.refills)
             .sum(),
         fences,
+        flipped_bits: world.network.flip_count(),
+        moments,
         falls: world.fall_count,
         recoveries: count(Histories::recovery_count),
         forks: count(Histories::fork_count),

@@ -13,6 +13,7 @@ pub mod course;
 pub(crate) mod disaster;
 #[cfg(feature = "mutants")]
 pub mod finder;
+mod holding;
 pub(crate) mod limping;
 pub mod making;
 pub(crate) mod older_disk;
@@ -21,6 +22,7 @@ pub(crate) mod resting;
 pub mod scale;
 pub(crate) mod settling;
 pub(crate) mod terminal;
+mod twin;
 
 pub use crate::plan::options::RunOptions;
 pub use course::{Report, run, run_caught};

@@ -70,12 +70,12 @@ impl World {
         Ok(fenced)
     }
 
-    fn are_all_well(&self) -> bool {
+    pub(super) fn are_all_well(&self) -> bool {
         self.nodes.iter().all(Node::is_well) && self.operator.is_idle()
     }
 
     /// A cluster that has grown from one node has groups in which nobody else remembers.
-    fn have_all_three_voters(&self) -> bool {
+    pub(super) fn have_all_three_voters(&self) -> bool {
         let mut replicas = self.nodes.iter().flat_map(Node::replicas);
         replicas.all(|view| view.replica.configuration().voters.len() >= 3)
     }
@@ -123,7 +123,7 @@ impl World {
     }
 
     /// Returns whether the state was reached in time.
-    fn run_until(&mut self, is_reached: impl Fn(&Self) -> bool) -> Result<bool, String> {
+    pub(super) fn run_until(&mut self, is_reached: impl Fn(&Self) -> bool) -> Result<bool, String> {
         let end_ns = self.now_ns + PATIENCE_NS;
         while !is_reached(self) && self.now_ns < end_ns {
             self.run_for(20 * MS)?;

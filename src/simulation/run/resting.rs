@@ -11,6 +11,9 @@ const CALM_NS: u64 = 5_000 * MS;
 /// How long the rest is measured.
 const REST_NS: u64 = 10_000 * MS;
 
+/// A log gives spare segments back after ten quiet seconds, which begin anew with a checkpoint.
+const GIVE_BACK_NS: u64 = 15_000 * MS;
+
 /// Most bytes written per entry. An entry that refreshes or ends a session costs its batch and a witness, and each may
 /// be written alone.
 const ENTRY_BYTES: u64 = 16 << 10;
@@ -81,7 +84,7 @@ impl World {
         }
         // The rest may have ended within a checkpoint. Its room must come back.
         if !swollen.is_empty() {
-            self.pass(CALM_NS)?;
+            self.pass(GIVE_BACK_NS)?;
         }
         let mut swollen = swollen.into_iter();
         swollen.try_for_each(|(place, kept_bytes)| self.check_room(place, kept_bytes))

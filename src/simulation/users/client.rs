@@ -3,7 +3,7 @@
 
 use crate::network::{ConnectionNumber, Keep, Network, Order, Parcel, Place, between};
 use crate::trace::Trace;
-use crate::users::dialing::{age_hello, forget_shard, node_at};
+use crate::users::dialing::{age_hello, forget_shard, node_at, protocol_of};
 use crate::users::ears::Heard;
 use crate::users::habits::{Clock, draw_strategy};
 use crate::users::history::{Asked, DoneCommand, History};
@@ -84,7 +84,7 @@ impl Client {
         let meets_older = random.chance(1, 6);
         let older = (0..node_count).filter(|_| meets_older && random.chance(2, 3));
         let older = older.collect();
-        let protocol = Protocol::new(settings, endpoints, ClientId::new(id), random.next_number());
+        let protocol = protocol_of(settings, endpoints, ClientId::new(id), random.next_number());
         Self {
             names_shards,
             place,

@@ -1,6 +1,8 @@
 //! How a simulated client finds a node, and what the two say first.
 
 use crate::network::Place;
+use margay_client::{Options, Protocol};
+use margay_types::ClientId;
 use margay_types::{Rules, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello};
 
@@ -38,4 +40,16 @@ pub(crate) fn age_hello(head: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
         .encode();
     }
     std::mem::take(head)
+}
+
+/// The protocol of a client. It takes its first map without dialing all endpoints, as when the seeds were kept.
+pub(super) fn protocol_of(
+    options: Options,
+    endpoints: Vec<String>,
+    id: ClientId,
+    seed: u64,
+) -> Protocol {
+    let mut protocol = Protocol::new(options, endpoints, id, seed);
+    protocol.skip_cross_check();
+    protocol
 }

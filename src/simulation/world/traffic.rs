@@ -4,10 +4,11 @@ use crate::faults::trials::Trial;
 use crate::network::{Arrival, ConnectionNumber, Keep, Parcel, Place};
 use crate::node::input::Input;
 use crate::node::seams::Outgoing;
-use crate::node::sockets::Own;
+use margay_wire::Checksums;
+
 use crate::world::world::World;
 use margay_engine::shard::PeerAddress;
-use margay_types::{ClusterId, ShardId};
+use margay_types::ShardId;
 
 /// How long a shard waits before it dials a peer again.
 const REDIAL_NS: u64 = 100_000_000;
@@ -55,36 +56,19 @@ impl World {
         }
     }
 
-    fn own(&self, place: Place) -> Own {
-        let node = &self.nodes[place];
-        let cluster = node
-            .membership()
-            .map_or(ClusterId::ZERO, |(cluster, _)| cluster);
-        Own {
-            cluster,
-            incarnation: node.incarnation,
-            life: node.process_life(),
-            wanted: node.wanted(),
-        }
-    }
-
     /// Passes on what arrived at a node while its process was stopped.
     pub(crate) fn take_held(&mut self, place: Place) {
         if self.held[place].is_empty() {
             return;
         }
-        let own = self.own(place);
+        let own = self.nodes[place].own();
         for (connection, parcel) in std::mem::take(&mut self.held[place]) {
             let node = &mut self.nodes[place];
             match parcel {
                 Parcel::Connected => {}
                 Parcel::Bytes(bytes) => {
-                    let mut reaction = node.sockets.on_bytes(connection, &bytes, &own);
-                    if reaction.is_introduced
-                        && let Some(first) = node.shards().next()
-                    {
-                        reaction.answer.extend(first.introduction());
-                    }
+                    let reaction =
+                        node.on_bytes(connection, &bytes, &own, self.trials.has(Trial::Twins));
                     if self.trials.has(Trial::Heard) {
                         for (_, input) in &reaction.inputs {
                             if let Input::ClientFrame(client, frame) = input {
@@ -126,7 +110,8 @@ impl World {
             let line = format!("node {place}{group}: {code} {}", news.text);
             self.trace.note(now_ns, &line);
         }
-        for (peer, bytes) in outgoing.peers {
+        for (peer, mut bytes) in outgoing.peers {
+            Checksums::default().add(&mut bytes);
             if !self.has_gone_back {
                 self.votes.on_sent(&bytes)?;
             }
@@ -136,7 +121,8 @@ impl World {
                 self.network.send(now_ns, connection, place, &bytes);
             }
         }
-        for (connection, bytes) in outgoing.clients {
+        for (connection, mut bytes) in outgoing.clients {
+            Checksums::default().add(&mut bytes);
             if self.trials.has(Trial::Heard) {
                 let leads = |group| {
                     let mut replicas = self.nodes[place].replicas();
@@ -212,7 +198,7 @@ impl World {
             .iter()
             .position(|node| node.address == wanted.address);
         let Some(to) = found else { return };
-        let own = self.own(place);
+        let own = self.nodes[place].own();
         let connection = self.network.open(self.peer_order, place, to);
         self.dials
             .insert((place, shard, wanted.peer), (now_ns, connection));

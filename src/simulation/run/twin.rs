@@ -1,0 +1,234 @@
+//! A copy of a node's disk runs beside the node.
+//!
+//! ```text
+//!   calm ── the copy starts, and is refused ── the node is paused: the copy takes its place ── the copy ends
+//!        ── the node goes on, is told what the copy has promised, and catches up ── faults
+//! ```
+//!
+//! The world is calm meanwhile: two copies that no node sees together may split a group.
+
+use crate::disk::fault::{Fate, FaultPlan, Loss};
+use crate::disk::options::DiskOptions;
+use crate::faults::schedule::Schedule;
+use crate::network::{ConnectionNumber, Keep, Order, Parcel, Place};
+use crate::node::node::Node;
+use crate::world::turns::registry;
+use crate::world::world::World;
+use margay_engine::shard::Shard;
+use margay_raft::Standing;
+use margay_types::{GroupId, Index};
+use margay_wire::Checksums;
+use std::collections::{BTreeMap, BTreeSet};
+
+const MS: u64 = 1_000_000;
+
+/// The pause between two turns of the copy.
+const TURN_NS: u64 = 2 * MS;
+
+/// The pause between two dials of the copy.
+const REDIAL_NS: u64 = 100 * MS;
+
+/// How long the copy runs beside the node, and how long in its place.
+const BESIDE_NS: u64 = 1_000 * MS;
+const INSTEAD_NS: u64 = 3_000 * MS;
+
+/// How long the members may take to tell the node what the copy has promised.
+const REMINDED_NS: u64 = 2_000 * MS;
+
+/// The copy's place in the network lies so far behind that of the operator.
+const PLACES_BEHIND_OPERATOR: Place = 64;
+
+/// The process on the copy. No checker looks into it.
+struct Twin {
+    node: Node,
+    connections: BTreeSet<ConnectionNumber>,
+    next_dial_ns: u64,
+}
+
+impl World {
+    /// Plays the schedule above. Returns the number of the node's replicas that were fenced.
+    pub(crate) fn run_twin(&mut self, faulty_ns: u64) -> Result<u64, String> {
+        let place = self.draw_place();
+        let faults = std::mem::replace(&mut self.schedule, Schedule::none());
+        self.heal();
+        let has_links = |world: &Self| {
+            let is_linked =
+                |it: &Node| it.sockets.peers().len() == it.wanted().iter().map(|it| it.len()).sum();
+            world
+                .nodes
+                .iter()
+                .all(|it| is_linked(it) && it.shards().all(Shard::repairs))
+        };
+        let is_calm = self.run_until(|it| it.are_all_well() && has_links(it))?;
+        // Datagrams could lose the one reminder, and all beats of an election timeout.
+        if !is_calm || self.peer_order != Order::Stream || !self.have_all_three_voters() {
+            return Ok(0);
+        }
+        let mut twin = Twin::of(self, place);
+        twin.run_for(self, BESIDE_NS)?;
+        if !twin.node.sockets.peers().is_empty() {
+            return Err(format!("a copy of node {place} is let in beside it"));
+        }
+        self.nodes[place].paused_until_ns = self.now_ns + INSTEAD_NS + 50 * MS;
+        twin.run_for(self, INSTEAD_NS)?;
+        let promised = twin.promised_beyond(self, place);
+        twin.node
+            .crash(self.now_ns, &Loss::All(Fate::Lost), &mut self.network);
+        twin.node.disk.end();
+        let fenced = self.demand_fences(place, promised)?;
+        if self.run_until(Self::are_all_well)? {
+            self.schedule = faults;
+        }
+        self.run_for(faulty_ns)?;
+        Ok(fenced)
+    }
+
+    /// Demands that these replicas of a node lose their standing.
+    fn demand_fences(
+        &mut self,
+        place: Place,
+        mut groups: BTreeSet<GroupId>,
+    ) -> Result<u64, String> {
+        let (count, end_ns) = (groups.len() as u64, self.now_ns + REMINDED_NS);
+        while let Some(group) = groups.first().copied() {
+            if self.now_ns >= end_ns {
+                return Err(format!(
+                    "node {place} is not told what its copy has promised in group {group}"
+                ));
+            }
+            self.step(end_ns)?;
+            let is_whole = |it| {
+                self.replica(place, it)
+                    .is_some_and(|it| it.replica.standing() == Standing::Whole)
+            };
+            groups.retain(|it| is_whole(*it));
+        }
+        Ok(count)
+    }
+}
+
+impl Twin {
+    fn of(world: &mut World, place: Place) -> Self {
+        let (original, own) = (
+            &world.nodes[place],
+            world.operator.place() + PLACES_BEHIND_OPERATOR,
+        );
+        let mut node = Node::format(
+            own,
+            world.random.next_number(),
+            original.shard_count,
+            DiskOptions::default(),
+        );
+        node.disk.end();
+        node.disk = original.disk.fork().crash(&Loss::All(Fate::Lost));
+        node.disk.set_plan(FaultPlan::none());
+        (node.incarnation, node.log_options) = (original.incarnation, original.log_options);
+        node.start(world.now_ns);
+        world
+            .trace
+            .note(world.now_ns, &format!("a copy of node {place} starts"));
+        Self {
+            node,
+            connections: BTreeSet::new(),
+            next_dial_ns: 0,
+        }
+    }
+
+    /// The groups whose leaders have counted the copy for committed entries that the paused node lacks.
+    fn promised_beyond(&self, world: &World, place: Place) -> BTreeSet<GroupId> {
+        let whole = self
+            .node
+            .replicas()
+            .filter(|it| it.replica.standing() == Standing::Whole);
+        let whole: BTreeMap<_, _> = whole.map(|it| (it.group, it.replica.number())).collect();
+        let others = world.nodes.iter().filter(|it| it.place != place);
+        let counted = others.flat_map(Node::replicas).filter(|leader| {
+            let own = world.replica(place, leader.group);
+            let last = own.map_or(Index::new(u64::MAX), |it| it.replica.last_index());
+            let mut members = leader.replica.progress();
+            let copy = members.find(|it| whole.get(&leader.group) == Some(&it.number));
+            copy.is_some_and(|it| {
+                leader.replica.configuration().is_voter(it.number)
+                    && it.match_index.min(leader.replica.commit_index()) > last
+            })
+        });
+        counted.map(|it| it.group).collect()
+    }
+
+    fn run_for(&mut self, world: &mut World, time_ns: u64) -> Result<(), String> {
+        for _ in 0..time_ns / TURN_NS {
+            world.run_for(TURN_NS)?;
+            self.receive(world);
+            let turned = self.node.turn(world.now_ns, registry);
+            let outgoing =
+                turned.map_err(|it| format!("the copy ends by itself: {}", it.reason))?;
+            for (shard, outgoing) in outgoing {
+                for (peer, mut bytes) in outgoing.peers {
+                    Checksums::default().add(&mut bytes);
+                    if let Some(connection) = self.node.sockets.peer(shard, peer) {
+                        world.votes.on_sent(&bytes)?;
+                        world
+                            .network
+                            .send(world.now_ns, connection, self.node.place, &bytes);
+                    }
+                }
+            }
+            self.dial(world);
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, world: &mut World) {
+        let (node, own) = (&mut self.node, &self.connections);
+        let arrived: Vec<_> = world
+            .at_terminals
+            .extract_if(.., |(it, _)| own.contains(it))
+            .collect();
+        for (connection, parcel) in arrived {
+            let (inputs, closed) = match parcel {
+                Parcel::Connected => continue,
+                Parcel::Bytes(bytes) => {
+                    let reaction = node.on_bytes(connection, &bytes, &node.own(), true);
+                    (reaction.inputs, reaction.close)
+                }
+                Parcel::End => (node.sockets.on_end(connection), vec![connection]),
+            };
+            node.inputs.extend(inputs);
+            for connection in closed {
+                world
+                    .network
+                    .close(world.now_ns, connection, node.place, Keep::AllBytes);
+            }
+        }
+    }
+
+    /// Nobody has its address, so it dials all its peers.
+    fn dial(&mut self, world: &mut World) {
+        if world.now_ns < self.next_dial_ns {
+            return;
+        }
+        self.next_dial_ns = world.now_ns + REDIAL_NS;
+        let (own, from) = (self.node.own(), self.node.place);
+        for (shard, wanted) in self.node.shards_by_number().zip(self.node.wanted()) {
+            for wanted in wanted.iter() {
+                let sockets = &mut self.node.sockets;
+                let is_linked = sockets.peer(shard, wanted.peer).is_some()
+                    || sockets.is_dialing(shard, wanted.peer);
+                let to = world
+                    .nodes
+                    .iter()
+                    .position(|it| it.address == wanted.address);
+                let Some(to) = to.filter(|_| !is_linked) else {
+                    continue;
+                };
+                let connection = world.network.open(Order::Stream, from, to);
+                let hello = sockets.dial(connection, (shard, wanted), &own);
+                self.connections.insert(connection);
+                world.connect(connection, to);
+                world
+                    .network
+                    .post(world.now_ns, connection, from, Parcel::Bytes(hello));
+            }
+        }
+    }
+}

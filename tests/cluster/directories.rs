@@ -292,3 +292,14 @@ fn a_file_system_that_turns_read_only_under_a_running_node_ends_it_with_the_plac
     // The kernel says that it is read-only, or that a write failed: whichever is noticed first.
     demand_end(&mut node, 22, &["M201", text(&place), "(os error"]);
 }
+
+/// It would go on writing to the open files, and acknowledge what its next start does not find.
+#[test]
+fn a_node_whose_segments_are_deleted_stops() {
+    let mut cluster = Cluster::with_groups_on(1, &[1]);
+    let node = &mut cluster.nodes[0];
+    node.pause();
+    crate::harness::segments(node).for_each(|it| std::fs::remove_file(it).unwrap());
+    node.resume();
+    demand_end(node, 22, &["M203", "*.segment"]);
+}

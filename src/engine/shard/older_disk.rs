@@ -143,6 +143,8 @@ fn doubt_creations<S: Seams>(context: &mut ShardContext<S>, up_to: Index) {
 
 fn fence<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
     if !group.step(context, Replica::on_older_disk) {
+        // That reason is durable, and stays after a restart.
+        group.step(context, Replica::note_tail_lost);
         context.older_disk.unfenced.insert(group.id());
         context.news.tell(news_of(group.id()));
     }

@@ -3,11 +3,12 @@
 //! ```text
 //!   hello ─┬─ fewer moves than a directory has confirmed ─────> refused for good
 //!          ├─ another life, while the link to the node answers ─> refused; a restarted node is let in a little later
-//!          └─ otherwise ───────────────────────────────────────> let in; if it was displaced before, it is reminded
+//!          └─ otherwise ───────────────────────────────────────> let in; another life than the last is reminded
 //! ```
 //!
 //! A refused hello fences nothing, so copies of all nodes cannot stop the originals. A process that returns after
-//! another has acted in its name learns what members remember of that one, and is fenced like an older disk.
+//! another has acted in its name was never restarted, and asks nobody. So each life that a shard meets is told what its
+//! members remember, and is fenced like an older disk if that is more than it has.
 //!
 //! Not done: two copies that no node sees together cannot be told apart.
 
@@ -22,25 +23,23 @@ use margay_wire::AnyCode;
 use margay_wire::admin::HealthReason;
 use std::collections::BTreeMap;
 
-/// The earlier lives that are remembered of each peer. An older one that returns counts as new.
-const LIVES_MAX: usize = 8;
-
 /// How long `health` names a twin after its last hello, in ticks.
 const NAMED_TICKS: u64 = 500;
 
 /// The processes of peers that a shard has met.
 #[derive(Debug, Default)]
 pub(crate) struct Twins {
-    peers: BTreeMap<PeerId, Lives>,
+    peers: BTreeMap<PeerId, Admitted>,
     refused: BTreeMap<NodeId, Refused>,
 }
 
-/// The processes that were let in as one peer.
+/// The process that was let in last as one peer.
 #[derive(Debug, Default)]
-struct Lives {
-    /// The last one is the present one.
-    admitted: Vec<ProcessLife>,
-    /// The moves that the directory of the present one had confirmed at its hello.
+struct Admitted {
+    life: Option<ProcessLife>,
+    /// It is another one than before, and was not reminded yet.
+    has_changed: bool,
+    /// The moves that its directory had confirmed at its hello.
     move_count: u32,
 }
 
@@ -69,28 +68,30 @@ impl Twins {
         let node = peer.node;
         if move_count < context.nodes.confirmed_moves(node) {
             let text = format!(
-                "a data directory from which node {node} was moved away still runs, and is refused"
+                "a data directory from which node {node} was moved away was started, and is refused"
             );
             self.refuse(context, node, life, |_| Some(text));
             return Err(AnyCode::MovedAway);
         }
-        let lives = self.peers.entry(peer).or_default();
+        let admitted = self.peers.entry(peer).or_default();
         let patience_ticks = u64::from(context.timing.options().election_ticks_max.number());
         if let Some(heard_tick) = context.peers.heard_on(peer)
             && context.alarms.tick() < heard_tick + patience_ticks
-            && lives.admitted.last().is_some_and(|it| *it != life)
+            && admitted.life.is_some_and(|it| it != life)
             && !mutant::is(Mutant::TwinAdmitted)
         {
             // The last beats of a process may arrive after its end, but not for so long.
             let are_two = |first_tick| heard_tick > first_tick + patience_ticks;
-            let text =
-                || format!("two processes run as node {node}; the one that came later is refused");
+            let text = || {
+                format!("two processes run as node {node}; the one that connected first is kept")
+            };
             self.refuse(context, node, life, |first_tick| {
                 are_two(first_tick).then(text)
             });
             return Err(AnyCode::TwinConnected);
         }
-        lives.move_count = move_count;
+        admitted.move_count = move_count;
+        admitted.has_changed |= admitted.life.replace(life) != Some(life);
         Ok(())
     }
 
@@ -125,27 +126,24 @@ impl Twins {
         );
     }
 
-    /// A peer is up. Returns whether another process has acted in the name of this one since it was last here.
-    pub(crate) fn on_up(&mut self, peer: PeerId, life: ProcessLife) -> bool {
-        let admitted = &mut self.peers.entry(peer).or_default().admitted;
-        let was_displaced = admitted.contains(&life) && admitted.last() != Some(&life);
-        admitted.retain(|it| *it != life);
-        admitted.push(life);
-        admitted.drain(..admitted.len().saturating_sub(LIVES_MAX));
-        was_displaced
+    /// A peer is up. Returns whether it is another process than the last one here, which may have acted in its name.
+    pub(crate) fn take_change_of_life(&mut self, peer: PeerId) -> bool {
+        self.peers
+            .get_mut(&peer)
+            .is_some_and(|it| std::mem::take(&mut it.has_changed))
     }
 
     /// The connected peers whose directories lack a move that was confirmed after their hellos. The moved one is among
     /// them, and shows its new count when it connects again.
     pub(crate) fn moved_away<S: Seams>(&self, context: &ShardContext<S>) -> Vec<PeerId> {
-        let is_behind = |peer: &PeerId, lives: &Lives| {
-            lives.move_count < context.nodes.confirmed_moves(peer.node)
+        let is_behind = |peer: &PeerId, admitted: &Admitted| {
+            admitted.move_count < context.nodes.confirmed_moves(peer.node)
                 && context.peers.heard_on(*peer).is_some()
         };
         let behind = self
             .peers
             .iter()
-            .filter(|(peer, lives)| is_behind(peer, lives));
+            .filter(|(peer, admitted)| is_behind(peer, admitted));
         behind.map(|(peer, _)| *peer).collect()
     }
 

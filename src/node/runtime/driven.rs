@@ -108,6 +108,11 @@ pub trait Core {
     /// The frame of such a node.
     fn on_introduction(&mut self, _frame: AnyFrame<'_>) {}
 
+    /// The same, if that node has dialed this one.
+    fn on_introduction_of_caller(&mut self, frame: AnyFrame<'_>) {
+        self.on_introduction(frame);
+    }
+
     /// Another core of this node says something.
     fn on_sibling_message(&mut self, from: ShardId, message: SiblingMessage);
 

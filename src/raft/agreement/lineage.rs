@@ -76,6 +76,12 @@ impl Replica {
         self.change_losses(effects, |losses| losses.state_replaced = Some(index));
     }
 
+    /// The disk has gone back in time, and the replica goes on: entries after its last may have been answered.
+    pub fn note_tail_lost(&mut self, effects: &mut Vec<Effect>) {
+        let from = self.log.last_index().next();
+        self.change_losses(effects, |losses| losses.tail_deleted = Some(from));
+    }
+
     /// An operator knows of the possible losses.
     pub fn acknowledge_losses(&mut self, effects: &mut Vec<Effect>) {
         self.change_losses(effects, |losses| *losses = PossibleLosses::default());

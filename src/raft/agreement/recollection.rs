@@ -80,7 +80,7 @@ impl Replica {
         }
     }
 
-    /// Tells a member what is remembered of it, although it has not asked: a copy of its node has acted in its name.
+    /// Tells a member what is remembered of it, although it has not asked: a copy may have acted in its name.
     pub fn remind(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
         if self.memory.heals {
             self.on_recall(member, effects);

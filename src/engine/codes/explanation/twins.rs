@@ -7,10 +7,10 @@ pub(super) const OLDER_DISK_IN_USE: Explanation = Explanation {
               voting until they have caught up. This group has no quorum without the replica, so the replica \
               keeps its vote.",
     danger: "Writes that were acknowledged after the copy of the disk was made may be missing from this group.",
-    done: "Kept the group in service, and named it. The reason lasts until the process ends or an operator \
-           acknowledges it.",
-    remedy: "If the newer disk still exists, stop the node and put that disk back. Otherwise compare the \
-             keyspace with its last backup, and run `margay group acknowledge`.",
+    done: "Kept the group in service, and named it. M209 stays after a restart, until an operator acknowledges it.",
+    remedy: "If the newer directory still exists, `margay backup create --data` saves its keyspaces, and `margay \
+             restore` brings them back. Otherwise compare the keyspace with its last backup. Then run `margay group \
+             acknowledge`.",
     avoid: "Do not restore the disk of a node from a snapshot. Give the host a blank directory, and run `margay \
             node replace`.",
     concerns: &["margay group acknowledge", "margay node replace", "M204"],

@@ -146,7 +146,7 @@ impl Group {
         }
     }
 
-    /// Tells the members on a node what is remembered of them: another process has acted in their name.
+    /// Tells the members on a node what is remembered of them: another process may have acted in their name.
     pub(crate) fn remind<S: Seams>(&mut self, context: &mut ShardContext<S>, node: NodeId) {
         let members = self.replica.configuration().members();
         let there: Vec<_> = members.filter(|member| member.node == node).collect();

@@ -50,11 +50,11 @@ impl<S: Seams> Shard<S> {
         self.nodes.send_places(context, peer);
         self.nodes.send_table(context, peer);
         self.tombstones.doubt_leaders();
-        let was_displaced = self.twins.on_up(peer, life);
+        let is_other_life = self.twins.take_change_of_life(peer);
         for (id, group) in groups.iter_mut() {
             if context.peers.peer_of(peer.node, id) == peer {
                 group.on_peer_up(context, peer.node, life);
-                if was_displaced {
+                if is_other_life {
                     group.remind(context, peer.node);
                 }
             }
@@ -65,6 +65,9 @@ impl<S: Seams> Shard<S> {
     pub fn on_peer_down(&mut self, peer: PeerId) {
         quiescence::wake_groups_with(&mut self.groups, &mut self.context, peer);
         self.context.peers.on_down(peer);
+        self.context
+            .peers
+            .note_lost(peer.node, self.context.alarms.tick());
     }
 
     /// Has an append with a damaged record arrived since the last call? It was dropped, and its connection should end.
@@ -223,6 +226,15 @@ impl<S: Seams> Shard<S> {
             && let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
         {
             self.on_table(table);
+        }
+    }
+
+    /// The same from a node that has dialed this one. Unlike one that answers at an address of the table, it may be any
+    /// copy.
+    pub fn on_introduction_of_caller(&mut self, frame: &AnyFrame<'_>) {
+        let word = NodeWord::decode(frame.body);
+        if !matches!(&word, Ok(NodeWord::Table(it)) if nodes::is_doubtful_end(&self.context, it)) {
+            self.on_introduction(frame);
         }
     }
 

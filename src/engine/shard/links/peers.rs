@@ -17,6 +17,7 @@ use margay_wire::peer::{
     StreamWord, write_chains, write_invitation, write_kept, write_missing, write_pleas, write_rest,
     write_room, write_stream,
 };
+use std::collections::BTreeMap;
 
 /// An open connection to a peer.
 #[derive(Debug)]
@@ -54,6 +55,8 @@ pub(crate) struct Peers {
     links: Vec<(PeerId, Link)>,
     /// The number of peers whose log accepts no commands, according to their last report.
     full_count: usize,
+    /// The tick at which a connection to each node was last lost.
+    lost_ticks: BTreeMap<NodeId, u64>,
     /// An append had a damaged record, and the driver has not asked yet.
     has_damaged_append: bool,
     scratch: Vec<u8>,
@@ -131,6 +134,16 @@ impl Peers {
     pub(crate) fn on_down(&mut self, peer: PeerId) {
         self.links.retain(|(known, _)| *known != peer);
         self.count_full();
+    }
+
+    /// A connection to a node was lost at this tick.
+    pub(crate) fn note_lost(&mut self, node: NodeId, tick: u64) {
+        self.lost_ticks.insert(node, tick);
+    }
+
+    /// Is the node connected, or was it at or after this tick?
+    pub(crate) fn was_connected_since(&self, node: NodeId, tick: u64) -> bool {
+        self.heard_tick(node).is_some() || self.lost_ticks.get(&node).is_some_and(|it| *it >= tick)
     }
 
     /// An append had a damaged record.

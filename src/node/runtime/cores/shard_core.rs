@@ -193,6 +193,10 @@ impl Core for ShardCore {
         self.shard.on_introduction(&frame);
     }
 
+    fn on_introduction_of_caller(&mut self, frame: AnyFrame<'_>) {
+        self.shard.on_introduction_of_caller(&frame);
+    }
+
     fn on_sibling_message(&mut self, from: ShardId, message: SiblingMessage) {
         self.shard.on_sibling_message(from, message);
     }

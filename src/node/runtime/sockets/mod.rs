@@ -24,6 +24,7 @@ pub(crate) mod partial_frames;
 pub(crate) mod peer_link;
 pub(crate) mod places;
 mod probes;
+mod probing;
 pub(crate) mod receiving;
 mod securing;
 pub(crate) mod silence;

@@ -10,14 +10,10 @@
 //! A probe is a link whose shard is [`ShardId::ANY`]. It is dialed like any other, and never comes up. A core dials no
 //! peer before its first probe has ended, so a copy takes no part while the original can be seen.
 
-use super::network::{Network, Surroundings};
 use crate::runtime::clock::nanoseconds;
-use crate::runtime::driven::Core;
 use crate::runtime::limits::{FIRST_PROBE_WAIT, PLACES_PERIOD};
-use crate::runtime::slots::Key;
 use margay_engine::shard::{PeerAddress, PeerId, Places};
 use margay_types::ShardId;
-use margay_wire::Hello;
 
 /// Is this the link of a probe?
 pub(super) fn is_probe(peer: PeerId) -> bool {
@@ -64,8 +60,20 @@ impl Probes {
         }
     }
 
-    /// All links that the core should have.
-    fn links(&mut self, shard: ShardId, now_ns: u64) -> Vec<PeerAddress> {
+    /// An address needs no more probes.
+    pub(super) fn settle(&mut self, probed: PeerAddress) {
+        self.settled.push(probed);
+    }
+
+    /// All links that the core should have, now that its shard has these places.
+    pub(super) fn links(
+        &mut self,
+        places: Places,
+        shard: ShardId,
+        now_ns: u64,
+    ) -> Vec<PeerAddress> {
+        self.places = places;
+        self.next_look_ns = self.next_look_ns.max(now_ns + nanoseconds(PLACES_PERIOD));
         let Places { own, given_up, .. } = &self.places;
         self.settled
             .retain(|it| own.as_ref() == Some(it) || given_up.contains(it));
@@ -74,7 +82,7 @@ impl Probes {
         };
         let until_ns = now_ns + nanoseconds(FIRST_PROBE_WAIT);
         let is_first = now_ns < *self.peers_wait_until_ns.get_or_insert(until_ns);
-        // Only a node that has found itself ends others: a copy that was recovered must not end the originals.
+        // Only a node that has found itself ends others. The shard has further doubts: see its `places`.
         let probed = match self.settled.contains(own) {
             true => given_up.as_slice(),
             false if is_first || shard == ShardId::FIRST => std::slice::from_ref(own),
@@ -82,54 +90,5 @@ impl Probes {
         };
         let probed = probed.iter().filter(|it| !self.settled.contains(it));
         self.peers.iter().chain(probed).cloned().collect()
-    }
-}
-
-impl Network {
-    /// Makes the links those that the shard wants now.
-    pub(super) fn follow_places<C: Core>(&mut self, around: &mut Surroundings<'_, C>) {
-        let probes = &mut self.probes;
-        probes.places = around.core.places();
-        probes.next_look_ns = probes
-            .next_look_ns
-            .max(around.now_ns + nanoseconds(PLACES_PERIOD));
-        let moved_away = probes
-            .places
-            .moved_away
-            .iter()
-            .filter_map(|it| self.links.connection(*it));
-        let moved_away: Vec<Key> = moved_away.collect();
-        let dropped = self
-            .links
-            .set(probes.links(self.shard, around.now_ns), around.now_ns);
-        for key in dropped.into_iter().map(|it| it.0).chain(moved_away) {
-            self.end(key, around);
-        }
-    }
-
-    /// Somebody has answered a probe.
-    pub(super) fn on_probed<C: Core>(
-        &mut self,
-        key: Key,
-        probed: PeerAddress,
-        hello: &Hello,
-        around: &mut Surroundings<'_, C>,
-    ) {
-        let me = around.core.identity();
-        let is_own = probed.incarnation == me.incarnation;
-        let is_expected = hello.sender == probed.incarnation && hello.cluster == me.cluster;
-        match (is_own, is_expected) {
-            (true, true) if hello.life != me.life => {
-                let (node, address) = (me.node, &probed.address);
-                around.core.on_twin(&format!(
-                    "it has a copy of the data directory of node {node}, which runs at its own address, {address}"
-                ));
-            }
-            (false, true) => return self.introduce(key, around),
-            (true, true) | (false, false) => self.probes.settled.push(probed),
-            (true, false) => {}
-        }
-        self.end(key, around);
-        self.follow_places(around);
     }
 }

@@ -101,8 +101,14 @@ impl Network {
                 None
             }
             Phase::Leaving if connection.is_introduced => {
-                let frames = connection.splitter.split_any(bytes);
-                frames_to(frames, |frame| around.core.on_introduction(frame))
+                let is_caller = connection.remote.is_some();
+                frames_to(
+                    connection.splitter.split_any(bytes),
+                    |frame| match is_caller {
+                        true => around.core.on_introduction_of_caller(frame),
+                        false => around.core.on_introduction(frame),
+                    },
+                )
             }
             Phase::Greeting(_) | Phase::Dialing(_) | Phase::Leaving | Phase::Dead => None,
         };

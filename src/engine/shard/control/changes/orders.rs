@@ -130,7 +130,8 @@ fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Member
         let mut spare = Vec::new();
         while nodes.len() > usize::from(count) {
             let worst = nodes.iter().copied().max_by_key(|node| {
-                let unfitness = (lacks(*node), layout.liveness(*node));
+                let is_draining = layout.state(*node) == Some(NodeState::Draining);
+                let unfitness = (lacks(*node), layout.liveness(*node), is_draining);
                 let is_bad = (must_go(placement, layout, *node), unfitness);
                 let burden = layout.burden(*node, placement.group, nodes);
                 (is_bad, !actual.has(*node), burden)

@@ -13,6 +13,9 @@ use margay_types::{NodeId, Rules, ShardId};
 use margay_wire::admin::{MoveCounts, MovesConfirm, NodeEnd, NodeRow, NodeTable};
 use margay_wire::refusal::Refusal;
 
+/// Long enough for a reboot of the node that was heard: ten minutes.
+const HEARD_LATELY_TICKS: u64 = 60_000;
+
 /// The places of this shard, with the peers that it has found to be moved away.
 pub(crate) fn places<S: Seams>(context: &ShardContext<S>, moved_away: Vec<PeerId>) -> Places {
     let (nodes, own) = (&context.nodes, context.facts.incarnation);
@@ -46,6 +49,10 @@ fn greeted(key: u16, row: &NodeRow) -> PeerAddress {
 
 /// The nodes that could form a quorum of an earlier history, unless a member has their address now.
 pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
+    // A moved node may be a copy that was recovered for a rehearsal. The nodes that it gave up are the real cluster.
+    if table.rows.iter().any(|it| it.move_count > 0) {
+        return Vec::new();
+    }
     let was_recovered = !table.revision.history.recoveries().is_empty();
     let is_given_up = |row: &&NodeRow| match row.end {
         Some(NodeEnd::GivenUp) => true,
@@ -117,4 +124,18 @@ impl<D: Disk> NodeCopy<D> {
             self.on_changed(system, manifest, repairs);
         }
     }
+}
+
+/// Does this table end the node, and keep another that the node has heard lately? That one would have said so itself,
+/// so the table may come from its copy.
+pub(crate) fn is_doubtful_end<S: Seams>(context: &ShardContext<S>, table: &NodeTable) -> bool {
+    let since_tick = context.alarms.tick().saturating_sub(HEARD_LATELY_TICKS);
+    let is_heard = |kept: &NodeRow| {
+        let known = context.nodes.row_of(kept.incarnation);
+        known.is_some_and(|it| context.peers.was_connected_since(it.node, since_tick))
+    };
+    let is_member = table
+        .members()
+        .any(|it| it.incarnation == context.facts.incarnation);
+    !is_member && table.members().any(is_heard)
 }

@@ -62,3 +62,44 @@ fn a_majority_that_forgot_is_named_and_the_history_with_the_answers_can_be_kept(
             .ok_or((recovered, read))
     });
 }
+
+/// Nobody could readmit the only voter of a group of `alone`.
+#[test]
+fn a_group_that_cannot_do_without_an_older_disk_is_named_until_it_is_acknowledged() {
+    let mut cluster = Cluster::with_groups(1);
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "alone",
+        "--machine",
+        "map",
+        "--groups",
+        "3",
+        "--replicas",
+        "1",
+    ]);
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[0].stop();
+    copy_data(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    cluster.succeeds(&["keyspace", "create", "later", "--machine", "map"]);
+    cluster.succeeds(&["health", "--wait"]);
+    let last = eventually("its replica", || {
+        replica(&cluster.nodes[0], GroupId::SYSTEM)
+    })
+    .last;
+    wait_for_written_commit(&cluster.nodes[0], GroupId::SYSTEM, last);
+    cluster.nodes[0].stop();
+    put_copy_back(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    let group = eventually("the group is named", || {
+        let health = cluster.nodes[0].status()?.health;
+        let named = health
+            .iter()
+            .find(|it| it.code == 226)
+            .and_then(|it| it.group);
+        named.ok_or(format!("{health:?}"))
+    });
+    cluster.succeeds(&["group", "acknowledge", &group.to_string()]);
+    cluster.succeeds(&["health", "--wait"]);
+}

@@ -12,10 +12,11 @@
 use super::groups::{GroupOverview, MemberOverview};
 use super::restores::awaits_restore;
 use super::survey::Survey;
-use crate::terminal::counted;
+use crate::terminal::{Console, counted};
 use margay_engine::codes::{Code, Failure};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, NodeId};
+use margay_wire::admin::NodeState;
 use std::collections::BTreeMap;
 
 /// Most groups of one keyspace that a refusal names. The others are counted.
@@ -58,11 +59,16 @@ pub(crate) fn outage(
             group,
             away,
         };
-        let sets = voters
-            .sets()
-            .into_iter()
-            .chain(wanted.get(&group.group).cloned());
-        let outages = sets.filter_map(|set| voters.judge(&set, |it| is_ready(group, it)));
+        let judge = |set: &Vec<NodeId>| voters.judge(set, |it| is_ready(group, it));
+        // Voters that are only wanted have promised nothing, and the change can be cancelled.
+        let later = wanted.get(&group.group).and_then(judge);
+        let later = later.map(|it| Outage {
+            needs_recovery: false,
+            may_lose_writes: false,
+            ..it
+        });
+        let sets = voters.sets();
+        let outages = later.into_iter().chain(sets.iter().filter_map(judge));
         outages.max_by_key(|it| (it.may_lose_writes, it.needs_recovery))
     };
     groups.iter().filter_map(of_group).collect()
@@ -114,9 +120,9 @@ impl Voters<'_> {
             .collect();
         // A voter that is only wanted gets its vote when it has caught up.
         let such = |is_such: &dyn Fn(&MemberOverview<'_>) -> bool| -> Vec<NodeId> {
-            let counts = |node: &NodeId| {
-                self.voter(*node)
-                    .is_none_or(|it| is_intact(self.survey, self.group.group, it) && is_such(it))
+            let counts = |node: &NodeId| match self.voter(*node) {
+                Some(it) => is_intact(self.survey, self.group.group, it) && is_such(it),
+                None => self.is_available(*node),
             };
             staying.iter().copied().filter(counts).collect()
         };
@@ -146,6 +152,15 @@ impl Voters<'_> {
         })
     }
 
+    /// Does the node answer, and is it not about to be stopped?
+    fn is_available(&self, node: NodeId) -> bool {
+        let is_draining = self
+            .survey
+            .rows()
+            .any(|it| it.node == node && it.state == NodeState::Draining);
+        self.survey.status(node).is_some() && !is_draining
+    }
+
     /// A node has two voters while its replica is replaced. The one that it has counts.
     fn voter(&self, node: NodeId) -> Option<&MemberOverview<'_>> {
         let there = self.group.voters().filter(|it| it.node == node);
@@ -159,39 +174,69 @@ impl Voters<'_> {
     }
 }
 
-/// The refusal of a verb that would shut out the only copy of what these groups have acknowledged, by keyspace.
-pub(crate) fn would_lose_writes<'a>(
-    nodes: &str,
-    groups: impl Iterator<Item = (GroupId, &'a str)>,
-) -> Failure {
-    let mut keyspaces: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (group, keyspace) in groups {
-        keyspaces
-            .entry(keyspace)
-            .or_default()
-            .push(group.to_string());
-    }
-    let count = counted(keyspaces.values().map(Vec::len).sum(), "group");
-    let reason = format!(
-        "{count} would have no quorum without {nodes}, which may have the only copy of their writes"
-    );
-    let mut failure = Failure::new(Code::WouldLoseWrites).with("reason", reason);
-    for (keyspace, mut groups) in keyspaces {
-        let noun = if groups.len() == 1 { "group" } else { "groups" };
-        if groups.len() > GROUPS_NAMED_MAX {
-            let more = groups.split_off(GROUPS_NAMED_MAX).len();
-            groups.push(format!("and {more} more"));
+/// What a verb does about writes that it may lose.
+#[derive(Clone, Copy)]
+pub(crate) struct LossPolicy<'a> {
+    pub(crate) console: &'a Console,
+    /// `--lose-writes`.
+    pub(crate) is_accepted: bool,
+}
+
+impl LossPolicy<'_> {
+    /// The verb would shut out `what`, which may have the only copy of what these groups have acknowledged. Lists them
+    /// by keyspace.
+    ///
+    /// # Errors
+    /// If there are any, and the operator has not accepted that.
+    pub(crate) fn judge<'a>(
+        self,
+        what: &str,
+        groups: impl Iterator<Item = (GroupId, &'a str)>,
+    ) -> Result<(), Failure> {
+        let mut keyspaces: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (group, keyspace) in groups {
+            keyspaces
+                .entry(keyspace)
+                .or_default()
+                .push(group.to_string());
         }
-        let whose = match keyspace {
-            "" => String::new(),
-            name => format!(" of keyspace {name}"),
-        };
-        failure = failure.with("at risk", format!("{noun} {}{whose}", groups.join(" ")));
+        let count = keyspaces.values().map(Vec::len).sum();
+        let at_risk = keyspaces
+            .into_iter()
+            .map(|(keyspace, groups)| listed(keyspace, groups));
+        if self.is_accepted || count == 0 {
+            let code = Code::WouldLoseWrites;
+            at_risk.for_each(|it| {
+                self.console
+                    .warn(&format!("{code} writes may be lost with {what}: {it}"))
+            });
+            return Ok(());
+        }
+        let groups = counted(count, "group");
+        let reason = format!(
+            "{groups} would have no quorum without {what}, which may have the only copy of their writes"
+        );
+        let failure = Failure::new(Code::WouldLoseWrites).with("reason", reason);
+        Err(at_risk
+            .fold(failure, |failure, it| failure.with("at risk", it))
+            .remedy("if the data there still exists, start its node: then nothing is lost")
+            .remedy(
+                "if it is lost for good, add --lose-writes; margay recover plan shows what is left",
+            ))
     }
-    failure
-        .with("changed", "nothing")
-        .remedy("if the data there still exists, start its node: then nothing is lost")
-        .remedy("if it is lost for good, add --lose-writes; margay recover plan shows what is left")
+}
+
+/// `groups 3 4 of keyspace orders`.
+fn listed(keyspace: &str, mut groups: Vec<String>) -> String {
+    let noun = if groups.len() == 1 { "group" } else { "groups" };
+    if groups.len() > GROUPS_NAMED_MAX {
+        let more = groups.split_off(GROUPS_NAMED_MAX).len();
+        groups.push(format!("and {more} more"));
+    }
+    match keyspace {
+        "" => format!("{noun} {}", groups.join(" ")),
+        name => format!("{noun} {} of keyspace {name}", groups.join(" ")),
+    }
 }
 
 #[cfg(test)]

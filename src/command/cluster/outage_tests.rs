@@ -137,6 +137,12 @@ fn the_voters_that_an_open_change_wants_count_too() {
         .wanted
         .push((GROUP, vec![ONE, THREE, FOUR]));
     assert_eq!(without(&survey, &[THREE, FOUR]).unwrap().left, [ONE]);
+    // The wanted voter does not answer, has nothing that could be lost, and counts once it runs.
+    assert_eq!(without(&survey, &[THREE]).unwrap().lacking, [FOUR]);
+    survey.quorums.get_mut(&ONE).unwrap().wanted[0].1 = vec![FOUR];
+    assert!(!without(&survey, &[FOUR]).unwrap().may_lose_writes);
+    survey.quorums.get_mut(&ONE).unwrap().wanted[0].1 = vec![ONE, THREE, FOUR];
+    survey.seen.insert(FOUR, up(FOUR, Vec::new()));
     assert_eq!(without(&survey, &[THREE]), None);
 }
 

@@ -419,4 +419,14 @@ mod tests {
         let codes = [ONE, TWO].map(|node| survey.failure(node).map(Failure::code));
         assert_eq!(codes, [None, Some(Code::DuplicateNode)]);
     }
+
+    #[test]
+    fn a_node_that_does_not_say_whom_it_hears_counts_as_down() {
+        use crate::cluster::samples::{ONE, down, survey, up};
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut survey = survey(&[], up(ONE, Vec::new()), down());
+        survey.map.nodes[0].address = silent.local_addr().unwrap().to_string();
+        survey.ask_for_quorums(Deadline::after(std::time::Duration::from_millis(50)));
+        assert_eq!(survey.failure(ONE).map(Failure::code), Some(Code::TimedOut));
+    }
 }

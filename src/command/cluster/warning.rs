@@ -12,9 +12,6 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// With fewer zones, or fewer voters, no placement survives the loss of any zone.
-const SPREAD_MIN: usize = 3;
-
 /// A risk on one node, or in the zone of that node.
 #[derive(Debug, Serialize)]
 pub(crate) struct Warning {
@@ -60,16 +57,24 @@ impl Warning {
         for NodeRow { zone, node, .. } in survey.rows().filter(|it| !it.zone.is_empty()) {
             zones.entry(zone).or_default().push(*node);
         }
-        let is_spread = |group| {
-            groups
-                .binary_search_by_key(&group, |it| it.group)
-                .is_ok_and(|at| groups[at].voters().count() >= SPREAD_MIN)
+        // Is there a placement in which no zone has more than a minority?
+        let is_avoidable = |group| {
+            let at = groups.binary_search_by_key(&group, |it| it.group);
+            let voters = at.map_or(0, |at| groups[at].voters().count());
+            let minority = voters.saturating_sub(1) / 2;
+            minority > 0
+                && zones
+                    .values()
+                    .map(|it| it.len().min(minority))
+                    .sum::<usize>()
+                    >= voters
         };
         let warning = |(zone, nodes): (&&str, &Vec<NodeId>)| {
             // The others stop because a voter is unwell, which has a reason of its own.
             let outages = outage(survey, groups, nodes, |_, _| true).into_iter();
-            let misplaced = outages
-                .filter(|it| it.left.len() + it.lacking.len() < it.needed && is_spread(it.group));
+            let misplaced = outages.filter(|it| {
+                it.left.len() + it.lacking.len() < it.needed && is_avoidable(it.group)
+            });
             let count = misplaced.count();
             let text = format!(
                 "{} would stop without zone {zone}: `margay group rebalance --apply`",
@@ -84,11 +89,7 @@ impl Warning {
                 )
             })
         };
-        zones
-            .iter()
-            .filter(|_| zones.len() >= SPREAD_MIN)
-            .filter_map(warning)
-            .collect()
+        zones.iter().filter_map(warning).collect()
     }
 
     fn new(survey: &Survey, code: Code, node: NodeId, text: Option<String>) -> Self {

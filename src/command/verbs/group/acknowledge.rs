@@ -10,7 +10,11 @@ use margay_wire::admin::{GroupAcknowledge, HealthReason};
 use serde::Serialize;
 
 /// The reasons that last until they are acknowledged.
-const LASTING: [Code; 2] = [Code::StateReplaced, Code::CommandsMayBeLost];
+const LASTING: [Code; 3] = [
+    Code::StateReplaced,
+    Code::CommandsMayBeLost,
+    Code::OlderDiskInUse,
+];
 
 /// Clear a group's warning of divergence or possible loss, once you know its cause
 #[derive(Args, Debug)]

@@ -11,7 +11,7 @@ use super::change::{self, demand_original, find, info_of};
 use super::move_counts::confirm;
 use crate::cluster::node_tables::{fetch_table, node_refused, row_name};
 use crate::cluster::{
-    Named, NamedNode, at_once, demand_named, demand_one_machine, operator_failure,
+    LossPolicy, Named, NamedNode, at_once, demand_named, demand_one_machine, operator_failure,
 };
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
@@ -43,6 +43,9 @@ pub(super) struct Move {
     /// Only show what would be done
     #[arg(long)]
     dry_run: bool,
+    /// Shut out the old directory even if the moved one is known to be older
+    #[arg(long)]
+    lose_writes: bool,
 }
 
 /// The addresses, for programs.
@@ -90,6 +93,13 @@ impl Move {
         Ok(Exit::Done)
     }
 
+    const fn policy<'a>(&self, console: &'a Console) -> LossPolicy<'a> {
+        LossPolicy {
+            console,
+            is_accepted: self.lose_writes,
+        }
+    }
+
     fn move_one(
         &self,
         console: &Console,
@@ -128,7 +138,7 @@ impl Move {
         let changed = change::ask(&endpoints, globals, moved, self.dry_run)?;
         if !self.dry_run {
             confirm(
-                console,
+                self.policy(console),
                 globals,
                 &changed.table,
                 std::slice::from_ref(&found),
@@ -169,7 +179,9 @@ impl Move {
             told.map_err(|refusal| node_refused(&refusal))?;
         }
         match change::ask(&all, globals, NodeChange::Move(set.0), false) {
-            Ok(changed) => confirm(console, globals, &changed.table, &found).map(|()| found),
+            Ok(changed) => {
+                confirm(self.policy(console), globals, &changed.table, &found).map(|()| found)
+            }
             Err(failure) => Err(failure
                 .with("done", "the listed nodes have the addresses, and keep them")
                 .remedy("start the other nodes, and repeat this command with all addresses")),

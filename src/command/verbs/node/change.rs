@@ -5,8 +5,8 @@ use crate::cluster::node_tables::{
     LOOK_PAUSE, change_table, fetch_table, leader_table, node_refused, row_name,
 };
 use crate::cluster::{
-    GroupOverview, Named, NamedNode, Outage, Survey, attempts, node_name, operator_failure, outage,
-    would_lose_writes,
+    GroupOverview, LossPolicy, Named, NamedNode, Outage, Survey, attempts, node_name,
+    operator_failure, outage,
 };
 use crate::terminal::{Globals, counted, refused};
 use clap::Args;
@@ -209,15 +209,19 @@ pub(super) fn demand_original(
 ///
 /// # Errors
 /// If no endpoint answers, or the node may have the only copy of acknowledged writes.
-pub(super) fn demand_no_loss(globals: &Globals, node: NodeId) -> Result<Vec<Outage>, Failure> {
+pub(super) fn demand_no_loss(
+    globals: &Globals,
+    node: NodeId,
+    policy: LossPolicy<'_>,
+) -> Result<Vec<Outage>, Failure> {
     let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
     let mut outages = outage(&survey, &GroupOverview::all(&survey), &[node], |_, _| true);
     outages.retain(|it| it.needs_recovery);
-    let mut at_risk = outages.iter().filter(|it| it.may_lose_writes).peekable();
-    if at_risk.peek().is_some() {
-        let groups = at_risk.map(|it| (it.group, it.keyspace.as_str()));
-        return Err(would_lose_writes(&node_name(&survey.map, node), groups));
-    }
+    let at_risk = outages.iter().filter(|it| it.may_lose_writes);
+    policy.judge(
+        &node_name(&survey.map, node),
+        at_risk.map(|it| (it.group, it.keyspace.as_str())),
+    )?;
     Ok(outages)
 }
 

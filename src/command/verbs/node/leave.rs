@@ -3,7 +3,7 @@
 use super::change::{self, Report, Target, demand_no_loss, is_running, wait_for_row};
 use crate::cluster::changes::{self, moves_text};
 use crate::cluster::node_tables::row_name;
-use crate::cluster::{read_map, with_members};
+use crate::cluster::{LossPolicy, read_map, with_members};
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
 
@@ -71,7 +71,7 @@ impl Remove {
         let globals = &with_members(globals)?;
         let (row, dry_run) = (self.target.row(globals)?, self.target.dry_run);
         if !row.is_gone() {
-            self.demand_dispensable(globals, &row)?;
+            self.demand_dispensable(console, globals, &row)?;
             if dry_run || !self.yes {
                 let groups = read_map(globals)?.groups.into_iter();
                 let groups = counted(
@@ -100,7 +100,12 @@ impl Remove {
     }
 
     /// Checks that a node is dead, and that no group waits for it to come back.
-    fn demand_dispensable(&self, globals: &Globals, row: &NodeRow) -> Result<(), Failure> {
+    fn demand_dispensable(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        row: &NodeRow,
+    ) -> Result<(), Failure> {
         let failure = refused::node(row_name(row));
         // One that cannot finish its join cannot leave, either. If the cluster hears it, the removal is refused.
         if row.state != NodeState::Joining && is_running(&row.into()) {
@@ -108,11 +113,16 @@ impl Remove {
                 .because("it runs, and has its data")
                 .remedy(format!("margay node leave {}", row.node)));
         }
-        if self.lose_writes {
-            return Ok(());
-        }
-        let waiting = demand_no_loss(globals, row.node)?;
-        let Some(first) = waiting.first() else {
+        let is_accepted = self.lose_writes;
+        let waiting = demand_no_loss(
+            globals,
+            row.node,
+            LossPolicy {
+                console,
+                is_accepted,
+            },
+        )?;
+        let Some(first) = waiting.first().filter(|_| !is_accepted) else {
             return Ok(());
         };
         let groups = counted(waiting.len(), "group");

@@ -3,25 +3,30 @@
 //! The moved directory takes the count of its row first. Only then do the others learn it, or they would refuse it.
 
 use super::change::info_of;
-use crate::cluster::{GroupOverview, Named, Survey, at_once, node_names, operator_failure};
-use crate::terminal::{Console, Globals, counted};
-use margay_client::operator::{Deadline, ask_cluster};
+use crate::cluster::{
+    GroupOverview, LossPolicy, Named, Survey, at_once, node_names, operator_failure, retry,
+};
+use crate::terminal::{Globals, counted};
+use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster};
 use margay_engine::codes::{Code, Failure};
-use margay_types::NodeId;
+use margay_types::{GroupId, NodeId};
 use margay_wire::Refusal;
-use margay_wire::admin::{ConfirmedMove, MovesConfirm, NodeRow, NodeTable};
+use margay_wire::admin::{ConfirmedMove, MovesConfirm, NodeRow, NodeTable, StatusRequest};
 use std::slice::from_ref;
 use std::time::Duration;
 
 /// How long a node that did not move may take to learn the counts. It may be down.
 const TELLING_TIME: Duration = Duration::from_secs(3);
 
+/// How long the other shards of a moved node may take to ask their members, once group 0 has.
+const PROOF_TIME: Duration = Duration::from_millis(500);
+
 /// Has the moves that `table` has for these nodes confirmed.
 ///
 /// # Errors
 /// If a moved node does not answer, or the nodes that lack the count are a quorum together with an old directory.
 pub(super) fn confirm(
-    console: &Console,
+    policy: LossPolicy<'_>,
     globals: &Globals,
     table: &NodeTable,
     found: &[(NodeRow, String)],
@@ -30,9 +35,22 @@ pub(super) fn confirm(
         .iter()
         .filter_map(|(row, _)| table.row_of(row.incarnation));
     let moved: Vec<&NodeRow> = rows.filter(|it| it.move_count > 0).collect();
+    for (row, at_risk) in moved
+        .iter()
+        .zip(at_once(&moved, |row| groups_on_older_disk(row)))
+    {
+        let groups = at_risk
+            .iter()
+            .map(|(group, keyspace)| (*group, keyspace.as_str()));
+        policy.judge(&format!("the old directory of node {}", row.node), groups).map_err(|it| {
+let done = "the cluster has the new address, where an older copy runs; the old directory is not shut out";
+it.with("done", done).remedy("to go back: stop the copy, start the old directory, and move the node there")
+})?;
+    }
     let own = at_once(&moved, |row| confirm_own(globals, row)).into_iter();
     let Some(confirmed) = own.collect::<Result<Option<Vec<_>>, _>>()? else {
-        console
+        policy
+            .console
             .warn("the rules in force do not count moves: never start an old data directory again");
         return Ok(());
     };
@@ -54,6 +72,35 @@ pub(super) fn confirm(
         true => Ok(()),
         false => demand_no_quorum(globals, &moved, &untold),
     }
+}
+
+/// The groups that cannot do without the replicas of a moved directory that has proven to be older than its node. It
+/// learns that as soon as it meets the others.
+fn groups_on_older_disk(row: &NodeRow) -> Vec<(GroupId, String)> {
+    let deadline = Deadline::after(TELLING_TIME);
+    let status = |from_group| {
+        ask(
+            &row.address,
+            &StatusRequest {
+                from_group,
+                groups_max: 1,
+            },
+            Deadline::after(TELLING_TIME),
+        )
+        .ok()
+    };
+    let is_led =
+        || status(GroupId::SYSTEM).is_some_and(|it| it.groups.iter().any(|it| it.leader.is_some()));
+    retry(deadline, PAUSE, is_led, |is_led| !is_led);
+    std::thread::sleep(PROOF_TIME);
+    let reasons = status(GroupId::SYSTEM).into_iter().flat_map(|it| it.health);
+    let groups = reasons
+        .filter(|it| it.code == Code::OlderDiskInUse.number())
+        .filter_map(|it| it.group);
+    let keyspace = |group| Some(status(group)?.groups.pop()?.keyspace);
+    groups
+        .map(|group| (group, keyspace(group).unwrap_or_default()))
+        .collect()
 }
 
 /// `None` if the node cannot count moves.

@@ -15,7 +15,8 @@ use super::refill::Refill;
 use crate::cluster::changes::{self, Pace};
 use crate::cluster::node_tables::{fetch_table, node_refused};
 use crate::cluster::{
-    Named, NamedNode, demand_one_machine, node_at, operator_failure, read_map, retry, with_members,
+    LossPolicy, Named, NamedNode, demand_one_machine, node_at, operator_failure, read_map, retry,
+    with_members,
 };
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
@@ -87,8 +88,16 @@ impl Replace {
         }
         // The old node may only be away, and have what these groups need.
         let is_member = map.node(old.node).is_some() && old.incarnation != new.incarnation;
-        if is_member && !self.lose_writes {
-            demand_no_loss(globals, old.node)?;
+        if is_member {
+            let is_accepted = self.lose_writes;
+            demand_no_loss(
+                globals,
+                old.node,
+                LossPolicy {
+                    console,
+                    is_accepted,
+                },
+            )?;
         }
         if is_member && !self.yes && !self.lose_writes {
             refill.demand_no_trouble(true).map_err(|failure| {

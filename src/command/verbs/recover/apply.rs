@@ -6,7 +6,7 @@ use super::report::Summary;
 use super::scenes::{self, GROUPS_AT_ONCE};
 use super::steps::{PAUSE, Runner, insist, judge, unknown};
 use super::system::conclude;
-use crate::cluster::{NamedNode, at_once, attempts};
+use crate::cluster::{LossPolicy, NamedNode, at_once, attempts};
 use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_engine::admin::recovery::{
@@ -202,9 +202,16 @@ impl Apply {
             .collect();
         if !ending.is_empty() {
             demand_silent(&ending, &runner)?;
-            if !self.lose_writes {
-                demand_no_other_loss(&ending, scenes, &runner)?;
-            }
+            let is_accepted = self.lose_writes;
+            demand_no_other_loss(
+                &ending,
+                scenes,
+                &runner,
+                LossPolicy {
+                    console,
+                    is_accepted,
+                },
+            )?;
         }
         if !self.yes {
             console.result(&Summary::new(scenes, nodes), Summary::text);

@@ -2,7 +2,7 @@
 
 use super::scenes;
 use super::steps::{PAUSE, Runner};
-use crate::cluster::{ask_on_line, retry, would_lose_writes};
+use crate::cluster::{LossPolicy, ask_on_line, retry};
 use crate::terminal::refused;
 use margay_client::operator::Deadline;
 use margay_engine::admin::recovery::Scene;
@@ -46,6 +46,7 @@ pub(super) fn demand_no_other_loss(
     lost: &[NodeId],
     recovered: &[Scene],
     runner: &Runner<'_>,
+    policy: LossPolicy<'_>,
 ) -> Result<(), Failure> {
     let nodes = runner.nodes;
     let needs_lost = |scene: &Scene| {
@@ -67,13 +68,12 @@ pub(super) fn demand_no_other_loss(
         )
     };
     let at_risk: Vec<(GroupId, String)> = stuck.map(named).collect();
-    if at_risk.is_empty() {
-        return Ok(());
-    }
+
     let groups = at_risk
         .iter()
         .map(|(group, keyspace)| (*group, keyspace.as_str()));
-    let failure = would_lose_writes(&nodes.names(lost), groups);
-    Err(failure
-        .remedy("or recover them in the same run: --all, and --empty for those without a replica"))
+    let remedy = "or recover them in the same run: --all, and --empty for those without a replica";
+    policy
+        .judge(&nodes.names(lost), groups)
+        .map_err(|it| it.remedy(remedy))
 }

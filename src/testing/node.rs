@@ -16,6 +16,9 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::Duration;
 
+/// How long a pause waits for all threads to stop. One that hangs in the kernel never does.
+const STOP_PATIENCE: Duration = Duration::from_secs(2);
+
 /// One question to a node.
 pub(super) const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Replicas in one answer.
@@ -183,6 +186,9 @@ impl Node {
     #[track_caller]
     pub fn pause(&self) {
         self.process().send(Signal::STOP);
+        // The signal reaches one thread, and the others go on until that one gets a processor.
+        let deadline = Deadline::after(STOP_PATIENCE);
+        while self.process().has_running_thread() && deadline.pause(PAUSE) {}
     }
 
     /// Lets it go on after a [`pause`](Self::pause).

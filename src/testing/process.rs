@@ -83,6 +83,22 @@ impl Process {
         read(&self.log)
     }
 
+    /// Has it a thread that is neither stopped nor ended?
+    pub(super) fn has_running_thread(&self) -> bool {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.id()))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let mut states = threads.filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
+        // The workers of io_uring stop for no signal, and run none of the program's code.
+        states.any(|it| {
+            !it.contains("(iou-")
+                && it
+                    .rsplit_once(") ")
+                    .is_some_and(|(_, state)| !state.starts_with(['T', 't', 'Z', 'X']))
+        })
+    }
+
     pub(super) fn send(&self, signal: Signal) {
         // Nothing can fail: the process is ours, and one that has ended takes signals until it is reaped.
         let _ = kill_process(Pid::from_child(&self.child), signal);

@@ -14,6 +14,7 @@
 //! * Nothing arrives on a way after its end, and only the end after bytes that were cut short.
 
 use margay_types::Random;
+use margay_wire::hello::MAGIC;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of a node, a client or the operator.
@@ -106,6 +107,9 @@ pub struct Network {
 /// How long a parcel on a cut path waits until the path is checked again.
 const HELD_NS: u64 = 3_000_000;
 
+/// The place of the flags in the header of a frame.
+const FLAGS_AT: usize = 6;
+
 /// While bits flip, one send in so many has one flipped.
 const SENDS_PER_FLIP: u64 = 50;
 
@@ -144,7 +148,10 @@ impl Network {
     /// A copy of bytes with one bit flipped, if that is their fate.
     fn flipped(&mut self, number: ConnectionNumber, bytes: &[u8]) -> Option<Vec<u8>> {
         let places = self.connections.get(&number)?.places;
-        let is_exposed = places.iter().all(|it| *it < self.flips_below) && !bytes.is_empty();
+        // Some clients take their node for an older one, and send no checksums.
+        let has_checksum =
+            bytes.starts_with(&MAGIC) || bytes.get(FLAGS_AT).is_some_and(|it| it & 1 == 1);
+        let is_exposed = places.iter().all(|it| *it < self.flips_below) && has_checksum;
         if !is_exposed || !self.random.chance(1, SENDS_PER_FLIP) {
             return None;
         }

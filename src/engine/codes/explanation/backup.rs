@@ -75,9 +75,9 @@ pub(super) const BEING_RESTORED: Explanation = Explanation {
 };
 
 pub(super) const NOT_ONE_MOMENT: Explanation = Explanation {
-    meaning: "--one-moment was given, and the groups could not be saved at one moment: a group had no leader, nodes \
-        failed in five attempts, a node has no room for the checkpoints of all its groups at once, or a node runs an \
-        older version.",
+    meaning: "`--one-moment` was given, and the groups could not be saved at one moment: a group had no leader, \
+        nodes failed in five attempts, a node has no room for the checkpoints of all its groups at once, or a node \
+        runs an older version.",
     danger: "There is no new backup. The cluster and older backups are as they were.",
     done: "Removed what was written. No group holds its commands back any more.",
     remedy: "Remove the cause that the message names, and repeat the command. Or save fewer keyspaces with \

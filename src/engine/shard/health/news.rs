@@ -229,7 +229,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
             code: Code::CommandsMayBeLost,
             group: Some(group),
             text: format!(
-                "its entries from {from} on were deleted before it knew that a member had forgotten what it \
+                "its entries from {from} on may have been answered, and are gone because a member forgot what it had \
                  acknowledged; check the last commands, then `margay group acknowledge {group}`"
             ),
         }

@@ -7,7 +7,7 @@
 //!
 //! A count would not do: two survivors that cannot see each other would count to the same number.
 
-use crate::number::{Index, Term};
+use crate::number::{Index, NodeId, Term};
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt;
@@ -31,7 +31,7 @@ impl Ballot {
         Self(number)
     }
 
-    /// The bare number: the round in the upper 16 bits, and random ones below.
+    /// The bare number: the round in the upper 16 bits, then 16 for [`Self::keeper`], and random ones below.
     #[must_use]
     pub const fn number(self) -> u64 {
         self.0
@@ -43,6 +43,19 @@ impl Ballot {
         let round = (self.0 >> 48) + 1;
         let round = if round > 0xFFFF { 0xFFFF } else { round };
         Self(round << 48 | random >> 16)
+    }
+
+    /// The same ballot, for a run that continues group 0 with the log of this node.
+    #[must_use]
+    pub const fn kept_by(self, node: NodeId) -> Self {
+        Self(self.0 & !(0xFFFF << 32) | (node.number() as u64) << 32)
+    }
+
+    /// The node of [`Self::kept_by`]. In the ballots of older binaries it is random.
+    #[must_use]
+    pub const fn keeper(self) -> NodeId {
+        let [.., low, high, _, _] = self.0.to_le_bytes();
+        NodeId::new(u16::from_le_bytes([low, high]))
     }
 
     const fn history_number(self) -> u32 {
@@ -269,5 +282,16 @@ mod tests {
     fn a_ballot_of_the_next_round_is_greater_whatever_is_drawn() {
         let first = Ballot::default().next(u64::MAX);
         assert!(Ballot::default() < first && first < first.next(0));
+    }
+
+    #[test]
+    fn the_keeper_changes_neither_the_round_nor_the_history_of_a_ballot() {
+        let ballot = Ballot::default().next(u64::MAX);
+        let kept = ballot.kept_by(NodeId::new(258));
+        assert_eq!(kept.keeper(), NodeId::new(258));
+        assert_eq!(
+            (kept.next(0), kept.history_number()),
+            (ballot.next(0), ballot.history_number())
+        );
     }
 }

@@ -96,38 +96,106 @@ fn moves_are_not_counted_under_older_rules() {
     assert_eq!(counts, None);
 }
 
-/// A copy of the second node was recovered for a rehearsal, and one of its successors dials the first node.
-#[test]
-fn a_caller_does_not_end_a_node_in_the_name_of_one_that_it_hears() {
-    let mut world = formed(3, 1);
-    let mut table = Client::operate(&mut world, 0, 70)
-        .insist(&mut world, &KnownNodesRequest)
+/// The table after a recovery with the log of `copied`, as a successor brings it. Of the old nodes only `kept` is left.
+fn table_of_recovered(world: &mut World, copied: NodeId, kept: NodeId) -> Vec<u8> {
+    let mut table = Client::operate(world, 0, 70)
+        .insist(world, &KnownNodesRequest)
         .table;
     table.revision.history = table
         .revision
         .history
-        .and(Ballot::new(1), Index::new(1))
+        .and(Ballot::new(1).kept_by(copied), Index::new(1))
         .unwrap();
-    for row in table
-        .rows
-        .iter_mut()
-        .filter(|it| it.node != SECOND_NODE.node)
-    {
+    for row in table.rows.iter_mut().filter(|it| it.node != kept) {
         row.end_as(NodeEnd::GivenUp);
     }
-    let bytes = NodeWord::Table(table).frame();
-    let is_ended = |world: &mut World| {
-        let frame = &mut Splitter::default();
-        world
-            .shard(0)
-            .on_introduction_of_caller(&frame.split_any(&bytes).next().unwrap().unwrap());
-        world.shard(0).known_address().is_none()
-    };
-    assert!(!is_ended(&mut world));
+    NodeWord::Table(table).frame()
+}
+
+/// Does the first node believe a caller with this table, and give up itself or its peers?
+fn is_believed(world: &mut World, table: &[u8]) -> bool {
+    let frames = &mut Splitter::default();
+    let shard = world.shard(0);
+    shard.on_introduction_of_caller(&frames.split_any(table).next().unwrap().unwrap());
+    shard.known_address().is_none() || shard.introduction() == table
+}
+
+#[test]
+fn the_successor_of_a_recovered_copy_is_believed_only_by_a_node_that_hears_no_original() {
+    for (copied, kept) in [(1, 1), (2, 2), (2, 3)] {
+        let mut world = formed(3, 1);
+        let table = table_of_recovered(&mut world, NodeId::new(copied), NodeId::new(kept));
+        world.steps(2 * SECOND);
+        assert!(!is_believed(&mut world, &table) && is_named(&mut world));
+        for place in [1, 2] {
+            world.crash(place);
+        }
+        world.steps(SECOND);
+        assert!(!is_believed(&mut world, &table), "the others reboot");
+        world.crash(0);
+        world.start(0);
+        assert!(!is_believed(&mut world, &table), "it has only just started");
+        world.steps(2 * SECOND);
+        assert!(is_believed(&mut world, &table), "it has heard nobody");
+    }
+}
+
+/// The second node has survived alone, and was replaced later. The others boot, and hear each other.
+#[test]
+fn a_member_that_missed_a_recovery_does_not_shield_the_nodes_that_were_given_up() {
+    for kept in [1, 3] {
+        let mut world = formed(3, 1);
+        let table = table_of_recovered(&mut world, SECOND_NODE.node, NodeId::new(kept));
+        world.crash(1);
+        world.crash(0);
+        world.start(0);
+        world.steps(3 * SECOND);
+        assert!(is_believed(&mut world, &table));
+    }
+}
+
+/// A process dials once as the second node. The first one probes its address, where `answering` answers.
+fn contest(world: &mut World, dialing: ProcessLife, answering: ProcessLife) {
+    assert!(world.shard(0).admit_peer(SECOND_NODE, dialing, 0).is_err());
+    let contested = world.shard(0).places().contested;
+    assert_eq!(contested[0].address, world.nodes[1].address);
+    world
+        .shard(0)
+        .on_probed(contested[0].incarnation, answering);
+}
+
+#[test]
+fn a_known_copy_does_not_take_the_place_of_a_node_that_restarts() {
+    let mut world = linked();
+    let original = Client::operate(&mut world, 1, 70)
+        .insist(&mut world, &NodeInfoRequest)
+        .life;
+    contest(&mut world, COPY, original);
+    assert_eq!(world.shard(0).places().moved_away, []);
     world.crash(1);
     world.steps(SECOND);
-    assert!(!is_ended(&mut world), "the second node reboots");
-    world.crash(0);
-    world.start(0);
-    assert!(is_ended(&mut world), "a node that starts has heard nobody");
+    assert_eq!(
+        world.shard(0).admit_peer(SECOND_NODE, COPY, 0),
+        Err(AnyCode::TwinConnected)
+    );
+    assert_eq!(
+        world
+            .shard(0)
+            .admit_peer(SECOND_NODE, ProcessLife::new(7), 0),
+        Ok(())
+    );
+    // The copy is moved to the address of the node.
+    let incarnation = world.nodes[1].incarnation;
+    world.shard(0).on_probed(incarnation, COPY);
+    assert_eq!(world.shard(0).admit_peer(SECOND_NODE, COPY, 0), Ok(()));
+}
+
+#[test]
+fn a_process_that_came_first_loses_its_link_to_the_one_at_the_address() {
+    let mut world = linked();
+    let later = ProcessLife::new(7);
+    contest(&mut world, later, later);
+    assert_eq!(world.shard(0).places().moved_away, [SECOND_NODE]);
+    world.isolate(1);
+    assert_eq!(world.shard(0).admit_peer(SECOND_NODE, later, 0), Ok(()));
 }

@@ -2,12 +2,12 @@
 
 import shutil
 
-from hosts import NODE_IS_GONE, Node
+from hosts import NODE_IS_GONE, Json, Node
 from mending import settle
 from operators import operators
 from outages import await_health
 from stage import Stage
-from verdict import Wrong
+from verdict import Wrong, attempts
 
 TWIN_REFUSED = 414
 
@@ -70,8 +70,18 @@ def blind_twin(stage: Stage) -> None:
     with operators(stage, [], but=("leave",)):
         hosts.launch(twin, cut_from=node)
         await_health(stage, "reasons", TWIN_REFUSED)
-        hosts.mend()
-        demand_end_as_twin(stage, twin, "it can see its original now")
+        stage.nap(1, 2)
+    # The copy dials all the time, and must not keep the node out when that restarts.
+    hosts.stop(node)
+    stage.nap(0, 2)
+    hosts.start(node, cut_from=twin)
+    reasons: list[Json] = []
+    for _ in attempts(lambda: f"{node.name} is kept out by its copy: {reasons}"):
+        reasons = hosts.ask("health")["reasons"]
+        if all(it["code"] == TWIN_REFUSED for it in reasons):
+            break
+    hosts.mend()
+    demand_end_as_twin(stage, twin, "it can see its original now")
 
 
 def moved_away(stage: Stage) -> None:

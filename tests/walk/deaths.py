@@ -10,8 +10,6 @@ from operators import operators
 from stage import Stage
 from verdict import attempts
 
-WOULD_LOSE_WRITES = "M372"
-
 
 def lose_one(stage: Stage) -> None:
     """One disk is lost in the middle of changes. That costs no write, so no verb may need `--lose-writes`."""
@@ -107,7 +105,7 @@ def recover(stage: Stage, numbers: list[int]) -> None:
         said = answer.out + answer.err
         if "--empty" in said and "--empty" not in words:
             words.append("--empty")
-        elif WOULD_LOSE_WRITES in said and "--lose-writes" not in words:
+        elif "--lose-writes" in said and "--lose-writes" not in words:
             # These groups have only replicas that were never filled. Once those are dropped, a preview names them.
             words.append("--lose-writes")
         if drop := re.search(r"recover drop (\d+) --node (\d+)", said):

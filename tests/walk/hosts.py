@@ -133,9 +133,9 @@ class Hosts:
             node.send(signal.SIGCONT)
         self.journal.say(f"start {node.name} at {node.address}: process {node.process.pid}, {node.shards} shards")
 
-    def start(self, node: Node) -> None:
+    def start(self, node: Node, cut_from: Node | None = None) -> None:
         """Starts the process, and opens its address once it listens."""
-        self.launch(node)
+        self.launch(node, cut_from)
         for _ in attempts(lambda: f"{node.name} does not listen", pause=0.05):
             if not node.runs() or inode_of(node.own_port, 0):
                 break

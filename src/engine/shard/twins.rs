@@ -2,9 +2,13 @@
 //!
 //! ```text
 //!   hello ─┬─ fewer moves than a directory has confirmed ─────> refused for good
+//!          ├─ a known copy ─────────────────────────────────────> refused until it answers at the node's address
 //!          ├─ another life, while the link to the node answers ─> refused; a restarted node is let in a little later
 //!          └─ otherwise ───────────────────────────────────────> let in; another life than the last is reminded
 //! ```
+//!
+//! While two processes dial, the driver asks who answers at the node's address. The other one is a known copy from then
+//! on: it loses its link, and does not get it back while the node restarts.
 //!
 //! A refused hello fences nothing, so copies of all nodes cannot stop the originals. A process that returns after
 //! another has acted in its name was never restarted, and asks nobody. So each life that a shard meets is told what its
@@ -21,16 +25,27 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{NodeId, ProcessLife};
 use margay_wire::AnyCode;
 use margay_wire::admin::HealthReason;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long `health` names a twin after its last hello, in ticks.
 const NAMED_TICKS: u64 = 500;
+
+/// The copies that are remembered of each node. An older one that still dials is found out again.
+const COPIES_MAX: usize = 8;
+
+/// The refused processes that are remembered. The one that has been silent longest makes room.
+const REFUSED_MAX: usize = 256;
+
+/// Stands for all nodes that a recovered copy has admitted.
+const SUCCESSORS: ProcessLife = ProcessLife::new(0);
 
 /// The processes of peers that a shard has met.
 #[derive(Debug, Default)]
 pub(crate) struct Twins {
     peers: BTreeMap<PeerId, Admitted>,
-    refused: BTreeMap<NodeId, Refused>,
+    refused: BTreeMap<(NodeId, ProcessLife), Refused>,
+    /// The processes of each node in whose place another one has answered at the node's address. The newest is last.
+    copies: BTreeMap<NodeId, Vec<ProcessLife>>,
 }
 
 /// The process that was let in last as one peer.
@@ -43,10 +58,9 @@ struct Admitted {
     move_count: u32,
 }
 
-/// The process of a node that was refused last.
+/// A process that was refused.
 #[derive(Debug)]
 struct Refused {
-    life: ProcessLife,
     first_tick: u64,
     last_tick: u64,
     /// What operators are told. `None` while it may be the node itself, after a restart.
@@ -73,6 +87,14 @@ impl Twins {
             self.refuse(context, node, life, |_| Some(text));
             return Err(AnyCode::MovedAway);
         }
+        if self.is_copy(node, life) {
+            let text = match context.peers.heard_tick(node) {
+                Some(_) => two_processes(node),
+                None => format!("a copy of node {node} is refused, and the node itself is silent"),
+            };
+            self.refuse(context, node, life, |_| Some(text));
+            return Err(AnyCode::TwinConnected);
+        }
         let admitted = self.peers.entry(peer).or_default();
         let patience_ticks = u64::from(context.timing.options().election_ticks_max.number());
         if let Some(heard_tick) = context.peers.heard_on(peer)
@@ -82,17 +104,22 @@ impl Twins {
         {
             // The last beats of a process may arrive after its end, but not for so long.
             let are_two = |first_tick| heard_tick > first_tick + patience_ticks;
-            let text = || {
-                format!("two processes run as node {node}; the one that connected first is kept")
-            };
             self.refuse(context, node, life, |first_tick| {
-                are_two(first_tick).then(text)
+                are_two(first_tick).then(|| two_processes(node))
             });
             return Err(AnyCode::TwinConnected);
         }
         admitted.move_count = move_count;
         admitted.has_changed |= admitted.life.replace(life) != Some(life);
         Ok(())
+    }
+
+    /// A node has dialed that belongs to a copy of this node, which was recovered.
+    pub(crate) fn on_successor<S: Seams>(&mut self, context: &mut ShardContext<S>, node: NodeId) {
+        let text = format!(
+            "a copy of node {node} was recovered by force; the nodes that it has admitted are refused"
+        );
+        self.refuse(context, node, SUCCESSORS, |_| Some(text));
     }
 
     /// Notes a refusal. `text` gets the tick of the first one of this life.
@@ -103,27 +130,25 @@ impl Twins {
         life: ProcessLife,
         text: impl FnOnce(u64) -> Option<String>,
     ) {
-        let last_tick = context.alarms.tick();
-        let before = self.refused.remove(&node).filter(|it| it.life == life);
-        let (first_tick, told) = before.map_or((last_tick, None), |it| (it.first_tick, it.text));
-        let text = told.or_else(|| {
-            let text = text(first_tick)?;
-            context.news.tell(News {
-                code: Code::TwinRefused,
-                group: None,
-                text: text.clone(),
-            });
-            Some(text)
-        });
-        self.refused.insert(
-            node,
-            Refused {
-                life,
-                first_tick,
-                last_tick,
-                text,
-            },
-        );
+        let tick = context.alarms.tick();
+        let new = Refused {
+            first_tick: tick,
+            last_tick: tick,
+            text: None,
+        };
+        let refused = self.refused.entry((node, life)).or_insert(new);
+        refused.last_tick = tick;
+        if let Some(text) = text(refused.first_tick).filter(|it| refused.text.as_ref() != Some(it))
+        {
+            refused.text = Some(text.clone());
+            let (code, group) = (Code::TwinRefused, None);
+            context.news.tell(News { code, group, text });
+        }
+        if self.refused.len() > REFUSED_MAX
+            && let Some((&oldest, _)) = self.refused.iter().min_by_key(|(_, it)| it.last_tick)
+        {
+            self.refused.remove(&oldest);
+        }
     }
 
     /// A peer is up. Returns whether it is another process than the last one here, which may have acted in its name.
@@ -133,29 +158,75 @@ impl Twins {
             .is_some_and(|it| std::mem::take(&mut it.has_changed))
     }
 
-    /// The connected peers whose directories lack a move that was confirmed after their hellos. The moved one is among
-    /// them, and shows its new count when it connects again.
-    pub(crate) fn moved_away<S: Seams>(&self, context: &ShardContext<S>) -> Vec<PeerId> {
-        let is_behind = |peer: &PeerId, admitted: &Admitted| {
-            admitted.move_count < context.nodes.confirmed_moves(peer.node)
+    /// The nodes in whose name a process was refused lately. One refusal counts: a node may dial a shard only once.
+    pub(crate) fn contested<S: Seams>(&self, context: &ShardContext<S>) -> BTreeSet<NodeId> {
+        let processes = self
+            .recent(context)
+            .filter(|((_, life), _)| *life != SUCCESSORS);
+        processes.map(|((node, _), _)| *node).collect()
+    }
+
+    /// This process answers at the address of a node. A late answer of an earlier life marks the node itself as a copy,
+    /// but the node goes on dialing, and the next answer is its own.
+    pub(crate) fn on_probed<S: Seams>(
+        &mut self,
+        context: &ShardContext<S>,
+        node: NodeId,
+        life: ProcessLife,
+    ) {
+        let admitted = self.peers.iter().filter(|(peer, _)| peer.node == node);
+        let admitted = admitted.filter_map(|(_, it)| it.life);
+        let refused = self.recent(context).filter(|((it, _), _)| *it == node);
+        let refused: Vec<ProcessLife> = refused.map(|((_, life), _)| *life).collect();
+        let copies = self.copies.entry(node).or_default();
+        for other in admitted.chain(refused) {
+            copies.retain(|it| *it != other);
+            copies.push(other);
+        }
+        copies.retain(|it| *it != life);
+        copies.drain(..copies.len().saturating_sub(COPIES_MAX));
+    }
+
+    fn is_copy(&self, node: NodeId, life: ProcessLife) -> bool {
+        self.copies.get(&node).is_some_and(|it| it.contains(&life))
+    }
+
+    /// The connected peers that are known copies, or whose directories lack a move that was confirmed after their
+    /// hellos. The moved one is among those, and shows its new count when it connects again.
+    pub(crate) fn displaced<S: Seams>(&self, context: &ShardContext<S>) -> Vec<PeerId> {
+        let is_displaced = |peer: &PeerId, admitted: &Admitted| {
+            let is_copy = admitted.life.is_some_and(|it| self.is_copy(peer.node, it));
+            (is_copy || admitted.move_count < context.nodes.confirmed_moves(peer.node))
                 && context.peers.heard_on(*peer).is_some()
         };
-        let behind = self
+        let displaced = self
             .peers
             .iter()
-            .filter(|(peer, admitted)| is_behind(peer, admitted));
-        behind.map(|(peer, _)| *peer).collect()
+            .filter(|(peer, admitted)| is_displaced(peer, admitted));
+        displaced.map(|(peer, _)| *peer).collect()
     }
 
     /// The twins that still knock.
     pub(crate) fn reasons<S: Seams>(&self, context: &ShardContext<S>) -> Vec<HealthReason> {
-        let recent = self
-            .refused
-            .values()
-            .filter(|it| context.alarms.tick() < it.last_tick + NAMED_TICKS);
-        let texts = recent.filter_map(|it| it.text.clone());
-        texts
-            .map(|text| reason(context.facts.shard, Code::TwinRefused, None, text))
-            .collect()
+        let texts: BTreeSet<String> = self
+            .recent(context)
+            .filter_map(|(_, it)| it.text.clone())
+            .collect();
+        let named = |text| reason(context.facts.shard, Code::TwinRefused, None, text);
+        texts.into_iter().map(named).collect()
     }
+
+    fn recent<S: Seams>(
+        &self,
+        context: &ShardContext<S>,
+    ) -> impl Iterator<Item = (&(NodeId, ProcessLife), &Refused)> {
+        let tick = context.alarms.tick();
+        self.refused
+            .iter()
+            .filter(move |(_, it)| tick < it.last_tick + NAMED_TICKS)
+    }
+}
+
+fn two_processes(node: NodeId) -> String {
+    format!("two processes run as node {node}; the one that answers at its address is kept")
 }

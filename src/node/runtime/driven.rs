@@ -83,6 +83,9 @@ pub trait Core {
         Places::default()
     }
 
+    /// This process answers at the address of a contested node.
+    fn on_probed(&mut self, _incarnation: Incarnation, _life: ProcessLife) {}
+
     /// Another process is this node, for the reason given. This one must end.
     fn on_twin(&mut self, _reason: &str) {}
 

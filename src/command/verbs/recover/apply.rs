@@ -1,6 +1,6 @@
 //! `margay recover apply`: lets groups continue with the log of one node each.
 
-use super::giving_up::{demand_no_other_loss, demand_silent};
+use super::giving_up::{announce_losses, demand_no_other_loss, demand_silent};
 use super::nodes;
 use super::report::Summary;
 use super::scenes::{self, GROUPS_AT_ONCE};
@@ -217,7 +217,9 @@ impl Apply {
             console.result(&Summary::new(scenes, nodes), Summary::text);
             return Err(unconfirmed(scenes, &kept, &lost, &runner));
         }
-        let runner = runner.with_promises()?;
+        announce_losses(scenes, &choices, &runner, console)?;
+        let keeper = kept.iter().find(|it| it.group == 0).map_or(0, |it| it.node);
+        let runner = runner.with_promises(NodeId::new(keeper))?;
         // No other run changes a replica after this look.
         let groups: Vec<GroupId> = scenes.iter().map(|scene| scene.group).collect();
         let scenes = scenes::all_of(&groups, &runner)?;

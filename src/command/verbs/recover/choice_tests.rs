@@ -334,3 +334,27 @@ fn if_no_replica_was_filled_the_refusal_names_the_ways_out() {
     let said = said.to_string() + &Report::new(&system, &nodes).advice;
     assert!(said.contains(start) && !said.contains("--empty"), "{said}");
 }
+
+#[test]
+fn writes_may_be_lost_if_a_quorum_can_have_done_without_the_survivors() {
+    let holders = |replicas: &[Survivor]| -> Vec<u16> {
+        let holders = scene(replicas).0.may_have_had_more(NodeId::new(1));
+        holders.iter().map(|it| it.number()).collect()
+    };
+    assert_eq!(holders(&[replica(1, Whole, 9)]), [2, 3]);
+    assert_eq!(
+        holders(&[
+            replica(1, Whole, 9),
+            replica(2, Forgot, 0),
+            replica(3, Forgot, 0)
+        ]),
+        [2, 3]
+    );
+    assert_eq!(
+        holders(&[replica(1, Whole, 9), replica(2, Whole, 10)]),
+        [2, 3]
+    );
+    let mut of_two = replica(1, Whole, 9);
+    of_two.remains.voters = voters(&[(1, 1), (2, 2)]);
+    assert!(holders(&[of_two]).is_empty());
+}

@@ -3,12 +3,13 @@
 use super::scenes;
 use super::steps::{PAUSE, Runner};
 use crate::cluster::{LossPolicy, ask_on_line, retry};
-use crate::terminal::refused;
+use crate::terminal::{Console, refused};
 use margay_client::operator::Deadline;
-use margay_engine::admin::recovery::Scene;
+use margay_engine::admin::recovery::{Choice, Scene};
 use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::QuorumsRequest;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A host that has just failed still counts as heard for some seconds.
@@ -19,15 +20,7 @@ const SILENCE_WAIT: Duration = Duration::from_secs(4);
 /// # Errors
 /// Names the node that runs.
 pub(super) fn demand_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(), Failure> {
-    let nodes = runner.nodes;
-    let look = || {
-        nodes.up.iter().find_map(|(survivor, address)| {
-            let heard = ask_on_line(address, &QuorumsRequest, runner.deadline())
-                .ok()?
-                .heard;
-            Some((*survivor, *lost.iter().find(|it| heard.contains(it))?))
-        })
-    };
+    let (nodes, look) = (runner.nodes, || heard_of(lost, runner));
     let Some((survivor, heard)) =
         retry(Deadline::after(SILENCE_WAIT), PAUSE, look, Option::is_some)
     else {
@@ -36,6 +29,28 @@ pub(super) fn demand_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(), 
     Err(refused::node(nodes.name(heard))
         .because(format!("it is not lost: {} hears it", nodes.name(survivor)))
         .remedy("run this command on a host that reaches it, or stop it for good"))
+}
+
+/// Warns if a plan counts a node as silent that a survivor hears.
+pub(super) fn warn_of_heard(scenes: &[Scene], runner: &Runner<'_>, console: &Console) {
+    let silent: BTreeSet<NodeId> = scenes.iter().flat_map(|it| &it.silent).copied().collect();
+    if !silent.is_empty()
+        && let Some((survivor, heard)) = heard_of(&Vec::from_iter(silent), runner)
+    {
+        let (survivor, heard) = (runner.nodes.name(survivor), runner.nodes.name(heard));
+        let doubt = "unless that has failed just now, only this host cannot reach it, and this plan is wrong";
+        console.warn(&format!("{survivor} still hears {heard}: {doubt}"));
+    }
+}
+
+/// A survivor, and one of these nodes that it is connected to.
+fn heard_of(silent: &[NodeId], runner: &Runner<'_>) -> Option<(NodeId, NodeId)> {
+    runner.nodes.up.iter().find_map(|(survivor, address)| {
+        let heard = ask_on_line(address, &QuorumsRequest, runner.deadline())
+            .ok()?
+            .heard;
+        Some((*survivor, *silent.iter().find(|it| heard.contains(it))?))
+    })
 }
 
 /// Checks that the run recovers every group that needs one of these nodes.
@@ -76,4 +91,41 @@ pub(super) fn demand_no_other_loss(
     policy
         .judge(&nodes.names(lost), groups)
         .map_err(|it| it.remedy(remedy))
+}
+
+/// Names the groups that a run may take on without some acknowledged writes.
+pub(super) fn announce_losses(
+    recovered: &[Scene],
+    choices: &[Choice],
+    runner: &Runner<'_>,
+    console: &Console,
+) -> Result<(), Failure> {
+    let nodes = runner.nodes;
+    let (mut holders, mut groups) = (BTreeSet::new(), Vec::new());
+    for (scene, choice) in recovered
+        .iter()
+        .zip(choices)
+        .filter(|(scene, _)| scene.is_stuck())
+    {
+        let (Choice::Keep(node, _) | Choice::Empty(node)) = choice else {
+            continue;
+        };
+        let more = scene.may_have_had_more(*node);
+        if !more.is_empty() {
+            holders.extend(more);
+            groups.push((
+                scene.group,
+                nodes.keyspace_of(scene.group).unwrap_or_default(),
+            ));
+        }
+    }
+    let groups = groups
+        .iter()
+        .map(|(group, keyspace)| (*group, keyspace.as_str()));
+    // To accept that loss is what the verb is for.
+    let policy = LossPolicy {
+        console,
+        is_accepted: true,
+    };
+    policy.judge(&nodes.names(&Vec::from_iter(holders)), groups)
 }

@@ -22,6 +22,7 @@ mod system;
 use crate::terminal::{Console, Globals, Outcome};
 use apply::Apply;
 use clap::{Args, Subcommand};
+use giving_up::warn_of_heard;
 use margay_engine::codes::Exit;
 use margay_types::GroupId;
 use report::{Report, Summary};
@@ -58,11 +59,13 @@ impl Recover {
                 match plan.group {
                     Some(group) => {
                         let scene = scenes::named(GroupId::new(group), &runner)?;
+                        warn_of_heard(std::slice::from_ref(&scene), &runner, console);
                         console.result(&Report::new(&scene, &nodes), Report::text);
                     }
                     None => {
-                        let summary = Summary::new(&scenes::all_stuck(&runner)?, &nodes);
-                        console.result(&summary, Summary::text);
+                        let stuck = scenes::all_stuck(&runner)?;
+                        warn_of_heard(&stuck, &runner, console);
+                        console.result(&Summary::new(&stuck, &nodes), Summary::text);
                     }
                 }
                 Ok(Exit::Done)

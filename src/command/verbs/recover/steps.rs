@@ -41,12 +41,15 @@ impl<'a> Runner<'a> {
         Deadline::after(self.timeout)
     }
 
-    /// The run with a ballot that all nodes have promised.
+    /// The run with a ballot that all nodes have promised. `keeper` is the node whose log group 0 goes on with, or 0.
     ///
     /// # Errors
     /// If another run is faster, or a node does not answer.
-    pub(super) fn with_promises(self) -> Result<Self, Failure> {
-        let ballot = self.promises()?.next(RandomState::new().hash_one(0));
+    pub(super) fn with_promises(self, keeper: NodeId) -> Result<Self, Failure> {
+        let ballot = self
+            .promises()?
+            .next(RandomState::new().hash_one(0))
+            .kept_by(keeper);
         let run = Run::new(self.run.cluster, ballot);
         let runner = Self { run, ..self };
         match runner.promises()? {

@@ -160,17 +160,55 @@ impl Scene {
         let Some(newest) = self.newest() else {
             return (0, 1);
         };
-        let count = |voters: &[(ReplicaNumber, NodeId)]| {
-            let remains = self.current().map(|it| &it.remains);
-            let whole = remains.filter(|it| it.state == RemainsState::Whole);
-            let well = whole.filter(|it| is_among(it, voters)).count();
-            (well, voters.len() / 2 + 1)
-        };
+        let count =
+            |voters: &[(ReplicaNumber, NodeId)]| (self.well(voters).count(), voters.len() / 2 + 1);
         let (well, needed) = count(&newest.outgoing);
         match !newest.outgoing.is_empty() && well < needed {
             true => (well, needed),
             false => count(&newest.voters),
         }
+    }
+
+    /// The nodes on which these voters are well.
+    fn well<'a>(
+        &'a self,
+        voters: &'a [(ReplicaNumber, NodeId)],
+    ) -> impl Iterator<Item = NodeId> + 'a {
+        let remains = self.current().map(|it| &it.remains);
+        remains
+            .filter(|it| it.state == RemainsState::Whole && is_among(it, voters))
+            .map(|it| it.node)
+    }
+
+    /// The nodes that may have acknowledged writes without this survivor and those that are no further. Empty if
+    /// no quorum can have done so.
+    pub fn may_have_had_more(&self, kept: NodeId) -> BTreeSet<NodeId> {
+        let last = |node| self.at(node).map(|it| it.remains.last);
+        let sets = || {
+            self.newest()
+                .into_iter()
+                .flat_map(|it| [&it.voters, &it.outgoing])
+        };
+        let mut nodes = BTreeSet::new();
+        for voters in sets() {
+            let covered: Vec<NodeId> = self
+                .well(voters)
+                .filter(|it| last(*it) <= last(kept))
+                .collect();
+            let others = || {
+                voters
+                    .iter()
+                    .map(|(_, node)| *node)
+                    .filter(|it| !covered.contains(it))
+            };
+            if others().count() > voters.len() / 2 {
+                nodes.extend(others());
+            }
+        }
+        // The group may have moved to these.
+        let is_voter = |node: &NodeId| sets().flatten().any(|(_, it)| it == node);
+        nodes.extend(self.silent.iter().filter(|it| !is_voter(it)));
+        nodes
     }
 
     /// Can the group not go on by itself?

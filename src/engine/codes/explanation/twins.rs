@@ -17,13 +17,14 @@ pub(super) const OLDER_DISK_IN_USE: Explanation = Explanation {
 };
 
 pub(super) const TWIN_REFUSED: Explanation = Explanation {
-    meaning: "Two processes run with the same data directory: one has a copy. This node keeps its connection to \
-              the first one. Or a node was moved with `margay node move`, and its old directory was started \
-              again.",
-    danger: "If the first process stops or is cut off, a copy that cannot see it takes its place. Two copies \
-             that no node sees together can split a group.",
-    done: "Refused the later process. Nothing that it said was counted.",
-    remedy: "Find the copy, stop it, and delete its directory. The log of the copy names this refusal, too.",
+    meaning: "Two processes run with the same data directory: one has a copy. This node keeps the one that \
+              answers at the node's address, or else the first. Or a node was moved with `margay node move`, and \
+              its old directory was started again.",
+    danger: "A node that restarts while the original is away takes the copy for it. Two copies that no node \
+             sees together can split a group.",
+    done: "Refused the other process.",
+    remedy: "Find the copy and stop it; its log names this refusal, too. Delete its directory once the node \
+             itself is well. If the node's own directory is lost, `margay node move` makes the copy the node.",
     avoid: "Do not rehearse with copies of data directories on a network that reaches the cluster. Restore a \
             backup into a new cluster instead.",
     concerns: &["margay node move", "margay restore", "M415"],

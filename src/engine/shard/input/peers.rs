@@ -1,14 +1,16 @@
 //! Frames from other nodes, and the connections to them.
 
+use crate::shard::context::ShardContext;
 use crate::shard::control::{SystemGroup, audit, nodes};
 use crate::shard::forced_recovery::Replicas;
+use crate::shard::group::Groups;
 use crate::shard::links::address::{PeerId, Places};
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use crate::shard::{cleaning, divergence, forced_recovery, membership, quiescence, repair, space};
 use crate::storage::record::{self, RecordView};
 use margay_raft::AppendEntries;
-use margay_types::{ProcessLife, Rules};
+use margay_types::{Incarnation, ProcessLife, Rules};
 use margay_wire::AnyCode;
 use margay_wire::admin::NodeTable;
 use margay_wire::frame::{AnyFrame, AnyKind, Frame};
@@ -36,7 +38,14 @@ impl<S: Seams> Shard<S> {
 
     /// What the driver must know to keep two processes of one node apart. It asks now and then.
     pub fn places(&self) -> Places {
-        nodes::places(&self.context, self.twins.moved_away(&self.context))
+        nodes::places(&self.context, &self.twins)
+    }
+
+    /// This process answers at the address of a contested node.
+    pub fn on_probed(&mut self, incarnation: Incarnation, life: ProcessLife) {
+        if let Some(row) = self.context.nodes.row_of(incarnation) {
+            self.twins.on_probed(&self.context, row.node, life);
+        }
     }
 
     /// A connection to a peer is established. It concerns the groups that live on exactly that shard of the other node.
@@ -129,7 +138,7 @@ impl<S: Seams> Shard<S> {
                 membership::on_peer_stamps(groups, context, repairs, peer, body)
             }
             PeerFrame::History(body) => self.on_peer_history(peer, body),
-            PeerFrame::Stream(word) => self.on_peer_stream(peer, &word),
+            PeerFrame::Stream(word) => on_peer_stream(groups, context, peer, &word),
             PeerFrame::Pleas(body) => repair::on_replacement_requests(groups, context, peer, body),
             PeerFrame::Nodes(body) => self.on_node_word(peer, body),
             PeerFrame::Places(body) => {
@@ -154,16 +163,6 @@ impl<S: Seams> Shard<S> {
         if let Some(told) = membership::on_peer_history(groups, context, repairs, peer, body) {
             let replicas = &mut Replicas::of(groups, context, repairs);
             self.histories.compare(replicas, peer.node, &told);
-        }
-    }
-
-    fn on_peer_stream(&mut self, peer: PeerId, word: &StreamWord<'_>) {
-        let id = word.envelope.group;
-        if let Some(group) = self.groups.get_mut(&id)
-            && group.accepts(&word.envelope, peer.node)
-            && self.context.peers.peer_of(peer.node, id) == peer
-        {
-            group.on_stream(&mut self.context, word);
         }
     }
 
@@ -232,15 +231,32 @@ impl<S: Seams> Shard<S> {
     /// The same from a node that has dialed this one. Unlike one that answers at an address of the table, it may be any
     /// copy.
     pub fn on_introduction_of_caller(&mut self, frame: &AnyFrame<'_>) {
-        let word = NodeWord::decode(frame.body);
-        if !matches!(&word, Ok(NodeWord::Table(it)) if nodes::is_doubtful_end(&self.context, it)) {
-            self.on_introduction(frame);
+        if let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
+            && let Some(node) = nodes::recovered_copy(&self.context, &table)
+        {
+            return self.twins.on_successor(&mut self.context, node);
         }
+        self.on_introduction(frame);
     }
 
     /// The newest rules that a peer knows. Called before the peer is up.
     pub fn on_peer_offer(&mut self, peer: PeerId, newest: Rules) {
         self.context.peers.on_offer(peer.node, newest);
+    }
+}
+
+fn on_peer_stream<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    peer: PeerId,
+    word: &StreamWord<'_>,
+) {
+    let id = word.envelope.group;
+    if let Some(group) = groups.get_mut(&id)
+        && group.accepts(&word.envelope, peer.node)
+        && context.peers.peer_of(peer.node, id) == peer
+    {
+        group.on_stream(context, word);
     }
 }
 

@@ -41,6 +41,8 @@ pub struct Places {
     pub move_count: u32,
     /// The addresses of nodes that a recovery gave up. One that runs again ends when it gets the table.
     pub given_up: Vec<PeerAddress>,
-    /// The peers whose connections must end, because they lack a confirmed move.
+    /// The addresses of nodes in whose name two processes dial. The one that answers there is the node.
+    pub contested: Vec<PeerAddress>,
+    /// The peers whose connections must end: they lack a confirmed move, or another process answers at their address.
     pub moved_away: Vec<PeerId>,
 }

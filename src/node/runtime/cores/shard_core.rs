@@ -12,7 +12,7 @@ use margay_engine::shard::{
     ConnectionId, News, NodeFacts, PeerId, Places, Principal, Shard, ShardError, SiblingMessage,
 };
 use margay_engine::storage::WriteToken;
-use margay_types::{ClusterId, NodeId, ProcessLife, ShardId};
+use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
 use margay_wire::admin::security::SecurityReport;
 use margay_wire::{AnyCode, AnyFrame, Hello, HelloKind};
 use std::io;
@@ -158,6 +158,10 @@ impl Core for ShardCore {
 
     fn places(&self) -> Places {
         self.shard.places()
+    }
+
+    fn on_probed(&mut self, incarnation: Incarnation, life: ProcessLife) {
+        self.shard.on_probed(incarnation, life);
     }
 
     fn on_twin(&mut self, reason: &str) {

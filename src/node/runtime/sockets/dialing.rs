@@ -15,6 +15,7 @@ use crate::runtime::kernel::operation::{Operation, Purpose};
 use crate::runtime::kernel::ring::Ring;
 use crate::runtime::slots::Key;
 use margay_engine::shard::{PeerAddress, PeerId};
+use margay_types::ShardId;
 use margay_wire::HelloKind;
 use std::io;
 use std::net::SocketAddr;
@@ -158,7 +159,11 @@ impl Network {
             self.links.address_of(peer),
         ) {
             (Ok(()), Some(wanted)) => {
-                let hello = handshake::dialing_hello(&around.core.identity(), wanted);
+                let mut hello = handshake::dialing_hello(&around.core.identity(), wanted);
+                // Only the first shard of a given-up node takes the table of nodes.
+                if self.probes.is_given_up(wanted) {
+                    hello.to_shard = ShardId::FIRST;
+                }
                 let hello = hello.encode_moved(None, around.core.places().move_count);
                 self.outgoing.borrow_mut().append(key, &hello);
             }

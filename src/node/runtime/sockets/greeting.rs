@@ -110,7 +110,7 @@ impl Network {
             return;
         }
         self.note_checksums(key, hello);
-        if hello.kind == HelloKind::Peer && hello.sender == me.incarnation {
+        if handshake::asks_who_answers(hello, &me) {
             return self.answer_probe(key, hello, around);
         }
         let judged = handshake::judge_arrival(hello, &me, &self.links.wanted());
@@ -174,10 +174,10 @@ impl Network {
         }
     }
 
-    /// Tells a process with this node's data directory who answers here. Mostly it is this very process.
+    /// Tells a probe who answers here. Mostly it comes from this very process.
     fn answer_probe<C: Core>(&mut self, key: Key, hello: &Hello, around: &mut Surroundings<'_, C>) {
         let me = around.core.identity();
-        if hello.life != me.life {
+        if hello.sender == me.incarnation && hello.life != me.life {
             let (from, reason) = (
                 self.remote(key),
                 "it has a copy of the data directory of this node",

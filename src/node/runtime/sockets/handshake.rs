@@ -2,7 +2,6 @@
 //!
 //! The functions are pure. They depend on the hello, the identity of this core and the peers that the shard wants.
 
-use super::probes::is_probe;
 use crate::runtime::driven::{Identity, PeerHello};
 use margay_engine::shard::{PeerAddress, PeerId};
 use margay_types::{ClusterId, Rules, ShardId};
@@ -50,17 +49,19 @@ fn peer_hello(hello: &Hello) -> PeerHello {
 
 /// The hello by which we dial `wanted`.
 pub(crate) fn dialing_hello(me: &Identity, wanted: &PeerAddress) -> Hello {
-    // Only the first shard of a given-up node takes the table of nodes.
-    let is_given_up = is_probe(wanted.peer) && wanted.incarnation != me.incarnation;
     Hello {
         receiver: wanted.incarnation,
-        to_shard: if is_given_up {
-            ShardId::FIRST
-        } else {
-            wanted.peer.shard
-        },
+        to_shard: wanted.peer.shard,
         ..own_hello(me, HelloKind::Peer)
     }
+}
+
+/// Does a hello only ask who answers here? It comes from this node, from a copy of it, or from a peer that two
+/// processes dial in its name.
+pub(crate) fn asks_who_answers(hello: &Hello, me: &Identity) -> bool {
+    let is_of_peer = (hello.cluster, hello.receiver, hello.to_shard)
+        == (me.cluster, me.incarnation, ShardId::ANY);
+    hello.kind == HelloKind::Peer && (hello.sender == me.incarnation || is_of_peer)
 }
 
 /// The other core of this node that a hello asks for.

@@ -5,6 +5,7 @@
 //!                           ├─ another life of the node ─> this process ends
 //!                           └─ silence ─────────────────> again later: the port may be forwarded
 //!   a given-up node ─────────── it answers ──────────────> it gets the table of nodes, and ends
+//!   a contested node ────────── it answers ──────────────> the shard keeps that process, and refuses the other
 //! ```
 //!
 //! A probe is a link whose shard is [`ShardId::ANY`]. It is dialed like any other, and never comes up. A core dials no
@@ -60,6 +61,11 @@ impl Probes {
         }
     }
 
+    /// Is this the probe of a given-up node?
+    pub(super) fn is_given_up(&self, probed: &PeerAddress) -> bool {
+        self.places.given_up.contains(probed)
+    }
+
     /// An address needs no more probes.
     pub(super) fn settle(&mut self, probed: PeerAddress) {
         self.settled.push(probed);
@@ -74,7 +80,12 @@ impl Probes {
     ) -> Vec<PeerAddress> {
         self.places = places;
         self.next_look_ns = self.next_look_ns.max(now_ns + nanoseconds(PLACES_PERIOD));
-        let Places { own, given_up, .. } = &self.places;
+        let Places {
+            own,
+            given_up,
+            contested,
+            ..
+        } = &self.places;
         self.settled
             .retain(|it| own.as_ref() == Some(it) || given_up.contains(it));
         let Some(own) = own else {
@@ -89,6 +100,11 @@ impl Probes {
             false => &[],
         };
         let probed = probed.iter().filter(|it| !self.settled.contains(it));
-        self.peers.iter().chain(probed).cloned().collect()
+        self.peers
+            .iter()
+            .chain(probed)
+            .chain(contested)
+            .cloned()
+            .collect()
     }
 }

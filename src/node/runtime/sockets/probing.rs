@@ -40,7 +40,10 @@ impl Network {
                     "it has a copy of the data directory of node {node}, which runs at its own address, {address}"
                 ));
             }
-            (false, true) => return self.introduce(key, around),
+            (false, true) if self.probes.is_given_up(&probed) => {
+                return self.introduce(key, around);
+            }
+            (false, true) => around.core.on_probed(probed.incarnation, hello.life),
             (true, true) | (false, false) => self.probes.settle(probed),
             (true, false) => {}
         }

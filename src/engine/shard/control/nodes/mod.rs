@@ -40,7 +40,7 @@ use std::path::Path;
 
 pub(crate) use dialing::on_membership;
 pub(crate) use leaving::{Leaving, on_node_empty};
-pub(crate) use moves::{is_doubtful_end, places};
+pub(crate) use moves::{places, recovered_copy};
 pub(crate) use replacement::{Joining, change_place};
 pub(crate) use requests::change_nodes;
 

@@ -8,6 +8,7 @@ use crate::shard::control::{NOT_READY, SystemGroup};
 use crate::shard::links::address::{PeerAddress, PeerId, Places};
 use crate::shard::links::seams::Seams;
 use crate::shard::repair::Repairs;
+use crate::shard::twins::Twins;
 use crate::storage::Disk;
 use margay_types::{NodeId, Rules, ShardId};
 use margay_wire::admin::{MoveCounts, MovesConfirm, NodeEnd, NodeRow, NodeTable};
@@ -16,21 +17,30 @@ use margay_wire::refusal::Refusal;
 /// Long enough for a reboot of the node that was heard: ten minutes.
 const HEARD_LATELY_TICKS: u64 = 60_000;
 
-/// The places of this shard, with the peers that it has found to be moved away.
-pub(crate) fn places<S: Seams>(context: &ShardContext<S>, moved_away: Vec<PeerId>) -> Places {
+/// Long enough for all nodes that run to connect to one that starts: two seconds.
+const STARTING_TICKS: u64 = 200;
+
+/// The places of this shard, with what it knows of twins.
+pub(crate) fn places<S: Seams>(context: &ShardContext<S>, twins: &Twins) -> Places {
     let (nodes, own) = (&context.nodes, context.facts.incarnation);
     let given_up = nodes
         .given_up
         .iter()
         .filter(|_| context.facts.shard == ShardId::FIRST);
+    // An older node would take the probe for a peer, and end its connection to this one.
+    let contested = twins
+        .contested(context)
+        .into_iter()
+        .filter(|_| context.rules() >= Rules::TRUST);
+    let contested = contested.filter_map(|node| nodes.row_numbered(node));
+    let mut keys = 1..;
+    let mut keyed = |row: &NodeRow| greeted(keys.next().unwrap_or_default(), row);
     Places {
         own: nodes.row_of(own).map(|row| greeted(0, row)),
         move_count: nodes.own_moves,
-        given_up: (1..)
-            .zip(given_up)
-            .map(|(key, row)| greeted(key, row))
-            .collect(),
-        moved_away,
+        given_up: given_up.map(&mut keyed).collect(),
+        contested: contested.map(&mut keyed).collect(),
+        moved_away: twins.displaced(context),
     }
 }
 
@@ -126,16 +136,44 @@ impl<D: Disk> NodeCopy<D> {
     }
 }
 
-/// Does this table end the node, and keep another that the node has heard lately? That one would have said so itself,
-/// so the table may come from its copy.
-pub(crate) fn is_doubtful_end<S: Seams>(context: &ShardContext<S>, table: &NodeTable) -> bool {
-    let since_tick = context.alarms.tick().saturating_sub(HEARD_LATELY_TICKS);
-    let is_heard = |kept: &NodeRow| {
-        let known = context.nodes.row_of(kept.incarnation);
-        known.is_some_and(|it| context.peers.was_connected_since(it.node, since_tick))
+/// The node of which a copy was recovered, if this table comes from that. Such a table would end the real nodes.
+///
+/// The node that a recovery keeps has the new history, so it would have told this one, if the two were connected.
+pub(crate) fn recovered_copy<S: Seams>(
+    context: &ShardContext<S>,
+    table: &NodeTable,
+) -> Option<NodeId> {
+    let (tick, nodes) = (context.alarms.tick(), &context.nodes);
+    let since_tick = tick.saturating_sub(HEARD_LATELY_TICKS);
+    let is_heard = |it: &&NodeRow| {
+        it.node != context.node
+            && (tick < STARTING_TICKS || context.peers.was_connected_since(it.node, since_tick))
     };
-    let is_member = table
-        .members()
-        .any(|it| it.incarnation == context.facts.incarnation);
-    !is_member && table.members().any(is_heard)
+    let is_kept = |row: &&NodeRow| table.members().any(|it| it.incarnation == row.incarnation);
+    let unknown = table
+        .revision
+        .history
+        .recoveries_since(nodes.revision.history.number())?;
+    let keeper = unknown
+        .first()
+        .and_then(|it| nodes.row_numbered(it.ballot.keeper()));
+    let original = match keeper {
+        // This may be an older disk of the keeper. Then it hears none of the nodes that were given up.
+        Some(own) if own.node == context.node => nodes
+            .rows
+            .iter()
+            .filter(is_heard)
+            .any(|it| !is_kept(&it))
+            .then_some(own),
+        Some(keeper) => Some(keeper).filter(is_heard),
+        // Any node that is kept may be the keeper. One that is kept itself loses little by believing.
+        None if nodes
+            .row_numbered(context.node)
+            .is_some_and(|it| is_kept(&it)) =>
+        {
+            None
+        }
+        None => nodes.rows.iter().filter(is_kept).find(is_heard),
+    };
+    original.map(|it| it.node)
 }

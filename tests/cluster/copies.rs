@@ -1,6 +1,7 @@
 //! Copies of data directories: for a rehearsal, and to move a node.
 
 use crate::harness::{Cluster, Node, copy_data, demand_printed, node_on};
+use margay_types::GroupId;
 
 /// A node on a copy of the directory of one that is stopped, at another address.
 fn copy_of(node: &Node) -> Node {
@@ -67,4 +68,41 @@ fn a_move_names_the_node_that_would_still_form_a_quorum_with_the_old_directory()
     );
     cluster.nodes[2].start();
     cluster.succeeds(&words);
+}
+
+/// The copy is older than a keyspace, of which each node has the only replica of one group.
+#[test]
+fn a_move_does_not_shut_out_the_only_copy_of_a_group() {
+    let mut cluster = Cluster::with_groups(1);
+    let number = cluster.nodes[0].number().to_string();
+    cluster.nodes[0].stop();
+    let mut moved = copy_of(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "alone",
+        "--machine",
+        "map",
+        "--groups",
+        "3",
+        "--replicas",
+        "1",
+    ]);
+    cluster.nodes[0].stop();
+    moved.start();
+    for options in [&["--dry-run"][..], &[]] {
+        let refused =
+            cluster.operator(&[&["node", "move", &number, &moved.address()], options].concat());
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert!(
+            said.contains("M372") && said.contains("of keyspace alone"),
+            "{refused:?}"
+        );
+    }
+    moved.kill();
+    cluster.nodes[0].start();
+    let leaders = [2, 3, 4].map(|it| cluster.leader(GroupId::new(it)));
+    assert!(leaders.contains(&0), "{leaders:?}");
 }

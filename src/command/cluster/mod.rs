@@ -47,7 +47,7 @@ pub(crate) use machine_offers::MachineOffers;
 pub(crate) use map::read_map;
 pub(crate) use named_node::{NamedNode, demand_one_machine, node_at, node_name, node_names};
 pub(crate) use operator_failure::{Named, operator_failure};
-pub(crate) use outage::{LossPolicy, Outage, outage};
+pub(crate) use outage::{LossPolicy, Outage, lost_with_original, outage};
 pub(crate) use overview::{NodeOverview, Overview, UNTOLD, leader_cell, member_word};
 pub use page::describe_cluster;
 pub(crate) use parallel::at_once;

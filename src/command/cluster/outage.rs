@@ -1,5 +1,5 @@
 //! What a failure would do: given the nodes that are taken away, which groups stop, and which may lose acknowledged
-//! writes. `health`, `stop-check`, `remove` and `replace` all ask here.
+//! writes. `health`, `stop-check`, `remove`, `replace` and `move` all ask here.
 //!
 //! ```text
 //!   intact   the voter's node answers, and its replica has forgotten nothing and is not damaged
@@ -17,7 +17,7 @@ use margay_engine::codes::{Code, Failure};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::NodeState;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most groups of one keyspace that a refusal names. The others are counted.
 const GROUPS_NAMED_MAX: usize = 16;
@@ -72,6 +72,38 @@ pub(crate) fn outage(
         outages.max_by_key(|it| (it.may_lose_writes, it.needs_recovery))
     };
     groups.iter().filter_map(of_group).collect()
+}
+
+/// The groups that may lose acknowledged writes if the directory that answers as this node is a copy, and its original
+/// never returns: the copy lacks their replica, or has an older one.
+pub(crate) fn lost_with_original<'a>(
+    survey: &Survey,
+    groups: &[GroupOverview<'a>],
+    node: NodeId,
+) -> Vec<(GroupId, &'a str)> {
+    let outages = outage(survey, groups, &[node], |_, _| true).into_iter();
+    let needing: BTreeSet<GroupId> = outages
+        .filter(|it| it.may_lose_writes)
+        .map(|it| it.group)
+        .collect();
+    // A restart turns the first code into the second.
+    let codes = [Code::OlderDiskInUse, Code::CommandsMayBeLost].map(Code::number);
+    let reasons = survey.status(node).into_iter().flat_map(|it| &it.health);
+    let older: BTreeSet<GroupId> = reasons
+        .filter(|it| codes.contains(&it.code))
+        .filter_map(|it| it.group)
+        .collect();
+    let is_at_risk = |group: &&GroupOverview<'a>| {
+        let has_replica = group
+            .voters()
+            .any(|it| it.node == node && is_intact(survey, group.group, it));
+        older.contains(&group.group) || needing.contains(&group.group) && !has_replica
+    };
+    groups
+        .iter()
+        .filter(is_at_risk)
+        .map(|it| (it.group, it.keyspace))
+        .collect()
 }
 
 /// Does the node of a member answer, with a replica that may vote?

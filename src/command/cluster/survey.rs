@@ -163,6 +163,22 @@ impl Survey {
         self.table = (!tables.is_empty()).then(|| newest_table(&tables));
     }
 
+    /// Takes what answers at an address for this node, which the map may still have elsewhere.
+    ///
+    /// # Errors
+    /// Why nothing answers there.
+    pub(crate) fn see_at(
+        &mut self,
+        node: NodeId,
+        address: &str,
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
+        let status = all_pages(address, deadline)
+            .map_err(|error| operator_failure(error, Named::Plainly))?;
+        self.seen.insert(node, Seen::Up(Box::new(status)));
+        Ok(())
+    }
+
     /// The nodes of the table that are not gone.
     pub(crate) fn rows(&self) -> impl Iterator<Item = &NodeRow> {
         self.table.iter().flat_map(NodeTable::members)

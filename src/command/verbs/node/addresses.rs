@@ -8,7 +8,7 @@
 //! Then `move_counts` shuts out the directories that the nodes were copied from.
 
 use super::change::{self, demand_original, find, info_of};
-use super::move_counts::confirm;
+use super::move_counts::{confirm, demand_no_loss};
 use crate::cluster::node_tables::{fetch_table, node_refused, row_name};
 use crate::cluster::{
     LossPolicy, Named, NamedNode, at_once, demand_named, demand_one_machine, operator_failure,
@@ -43,7 +43,7 @@ pub(super) struct Move {
     /// Only show what would be done
     #[arg(long)]
     dry_run: bool,
-    /// Shut out the old directory even if the moved one is known to be older
+    /// Shut out the old directory even if it may have the only copy of some writes
     #[arg(long)]
     lose_writes: bool,
 }
@@ -100,6 +100,22 @@ impl Move {
         }
     }
 
+    /// Refuses before anything changes, if a loss can be seen by then. `confirm` looks again when the nodes have met.
+    fn preview_losses(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        endpoints: &[String],
+        found: &[Found],
+    ) -> Result<(), Failure> {
+        let is_judged = |(row, address): &&Found| match self.dry_run {
+            true => row.address != *address || row.move_count > 0,
+            false => row.address != *address && !self.lose_writes,
+        };
+        let copies: Vec<Found> = found.iter().filter(is_judged).cloned().collect();
+        demand_no_loss(self.policy(console), globals, endpoints, &copies)
+    }
+
     fn move_one(
         &self,
         console: &Console,
@@ -134,6 +150,7 @@ impl Move {
                 .remedy("if its data is lost: margay node replace"));
         }
         let found = (row, address);
+        self.preview_losses(console, globals, &endpoints, std::slice::from_ref(&found))?;
         let moved = NodeChange::Move(addresses(std::slice::from_ref(&found)));
         let changed = change::ask(&endpoints, globals, moved, self.dry_run)?;
         if !self.dry_run {
@@ -168,6 +185,7 @@ impl Move {
         }
         // An earlier run may have given one a free address, and told only some nodes.
         unlisted.retain(|(row, address)| row.address != *address || row.move_count > 0);
+        self.preview_losses(console, globals, &all, &found)?;
         if self.dry_run {
             return Ok(found);
         }

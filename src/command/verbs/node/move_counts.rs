@@ -4,7 +4,8 @@
 
 use super::change::info_of;
 use crate::cluster::{
-    GroupOverview, LossPolicy, Named, Survey, at_once, node_names, operator_failure, retry,
+    GroupOverview, LossPolicy, Named, Survey, at_once, lost_with_original, node_names,
+    operator_failure, retry,
 };
 use crate::terminal::{Globals, counted};
 use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster};
@@ -35,18 +36,19 @@ pub(super) fn confirm(
         .iter()
         .filter_map(|(row, _)| table.row_of(row.incarnation));
     let moved: Vec<&NodeRow> = rows.filter(|it| it.move_count > 0).collect();
-    for (row, at_risk) in moved
+    let copies: Vec<(NodeRow, String)> = moved
         .iter()
-        .zip(at_once(&moved, |row| groups_on_older_disk(row)))
-    {
-        let groups = at_risk
-            .iter()
-            .map(|(group, keyspace)| (*group, keyspace.as_str()));
-        policy.judge(&format!("the old directory of node {}", row.node), groups).map_err(|it| {
-let done = "the cluster has the new address, where an older copy runs; the old directory is not shut out";
-it.with("done", done).remedy("to go back: stop the copy, start the old directory, and move the node there")
-})?;
-    }
+        .map(|it| ((*it).clone(), it.address.clone()))
+        .collect();
+    at_once(&moved, |row| await_proof(&row.address));
+    let addresses: Vec<String> = moved.iter().map(|it| it.address.clone()).collect();
+    demand_no_loss(policy, globals, &addresses, &copies).map_err(|it| {
+        it.with(
+            "done",
+            "the cluster has the new address; the old directory is not shut out",
+        )
+        .remedy("to go back: stop the copy, start the old directory, and move the node there")
+    })?;
     let own = at_once(&moved, |row| confirm_own(globals, row)).into_iter();
     let Some(confirmed) = own.collect::<Result<Option<Vec<_>>, _>>()? else {
         policy
@@ -74,33 +76,47 @@ it.with("done", done).remedy("to go back: stop the copy, start the old directory
     }
 }
 
-/// The groups that cannot do without the replicas of a moved directory that has proven to be older than its node. It
-/// learns that as soon as it meets the others.
-fn groups_on_older_disk(row: &NodeRow) -> Vec<(GroupId, String)> {
-    let deadline = Deadline::after(TELLING_TIME);
-    let status = |from_group| {
-        ask(
-            &row.address,
-            &StatusRequest {
-                from_group,
-                groups_max: 1,
-            },
-            Deadline::after(TELLING_TIME),
+/// Checks that no group needs the directory that one of these nodes was copied from.
+///
+/// # Errors
+/// Lists the groups that do.
+pub(super) fn demand_no_loss(
+    policy: LossPolicy<'_>,
+    globals: &Globals,
+    endpoints: &[String],
+    copies: &[(NodeRow, String)],
+) -> Result<(), Failure> {
+    if copies.is_empty() {
+        return Ok(());
+    }
+    let mut survey = Survey::of(endpoints, Deadline::after(globals.timeout()))?;
+    for (row, address) in copies {
+        survey.see_at(row.node, address, Deadline::after(globals.timeout()))?;
+    }
+    let groups = GroupOverview::all(&survey);
+    copies.iter().try_for_each(|(row, _)| {
+        let at_risk = lost_with_original(&survey, &groups, row.node);
+        policy.judge(
+            &format!("the old directory of node {}", row.node),
+            at_risk.into_iter(),
         )
-        .ok()
+    })
+}
+
+/// A copy learns that it is older than its node as soon as it meets the others.
+fn await_proof(address: &str) {
+    let asked = StatusRequest {
+        from_group: GroupId::SYSTEM,
+        groups_max: 1,
     };
-    let is_led =
-        || status(GroupId::SYSTEM).is_some_and(|it| it.groups.iter().any(|it| it.leader.is_some()));
-    retry(deadline, PAUSE, is_led, |is_led| !is_led);
+    let is_led = || {
+        let status = ask(address, &asked, Deadline::after(TELLING_TIME));
+        status.is_ok_and(|it| it.groups.iter().any(|it| it.leader.is_some()))
+    };
+    retry(Deadline::after(TELLING_TIME), PAUSE, is_led, |is_led| {
+        !is_led
+    });
     std::thread::sleep(PROOF_TIME);
-    let reasons = status(GroupId::SYSTEM).into_iter().flat_map(|it| it.health);
-    let groups = reasons
-        .filter(|it| it.code == Code::OlderDiskInUse.number())
-        .filter_map(|it| it.group);
-    let keyspace = |group| Some(status(group)?.groups.pop()?.keyspace);
-    groups
-        .map(|group| (group, keyspace(group).unwrap_or_default()))
-        .collect()
 }
 
 /// `None` if the node cannot count moves.

@@ -444,3 +444,22 @@ fn a_group_without_any_replica_starts_again_empty_on_another_node() {
     await_aside(&mut world, lost);
     assert_eq!(leader_of(&mut world, GROUP), Some(new));
 }
+
+/// The group may be in the entries that the replica of group 0 there still lacks.
+#[test]
+fn a_node_whose_group_0_is_behind_does_not_call_a_lost_group_unknown() {
+    let mut world = formed(3, 0);
+    world.steps(100);
+    let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();
+    let behind = (leader + 1) % 3;
+    world.isolate(behind);
+    world.steps(200);
+    let asked = RecoveryRestart(run(&world, 5), GROUP);
+    let [current, behind] = [leader, behind].map(|place| {
+        let mut operator = Client::operate(&mut world, place, 70);
+        let request = operator.send_admin(&mut world, &asked);
+        operator.wait(&mut world, request)
+    });
+    assert!(matches!(current, Told::Refused(Refusal::UnknownGroup)));
+    assert!(matches!(behind, Told::Refused(Refusal::NotReady { .. })));
+}

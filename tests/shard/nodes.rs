@@ -271,6 +271,26 @@ fn a_draining_node_wins_only_an_election_that_no_other_can() {
     demand_served(&mut world);
 }
 
+/// The others reach only the draining node, so the lead always returns to it.
+#[test]
+fn a_draining_node_that_no_other_can_follow_hands_over_ever_more_rarely() {
+    let mut world = formed(5, 0);
+    world.steps(100);
+    let hub = leader_of(&mut world, GroupId::SYSTEM).unwrap();
+    for place in (0..5).filter(|it| *it != hub) {
+        world.isolate(place);
+    }
+    world.cuts.retain(|(a, b)| *a != hub && *b != hub);
+    world.steps(300);
+    assert_eq!(leader_of(&mut world, GroupId::SYSTEM), Some(hub));
+    let term = |world: &mut World| group(world, hub, GroupId::SYSTEM).unwrap().term.number();
+    let (before, node) = (term(&mut world), world.nodes[hub].incarnation);
+    change(&mut world, NodeChange::Drain(node)).unwrap();
+    world.steps(1_500);
+    let terms = term(&mut world) - before;
+    assert!((1..=10).contains(&terms), "{terms} terms in 15 s");
+}
+
 /// Three nodes, and a keyspace that would take them all. Whichever comes second must see the first.
 #[test]
 fn a_leave_and_a_creation_at_once_put_no_group_on_the_leaving_node() {

@@ -120,6 +120,12 @@ pub(crate) fn refused(refusal: &ChangeRefusal, map: Option<&Map>) -> Failure {
                 .to_owned(),
         ),
         Why::LastNode => ("no other node would remain".to_owned(), nodes()),
+        Why::NotCancellable(cause @ (Cause::Join(node) | Cause::Replace(node))) => (
+            format!("{cause} cannot be taken back: it ends when the new node has its replicas"),
+            format!(
+                "if that node is lost: margay node remove {node}, or margay node replace {node} ADDRESS"
+            ),
+        ),
         Why::NotCancellable(cause) => (
             format!("{cause} is no order: it follows from the nodes, and ends by itself"),
             changes(),

@@ -218,10 +218,18 @@ pub(super) fn demand_no_loss(
     let mut outages = outage(&survey, &GroupOverview::all(&survey), &[node], |_, _| true);
     outages.retain(|it| it.needs_recovery);
     let at_risk = outages.iter().filter(|it| it.may_lose_writes);
-    policy.judge(
-        &node_name(&survey.map, node),
-        at_risk.map(|it| (it.group, it.keyspace.as_str())),
-    )?;
+    policy
+        .judge(
+            &node_name(&survey.map, node),
+            at_risk.map(|it| (it.group, it.keyspace.as_str())),
+        )
+        .map_err(|it| match survey.is_heard(node) {
+            true => it.with(
+                "but",
+                "other nodes hear it: it runs, or has failed only just now",
+            ),
+            false => it,
+        })?;
     Ok(outages)
 }
 

@@ -23,6 +23,9 @@ const GROUPS_AT_ONCE_MAX: usize = 16;
 /// How long a group may wait for the birth of its new replica before it makes room for the next.
 const BIRTH_TIME: Duration = Duration::from_mins(1);
 
+/// The same for group 0, whose replica waits behind no other.
+const SYSTEM_BIRTH_TIME: Duration = Duration::from_secs(20);
+
 /// Most groups in trouble that are named with their reason. The others are only counted.
 const TROUBLES_NAMED_MAX: usize = 8;
 
@@ -211,7 +214,12 @@ impl<'a> Refill<'a> {
                 let failure = failure.with("reason", "the time was over before its turn");
                 return Err(Unanswered::Failed(failure));
             }
-            self.place(group).replace(*old, patience, tell)
+            let birth = match group {
+                GroupId::SYSTEM => self.globals.timeout.unwrap_or(SYSTEM_BIRTH_TIME),
+                _ => patience.birth,
+            };
+            self.place(group)
+                .replace(*old, Patience { birth, ..patience }, tell)
         };
         let (all, mut done) = (counted(self.left.len(), "group"), 0);
         let mut failed = BTreeMap::new();

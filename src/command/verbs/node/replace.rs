@@ -15,8 +15,8 @@ use super::refill::Refill;
 use crate::cluster::changes::{self, Pace};
 use crate::cluster::node_tables::{fetch_table, node_refused};
 use crate::cluster::{
-    LossPolicy, Named, NamedNode, demand_one_machine, node_at, operator_failure, read_map, retry,
-    with_members,
+    LossPolicy, Named, NamedNode, Survey, demand_one_machine, node_at, operator_failure, read_map,
+    retry, with_members,
 };
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
@@ -25,7 +25,7 @@ use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::Index;
 use margay_wire::admin::{
-    Cause, Formation, Map, MapNode, NodeInfo, NodeInfoRequest, NodeRefusal, NodeReplace,
+    Cause, Change, Formation, Map, MapNode, NodeInfo, NodeInfoRequest, NodeRefusal, NodeReplace,
     NodeReplaced, NodeTable,
 };
 use serde::Serialize;
@@ -88,6 +88,9 @@ impl Replace {
         }
         // The old node may only be away, and have what these groups need.
         let is_member = map.node(old.node).is_some() && old.incarnation != new.incarnation;
+        if is_member && self.pace.dry_run {
+            self.demand_unheard(globals, old)?;
+        }
         if is_member {
             let is_accepted = self.lose_writes;
             demand_no_loss(
@@ -114,7 +117,9 @@ impl Replace {
             refill = Refill::plan(globals, &read_map(globals)?, old.node, &address)?;
         }
         if is_waited_for {
-            refill.run(console)?;
+            refill
+                .run(console)
+                .map_err(|it| with_obstacle(globals, old, it))?;
         }
         refill.demand_no_trouble(self.pace.dry_run)?;
         let report = Report {
@@ -187,6 +192,20 @@ impl Replace {
             .remedy(format!("margay node move {} {}", old.node, self.new)))
     }
 
+    /// Checks for a preview what the cluster checks for the change: the old node may be silent only to this host.
+    fn demand_unheard(&self, globals: &Globals, old: &MapNode) -> Result<(), Failure> {
+        let look = || {
+            Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))
+                .map(|it| it.is_heard(old.node))
+        };
+        match retry(Deadline::after(globals.timeout()), LOOK, look, |it| {
+            matches!(it, Ok(true))
+        })? {
+            true => Err(self.refused(old, &NodeReplaced::Connected)),
+            false => Ok(()),
+        }
+    }
+
     /// Gives the new node its place in the cluster.
     fn change(&self, globals: &Globals, old: &MapNode, new: &NodeInfo) -> Result<(), Failure> {
         // An address that leads to the node stays, however the new one is spelled.
@@ -221,13 +240,18 @@ impl Replace {
             return Err(self.refused(old, &replaced));
         };
         let join = NodeReplace::Join(welcome);
-        let joined = ask_cluster(&[address], &join, Deadline::after(globals.timeout()))
-            .map_err(|error| operator_failure(error, Named::Plainly))?;
-        if joined == NodeReplaced::Joined {
-            Ok(())
-        } else {
-            Err(self.refused(old, &joined))
-        }
+        let joined = ask_cluster(&[address], &join, Deadline::after(globals.timeout()));
+        let failure = match joined {
+            Ok(NodeReplaced::Joined) => return Ok(()),
+            Ok(answer) => self.refused(old, &answer),
+            Err(error) => operator_failure(error, Named::Plainly),
+        };
+        Err(failure
+            .with(
+                "done",
+                format!("the old directory of node {} is given up", old.node),
+            )
+            .remedy("repeat this command, with this node or another blank one"))
     }
 
     fn refused(&self, old: &MapNode, answer: &NodeReplaced) -> Failure {
@@ -248,6 +272,18 @@ impl Replace {
                 .because("the nodes of the cluster changed meanwhile")
                 .remedy("repeat this command"),
         }
+    }
+}
+
+/// Adds what the cluster says that the replacement waits for.
+fn with_obstacle(globals: &Globals, old: &MapNode, failure: Failure) -> Failure {
+    let changes = changes::list(globals).unwrap_or_default();
+    let replacement = changes
+        .iter()
+        .find(|it| it.cause == Cause::Replace(old.node));
+    match replacement.and_then(Change::stuck_text) {
+        Some(text) => failure.with("stuck", text),
+        None => failure,
     }
 }
 

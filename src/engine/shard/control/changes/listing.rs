@@ -35,14 +35,24 @@ pub(super) fn changes(mirror: &Mirror, layout: &Layout, steps: &StepQueue) -> Ve
             count(cause, placement.group, obstacle);
         }
     }
-    let mut last_steps = Vec::new();
+    let (mut first_steps, mut last_steps) = (Vec::new(), Vec::new());
     for (cause, node) in system_causes(mirror, layout, steps) {
         let down = node.filter(|it| !layout.answers(*it)).map(Obstacle::Down);
         let obstacle = down.or_else(|| steps.obstacle(GroupId::SYSTEM).cloned());
         if obstacle.is_none() && matches!(cause, Cause::Leave(_)) {
             last_steps.push(cause.clone());
         }
+        if node.is_some_and(|it| layout.state(it) == Some(NodeState::Joining)) {
+            first_steps.extend(obstacle.clone().map(|it| (cause.clone(), it)));
+        }
         count(cause, GroupId::SYSTEM, obstacle);
+    }
+    // A successor gets group 0 first, so all other groups are stuck while that one is.
+    for (cause, obstacle) in first_steps {
+        all.entry(cause).and_modify(|it| {
+            it.stuck_count = it.left_count;
+            it.stuck = Some((GroupId::SYSTEM, obstacle));
+        });
     }
     // A node leaves group 0 last, so that group is stuck while all others are.
     for cause in last_steps {
@@ -107,10 +117,16 @@ pub(super) fn lacks_voter(mirror: &Mirror, placement: &Placement) -> bool {
     mirror.is_confirmed(placement) && voters.count() < wanted.counts.0.min(before).into()
 }
 
+/// Such a node can still be wanted: a successor that was removed, while no other node can take its replica.
+fn is_gone(layout: &Layout, node: NodeId) -> bool {
+    layout.state(node) == Some(NodeState::Gone)
+}
+
 /// The changes that a group has not finished.
 fn causes(mirror: &Mirror, layout: &Layout, placement: &Placement) -> Vec<Cause> {
     let wanted = &placement.wanted;
-    let mut causes: Vec<Cause> = wanted.renew.iter().copied().map(Cause::Replace).collect();
+    let renewed = wanted.renew.iter().filter(|it| !is_gone(layout, **it));
+    let mut causes: Vec<Cause> = renewed.copied().map(Cause::Replace).collect();
     causes.extend(wanted.undo.iter().map(|(cause, ..)| cause.clone()));
     for node in wanted.members.nodes().chain(placement.actual.nodes()) {
         let is_dead = layout.liveness(node) == Liveness::Dead;
@@ -170,16 +186,19 @@ fn obstacle(
     if !mirror.is_confirmed(placement) {
         return None;
     }
-    step_obstacle(layout, placement).or_else(|| {
-        let lacks_node = if let Cause::Leave(node) | Cause::Remove(node) = cause {
-            of_group(placement, layout).has(*node)
-        } else {
-            let is_short = |next: &Members| is_short(next, placement.wanted.counts);
-            *cause == Cause::Refill
-                && !placement.wanted.is_open
-                && of_group(placement, layout) == placement.wanted.members
-                && is_short(&placement.wanted.members)
-        };
-        lacks_node.then_some(Obstacle::NoNode)
-    })
+    let obstacle = step_obstacle(layout, placement);
+    obstacle
+        .filter(|it| !matches!(it, Obstacle::Down(node) if is_gone(layout, *node)))
+        .or_else(|| {
+            let lacks_node = if let Cause::Leave(node) | Cause::Remove(node) = cause {
+                of_group(placement, layout).has(*node)
+            } else {
+                let is_short = |next: &Members| is_short(next, placement.wanted.counts);
+                *cause == Cause::Refill
+                    && !placement.wanted.is_open
+                    && of_group(placement, layout) == placement.wanted.members
+                    && is_short(&placement.wanted.members)
+            };
+            lacks_node.then_some(Obstacle::NoNode)
+        })
 }

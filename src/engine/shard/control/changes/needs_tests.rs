@@ -2,7 +2,7 @@ use super::super::listing::changes;
 use super::super::samples::{Sample, members, nodes};
 use super::*;
 use margay_types::Index;
-use margay_wire::admin::Obstacle;
+use margay_wire::admin::{NodeEnd, Obstacle};
 
 /// The changes, each with the obstacle that it names.
 fn listed(sample: &Sample) -> Vec<(String, Option<Obstacle>)> {
@@ -209,4 +209,40 @@ fn a_leave_is_stuck_as_a_whole_when_only_group_0_could_go_on() {
     let (mirror, layout) = sample.seen();
     let leave = &changes(&mirror, &layout, &StepQueue::default())[0];
     assert_eq!((leave.left_count, leave.stuck_count), (2, 2));
+}
+
+#[test]
+fn a_replacement_is_stuck_as_a_whole_while_its_successor_cannot_get_group_0() {
+    let mut sample = Sample::new(3, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    let mut lost = sample.rows[2].clone();
+    lost.end_as(NodeEnd::Replaced);
+    sample.rows.insert(2, lost);
+    sample.rows[3].state = NodeState::Joining;
+    sample
+        .placements
+        .iter_mut()
+        .for_each(|it| it.wanted.renew = nodes(&[3]));
+    let (mirror, layout) = sample.seen();
+    let steps = StepQueue::stuck_at(GroupId::SYSTEM, Obstacle::NoQuorum);
+    let replace = &changes(&mirror, &layout, &steps)[0];
+    assert_eq!((replace.left_count, replace.stuck_count), (2, 2));
+}
+
+#[test]
+fn a_removed_successor_is_waited_for_by_no_change() {
+    let mut sample = Sample::new(3, 1);
+    sample.add(&nodes(&[1, 2, 3]));
+    sample.rows[2].end_as(NodeEnd::Removed);
+    sample.placements.last_mut().unwrap().wanted.renew = nodes(&[3]);
+    let (mirror, layout) = sample.seen();
+    let changes = changes(&mirror, &layout, &StepQueue::default());
+    let found: Vec<_> = changes
+        .into_iter()
+        .map(|it| (it.cause, it.stuck.map(|it| it.1)))
+        .collect();
+    assert_eq!(
+        found,
+        [(Cause::Remove(NodeId::new(3)), Some(Obstacle::NoNode))]
+    );
 }

@@ -116,6 +116,14 @@ fn nodes_of(placement: &Placement) -> Vec<NodeId> {
 }
 
 impl StepQueue {
+    #[cfg(test)]
+    pub(super) fn stuck_at(group: GroupId, obstacle: Obstacle) -> Self {
+        Self {
+            stuck: BTreeMap::from([(group, (0, obstacle))]),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.flights.is_empty() && self.waiting.is_empty()
     }

@@ -1,6 +1,10 @@
 //! Verbs say beforehand what they would stop or lose.
 
-use crate::harness::{Cluster, Node, eventually};
+use crate::harness::{Cluster, Node, PATIENCE, eventually, margay};
+use margay_client::operator::{Deadline, ask_cluster, node_info};
+use margay_wire::admin::{NodeChange, NodeChangeRequest};
+use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
 use std::process::Output;
 
 fn demand_refusal(output: &Output, code: i32, parts: &[&str]) {
@@ -120,4 +124,82 @@ fn a_node_is_replaced_after_a_recovery_for_a_keyspace_that_was_made_since() {
     for node in &mut given_up {
         assert_eq!(node.wait().code(), Some(20), "{}", node.log());
     }
+}
+
+/// Another cluster has taken the node between its admission and its welcome.
+#[test]
+fn a_join_that_cannot_finish_is_removed_while_its_node_runs() {
+    let cluster = Cluster::with_groups(1);
+    let mut taken = cluster.stranger("taken");
+    taken.start();
+    let (address, deadline) = (taken.address(), Deadline::after(PATIENCE));
+    let join = NodeChange::Join {
+        incarnation: node_info(&address, PATIENCE).unwrap().incarnation,
+        address: address.clone(),
+        shards: 1,
+        zone: String::new(),
+    };
+    ask_cluster(
+        &cluster.endpoints(),
+        &NodeChangeRequest::Make(join),
+        deadline,
+    )
+    .unwrap()
+    .unwrap();
+    let formed = margay(&[
+        "-e",
+        &address,
+        "bootstrap",
+        "--name",
+        "other",
+        "--nodes",
+        &address,
+    ])
+    .output()
+    .unwrap();
+    assert!(formed.status.success(), "{formed:?}");
+    cluster.succeeds(&["node", "remove", "4", "--yes"]);
+    cluster.succeeds(&["health", "--wait"]);
+}
+
+/// The connections of this host to a node, also those that have ended within the last minute.
+fn connections_to(node: &Node) -> BTreeSet<String> {
+    let address: SocketAddrV4 = node.address().parse().expect("it is of IPv4");
+    let remote = format!(
+        "{:08X}:{:04X}",
+        u32::from_ne_bytes(address.ip().octets()),
+        address.port()
+    );
+    let table = std::fs::read_to_string("/proc/net/tcp").expect("Linux has it");
+    let other_end = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, one, other, ..] | [_, other, one, ..] if one == remote => Some(other.to_owned()),
+        _ => None,
+    };
+    table.lines().filter_map(other_end).collect()
+}
+
+#[test]
+fn a_recovery_names_its_losses_first_and_opens_no_connection_for_each_group() {
+    let mut cluster = Cluster::with_groups(100);
+    let lost = [1, 2].map(|it| number(&cluster.nodes[it])).join(",");
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+    eventually("the survivor leads nothing", || {
+        let plan = cluster.operator(&["recover", "plan"]);
+        let rows = String::from_utf8_lossy(&plan.stdout)
+            .matches("  2  ")
+            .count();
+        (rows > 100).then_some(()).ok_or(plan)
+    });
+    let before = connections_to(&cluster.nodes[0]);
+    cluster.operator(&["recover", "plan"]);
+    let opened = connections_to(&cluster.nodes[0])
+        .difference(&before)
+        .count();
+    assert!((1..70).contains(&opened), "{opened} connections");
+    let recovered = cluster.operator(&["recover", "apply", "--all", "--lost", &lost, "--yes"]);
+    demand_refusal(
+        &recovered,
+        0,
+        &["M372 writes may be lost with", "groups 1 2 3"],
+    );
 }

@@ -166,6 +166,12 @@ fn of_group(survey: &Survey, group: &GroupOverview<'_>) -> Option<Reason> {
             };
             let missing = names(&mut group.voters().filter(|member| member.told.is_none()));
             let needed = group.quorum();
+            let reached = group
+                .voters()
+                .filter(|it| it.told.is_some() || is_only_heard(survey, it.node));
+            if reached.count() >= needed {
+                return None;
+            }
             let text = format!("needs {needed} of {voters}, has {here}; missing: {missing}");
             (Code::NoQuorum, text)
         }
@@ -226,12 +232,12 @@ fn hangs(survey: &Survey, node: NodeId) -> bool {
 fn of_newcomers(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut waiting: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut reasons = Vec::new();
-    for group in groups.iter().filter(|group| group.leader.is_some()) {
+    for group in groups {
         let is_up = |member: &&MemberOverview<'_>| survey.status(member.node).is_some();
         for member in group.members.iter().filter(is_up) {
             let is_cut_off = member.silent_ms.unwrap_or_default() >= CUT_OFF_MS;
             match member.told {
-                Some(told) if !is_cut_off && has_no_leader(told) => {
+                Some(told) if group.leader.is_some() && !is_cut_off && has_no_leader(told) => {
                     *waiting.entry(member.node).or_default() += 1;
                 }
                 // Without group 0 a node does not know of its other replicas, either.
@@ -305,8 +311,14 @@ fn of_dead_links(
         .flat_map(|(node, it)| it.silent.iter().map(|(_, other)| (*node, *other)));
     let is_well =
         |node| survey.status(node).is_some_and(|it| it.up_ms >= CUT_OFF_MS) && !hangs(survey, node);
+    // A node that has lost its log knows no peers, and has a reason of its own.
+    let has_log = |node| survey.status(node).is_some_and(|it| !it.groups.is_empty());
     let pairs = silent.filter(|(node, other)| {
-        is_well(*other) && !is_told((*node, *other)) && !is_told((*other, *node))
+        is_well(*other)
+            && has_log(*node)
+            && has_log(*other)
+            && !is_told((*node, *other))
+            && !is_told((*other, *node))
     });
     let pairs: BTreeSet<_> = pairs
         .map(|(node, other)| (node.min(other), node.max(other)))
@@ -398,6 +410,11 @@ fn groups_named(groups: &[u32]) -> Option<String> {
         text += &format!(" and {} more", groups.len() - GROUPS_NAMED_MAX);
     }
     Some(text)
+}
+
+/// Does a node run, although this host cannot ask it? Its own reason says so, and what it has is unknown.
+fn is_only_heard(survey: &Survey, node: NodeId) -> bool {
+    survey.status(node).is_none() && survey.is_heard(node)
 }
 
 #[cfg(test)]

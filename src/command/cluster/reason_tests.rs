@@ -231,3 +231,13 @@ fn a_time_is_read_in_the_units_that_matter() {
         assert_eq!(time(milliseconds), text);
     }
 }
+
+#[test]
+fn a_node_without_its_log_is_named_also_while_group_0_has_no_leader() {
+    let follower = up(ONE, vec![group(0, ReplicaRole::Follower, 5, 5)]);
+    let reasons = found(&survey(&[0], follower, up(TWO, Vec::new())));
+    assert_eq!(
+        reasons.iter().map(|it| it.code).collect::<Vec<_>>(),
+        [213, 305]
+    );
+}

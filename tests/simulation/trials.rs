@@ -52,6 +52,8 @@ fn older_disks_are_put_back_under_all_faults() {
     demand_kept(&[Trial::OlderDisk, Trial::Nodes], 2_000, [500_062]);
     // The node was invited to the newest group, and the copy is from before that.
     demand_kept(&[], 5_000, [3_202_106]);
+    // The third member is full for good, so the one that has forgotten never votes again.
+    demand_kept(&[], 5_000, [7_201_665]);
 }
 
 /// Idle sessions cost few writes, and logs give back the segments that the faults made them take.
@@ -73,7 +75,8 @@ fn clusters_are_recovered_under_all_faults() {
     assert!(reports.iter().all(|it| it.recoveries > 0));
     assert!(reports.iter().any(|it| it.forks > 0 && it.drops > 0));
     // One operator reaches only a new replica of a group, which was never filled.
-    demand_kept(&[], 5_000, [3_202_334]);
+    // In the second, group 0 goes on with an empty log, and knows no other group any more.
+    demand_kept(&[], 5_000, [3_202_334, 7_201_956]);
 }
 
 /// The run that counts what grows with a cluster, in a small size.
@@ -117,6 +120,8 @@ fn bits_flip_in_the_network() {
 /// A copy is refused beside its node. After it has acted for the paused node, that one is fenced.
 #[test]
 fn a_twin_harms_nobody() {
+    // What the copy promises is waiting in a socket of the paused node.
+    demand_kept(&[], 5_000, [7_200_294]);
     let reports = demand_kept(&[Trial::Twins], 1_000, 1..=6);
     assert!(reports.iter().any(|it| it.fences > 0));
 }

@@ -338,6 +338,7 @@ async fn finish(rescuer: &mut Rescuer<'_>) -> Result<(), String> {
 /// Drops what is set aside, until each group has one history, and all its replicas are up to date. Returns the groups.
 async fn choose_histories(rescuer: &mut Rescuer<'_>) -> Result<Vec<GroupId>, String> {
     let end_ns = rescuer.terminal.now_ns() + PATIENCE_NS;
+    let mut was_whole = false;
     loop {
         let (decisions, groups) = rescuer.survey().await?;
         let run = Run::new(decisions.cluster(), Ballot::default());
@@ -354,10 +355,12 @@ async fn choose_histories(rescuer: &mut Rescuer<'_>) -> Result<Vec<GroupId>, Str
                 lack = Some(format!("group {group} does not heal: {replicas:?}"));
             }
         }
+        // A node with a new replica of group 0 finds only at its next tick which groups are unknown.
+        let is_confirmed = std::mem::replace(&mut was_whole, lack.is_none());
         match lack {
-            None => return Ok(groups.into_iter().collect()),
+            None if is_confirmed => return Ok(groups.into_iter().collect()),
             Some(lack) if rescuer.terminal.now_ns() >= end_ns => return Err(lack),
-            Some(_) => rescuer.terminal.pause(300 * MS).await,
+            Some(_) | None => rescuer.terminal.pause(300 * MS).await,
         }
     }
 }

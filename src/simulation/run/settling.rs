@@ -9,7 +9,7 @@ use crate::users::history::GroupHistory;
 use crate::users::workload::OwnSession;
 use crate::world::world::World;
 use margay_client::ReadAt;
-use margay_raft::Configuration;
+use margay_raft::{Configuration, Standing};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 use std::collections::BTreeMap;
 
@@ -266,15 +266,23 @@ impl World {
             chart.is_some_and(|chart| (0..self.nodes.len()).all(|place| chart.may_stop(place)));
         // Of the others, some may be broken for good, or have a full log.
         let members = self.places_of(group, Configuration::is_voter);
+        let has_full = members.iter().any(|place| self.is_full_for_good(*place));
         let may_serve = |place: &&Place| {
             let may_stop = chart.is_some_and(|chart| chart.may_stop(**place));
-            !self.limping.contains(place) && !may_stop && !self.is_full_for_good(**place)
+            // One that has forgotten votes again only after the others have committed without it.
+            let stays_fenced = has_full
+                && self
+                    .replica(**place, group)
+                    .is_some_and(|it| it.replica.standing() != Standing::Whole);
+            !self.limping.contains(place)
+                && !may_stop
+                && !self.is_full_for_good(**place)
+                && !stays_fenced
         };
         let is_short = self.agreement.may_keep_entries()
             && members.iter().filter(may_serve).count() <= members.len() / 2;
         // Under the first rules, a leader does not give up its role to a member that has room.
-        let is_led_by_full = self.rulebook.at_last() == Rules::FIRST
-            && members.iter().any(|place| self.is_full_for_good(*place));
+        let is_led_by_full = self.rulebook.at_last() == Rules::FIRST && has_full;
         may_all_stop
             || is_short
             || is_led_by_full

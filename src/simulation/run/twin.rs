@@ -75,12 +75,26 @@ impl World {
         twin.node
             .crash(self.now_ns, &Loss::All(Fate::Lost), &mut self.network);
         twin.node.disk.end();
+        self.drop_unread_bytes(place);
         let fenced = self.demand_fences(place, promised)?;
         if self.run_until(Self::are_all_well)? {
             self.schedule = faults;
         }
         self.run_for(faulty_ns)?;
         Ok(fenced)
+    }
+
+    /// Resets the connections that have ended during a pause. Their last bytes could give the node what the copy has
+    /// promised, and then it would rightly keep its standing.
+    fn drop_unread_bytes(&mut self, place: Place) {
+        let held = &mut self.held[place];
+        let ends = held
+            .iter()
+            .filter(|(_, parcel)| matches!(parcel, Parcel::End));
+        let ended: BTreeSet<ConnectionNumber> = ends.map(|(connection, _)| *connection).collect();
+        held.retain(|(connection, parcel)| {
+            !(matches!(parcel, Parcel::Bytes(_)) && ended.contains(connection))
+        });
     }
 
     /// Demands that these replicas of a node lose their standing.

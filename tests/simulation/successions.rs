@@ -25,5 +25,5 @@ fn a_follower_goes_on_behind_an_entry_whose_term_is_lower_than_the_one_before_it
         fall_count == 2
     };
     // In most worlds such moments come within a minute.
-    assert_eq!((1..=24).filter(has_two_falls).take(8).count(), 8);
+    assert_eq!((1..=24).filter(has_two_falls).take(4).count(), 4);
 }

@@ -9,6 +9,9 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 /// Tests that have a turn at once. More would only wait for the processor on two cores.
 const SHARING_MAX: usize = 6;
 
+/// Tests that wait for the machine before it is emptied for them. Each keeps one of the eight threads from the others.
+const GATHERING_MAX: usize = 4;
+
 static TURNS: Mutex<Turns> = Mutex::new(Turns {
     free: SHARING_MAX,
     waiting_alone: 0,
@@ -32,10 +35,15 @@ pub(crate) fn take_turn() {
     if HELD.with_borrow(Option::is_some) {
         return;
     }
-    // Emptying the machine wastes most of it for a while. So tests that need it alone hold nobody up, and gather. Once
-    // it is empty, they all go first.
+    // Emptying the machine wastes most of it for a while, so the tests that need it alone gather. Once it is empty,
+    // they all go first.
     take(turns(), 1, |it| {
-        it.free > 0 && (it.free < SHARING_MAX || it.waiting_alone == 0)
+        let waiting_max = if it.free < SHARING_MAX {
+            GATHERING_MAX
+        } else {
+            0
+        };
+        it.free > 0 && it.waiting_alone <= waiting_max
     });
 }
 

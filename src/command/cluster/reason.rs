@@ -253,6 +253,9 @@ fn of_newcomers(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
             }
         }
     }
+    // A successor is a member twice until its first replica votes.
+    let mut named = BTreeSet::new();
+    reasons.retain(|it| named.insert(it.node.clone()));
     reasons.extend(waiting.into_iter().map(|(node, count)| {
         let groups = counted(count, "group");
         let text = format!("it has not heard from the leaders of {groups} yet");

@@ -43,7 +43,7 @@ pub(super) struct Move {
     /// Only show what would be done
     #[arg(long)]
     dry_run: bool,
-    /// Shut out the old directory even if it may have the only copy of some writes
+    /// Shut out the old directory even if it may have writes that no other has
     #[arg(long)]
     lose_writes: bool,
 }

@@ -91,6 +91,13 @@ fn no_verb_shuts_out_the_only_copy_of_a_group_without_naming_it() {
 fn a_node_is_replaced_after_a_recovery_for_a_keyspace_that_was_made_since() {
     let mut cluster = Cluster::with_groups(1);
     let lost = [1, 2].map(|it| number(&cluster.nodes[it]));
+    // A move that all nodes know of must not keep the successors from dialing.
+    let survivor = number(&cluster.nodes[0]);
+    cluster.nodes[0].stop();
+    cluster.nodes[0].change_port();
+    cluster.nodes[0].start();
+    cluster.succeeds(&["node", "move", &survivor, &cluster.nodes[0].address()]);
+    cluster.succeeds(&["health", "--wait"]);
     cluster.nodes[1..].iter_mut().for_each(Node::kill);
     eventually("the recovery", || {
         let recovered = cluster.operator(&[

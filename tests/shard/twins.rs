@@ -154,6 +154,26 @@ fn a_member_that_missed_a_recovery_does_not_shield_the_nodes_that_were_given_up(
     }
 }
 
+/// The first node has heard nobody since its start.
+#[test]
+fn a_recovery_after_a_move_that_the_given_up_node_missed_is_not_believed() {
+    let mut world = formed(3, 1);
+    let kept = SECOND_NODE.node;
+    let frame = table_of_recovered(&mut world, kept, kept);
+    let frames = &mut Splitter::default();
+    let Ok(NodeWord::Table(mut table)) =
+        NodeWord::decode(frames.split_any(&frame).next().unwrap().unwrap().body)
+    else {
+        panic!("no table")
+    };
+    table.rows[1].move_count = 1;
+    (0..3).for_each(|place| world.crash(place));
+    world.start(0);
+    world.steps(3 * SECOND);
+    assert!(!is_believed(&mut world, &NodeWord::Table(table).frame()) && is_named(&mut world));
+    assert!(is_believed(&mut world, &frame));
+}
+
 /// A process dials once as the second node. The first one probes its address, where `answering` answers.
 fn contest(world: &mut World, dialing: ProcessLife, answering: ProcessLife) {
     assert!(world.shard(0).admit_peer(SECOND_NODE, dialing, 0).is_err());

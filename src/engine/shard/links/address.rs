@@ -39,6 +39,8 @@ pub struct Places {
     pub own: Option<PeerAddress>,
     /// The moves that this data directory has confirmed, for its hellos.
     pub move_count: u32,
+    /// Was any node ever moved? Then only a given-up node that can recognise a recovered copy gets the table.
+    pub has_moves: bool,
     /// The addresses of nodes that a recovery gave up. One that runs again ends when it gets the table.
     pub given_up: Vec<PeerAddress>,
     /// The addresses of nodes in whose name two processes dial. The one that answers there is the node.

@@ -15,6 +15,7 @@ use crate::runtime::clock::nanoseconds;
 use crate::runtime::limits::{FIRST_PROBE_WAIT, PLACES_PERIOD};
 use margay_engine::shard::{PeerAddress, PeerId, Places};
 use margay_types::ShardId;
+use margay_wire::{Checksums, Hello};
 
 /// Is this the link of a probe?
 pub(super) fn is_probe(peer: PeerId) -> bool {
@@ -64,6 +65,11 @@ impl Probes {
     /// Is this the probe of a given-up node?
     pub(super) fn is_given_up(&self, probed: &PeerAddress) -> bool {
         self.places.given_up.contains(probed)
+    }
+
+    /// May the given-up node that has sent this hello be told? An older binary believes any table, also that of a copy.
+    pub(super) fn may_tell(&self, hello: &Hello) -> bool {
+        !self.places.has_moves || Checksums::are_known_by(hello)
     }
 
     /// An address needs no more probes.

@@ -41,7 +41,9 @@ impl Network {
                 ));
             }
             (false, true) if self.probes.is_given_up(&probed) => {
-                return self.introduce(key, around);
+                if self.probes.may_tell(hello) {
+                    return self.introduce(key, around);
+                }
             }
             (false, true) => around.core.on_probed(probed.incarnation, hello.life),
             (true, true) | (false, false) => self.probes.settle(probed),

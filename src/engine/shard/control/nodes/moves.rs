@@ -23,10 +23,12 @@ const STARTING_TICKS: u64 = 200;
 /// The places of this shard, with what it knows of twins.
 pub(crate) fn places<S: Seams>(context: &ShardContext<S>, twins: &Twins) -> Places {
     let (nodes, own) = (&context.nodes, context.facts.incarnation);
+    // A moved node may be a copy that was recovered for a rehearsal. The real nodes would take it for their peer.
+    let is_unmoved = nodes.row_of(own).is_some_and(|it| it.move_count == 0);
     let given_up = nodes
         .given_up
         .iter()
-        .filter(|_| context.facts.shard == ShardId::FIRST);
+        .filter(|_| is_unmoved && context.facts.shard == ShardId::FIRST);
     // An older node would take the probe for a peer, and end its connection to this one.
     let contested = twins
         .contested(context)
@@ -38,6 +40,11 @@ pub(crate) fn places<S: Seams>(context: &ShardContext<S>, twins: &Twins) -> Plac
     Places {
         own: nodes.row_of(own).map(|row| greeted(0, row)),
         move_count: nodes.own_moves,
+        has_moves: nodes
+            .rows
+            .iter()
+            .chain(&nodes.given_up)
+            .any(|it| it.move_count > 0),
         given_up: given_up.map(&mut keyed).collect(),
         contested: contested.map(&mut keyed).collect(),
         moved_away: twins.displaced(context),
@@ -59,10 +66,6 @@ fn greeted(key: u16, row: &NodeRow) -> PeerAddress {
 
 /// The nodes that could form a quorum of an earlier history, unless a member has their address now.
 pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
-    // A moved node may be a copy that was recovered for a rehearsal. The nodes that it gave up are the real cluster.
-    if table.rows.iter().any(|it| it.move_count > 0) {
-        return Vec::new();
-    }
     let was_recovered = !table.revision.history.recoveries().is_empty();
     let is_given_up = |row: &&NodeRow| match row.end {
         Some(NodeEnd::GivenUp) => true,
@@ -154,6 +157,18 @@ pub(crate) fn recovered_copy<S: Seams>(
         .revision
         .history
         .recoveries_since(nodes.revision.history.number())?;
+    let is_given_up = !nodes
+        .row_numbered(context.node)
+        .is_some_and(|it| is_kept(&it));
+    // A node that was moved unknown to this one may still run at its old address, however long it has been silent.
+    let has_moved = |own: &&NodeRow| {
+        table
+            .row_of(own.incarnation)
+            .is_some_and(|it| it.move_count > own.move_count)
+    };
+    if is_given_up && let Some(moved) = nodes.rows.iter().find(has_moved) {
+        return Some(moved.node);
+    }
     let keeper = unknown
         .first()
         .and_then(|it| nodes.row_numbered(it.ballot.keeper()));
@@ -167,12 +182,7 @@ pub(crate) fn recovered_copy<S: Seams>(
             .then_some(own),
         Some(keeper) => Some(keeper).filter(is_heard),
         // Any node that is kept may be the keeper. One that is kept itself loses little by believing.
-        None if nodes
-            .row_numbered(context.node)
-            .is_some_and(|it| is_kept(&it)) =>
-        {
-            None
-        }
+        None if !is_given_up => None,
         None => nodes.rows.iter().filter(is_kept).find(is_heard),
     };
     original.map(|it| it.node)

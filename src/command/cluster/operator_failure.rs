@@ -89,10 +89,16 @@ pub(super) fn tls_failure(address: &str, reason: &str) -> Failure {
 
 /// The error when a node refuses a request.
 pub(super) fn refused(address: &str, refusal: &Refusal) -> Failure {
+    let text = match refusal {
+        Refusal::UnknownGroup => {
+            "it has no replica of the group: it has only just joined, or lost its log".to_owned()
+        }
+        _ => refusal.to_string(),
+    };
     let reason = |code| {
         Failure::new(code)
             .with("node", address)
-            .with("reason", refusal)
+            .with("reason", &text)
     };
     if *refusal == Refusal::NotFormed {
         reason(Code::NotFormed)

@@ -15,7 +15,7 @@ use super::survey::Survey;
 use crate::terminal::{counted, time};
 use margay_engine::codes::{Code, program};
 use margay_types::{GroupId, NodeId, ShardId};
-use margay_wire::admin::{GroupStatus, HealthReason, ReplicaRole};
+use margay_wire::admin::{GroupStatus, HealthReason, NodeState, ReplicaRole};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -231,7 +231,7 @@ fn hangs(survey: &Survey, node: NodeId) -> bool {
 /// Finds nodes that answer, but lost everything, or have not heard from the leaders yet. Nobody knows what they lack.
 fn of_newcomers(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut waiting: BTreeMap<NodeId, usize> = BTreeMap::new();
-    let mut reasons = Vec::new();
+    let mut empty: BTreeSet<NodeId> = BTreeSet::new();
     for group in groups {
         let is_up = |member: &&MemberOverview<'_>| survey.status(member.node).is_some();
         for member in group.members.iter().filter(is_up) {
@@ -242,20 +242,16 @@ fn of_newcomers(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
                 }
                 // Without group 0 a node does not know of its other replicas, either.
                 None if group.group == GroupId::SYSTEM && member.replica.is_some() => {
-                    let text = "its log is lost, with all its replicas".to_owned();
-                    reasons.push(Reason {
-                        node: Some(survey.address(member.node)),
-                        group: Some(GroupId::SYSTEM.number()),
-                        ..Reason::new(Code::LostReplica, text)
-                    });
+                    empty.insert(member.node);
                 }
                 Some(_) | None => {}
             }
         }
     }
-    // A successor is a member twice until its first replica votes.
-    let mut named = BTreeSet::new();
-    reasons.retain(|it| named.insert(it.node.clone()));
+    let mut reasons: Vec<Reason> = empty
+        .into_iter()
+        .map(|node| of_empty_node(survey, node))
+        .collect();
     reasons.extend(waiting.into_iter().map(|(node, count)| {
         let groups = counted(count, "group");
         let text = format!("it has not heard from the leaders of {groups} yet");
@@ -265,6 +261,25 @@ fn of_newcomers(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
         }
     }));
     reasons
+}
+
+/// A node answers, and has no replica of group 0.
+fn of_empty_node(survey: &Survey, node: NodeId) -> Reason {
+    let is_new = survey
+        .rows()
+        .any(|it| it.node == node && it.state == NodeState::Joining);
+    let (code, text) = match is_new {
+        true => (
+            Code::MemberBehind,
+            "it has joined, and has not got its first replica yet",
+        ),
+        false => (Code::LostReplica, "its log is lost, with all its replicas"),
+    };
+    Reason {
+        node: Some(survey.address(node)),
+        group: Some(GroupId::SYSTEM.number()),
+        ..Reason::new(code, text.to_owned())
+    }
 }
 
 fn has_no_leader(told: &GroupStatus) -> bool {

@@ -1,6 +1,6 @@
 //! Copies of data directories: for a rehearsal, and to move a node.
 
-use crate::harness::{Cluster, Node, copy_data, demand_printed, node_on};
+use crate::harness::{Cluster, Node, copy_data, demand_printed, node_on, segments};
 use margay_types::GroupId;
 
 /// A node on a copy of the directory of one that is stopped, at another address.
@@ -105,4 +105,32 @@ fn a_move_does_not_shut_out_the_only_copy_of_a_group() {
     cluster.nodes[0].start();
     let leaders = [2, 3, 4].map(|it| cluster.leader(GroupId::new(it)));
     assert!(leaders.contains(&0), "{leaders:?}");
+}
+
+/// As after a copy that was interrupted. Nothing on it is older: it has no replicas at all.
+#[test]
+fn a_move_to_a_copy_without_its_log_is_refused() {
+    let mut cluster = Cluster::with_groups(1);
+    let number = cluster.nodes[0].number().to_string();
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "alone",
+        "--machine",
+        "map",
+        "--groups",
+        "3",
+        "--replicas",
+        "1",
+    ]);
+    cluster.nodes[0].stop();
+    let mut moved = copy_of(&cluster.nodes[0]);
+    segments(&moved).for_each(|it| std::fs::remove_file(it).unwrap());
+    moved.start();
+    let refused = cluster.operator(&["node", "move", &number, &moved.address()]);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        said.contains("M372") && said.contains("of keyspace alone"),
+        "{refused:?}"
+    );
 }

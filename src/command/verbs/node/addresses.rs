@@ -8,7 +8,7 @@
 //! Then `move_counts` shuts out the directories that the nodes were copied from.
 
 use super::change::{self, demand_original, find, info_of};
-use super::move_counts::{confirm, demand_no_loss};
+use super::move_counts::{confirm, demand_whole_copies};
 use crate::cluster::node_tables::{fetch_table, node_refused, row_name};
 use crate::cluster::{
     LossPolicy, Named, NamedNode, at_once, demand_named, demand_one_machine, operator_failure,
@@ -112,8 +112,13 @@ impl Move {
             true => row.address != *address || row.move_count > 0,
             false => row.address != *address && !self.lose_writes,
         };
-        let copies: Vec<Found> = found.iter().filter(is_judged).cloned().collect();
-        demand_no_loss(self.policy(console), globals, endpoints, &copies)
+        let moved = |(row, address): &Found| {
+            let mut row = row.clone();
+            row.address.clone_from(address);
+            row
+        };
+        let copies: Vec<NodeRow> = found.iter().filter(is_judged).map(moved).collect();
+        demand_whole_copies(self.policy(console), globals, endpoints, &copies)
     }
 
     fn move_one(

@@ -35,14 +35,9 @@ pub(super) fn confirm(
     let rows = found
         .iter()
         .filter_map(|(row, _)| table.row_of(row.incarnation));
-    let moved: Vec<&NodeRow> = rows.filter(|it| it.move_count > 0).collect();
-    let copies: Vec<(NodeRow, String)> = moved
-        .iter()
-        .map(|it| ((*it).clone(), it.address.clone()))
-        .collect();
+    let moved: Vec<NodeRow> = rows.filter(|it| it.move_count > 0).cloned().collect();
     at_once(&moved, |row| await_proof(&row.address));
-    let addresses: Vec<String> = moved.iter().map(|it| it.address.clone()).collect();
-    demand_no_loss(policy, globals, &addresses, &copies).map_err(|it| {
+    demand_whole_copies(policy, globals, &addresses(&moved), &moved).map_err(|it| {
         it.with(
             "done",
             "the cluster has the new address; the old directory is not shut out",
@@ -76,25 +71,25 @@ pub(super) fn confirm(
     }
 }
 
-/// Checks that no group needs the directory that one of these nodes was copied from.
+/// Checks that no group needs the directory that one of these nodes was copied from. The rows have the new addresses.
 ///
 /// # Errors
 /// Lists the groups that do.
-pub(super) fn demand_no_loss(
+pub(super) fn demand_whole_copies(
     policy: LossPolicy<'_>,
     globals: &Globals,
     endpoints: &[String],
-    copies: &[(NodeRow, String)],
+    copies: &[NodeRow],
 ) -> Result<(), Failure> {
     if copies.is_empty() {
         return Ok(());
     }
     let mut survey = Survey::of(endpoints, Deadline::after(globals.timeout()))?;
-    for (row, address) in copies {
-        survey.see_at(row.node, address, Deadline::after(globals.timeout()))?;
+    for row in copies {
+        survey.see_at(row.node, &row.address, Deadline::after(globals.timeout()))?;
     }
     let groups = GroupOverview::all(&survey);
-    copies.iter().try_for_each(|(row, _)| {
+    copies.iter().try_for_each(|row| {
         let at_risk = lost_with_original(&survey, &groups, row.node);
         policy.judge(
             &format!("the old directory of node {}", row.node),
@@ -150,11 +145,10 @@ fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>
 
 fn demand_no_quorum(
     globals: &Globals,
-    moved: &[&NodeRow],
+    moved: &[NodeRow],
     untold: &[NodeId],
 ) -> Result<(), Failure> {
-    let addresses: Vec<String> = moved.iter().map(|it| it.address.clone()).collect();
-    let survey = Survey::of(&addresses, Deadline::after(globals.timeout()))?;
+    let survey = Survey::of(&addresses(moved), Deadline::after(globals.timeout()))?;
     let could_split = |group: &GroupOverview<'_>| {
         let untold = group
             .voters()
@@ -181,4 +175,8 @@ fn demand_no_quorum(
         .with("not told", nodes)
         .with("reason", format!("together with an old data directory, they are a quorum of {groups}"))
         .remedy("start these nodes, and repeat this command; until then, keep the old directory from starting"))
+}
+
+fn addresses(rows: &[NodeRow]) -> Vec<String> {
+    rows.iter().map(|it| it.address.clone()).collect()
 }

@@ -134,3 +134,33 @@ fn a_move_to_a_copy_without_its_log_is_refused() {
         "{refused:?}"
     );
 }
+
+/// Nobody can tell whether the only replica of a group has all its writes.
+#[test]
+fn the_preview_of_a_move_names_the_groups_that_only_the_copy_vouches_for() {
+    let mut cluster = Cluster::with_groups(1);
+    let number = cluster.nodes[0].number().to_string();
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "alone",
+        "--machine",
+        "map",
+        "--groups",
+        "3",
+        "--replicas",
+        "1",
+    ]);
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[0].stop();
+    let mut moved = copy_of(&cluster.nodes[0]);
+    moved.start();
+    let preview = cluster.operator(&["node", "move", &number, &moved.address(), "--dry-run"]);
+    let said = String::from_utf8_lossy(&preview.stderr);
+    assert!(
+        preview.status.success()
+            && said.contains("since it was copied")
+            && said.contains("of keyspace alone"),
+        "{preview:?}"
+    );
+}

@@ -74,13 +74,21 @@ pub(crate) fn outage(
     groups.iter().filter_map(of_group).collect()
 }
 
-/// The groups that may lose acknowledged writes if the directory that answers as this node is a copy, and its original
-/// never returns: the copy lacks their replica, or has an older one.
+/// What may be lost if the directory that answers as a node is a copy, and its original never returns.
+#[derive(Default)]
+pub(crate) struct LostWithOriginal<'a> {
+    /// The copy lacks their replica, or has an older one.
+    pub(crate) known: Vec<(GroupId, &'a str)>,
+    /// No other node can tell whether the copy has all their writes.
+    pub(crate) possible: Vec<(GroupId, &'a str)>,
+}
+
+/// Judges the directory that answers as this node.
 pub(crate) fn lost_with_original<'a>(
     survey: &Survey,
     groups: &[GroupOverview<'a>],
     node: NodeId,
-) -> Vec<(GroupId, &'a str)> {
+) -> LostWithOriginal<'a> {
     let outages = outage(survey, groups, &[node], |_, _| true).into_iter();
     let needing: BTreeSet<GroupId> = outages
         .filter(|it| it.may_lose_writes)
@@ -93,17 +101,19 @@ pub(crate) fn lost_with_original<'a>(
         .filter(|it| codes.contains(&it.code))
         .filter_map(|it| it.group)
         .collect();
-    let is_at_risk = |group: &&GroupOverview<'a>| {
+    let mut lost = LostWithOriginal::default();
+    for group in groups {
         let has_replica = group
             .voters()
             .any(|it| it.node == node && is_intact(survey, group.group, it));
-        older.contains(&group.group) || needing.contains(&group.group) && !has_replica
-    };
-    groups
-        .iter()
-        .filter(is_at_risk)
-        .map(|it| (it.group, it.keyspace))
-        .collect()
+        let is_needed = needing.contains(&group.group);
+        if older.contains(&group.group) || is_needed && !has_replica {
+            lost.known.push((group.group, group.keyspace));
+        } else if is_needed {
+            lost.possible.push((group.group, group.keyspace));
+        }
+    }
+    lost
 }
 
 /// Does the node of a member answer, with a replica that may vote?

@@ -90,10 +90,19 @@ pub(super) fn demand_whole_copies(
     }
     let groups = GroupOverview::all(&survey);
     copies.iter().try_for_each(|row| {
-        let at_risk = lost_with_original(&survey, &groups, row.node);
-        policy.judge(
-            &format!("the old directory of node {}", row.node),
-            at_risk.into_iter(),
+        let (lost, what) = (
+            lost_with_original(&survey, &groups, row.node),
+            format!("the old directory of node {}", row.node),
+        );
+        policy.judge(&what, lost.known.into_iter())?;
+        // Every move of a node that is alone in a group looks like this, so it cannot be refused.
+        let warning = LossPolicy {
+            is_accepted: true,
+            ..policy
+        };
+        warning.judge(
+            &format!("{what}, if that has run since it was copied"),
+            lost.possible.into_iter(),
         )
     })
 }

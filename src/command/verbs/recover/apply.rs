@@ -213,11 +213,12 @@ impl Apply {
                 },
             )?;
         }
+        announce_losses(scenes, &choices, &runner, console)?;
         if !self.yes {
             console.result(&Summary::new(scenes, nodes), Summary::text);
             return Err(unconfirmed(scenes, &kept, &lost, &runner));
         }
-        announce_losses(scenes, &choices, &runner, console)?;
+
         let keeper = kept.iter().find(|it| it.group == 0).map_or(0, |it| it.node);
         let runner = runner.with_promises(NodeId::new(keeper))?;
         // No other run changes a replica after this look.

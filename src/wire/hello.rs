@@ -3,8 +3,8 @@
 //! ```text
 //!   0        8          12     13     14        16           32        48          64
 //!   │ magic  │ min max  │ kind │ zero │ refusal │ cluster id │ sender  │ receiver  │
-//!   64       72            74         76            78     80              84           88     92    96
-//!   │ life   │ from shard  │ to shard │ shard count │ zero │ largest frame │ move count │ zero │ crc │
+//!   64       72            74         76            78     80              84      88           92    96
+//!   │ life   │ from shard  │ to shard │ shard count │ zero │ largest frame │ moves │ recoveries │ crc │
 //! ```
 //!
 //! Identities of zero mean *not known* (cluster, sender) or *any* (receiver). The answer has the same layout. If it
@@ -96,6 +96,24 @@ pub struct Hello {
     pub frame_bytes_max: u32,
 }
 
+/// What has happened to a node that a copy of it may lack, or have more of. Zero from all other senders.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Counts {
+    /// The moves that its data directory has confirmed.
+    pub moves: u32,
+    /// The forced recoveries of group 0 that it knows.
+    pub recoveries: u32,
+}
+
+impl Counts {
+    /// These counts.
+    #[must_use]
+    pub const fn new(moves: u32, recoveries: u32) -> Self {
+        Self { moves, recoveries }
+    }
+}
+
 /// The bytes, as drawn above.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
@@ -115,8 +133,8 @@ struct Layout {
     shard_count: U16,
     zero_after_count: U16,
     frame_bytes_max: U32,
-    move_count: U32,
-    zero: U32,
+    moves: U32,
+    recoveries: U32,
     crc: U32,
 }
 
@@ -158,12 +176,12 @@ impl Hello {
     /// The same with `refusal` in the place of the field, which cannot hold an added code.
     #[must_use]
     pub fn encode_with(&self, refusal: Option<AnyCode>) -> [u8; HELLO_BYTES] {
-        self.encode_moved(refusal, 0)
+        self.encode_counted(refusal, Counts::default())
     }
 
-    /// The same for a node whose data directory has confirmed this many moves.
+    /// The same for a node with these counts.
     #[must_use]
-    pub fn encode_moved(&self, refusal: Option<AnyCode>, move_count: u32) -> [u8; HELLO_BYTES] {
+    pub fn encode_counted(&self, refusal: Option<AnyCode>, counts: Counts) -> [u8; HELLO_BYTES] {
         let mut layout = Layout {
             magic: MAGIC,
             protocol_min: U16::new(self.protocol_min),
@@ -180,8 +198,8 @@ impl Hello {
             shard_count: U16::new(self.shard_count),
             zero_after_count: U16::ZERO,
             frame_bytes_max: U32::new(self.frame_bytes_max),
-            move_count: U32::new(move_count),
-            zero: U32::ZERO,
+            moves: U32::new(counts.moves),
+            recoveries: U32::new(counts.recoveries),
             crc: U32::ZERO,
         };
         layout.crc = U32::new(layout.checksum());
@@ -246,11 +264,11 @@ impl Hello {
         AnyCode::from_number(layout.refusal.get()).filter(|code| *code != AnyCode::Done)
     }
 
-    /// The moves that the sender's data directory has confirmed, in a hello that [`Self::decode`] accepts.
+    /// The counts of the sender, in a hello that [`Self::decode`] accepts.
     #[must_use]
-    pub fn move_count(bytes: &[u8; HELLO_BYTES]) -> u32 {
+    pub fn counts(bytes: &[u8; HELLO_BYTES]) -> Counts {
         let layout: &Layout = zerocopy::transmute_ref!(bytes);
-        layout.move_count.get()
+        Counts::new(layout.moves.get(), layout.recoveries.get())
     }
 
     /// The protocol that both sides speak, if there is one: the newest in common.

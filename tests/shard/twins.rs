@@ -11,6 +11,7 @@ use margay_wire::Splitter;
 use margay_wire::admin::{
     ConfirmedMove, KnownNodesRequest, MovesConfirm, NodeEnd, NodeInfoRequest,
 };
+use margay_wire::hello::Counts;
 use margay_wire::peer::NodeWord;
 
 const SECOND_NODE: PeerId = PeerId {
@@ -19,13 +20,20 @@ const SECOND_NODE: PeerId = PeerId {
 };
 const COPY: ProcessLife = ProcessLife::new(0xc0b1);
 
+fn after_moves(count: u32) -> Counts {
+    Counts::new(count, 0)
+}
+
 /// Three nodes, of which the first has judged the hello of the second.
 fn linked() -> World {
     let mut world = formed(3, 1);
     let life = Client::operate(&mut world, 1, 69)
         .insist(&mut world, &NodeInfoRequest)
         .life;
-    assert_eq!(world.shard(0).admit_peer(SECOND_NODE, life, 0), Ok(()));
+    assert_eq!(
+        world.shard(0).admit_peer(SECOND_NODE, life, after_moves(0)),
+        Ok(())
+    );
     world
 }
 
@@ -41,7 +49,7 @@ fn a_twin_is_refused_while_the_original_answers() {
     for must_be_named in [false, true] {
         world.steps(SECOND);
         assert_eq!(
-            world.shard(0).admit_peer(SECOND_NODE, COPY, 0),
+            world.shard(0).admit_peer(SECOND_NODE, COPY, after_moves(0)),
             Err(AnyCode::TwinConnected)
         );
         // One hello may be that of the node itself, after a restart.
@@ -56,7 +64,11 @@ fn a_node_whose_earlier_life_left_its_link_open_is_let_in_after_an_election_time
     let mut world = linked();
     world.nodes[1].is_paused = true;
     let mut refused = 0;
-    while world.shard(0).admit_peer(SECOND_NODE, COPY, 0).is_err() {
+    while world
+        .shard(0)
+        .admit_peer(SECOND_NODE, COPY, after_moves(0))
+        .is_err()
+    {
         world.step();
         refused += 1;
         assert!(refused <= 62);
@@ -71,7 +83,7 @@ fn a_directory_that_lacks_a_confirmed_move_is_refused_for_good() {
     let confirm = |life| MovesConfirm(vec![ConfirmedMove::new(moved.incarnation, life, 1)]);
     for (life, count) in [(COPY, 0), (moved.life, 1)] {
         Client::operate(&mut world, 1, 71 + u64::from(count)).insist(&mut world, &confirm(life));
-        assert_eq!(world.shard(1).places().move_count, count);
+        assert_eq!(world.shard(1).places().counts.moves, count);
     }
     Client::operate(&mut world, 0, 73).insist(&mut world, &confirm(moved.life));
     assert_eq!(world.shard(0).places().moved_away, [SECOND_NODE]);
@@ -80,12 +92,15 @@ fn a_directory_that_lacks_a_confirmed_move_is_refused_for_good() {
     }
     world.start(0);
     assert_eq!(
-        world.shard(0).admit_peer(SECOND_NODE, COPY, 0),
+        world.shard(0).admit_peer(SECOND_NODE, COPY, after_moves(0)),
         Err(AnyCode::MovedAway)
     );
-    assert_eq!(world.shard(0).admit_peer(SECOND_NODE, COPY, 1), Ok(()));
+    assert_eq!(
+        world.shard(0).admit_peer(SECOND_NODE, COPY, after_moves(1)),
+        Ok(())
+    );
     world.start(1);
-    assert_eq!(world.shard(1).places().move_count, 1);
+    assert_eq!(world.shard(1).places().counts.moves, 1);
 }
 
 /// A node could go back to a binary that sends no count, and would be refused for good.
@@ -176,7 +191,12 @@ fn a_recovery_after_a_move_that_the_given_up_node_missed_is_not_believed() {
 
 /// A process dials once as the second node. The first one probes its address, where `answering` answers.
 fn contest(world: &mut World, dialing: ProcessLife, answering: ProcessLife) {
-    assert!(world.shard(0).admit_peer(SECOND_NODE, dialing, 0).is_err());
+    assert!(
+        world
+            .shard(0)
+            .admit_peer(SECOND_NODE, dialing, after_moves(0))
+            .is_err()
+    );
     let contested = world.shard(0).places().contested;
     assert_eq!(contested[0].address, world.nodes[1].address);
     world
@@ -195,19 +215,22 @@ fn a_known_copy_does_not_take_the_place_of_a_node_that_restarts() {
     world.crash(1);
     world.steps(SECOND);
     assert_eq!(
-        world.shard(0).admit_peer(SECOND_NODE, COPY, 0),
+        world.shard(0).admit_peer(SECOND_NODE, COPY, after_moves(0)),
         Err(AnyCode::TwinConnected)
     );
     assert_eq!(
         world
             .shard(0)
-            .admit_peer(SECOND_NODE, ProcessLife::new(7), 0),
+            .admit_peer(SECOND_NODE, ProcessLife::new(7), after_moves(0)),
         Ok(())
     );
     // The copy is moved to the address of the node.
     let incarnation = world.nodes[1].incarnation;
     world.shard(0).on_probed(incarnation, COPY);
-    assert_eq!(world.shard(0).admit_peer(SECOND_NODE, COPY, 0), Ok(()));
+    assert_eq!(
+        world.shard(0).admit_peer(SECOND_NODE, COPY, after_moves(0)),
+        Ok(())
+    );
 }
 
 #[test]
@@ -217,5 +240,52 @@ fn a_process_that_came_first_loses_its_link_to_the_one_at_the_address() {
     contest(&mut world, later, later);
     assert_eq!(world.shard(0).places().moved_away, [SECOND_NODE]);
     world.isolate(1);
-    assert_eq!(world.shard(0).admit_peer(SECOND_NODE, later, 0), Ok(()));
+    assert_eq!(
+        world
+            .shard(0)
+            .admit_peer(SECOND_NODE, later, after_moves(0)),
+        Ok(())
+    );
+}
+
+/// The second node reboots, and meanwhile a copy from a rehearsal dials in its name.
+#[test]
+fn a_caller_with_an_unknown_move_or_recovery_must_answer_at_the_address_of_its_node() {
+    for counts in [Counts::new(1, 0), Counts::new(0, 1)] {
+        let mut world = linked();
+        world.crash(1);
+        world.steps(2 * SECOND);
+        assert_eq!(
+            world.shard(0).admit_peer(SECOND_NODE, COPY, counts),
+            Err(AnyCode::TwinConnected)
+        );
+        let incarnation = world.shard(0).places().contested[0].incarnation;
+        world.shard(0).on_probed(incarnation, COPY);
+        assert_eq!(world.shard(0).admit_peer(SECOND_NODE, COPY, counts), Ok(()));
+    }
+}
+
+#[test]
+fn a_given_up_node_that_goes_on_answering_is_named() {
+    let mut world = formed(3, 1);
+    let first = NodeId::new(1);
+    let table = table_of_recovered(&mut world, first, first);
+    let frames = &mut Splitter::default();
+    world
+        .shard(0)
+        .on_introduction(&frames.split_any(&table).next().unwrap().unwrap());
+    let incarnation = world.nodes[1].incarnation;
+    let mut named = Vec::new();
+    for answers in [true, true, false] {
+        world.steps(if answers { 2 * SECOND } else { 6 * SECOND });
+        if answers {
+            world.shard(0).on_probed(incarnation, COPY);
+        }
+        named.push(
+            health(&mut world, 0)
+                .iter()
+                .any(|it| it.text.contains("still runs")),
+        );
+    }
+    assert_eq!(named, [false, true, false]);
 }

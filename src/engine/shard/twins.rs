@@ -3,6 +3,7 @@
 //! ```text
 //!   hello ─┬─ fewer moves than a directory has confirmed ─────> refused for good
 //!          ├─ a known copy ─────────────────────────────────────> refused until it answers at the node's address
+//!          ├─ another life, with an unknown move or recovery ──> refused until it answers at the node's address
 //!          ├─ another life, while the link to the node answers ─> refused; a restarted node is let in a little later
 //!          └─ otherwise ───────────────────────────────────────> let in; another life than the last is reminded
 //! ```
@@ -24,12 +25,14 @@ use crate::shard::links::seams::Seams;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{NodeId, ProcessLife};
 use margay_wire::AnyCode;
-use margay_wire::admin::HealthReason;
+use margay_wire::admin::{HealthReason, NodeRow};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long `health` names a twin after its last hello, in ticks.
 const NAMED_TICKS: u64 = 500;
 
+/// How long a probe may take, and a given-up node to end after it, in ticks.
+const PROBE_TICKS: u64 = 150;
 /// The copies that are remembered of each node. An older one that still dials is found out again.
 const COPIES_MAX: usize = 8;
 
@@ -46,6 +49,20 @@ pub(crate) struct Twins {
     refused: BTreeMap<(NodeId, ProcessLife), Refused>,
     /// The processes of each node in whose place another one has answered at the node's address. The newest is last.
     copies: BTreeMap<NodeId, Vec<ProcessLife>>,
+    /// The process that has answered last at the address of each contested node.
+    answering: BTreeMap<NodeId, ProcessLife>,
+    /// The ticks of the first and the last answer of each given-up node that runs, by its address.
+    given_up: BTreeMap<String, (u64, u64)>,
+}
+
+/// A process that wants to be a peer.
+#[derive(Clone, Copy)]
+pub(crate) struct Caller {
+    pub(crate) life: ProcessLife,
+    /// The moves that its directory has confirmed.
+    pub(crate) move_count: u32,
+    /// It claims a move or a recovery that is unknown here.
+    pub(crate) is_doubtful: bool,
 }
 
 /// The process that was let in last as one peer.
@@ -76,8 +93,11 @@ impl Twins {
         &mut self,
         context: &mut ShardContext<S>,
         peer: PeerId,
-        life: ProcessLife,
-        move_count: u32,
+        Caller {
+            life,
+            move_count,
+            is_doubtful,
+        }: Caller,
     ) -> Result<(), AnyCode> {
         let node = peer.node;
         if move_count < context.nodes.confirmed_moves(node) {
@@ -96,6 +116,21 @@ impl Twins {
             return Err(AnyCode::TwinConnected);
         }
         let admitted = self.peers.entry(peer).or_default();
+        if is_doubtful
+            && admitted.life.is_some_and(|it| it != life)
+            && self.answering.get(&node) != Some(&life)
+        {
+            let text = format!(
+                "a process claims a move or a recovery of node {node}, and is refused until it answers at its address"
+            );
+            // The node itself answers there within a moment.
+            let is_late = |tick: u64, first_tick| tick > first_tick + PROBE_TICKS;
+            let tick = context.alarms.tick();
+            self.refuse(context, node, life, |first_tick| {
+                is_late(tick, first_tick).then_some(text)
+            });
+            return Err(AnyCode::TwinConnected);
+        }
         let patience_ticks = u64::from(context.timing.options().election_ticks_max.number());
         if let Some(heard_tick) = context.peers.heard_on(peer)
             && context.alarms.tick() < heard_tick + patience_ticks
@@ -117,7 +152,8 @@ impl Twins {
     /// A node has dialed that belongs to a copy of this node, which was recovered.
     pub(crate) fn on_successor<S: Seams>(&mut self, context: &mut ShardContext<S>, node: NodeId) {
         let text = format!(
-            "a copy of node {node} was recovered by force; the nodes that it has admitted are refused"
+            "node {node} or a copy of it was recovered by force, and the nodes of that history are refused; if the recovery \
+             was meant, stop this node"
         );
         self.refuse(context, node, SUCCESSORS, |_| Some(text));
     }
@@ -174,6 +210,7 @@ impl Twins {
         node: NodeId,
         life: ProcessLife,
     ) {
+        self.answering.insert(node, life);
         let admitted = self.peers.iter().filter(|(peer, _)| peer.node == node);
         let admitted = admitted.filter_map(|(_, it)| it.life);
         let refused = self.recent(context).filter(|((it, _), _)| *it == node);
@@ -185,6 +222,16 @@ impl Twins {
         }
         copies.retain(|it| *it != life);
         copies.drain(..copies.len().saturating_sub(COPIES_MAX));
+    }
+
+    /// A node that a recovery gave up answers at its address. Normally it ends right after that.
+    pub(crate) fn on_given_up_answered(&mut self, row: &NodeRow, tick: u64) {
+        self.given_up
+            .retain(|_, (_, last_tick)| tick < *last_tick + NAMED_TICKS);
+        self.given_up
+            .entry(row.address.clone())
+            .or_insert((tick, tick))
+            .1 = tick;
     }
 
     fn is_copy(&self, node: NodeId, life: ProcessLife) -> bool {
@@ -206,14 +253,22 @@ impl Twins {
         displaced.map(|(peer, _)| *peer).collect()
     }
 
-    /// The twins that still knock.
+    /// The twins that still knock, and the given-up nodes that still answer.
     pub(crate) fn reasons<S: Seams>(&self, context: &ShardContext<S>) -> Vec<HealthReason> {
         let texts: BTreeSet<String> = self
             .recent(context)
             .filter_map(|(_, it)| it.text.clone())
             .collect();
         let named = |text| reason(context.facts.shard, Code::TwinRefused, None, text);
-        texts.into_iter().map(named).collect()
+        let tick = context.alarms.tick();
+        let running = self
+            .given_up
+            .iter()
+            .filter(|(_, (first, last))| *last > first + PROBE_TICKS && tick < last + NAMED_TICKS);
+        let running = running.map(|(address, _)| {
+let text = format!("a node that was given up still runs at {address}, and may serve the old history: stop it");
+reason(context.facts.shard, Code::NodeGone, None, text) });
+        texts.into_iter().map(named).chain(running).collect()
     }
 
     fn recent<S: Seams>(

@@ -8,6 +8,7 @@ use margay_engine::codes::Code;
 use margay_engine::shard::{ConnectionId, PeerId, Places, Principal, SiblingMessage};
 use margay_engine::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, Rules, ShardId};
+use margay_wire::hello::Counts;
 use margay_wire::{AnyCode, AnyFrame, Hello};
 use std::io;
 
@@ -65,7 +66,7 @@ pub trait Core {
     /// The connection is gone; its id is not used again.
     fn on_client_closed(&mut self, connection: ConnectionId);
 
-    /// Decides whether this process may connect as a peer. Its data directory has confirmed `_move_count` moves.
+    /// Decides whether this process may connect as a peer.
     ///
     /// # Errors
     /// The code with which its hello is refused.
@@ -73,7 +74,7 @@ pub trait Core {
         &mut self,
         _peer: PeerId,
         _life: ProcessLife,
-        _move_count: u32,
+        _counts: Counts,
     ) -> Result<(), AnyCode> {
         Ok(())
     }

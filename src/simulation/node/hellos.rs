@@ -31,7 +31,9 @@ impl Node {
         let mut admits = |shard: ShardId, peer, life| match &mut self.phase {
             Phase::Running(cores) if looks_for_twins => {
                 let core = &mut cores[usize::from(shard.number())];
-                core.shard.admit_peer(peer, life, 0).is_ok()
+                core.shard
+                    .admit_peer(peer, life, margay_wire::hello::Counts::default())
+                    .is_ok()
             }
             Phase::Running(_) | Phase::Booting(_) | Phase::Down => true,
         };

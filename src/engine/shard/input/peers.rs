@@ -7,6 +7,7 @@ use crate::shard::group::Groups;
 use crate::shard::links::address::{PeerId, Places};
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
+use crate::shard::twins::Caller;
 use crate::shard::{cleaning, divergence, forced_recovery, membership, quiescence, repair, space};
 use crate::storage::record::{self, RecordView};
 use margay_raft::AppendEntries;
@@ -14,11 +15,12 @@ use margay_types::{Incarnation, ProcessLife, Rules};
 use margay_wire::AnyCode;
 use margay_wire::admin::NodeTable;
 use margay_wire::frame::{AnyFrame, AnyKind, Frame};
+use margay_wire::hello::Counts;
 use margay_wire::peer::{Envelope, NodeWord, PeerFrame, StreamWord};
 use smallvec::SmallVec;
 
 impl<S: Seams> Shard<S> {
-    /// Decides whether this process may connect as a peer. Its data directory has confirmed `move_count` moves.
+    /// Decides whether this process may connect as a peer.
     ///
     /// # Errors
     /// The code with which its hello is refused.
@@ -26,13 +28,26 @@ impl<S: Seams> Shard<S> {
         &mut self,
         peer: PeerId,
         life: ProcessLife,
-        move_count: u32,
+        counts: Counts,
     ) -> Result<(), AnyCode> {
-        self.twins
-            .judge(&mut self.context, peer, life, move_count)?;
+        let is_doubtful = nodes::is_doubtful(&self.context, peer.node, counts);
+        self.twins.judge(
+            &mut self.context,
+            peer,
+            Caller {
+                life,
+                move_count: counts.moves,
+                is_doubtful,
+            },
+        )?;
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
-        self.nodes
-            .learn_move(system, &self.manifest, &self.repairs, peer.node, move_count);
+        self.nodes.learn_move(
+            system,
+            &self.manifest,
+            &self.repairs,
+            peer.node,
+            counts.moves,
+        );
         Ok(())
     }
 
@@ -41,8 +56,12 @@ impl<S: Seams> Shard<S> {
         nodes::places(&self.context, &self.twins)
     }
 
-    /// This process answers at the address of a contested node.
+    /// This process answers at the address of a node that is contested, or was given up.
     pub fn on_probed(&mut self, incarnation: Incarnation, life: ProcessLife) {
+        if let Some(row) = self.context.nodes.given_up_row(incarnation) {
+            self.twins
+                .on_given_up_answered(row, self.context.alarms.tick());
+        }
         if let Some(row) = self.context.nodes.row_of(incarnation) {
             self.twins.on_probed(&self.context, row.node, life);
         }

@@ -1,6 +1,7 @@
 //! Identifiers of connections and peers.
 
 use margay_types::{Incarnation, NodeId, ShardId};
+use margay_wire::hello::Counts;
 
 /// The connection of a client or an operator. Never reused within a life of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -37,8 +38,10 @@ pub struct PeerAddress {
 pub struct Places {
     /// The address of this node in the table. If another process of this node answers there, this one must end.
     pub own: Option<PeerAddress>,
-    /// The moves that this data directory has confirmed, for its hellos.
-    pub move_count: u32,
+    /// For the hellos of this node.
+    pub counts: Counts,
+    /// Was this node ever moved?
+    pub is_moved: bool,
     /// Was any node ever moved? Then only a given-up node that can recognise a recovered copy gets the table.
     pub has_moves: bool,
     /// The addresses of nodes that a recovery gave up. One that runs again ends when it gets the table.

@@ -14,6 +14,7 @@ use margay_engine::shard::{
 use margay_engine::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
 use margay_wire::admin::security::SecurityReport;
+use margay_wire::hello::Counts;
 use margay_wire::{AnyCode, AnyFrame, Hello, HelloKind};
 use std::io;
 use std::sync::Arc;
@@ -151,9 +152,9 @@ impl Core for ShardCore {
         &mut self,
         peer: PeerId,
         life: ProcessLife,
-        move_count: u32,
+        counts: Counts,
     ) -> Result<(), AnyCode> {
-        self.shard.admit_peer(peer, life, move_count)
+        self.shard.admit_peer(peer, life, counts)
     }
 
     fn places(&self) -> Places {

@@ -161,10 +161,10 @@ impl Network {
             (Ok(()), Some(wanted)) => {
                 let mut hello = handshake::dialing_hello(&around.core.identity(), wanted);
                 // Only the first shard of a given-up node takes the table of nodes.
-                if self.probes.is_given_up(wanted) {
+                if self.probes.brings_table(wanted) {
                     hello.to_shard = ShardId::FIRST;
                 }
-                let hello = hello.encode_moved(None, around.core.places().move_count);
+                let hello = hello.encode_counted(None, around.core.places().counts);
                 self.outgoing.borrow_mut().append(key, &hello);
             }
             (Ok(()), None) => self.end(key, around),

@@ -10,6 +10,7 @@ use crate::runtime::slots::Key;
 use margay_engine::shard::PeerId;
 use margay_types::Rules;
 use margay_wire::code::AnyCode;
+use margay_wire::hello::Counts;
 use margay_wire::hello::HELLO_BYTES;
 use margay_wire::{Checksums, Code, Hello, HelloKind, WireError};
 
@@ -21,12 +22,12 @@ impl Network {
         bytes: &[u8; HELLO_BYTES],
         around: &mut Surroundings<'_, C>,
     ) {
-        let (hello, move_count) = (Hello::decode(bytes), Hello::move_count(bytes));
+        let (hello, counts) = (Hello::decode(bytes), Hello::counts(bytes));
         if let Ok(hello) = &hello {
             self.note_checksums(key, hello);
         }
         match (hello, dialed) {
-            (Ok(hello), None) => self.greet(key, &hello, move_count, around),
+            (Ok(hello), None) => self.greet(key, &hello, counts, around),
             (Ok(hello), Some(peer)) if is_probe(peer) => match self.links.address_of(peer) {
                 Some(probed) => self.on_probed(key, probed.clone(), &hello, around),
                 None => self.end(key, around),
@@ -41,7 +42,7 @@ impl Network {
                         false => self.end(key, around),
                     }
                 }
-                Some(AnyCode::MovedAway) if move_count < around.core.places().move_count => {
+                Some(AnyCode::MovedAway) if counts.moves < around.core.places().counts.moves => {
                     self.end(key, around)
                 }
                 Some(AnyCode::MovedAway) => {
@@ -63,7 +64,7 @@ impl Network {
                     }
                     self.end(key, around);
                 }
-                Some(_) | None => self.take_answer(key, peer, &hello, move_count, around),
+                Some(_) | None => self.take_answer(key, peer, &hello, counts, around),
             },
             (Err(WireError::OtherVersion { .. }), None)
                 if let Err(code) = self.check_kind(key, HelloKind::Client) =>
@@ -98,7 +99,7 @@ impl Network {
         &mut self,
         key: Key,
         hello: &Hello,
-        move_count: u32,
+        counts: Counts,
         around: &mut Surroundings<'_, C>,
     ) {
         if let Err(code) = self.check_kind(key, hello.kind) {
@@ -106,7 +107,7 @@ impl Network {
         }
         let me = around.core.identity();
         if let Some(to) = handshake::other_shard(hello, &me) {
-            self.begin_handover(key, to, hello, move_count);
+            self.begin_handover(key, to, hello, counts);
             return;
         }
         self.note_checksums(key, hello);
@@ -136,7 +137,7 @@ impl Network {
                 );
             }
             Ok(Arrival::Peer(peer, said)) => {
-                let refusal = around.core.admit_peer(peer, said.life, move_count).err();
+                let refusal = around.core.admit_peer(peer, said.life, counts).err();
                 // An older node would take a code that it does not know for a refusal of its version.
                 let refusal = refusal.map(|it| {
                     if said.newest < Rules::TRUST {
@@ -147,9 +148,9 @@ impl Network {
                 });
                 if refusal.is_some() {
                     // With the count that was refused: the sender may have a greater one by now.
-                    return self.send_away(key, &answer.encode_moved(refusal, move_count));
+                    return self.send_away(key, &answer.encode_counted(refusal, counts));
                 }
-                let answer = answer.encode_moved(None, around.core.places().move_count);
+                let answer = answer.encode_counted(None, around.core.places().counts);
                 self.outgoing.borrow_mut().append(key, &answer);
                 self.become_peer(key, peer, said, around);
             }
@@ -267,7 +268,7 @@ impl Network {
         key: Key,
         peer: PeerId,
         hello: &Hello,
-        move_count: u32,
+        counts: Counts,
         around: &mut Surroundings<'_, C>,
     ) {
         let me = around.core.identity();
@@ -278,7 +279,7 @@ impl Network {
         };
         match handshake::judge_answer(hello, &me, wanted) {
             Ok(_) if is_mistake => self.end(key, around),
-            Ok(said) => match around.core.admit_peer(peer, said.life, move_count) {
+            Ok(said) => match around.core.admit_peer(peer, said.life, counts) {
                 Ok(()) => self.become_peer(key, peer, said, around),
                 Err(_) => self.end(key, around),
             },

@@ -4,6 +4,7 @@ use super::tls::Tls;
 use crate::runtime::limits::HANDOVER_BYTES_MAX;
 use margay_types::ShardId;
 use margay_wire::Hello;
+use margay_wire::hello::Counts;
 use std::os::fd::OwnedFd;
 
 /// The target of a connection, and the bytes received so far.
@@ -11,7 +12,7 @@ use std::os::fd::OwnedFd;
 pub(crate) struct Handover {
     pub(crate) to: ShardId,
     pub(crate) hello: Hello,
-    pub(crate) move_count: u32,
+    pub(crate) counts: Counts,
     /// Bytes after the hello. One more than the limit means that there were too many.
     pub(crate) behind: Vec<u8>,
     pub(crate) is_cancelled: bool,
@@ -30,7 +31,7 @@ impl Handover {
 pub(crate) struct HandedSocket {
     pub(crate) socket: OwnedFd,
     pub(crate) hello: Hello,
-    pub(crate) move_count: u32,
+    pub(crate) counts: Counts,
     pub(crate) behind: Vec<u8>,
     pub(crate) tls: Option<Box<Tls>>,
 }

@@ -18,15 +18,16 @@ use crate::runtime::limits::HANDOVER_BYTES_MAX;
 use crate::runtime::slots::Key;
 use margay_types::ShardId;
 use margay_wire::Hello;
+use margay_wire::hello::Counts;
 use std::rc::Rc;
 
 impl Network {
     /// The hello asks for another core of this node.
-    pub(crate) fn begin_handover(&mut self, key: Key, to: ShardId, hello: &Hello, move_count: u32) {
+    pub(crate) fn begin_handover(&mut self, key: Key, to: ShardId, hello: &Hello, counts: Counts) {
         let handover = Handover {
             to,
             hello: *hello,
-            move_count,
+            counts,
             behind: Vec::new(),
             is_cancelled: false,
         };
@@ -63,7 +64,7 @@ impl Network {
         let handed = HandedSocket {
             socket,
             hello: handover.hello,
-            move_count: handover.move_count,
+            counts: handover.counts,
             behind: handover.behind,
             tls: connection.tls,
         };
@@ -97,7 +98,7 @@ impl Network {
         }
         self.connections.find_mut(key).expect("opened above").tls = handed.tls;
         self.arm_receive(ring, key);
-        self.greet(key, &handed.hello, handed.move_count, around);
+        self.greet(key, &handed.hello, handed.counts, around);
         if !handed.behind.is_empty() {
             self.take_frames(key, &handed.behind, around);
         }

@@ -62,14 +62,18 @@ impl Probes {
         }
     }
 
-    /// Is this the probe of a given-up node?
-    pub(super) fn is_given_up(&self, probed: &PeerAddress) -> bool {
-        self.places.given_up.contains(probed)
+    /// Is this the probe of a given-up node that gets the table of nodes? A moved node may be a copy that was recovered
+    /// for a rehearsal, and the real nodes would take it for their peer. So it only asks who answers.
+    pub(super) fn brings_table(&self, probed: &PeerAddress) -> bool {
+        self.places.given_up.contains(probed) && !self.places.is_moved
     }
 
-    /// May the given-up node that has sent this hello be told? An older binary believes any table, also that of a copy.
-    pub(super) fn may_tell(&self, hello: &Hello) -> bool {
-        !self.places.has_moves || Checksums::are_known_by(hello)
+    /// Must the given-up node that has sent this hello be left alone? An older binary believes any table, also that of
+    /// a copy.
+    pub(super) fn spares(&self, probed: &PeerAddress, hello: &Hello) -> bool {
+        self.places.given_up.contains(probed)
+            && self.places.has_moves
+            && !Checksums::are_known_by(hello)
     }
 
     /// An address needs no more probes.

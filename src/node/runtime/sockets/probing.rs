@@ -40,12 +40,13 @@ impl Network {
                     "it has a copy of the data directory of node {node}, which runs at its own address, {address}"
                 ));
             }
-            (false, true) if self.probes.is_given_up(&probed) => {
-                if self.probes.may_tell(hello) {
+            (false, true) if self.probes.spares(&probed, hello) => self.probes.settle(probed),
+            (false, true) => {
+                around.core.on_probed(probed.incarnation, hello.life);
+                if self.probes.brings_table(&probed) {
                     return self.introduce(key, around);
                 }
             }
-            (false, true) => around.core.on_probed(probed.incarnation, hello.life),
             (true, true) | (false, false) => self.probes.settle(probed),
             (true, false) => {}
         }

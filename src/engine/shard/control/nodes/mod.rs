@@ -40,7 +40,7 @@ use std::path::Path;
 
 pub(crate) use dialing::on_membership;
 pub(crate) use leaving::{Leaving, on_node_empty};
-pub(crate) use moves::{places, recovered_copy};
+pub(crate) use moves::{is_doubtful, places, recovered_copy};
 pub(crate) use replacement::{Joining, change_place};
 pub(crate) use requests::change_nodes;
 
@@ -300,6 +300,17 @@ impl NodeStates {
     pub(crate) fn confirmed_moves(&self, node: NodeId) -> u32 {
         self.row_numbered(node)
             .map_or(0, |row| self.moves.of(row.incarnation))
+    }
+
+    fn recovery_count(&self) -> u32 {
+        u32::try_from(self.revision.history.recoveries().len()).unwrap_or(u32::MAX)
+    }
+
+    /// The row of a data directory that a recovery has given up.
+    pub(crate) fn given_up_row(&self, incarnation: Incarnation) -> Option<&NodeRow> {
+        self.given_up
+            .iter()
+            .find(|row| row.incarnation == incarnation)
     }
 
     /// The row of a data directory, unless it is gone.

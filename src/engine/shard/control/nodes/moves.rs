@@ -12,6 +12,7 @@ use crate::shard::twins::Twins;
 use crate::storage::Disk;
 use margay_types::{NodeId, Rules, ShardId};
 use margay_wire::admin::{MoveCounts, MovesConfirm, NodeEnd, NodeRow, NodeTable};
+use margay_wire::hello::Counts;
 use margay_wire::refusal::Refusal;
 
 /// Long enough for a reboot of the node that was heard: ten minutes.
@@ -23,12 +24,11 @@ const STARTING_TICKS: u64 = 200;
 /// The places of this shard, with what it knows of twins.
 pub(crate) fn places<S: Seams>(context: &ShardContext<S>, twins: &Twins) -> Places {
     let (nodes, own) = (&context.nodes, context.facts.incarnation);
-    // A moved node may be a copy that was recovered for a rehearsal. The real nodes would take it for their peer.
-    let is_unmoved = nodes.row_of(own).is_some_and(|it| it.move_count == 0);
+
     let given_up = nodes
         .given_up
         .iter()
-        .filter(|_| is_unmoved && context.facts.shard == ShardId::FIRST);
+        .filter(|_| context.facts.shard == ShardId::FIRST);
     // An older node would take the probe for a peer, and end its connection to this one.
     let contested = twins
         .contested(context)
@@ -39,7 +39,8 @@ pub(crate) fn places<S: Seams>(context: &ShardContext<S>, twins: &Twins) -> Plac
     let mut keyed = |row: &NodeRow| greeted(keys.next().unwrap_or_default(), row);
     Places {
         own: nodes.row_of(own).map(|row| greeted(0, row)),
-        move_count: nodes.own_moves,
+        counts: Counts::new(nodes.own_moves, nodes.recovery_count()),
+        is_moved: nodes.row_of(own).is_some_and(|it| it.move_count > 0),
         has_moves: nodes
             .rows
             .iter()
@@ -147,10 +148,9 @@ pub(crate) fn recovered_copy<S: Seams>(
     table: &NodeTable,
 ) -> Option<NodeId> {
     let (tick, nodes) = (context.alarms.tick(), &context.nodes);
-    let since_tick = tick.saturating_sub(HEARD_LATELY_TICKS);
+
     let is_heard = |it: &&NodeRow| {
-        it.node != context.node
-            && (tick < STARTING_TICKS || context.peers.was_connected_since(it.node, since_tick))
+        it.node != context.node && (tick < STARTING_TICKS || was_heard_lately(context, it.node))
     };
     let is_kept = |row: &&NodeRow| table.members().any(|it| it.incarnation == row.incarnation);
     let unknown = table
@@ -186,4 +186,28 @@ pub(crate) fn recovered_copy<S: Seams>(
         None => nodes.rows.iter().filter(is_kept).find(is_heard),
     };
     original.map(|it| it.node)
+}
+
+fn was_heard_lately<S: Seams>(context: &ShardContext<S>, node: NodeId) -> bool {
+    context.peers.was_connected_since(
+        node,
+        context.alarms.tick().saturating_sub(HEARD_LATELY_TICKS),
+    )
+}
+
+/// Does a caller claim a move or a recovery that is unknown here, of a node that was heard lately? It may be a copy
+/// from a rehearsal, and what it brings would end the real nodes.
+pub(crate) fn is_doubtful<S: Seams>(
+    context: &ShardContext<S>,
+    node: NodeId,
+    counts: Counts,
+) -> bool {
+    let nodes = &context.nodes;
+    let moves = nodes
+        .row_numbered(node)
+        .map_or(0, |it| it.move_count)
+        .max(nodes.confirmed_moves(node));
+    let is_ahead = counts.moves > moves || counts.recoveries > nodes.recovery_count();
+    // Under older rules nobody asks at its address, so the doubt would stay.
+    is_ahead && context.rules() >= Rules::TRUST && was_heard_lately(context, node)
 }

@@ -64,8 +64,8 @@ impl Default for Limits {
     }
 }
 
-/// Nothing was changed, because the state would have grown past its limit. Delete something, or use a keyspace with
-/// more groups or a larger limit.
+/// Nothing was changed, because the state would have grown past its limit. Delete something, or raise the limit
+/// with `margay keyspace alter`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Full {
@@ -336,6 +336,10 @@ impl Machine for Map {
         Self::restore(limits, State::default())
     }
 
+    fn may_alter(_: &Limits, _: &Limits) -> Result<(), &'static str> {
+        Ok(())
+    }
+
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
         self.clear(session.number(), context);
     }
@@ -473,6 +477,12 @@ mod tests {
     const KEYS: [&[u8]; 4] = [b"", b"a", b"b", b"long enough to be a key of its own"];
 
     impl Workload for Map {
+        fn draw_options(random: &mut Random) -> Option<Limits> {
+            Some(Limits {
+                state_bytes_max: random.below(2_000),
+            })
+        }
+
         fn draw(random: &mut Random) -> Drawn<Self> {
             if random.chance(1, 5) {
                 let watch = Watch {

@@ -316,6 +316,12 @@ mutants! {
     /// A voter that forgot what it had acknowledged counts when the effect of a failure is judged.
     /// Test: `a_voter_that_has_forgotten_counts_for_nothing`.
     ForgetfulVoterCounted = "forgetful-voter-counted",
+    /// A checkpoint has the options that the group had before they were altered.
+    /// Test: `altered_options_outlive_a_checkpoint`.
+    OptionsForgotten = "options-forgotten",
+    /// A replica that is short of memory passes over commands, instead of the leader refusing them.
+    /// Test: `a_full_follower_applies_what_the_others_apply`.
+    MarkDecidesAtApply = "mark-decides-at-apply",
     // The client.
     /// A client acknowledges outputs that it has not received.
     /// Noticed by its seed.

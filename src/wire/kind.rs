@@ -248,6 +248,10 @@ kinds! {
         Quorums = 0x0445, Operator;
         /// A step of a backup of one moment (`admin::backup::HoldStep`). Since protocol 11.
         HoldStep = 0x0446, Operator;
+        /// The memory and the disk that a node uses (`admin::UsageRequest`). Since protocol 11.
+        Usage = 0x0447, Operator;
+        /// The options of a group, or a change of them (`admin::OptionsRequest`). Since protocol 11.
+        Options = 0x0448, Operator;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -4,7 +4,7 @@
 //! rebuilt, that holds below `next`.
 
 use crate::guard::Guard;
-use crate::host::registry::AnyMachine;
+use crate::host::any_machine::AnyMachine;
 use crate::kept::handle::{Changes, Drops, Leftover, PartId};
 use crate::kept::live_set::{LiveEntry, LiveSet};
 use crate::results::effects::SideEffects;

@@ -17,9 +17,10 @@ use crate::entries::input::Input;
 use crate::entries::limits::Limits;
 use crate::entries::settings::OutputLimit;
 use crate::guard::Guard;
+use crate::host::any_machine::AnyMachine;
 use crate::host::handles::Keeping;
 use crate::host::host_error::HostError;
-use crate::host::registry::{AnyMachine, MachineType, Registry};
+use crate::host::registry::{MachineType, Registry};
 use crate::host::skips::Skips;
 use crate::interface::context::Place;
 use crate::interface::timers::Timers;
@@ -53,12 +54,20 @@ pub struct Stopped {
 
 /// The message of a host that was made [`Host::without_state`].
 const AWAITS_STATE: &str = "its state has not arrived yet";
+/// The message of a host that was made [`Host::without_memory`].
+const LACKS_MEMORY: &str = "its state is not in memory";
 
 impl Stopped {
     /// Is this a new replica that only waits for the state of the others?
     #[must_use]
     pub fn awaits_state(&self) -> bool {
         self.reason == StopReason::Refused && self.message == AWAITS_STATE
+    }
+
+    /// Is the state only on disk, because the node has no memory for it?
+    #[must_use]
+    pub fn lacks_memory(&self) -> bool {
+        self.reason == StopReason::Refused && self.message == LACKS_MEMORY
     }
 }
 
@@ -234,9 +243,19 @@ impl Host {
     /// The host of a group whose state has yet to arrive. It applies nothing before.
     #[must_use]
     pub fn without_state(machine: &str) -> Self {
-        let mut host = Self::refused(machine, Index::ZERO, &HostError::Checkpoint);
+        Self::waiting(machine, Index::ZERO, AWAITS_STATE)
+    }
+
+    /// The host of a group whose state does not fit into the memory of its node.
+    #[must_use]
+    pub fn without_memory(machine: &str, applied: Index) -> Self {
+        Self::waiting(machine, applied, LACKS_MEMORY)
+    }
+
+    fn waiting(machine: &str, applied: Index, message: &str) -> Self {
+        let mut host = Self::refused(machine, applied, &HostError::Checkpoint);
         if let Some(stopped) = &mut host.stopped {
-            stopped.message = AWAITS_STATE.to_string();
+            stopped.message = message.to_string();
         }
         host
     }

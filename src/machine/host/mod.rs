@@ -13,6 +13,7 @@
 //!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
 //! ```
 
+pub(crate) mod any_machine;
 pub(crate) mod callbacks;
 pub(crate) mod checkpoint;
 pub(crate) mod command_apply;

@@ -9,15 +9,17 @@
 
 use crate::entries::serials::serial_base;
 use crate::entries::settings::{OutputLimit, Settings};
+use crate::host::any_machine::AnyMachine;
 use crate::host::host::{Entry, Host, StopReason, Stopped};
 use crate::host::host_error::HostError;
-use crate::host::registry::{AnyMachine, Registry, Wanted};
+use crate::host::registry::{Registry, Wanted};
 use crate::results::answers::Answers;
 use crate::results::code::Code;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use margay_types::mutant::{self, Mutant};
 use margay_types::{OperationId, Rules};
 
 impl Host {
@@ -90,6 +92,35 @@ impl Host {
             .settings(self.guard, wanted, self.version, &self.options)
     }
 
+    /// The options in force, as the version in force encodes them.
+    #[must_use]
+    pub fn options(&self) -> &[u8] {
+        &self.options
+    }
+
+    /// The settings of this group with other options, as an entry says it.
+    ///
+    /// # Errors
+    /// Why the options cannot change.
+    pub fn altered_settings(&self, options: &[u8]) -> Result<Vec<u8>, String> {
+        // No bytes would mean the defaults of whichever binary runs.
+        if options.is_empty() {
+            return Err("the machine has no options".to_string());
+        }
+        let mut verdict = Ok(());
+        (self.guard)(&mut || {
+            verdict = (self.kind.may_alter)(self.version, &self.options, options)
+        })?;
+        verdict?;
+        let in_force = self.settings();
+        let in_force = Settings::decode(&in_force).expect("they were written just now");
+        Ok(Settings {
+            options,
+            ..in_force
+        }
+        .encode())
+    }
+
     /// The settings in force, written down.
     pub(crate) fn settings(&self) -> Vec<u8> {
         let declared: Vec<OutputLimit>;
@@ -109,8 +140,8 @@ impl Host {
         settings.encode()
     }
 
-    /// Applies new settings. If the version of the machine changes, the machine is rebuilt from its own state. A
-    /// later era opens a restored group.
+    /// Applies new settings. If its version or its options change, the machine is rebuilt from its own state. A later
+    /// era opens a restored group.
     pub(crate) fn apply_raise(
         &mut self,
         entry: Entry,
@@ -120,14 +151,19 @@ impl Host {
         if let Err(error) = self.check_settings(settings) {
             return Err(self.refuse(entry, error.to_string()));
         }
-        if settings.machine_version != self.version
+        let is_raised = settings.machine_version != self.version;
+        // Under older rules, other bytes only write down the defaults.
+        let is_altered = self.rules >= Rules::TRUST && settings.options != &self.options[..];
+        if (is_raised || is_altered)
             && let Some(machine) = self.machine.take()
         {
             let (mut old, mut raised) = (Some(machine), None);
             let raise = &mut || {
                 let machine: Option<Box<dyn AnyMachine>> = old.take();
-                raised = machine
-                    .map(|machine| machine.raise(settings.machine_version, settings.options));
+                raised = machine.map(|machine| match is_raised {
+                    true => machine.raise(settings.machine_version, settings.options),
+                    false => machine.alter(settings.machine_version, settings.options),
+                });
             };
             if let Err(message) = (self.guard)(raise) {
                 return Err(self.stop(entry.index, None, StopReason::Panicked, message));
@@ -141,7 +177,11 @@ impl Host {
             }
         }
         let base_before = self.serial_base;
+        let options_before = Arc::clone(&self.options);
         self.put_in_force(settings);
+        if is_altered && !is_raised && mutant::is(Mutant::OptionsForgotten) {
+            self.options = options_before;
+        }
         if self.serial_base > base_before && self.rules >= Rules::RESTORING {
             self.end_all_sessions(entry, answers)?;
         }

@@ -6,7 +6,7 @@ use crate::entries::command_header::{CommandView, HeaderError, Level};
 use crate::entries::limits::{Limits, OUTPUT_OVERHEAD_BYTES};
 use crate::host::host::{Host, Stopped};
 use crate::interface::context::View;
-use crate::interface::fullness::Fullness;
+use crate::interface::fullness::{Fullness, Shortage};
 use crate::interface::operations::{SKIP, Unfit};
 use crate::interface::upcoming::NextCommand;
 use crate::results::code::Code;
@@ -158,6 +158,18 @@ impl Host {
     #[must_use]
     pub fn grows_state(&self, operation: OperationId) -> bool {
         (self.kind.grows_state)(operation)
+    }
+
+    /// Must this command wait until there is room again? See [`Apply::needs_room`](crate::Apply::needs_room).
+    #[must_use]
+    pub fn needs_room(&self, operation: OperationId, bytes: &[u8], shortage: Shortage) -> bool {
+        let mut needs_room = true;
+        if let Some(machine) = &self.machine {
+            // A panic here stops nothing, and the command waits.
+            let _ =
+                (self.guard)(&mut || needs_room = machine.needs_room(operation, bytes, shortage));
+        }
+        needs_room
     }
 
     /// May clients send commands of level `None`?

@@ -1,128 +1,18 @@
-//! The machines of a binary, by name. Behind this interface their types are erased.
+//! The machines of a binary, by name.
 
-use crate::encoding::codec::Decode;
-use crate::encoding::digest::Digest;
 use crate::encoding::pieces::{DecodeError, Stream};
 use crate::entries::limits::Limits;
 use crate::entries::settings::{OutputLimit, Settings};
 use crate::guard::{self, Guard};
-use crate::interface::context::{Context, SessionChange, View};
-use crate::interface::fullness::Fullness;
-use crate::interface::machine::Machine;
-use crate::interface::operations::{Call, Frozen, Operations, Thawed, Unfit};
-use crate::interface::surroundings::Surroundings;
-use crate::interface::timers::TimerKey;
-use crate::interface::upcoming::{NextCommand, Upcoming};
-use crate::kept::entry::Live;
-use crate::kept::handle::Keep;
+use crate::host::any_machine::{Made, options};
+
+use crate::interface::operations::{Operations, Thawed, Unfit};
 use alloc::boxed::Box;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use margay_types::{OperationId, Rules, SessionId};
+use margay_types::{OperationId, Rules};
 
-/// A machine of whichever type.
-pub(crate) trait AnyMachine: core::any::Any {
-    fn apply(
-        &mut self,
-        call: Call<'_>,
-        around: Surroundings<'_>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Unfit>;
-    fn apply_kept(
-        &mut self,
-        call: (Call<'_>, Keep<'_>),
-        around: Surroundings<'_>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Unfit>;
-    fn reinstate<'a>(
-        &mut self,
-        operation: OperationId,
-        live: Live<'a, &'a [u8]>,
-        keep: Keep<'_>,
-    ) -> Result<(), Unfit>;
-    fn on_session(&mut self, session: SessionId, change: SessionChange, around: Surroundings<'_>);
-    fn on_timer(&mut self, key: TimerKey, around: Surroundings<'_>);
-    fn answer(
-        &self,
-        operation: OperationId,
-        bytes: &[u8],
-        view: &View,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Unfit>;
-    fn freeze(&self, version: u32) -> Box<dyn Frozen>;
-    fn digest(&self, digest: &mut Digest);
-    fn fullness(&self) -> Option<Fullness>;
-    fn look_ahead(&self, next: NextCommand<'_>);
-    fn raise(self: Box<Self>, version: u32, options: &[u8]) -> Made;
-}
-
-impl<M: Operations> AnyMachine for M {
-    fn apply(
-        &mut self,
-        call: Call<'_>,
-        around: Surroundings<'_>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Unfit> {
-        self.apply_operation(call, &mut Context::new(around), out)
-    }
-
-    fn apply_kept(
-        &mut self,
-        call: (Call<'_>, Keep<'_>),
-        around: Surroundings<'_>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Unfit> {
-        self.apply_kept_operation(call, &mut Context::new(around), out)
-    }
-
-    fn reinstate<'a>(
-        &mut self,
-        operation: OperationId,
-        live: Live<'a, &'a [u8]>,
-        keep: Keep<'_>,
-    ) -> Result<(), Unfit> {
-        self.reinstate_operation(operation, live, keep)
-    }
-
-    fn on_session(&mut self, session: SessionId, change: SessionChange, around: Surroundings<'_>) {
-        Machine::on_session(self, session, change, &mut Context::new(around));
-    }
-
-    fn on_timer(&mut self, key: TimerKey, around: Surroundings<'_>) {
-        Machine::on_timer(self, key, &mut Context::new(around));
-    }
-
-    fn answer(
-        &self,
-        operation: OperationId,
-        bytes: &[u8],
-        view: &View,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Unfit> {
-        self.answer_operation(operation, bytes, view, out)
-    }
-
-    fn freeze(&self, version: u32) -> Box<dyn Frozen> {
-        self.freeze_state(version)
-    }
-
-    fn digest(&self, digest: &mut Digest) {
-        Machine::digest(self, digest);
-    }
-
-    fn look_ahead(&self, next: NextCommand<'_>) {
-        Machine::look_ahead(self, &Upcoming::new(next));
-    }
-
-    fn fullness(&self) -> Option<Fullness> {
-        Machine::fullness(self)
-    }
-
-    fn raise(self: Box<Self>, version: u32, options_bytes: &[u8]) -> Made {
-        let options = options::<M>(version, options_bytes)?;
-        Ok(Box::new(self.raise_state(options)))
-    }
-}
+const NOT_OPTIONS: &str = "the machine does not accept these options";
 
 /// The wanted settings.
 #[derive(Clone, Copy)]
@@ -132,8 +22,8 @@ pub(crate) struct Wanted {
     pub(crate) machine_version: u32,
 }
 
-/// A machine made from bytes.
-pub(crate) type Made = Result<Box<dyn AnyMachine>, DecodeError>;
+/// Yes, or why not.
+type Verdict = Result<(), &'static str>;
 
 /// The facts about a type of machine. All hosts of the type share one of these.
 pub(crate) struct MachineType {
@@ -154,6 +44,8 @@ pub(crate) struct MachineType {
     pub(crate) try_state: fn(u32, &mut Stream) -> Result<(), DecodeError>,
     /// A version's options as the newest one writes them, defaults included, if it can.
     pub(crate) whole_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
+    /// May a version's options change from the first bytes to the second?
+    pub(crate) may_alter: fn(u32, &[u8], &[u8]) -> Verdict,
     pub(crate) check: fn(OperationId, &[u8]) -> Result<usize, Unfit>,
     pub(crate) output_bytes_max: fn(OperationId) -> Option<usize>,
     pub(crate) since: fn(OperationId) -> u32,
@@ -161,17 +53,6 @@ pub(crate) struct MachineType {
     pub(crate) has_kept_commands: bool,
     pub(crate) keeps: fn(OperationId) -> bool,
     pub(crate) outputs: fn() -> Vec<(OperationId, usize)>,
-}
-
-/// No bytes mean the default. New groups write it down, where its type can be written.
-fn options<M: Machine>(version: u32, bytes: &[u8]) -> Result<M::Options, DecodeError> {
-    if bytes.is_empty() {
-        Ok(M::Options::default())
-    } else if version == M::VERSION {
-        M::Options::decode(bytes)
-    } else {
-        M::options_of(version, bytes)
-    }
 }
 
 impl MachineType {
@@ -200,6 +81,10 @@ impl MachineType {
                 let options = options::<M>(version, bytes).ok()?;
                 M::write_options(&options, &mut whole).then_some(whole)
             },
+            may_alter: |version, old, new| {
+                let read = |bytes| options::<M>(version, bytes).map_err(|_| NOT_OPTIONS);
+                M::may_alter(&read(old)?, &read(new)?)
+            },
             check: M::check_operation,
             output_bytes_max: M::output_bytes_max,
             since: M::since,
@@ -225,6 +110,7 @@ impl MachineType {
             restore: |_, _, _| Err(DecodeError),
             try_state: |_, _| Err(DecodeError),
             whole_options: |_, _| None,
+            may_alter: |_, _, _| Err(NOT_OPTIONS),
             check: |_, _| Err(Unfit::Unknown),
             output_bytes_max: |_| None,
             since: |_| 1,

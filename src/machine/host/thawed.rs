@@ -12,13 +12,14 @@ use crate::encoding::trial;
 use crate::entries::limits::{ENDED_SESSIONS_MAX, LimitsLayout};
 use crate::entries::serials::{ERA_SERIALS, serial_base};
 use crate::entries::settings::Settings;
+use crate::host::any_machine::Made;
 use crate::host::checkpoint::{
     FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, InForce, MAGIC, Position,
 };
 use crate::host::handles::Keeping;
 use crate::host::host::Host;
 use crate::host::host_error::HostError;
-use crate::host::registry::{Made, Registry};
+use crate::host::registry::Registry;
 use crate::host::supplement::{self, KnownEvents, Supplement};
 use crate::interface::operations::Thawed;
 use crate::kept::live_set::LiveSet;

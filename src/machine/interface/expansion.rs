@@ -4,6 +4,7 @@ use crate::encoding::codec::{Decode, Encode};
 use crate::encoding::pieces::{Arena, DecodeError, Sink, Stream};
 use crate::encoding::trial;
 use crate::interface::context::{Commit, Context, View};
+use crate::interface::fullness::Shortage;
 use crate::interface::machine::{Answer, Apply, Machine, OUTPUT_BYTES_CEILING, Residual};
 use crate::interface::operations::{Call, Frozen, Thawed, Unfit};
 use alloc::boxed::Box;
@@ -65,6 +66,15 @@ where
 {
     C::decode(bytes)?;
     Ok(output_bytes_max::<M, C>())
+}
+
+/// A command that does not decode is refused later, by its own code.
+pub fn needs_room<'a, M, C>(machine: &M, bytes: &'a [u8], shortage: Shortage) -> bool
+where
+    M: Apply<C>,
+    C: Decode<'a>,
+{
+    C::decode(bytes).is_ok_and(|command| machine.needs_room(&command, shortage))
 }
 
 #[inline]

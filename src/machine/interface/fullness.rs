@@ -1,4 +1,4 @@
-//! What a machine tells operators about the size of its state.
+//! What a machine tells about the size of its state, and what it is told when room is short.
 
 /// The size of a state, and how near it is to a limit: see [`Machine::fullness`](crate::Machine::fullness).
 ///
@@ -39,5 +39,21 @@ impl Fullness {
             ratio: Some(ratio.max(self.ratio.unwrap_or_default())),
             ..self
         }
+    }
+}
+
+/// How short disks or memory are, for [`Apply::needs_room`](crate::Apply::needs_room).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Shortage {
+    /// There is still room for a residual of about this size. Beyond it, no checkpoint could free any space.
+    pub residual_bytes_max: u64,
+}
+
+impl Shortage {
+    /// A shortage that leaves room for such a residual.
+    #[must_use]
+    pub const fn new(residual_bytes_max: u64) -> Self {
+        Self { residual_bytes_max }
     }
 }

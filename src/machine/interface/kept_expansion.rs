@@ -3,7 +3,7 @@
 use crate::encoding::codec::{Decode, Encode};
 use crate::interface::context::{Commit, Context};
 use crate::interface::machine::{ApplyKept, Machine, OUTPUT_BYTES_CEILING};
-use crate::interface::operations::{Call, Unfit};
+use crate::interface::operations::{Call, Operations, Unfit};
 use crate::kept::entry::Live;
 use crate::kept::handle::Keep;
 use alloc::vec::Vec;
@@ -91,5 +91,17 @@ pub fn raise<M: Machine>(
         return anew(machine, options);
     }
     machine.on_raise(options);
+    machine
+}
+
+pub fn alter<M: Operations>(
+    mut machine: M,
+    options: M::Options,
+    anew: impl FnOnce(M, M::Options) -> M,
+) -> M {
+    if !M::HAS_KEPT_COMMANDS {
+        return anew(machine, options);
+    }
+    machine.on_alter(options);
     machine
 }

@@ -122,6 +122,17 @@ macro_rules! operations {
                 true
             }
 
+            fn operation_needs_room(
+                &self,
+                operation: $crate::OperationId,
+                bytes: &[u8],
+                shortage: $crate::Shortage,
+            ) -> bool {
+                $( $crate::operations!(@needs $kind $id $operation, self, operation, bytes, shortage); )*
+                let _ = (bytes, shortage);
+                <Self as $crate::Operations>::grows_state(operation)
+            }
+
             fn outputs() -> $crate::macros::Vec<($crate::OperationId, usize)> {
                 #[allow(unused_mut, reason = "a machine may have no commands")]
                 let mut outputs = $crate::macros::Vec::new();
@@ -271,6 +282,14 @@ macro_rules! operations {
         }
     };
     (@grows query $id:literal $operation:ty, $called:ident) => {};
+    (@needs command $id:literal $operation:ty,
+        $self:ident, $called:ident, $bytes:ident, $shortage:ident) => {
+        if $called.number() == $id {
+            use $crate::macros::expansion::needs_room;
+            return needs_room::<Self, $operation>($self, $bytes, $shortage);
+        }
+    };
+    (@needs $($other:tt)*) => {};
     (@output command $id:literal $operation:ty, $outputs:ident) => {
         $outputs.push((
             $crate::OperationId::new($id),
@@ -333,6 +352,13 @@ macro_rules! operations {
             let anew = <Self as $crate::Residual>::raise;
             $crate::macros::kept_expansion::raise(machine, options, anew)
         }
+
+        fn alter_state(self, options: Self::Options) -> Self {
+            $crate::macros::kept_expansion::alter(self, options, |machine, options| {
+                let frozen = <Self as $crate::Residual>::freeze(&machine);
+                <Self as $crate::Residual>::restore(options, frozen)
+            })
+        }
     };
     (@retention stateless) => {
         fn freeze_state(&self, _: u32) -> $crate::macros::Box<dyn $crate::Frozen> {
@@ -357,6 +383,12 @@ macro_rules! operations {
         fn raise_state(self, options: Self::Options) -> Self {
             let machine = (self, <Self as $crate::Operations>::HAS_KEPT_COMMANDS);
             $crate::macros::kept_expansion::raise(machine, options, |_, options| {
+                <Self as $crate::Machine>::new(options)
+            })
+        }
+
+        fn alter_state(self, options: Self::Options) -> Self {
+            $crate::macros::kept_expansion::alter(self, options, |_, options| {
                 <Self as $crate::Machine>::new(options)
             })
         }

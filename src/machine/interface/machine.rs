@@ -4,7 +4,7 @@ use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::digest::Digest;
 use crate::encoding::pieces::{DecodeError, Sink};
 use crate::interface::context::{Commit, Context, SessionChange, View};
-use crate::interface::fullness::Fullness;
+use crate::interface::fullness::{Fullness, Shortage};
 use crate::interface::surroundings::PublishError;
 use crate::interface::timers::TimerKey;
 use crate::interface::upcoming::Upcoming;
@@ -141,6 +141,24 @@ pub trait Machine: Sized + 'static {
         let _ = options;
     }
 
+    /// Whether `margay keyspace alter` may put these options in the place of those. By default it may not.
+    ///
+    /// The machine is then restored from its residual with the new options, at one index on all replicas. So it must
+    /// bear a limit that is below what is in use. A machine with kept commands gets [`Self::on_alter`] instead.
+    ///
+    /// # Errors
+    /// Why not, for the operator.
+    fn may_alter(old: &Self::Options, new: &Self::Options) -> Result<(), &'static str> {
+        let _ = (old, new);
+        Err("the machine does not let its options change")
+    }
+
+    /// Gives a machine with kept commands its new options: it cannot be restored without its entries. What `reinstate`
+    /// does must not depend on options that can change.
+    fn on_alter(&mut self, options: Self::Options) {
+        let _ = options;
+    }
+
     /// Adds state to a digest that tests and the simulator compare. The digest always contains the residual; implement
     /// this for state that is restored but not part of the residual.
     fn digest(&self, digest: &mut Digest) {
@@ -204,9 +222,16 @@ pub trait Apply<C>: Machine {
     /// The first version of the machine that has this command. While an older one is in force, leaders refuse the
     /// command, because a replica with an older binary would stop at it.
     const SINCE: u32 = 1;
-    /// Whether the command can make the state larger. One that cannot, such as a deletion, is still accepted when the
-    /// disks are almost full and others are refused. Only leaders look at this, so a change needs no new version.
+    /// Whether the command can make the state larger. One that cannot, such as a deletion, is still accepted when disks
+    /// or memory are almost full. Only leaders look at this, so a change needs no new version.
     const GROWS_STATE: bool = true;
+
+    /// Whether this very command is refused while disks or memory are almost full. Implement it if that depends on the
+    /// command or the state, as for a transaction that may only delete. A change needs no new version.
+    fn needs_room(&self, command: &C, shortage: Shortage) -> bool {
+        let _ = (command, shortage);
+        Self::GROWS_STATE
+    }
 
     /// Changes the state. The result must be the same on every replica.
     fn apply(&mut self, commit: Commit<C>, context: &mut Context<Self>) -> Self::Output;

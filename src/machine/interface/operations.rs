@@ -3,6 +3,7 @@
 use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::interface::context::{Context, Place, View};
+use crate::interface::fullness::Shortage;
 use crate::interface::machine::Machine;
 use crate::interface::upcoming::Upcoming;
 use crate::kept::entry::Live;
@@ -157,6 +158,17 @@ pub trait Operations: Machine {
         true
     }
 
+    /// Whether the command that `bytes` are is refused in this shortage.
+    fn operation_needs_room(
+        &self,
+        operation: OperationId,
+        bytes: &[u8],
+        shortage: Shortage,
+    ) -> bool {
+        let _ = (bytes, shortage);
+        Self::grows_state(operation)
+    }
+
     /// All commands, each with its largest output, as they are listed.
     fn outputs() -> Vec<(OperationId, usize)>;
 
@@ -219,6 +231,13 @@ pub trait Operations: Machine {
     /// The same machine at its newest version.
     #[must_use]
     fn raise_state(self, options: Self::Options) -> Self;
+
+    /// The same machine with other options.
+    #[must_use]
+    fn alter_state(mut self, options: Self::Options) -> Self {
+        self.on_alter(options);
+        self
+    }
 }
 
 /// A command on its way to a machine.

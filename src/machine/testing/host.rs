@@ -15,6 +15,7 @@ use crate::results::answers::{Answers, Recipient};
 use crate::results::code::Code;
 use crate::testing::workload::{Drawn, DrawnQuery};
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::any::Any;
 use core::marker::PhantomData;
@@ -225,6 +226,20 @@ impl<M: Operations> Host<M> {
             .unwrap_or_else(|| panic!("version {to} does not accept the options of {from}"));
         let settings = Settings::decode(&settings).expect("they were written just now");
         self.apply(Input::Raise(settings));
+    }
+
+    /// Gives the group other options, as `margay keyspace alter` does.
+    ///
+    /// # Errors
+    /// What [`Machine::may_alter`](crate::Machine::may_alter) says against it.
+    pub fn alter(&mut self, options: &M::Options) -> Result<(), String> {
+        let mut bytes = Vec::new();
+        M::write_options(options, &mut bytes);
+        let settings = self.host.altered_settings(&bytes)?;
+        self.apply(Input::Raise(
+            Settings::decode(&settings).expect("they were written just now"),
+        ));
+        Ok(())
     }
 
     /// The version in force.

@@ -13,6 +13,7 @@ use margay_types::{Index, OperationId, Random, SessionId};
 use zerocopy::IntoBytes;
 
 const STEPS_PER_SEED: u64 = 120;
+const STEPS_PER_ALTER: u64 = 25;
 
 /// `freeze` runs on the thread of the shard, and may take this long.
 const FREEZE_TIME_MAX: Duration = Duration::from_millis(1);
@@ -49,6 +50,8 @@ struct Run<M: Workload> {
     random: Random,
     /// Queries have a source of their own, so that adding some does not change the commands of a seed.
     asking: Random,
+    /// So have options.
+    altering: Random,
     running: Host<M>,
     rebuilt: Host<M>,
     sessions: Vec<SessionId>,
@@ -65,6 +68,7 @@ impl<M: Workload> Run<M> {
         Self {
             random,
             asking: Random::new(!seed),
+            altering: Random::new(seed.rotate_left(32) ^ 1),
             running: Host::of_version(version, &[]),
             rebuilt: Host::of_version(version, &[]),
             sessions: Vec::new(),
@@ -81,6 +85,7 @@ impl<M: Workload> Run<M> {
                 self.both(Host::raise);
                 "after its version was raised at"
             } else {
+                self.alter_now_and_then();
                 self.step();
                 "at"
             };
@@ -99,6 +104,16 @@ impl<M: Workload> Run<M> {
             self.fire_timers();
         }
         self.end_sessions();
+    }
+
+    /// Only the newest version is known to read the options that this type writes.
+    fn alter_now_and_then(&mut self) {
+        if self.running.version() == M::VERSION
+            && self.altering.below(STEPS_PER_ALTER) == 0
+            && let Some(options) = M::draw_options(&mut self.altering)
+        {
+            self.both(|host| _ = host.alter(&options));
+        }
     }
 
     #[expect(

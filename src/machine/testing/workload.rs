@@ -30,6 +30,13 @@ pub trait Workload: Operations {
         }
     }
 
+    /// Draws options, to which a run changes now and then if [`Machine::may_alter`](crate::Machine::may_alter) allows
+    /// it. Draw limits so low that commands meet them. By default the options stay.
+    fn draw_options(random: &mut Random) -> Option<Self::Options> {
+        let _ = random;
+        None
+    }
+
     /// Draws a query, which the running and the rebuilt machine must answer alike. By default none is asked.
     fn draw_query(&self, random: &mut Random) -> Option<DrawnQuery<Self>> {
         let _ = random;

@@ -70,7 +70,7 @@ impl History {
         if position > Position::after(self.revision) {
             Err(Refused::FutureRevision)
         } else if position.revision < self.floor {
-            Err(Refused::Compacted(self.compacted))
+            Err(Refused::Compacted(self.compacted.max(self.floor)))
         } else {
             Ok(())
         }
@@ -87,15 +87,15 @@ impl History {
 
     /// Gives up the older half of the history, unless an earlier compaction has yet to take effect.
     pub(super) fn compact_half(&mut self, oldest_change: u64) {
-        if self.floor == self.compacted {
+        if self.floor >= self.compacted {
             let oldest = oldest_change.max(self.compacted);
             self.compacted = oldest + (self.revision - oldest).div_ceil(2);
         }
     }
 
     /// Begins a grace if one is needed and none runs. Returns whether it did.
-    pub(super) const fn begin_grace(&mut self) -> bool {
-        let is_due = self.next_floor.is_none() && self.floor < self.compacted;
+    pub(super) const fn begin_grace(&mut self, is_floor_heavy: bool) -> bool {
+        let is_due = self.next_floor.is_none() && (self.floor < self.compacted || is_floor_heavy);
         if is_due {
             self.next_floor = Some(self.compacted);
         }
@@ -104,6 +104,11 @@ impl History {
 
     pub(super) fn end_grace(&mut self) {
         self.floor = self.floor.max(self.next_floor.take().unwrap_or_default());
+    }
+
+    /// Gives up the changes of the floor's own revision, too. The state after them can still be read.
+    pub(super) fn pass_floor(&mut self) {
+        self.floor = (self.floor + 1).min(self.revision + 1);
     }
 
     /// Goes on from a revision that no client can have seen. No read that is under way may continue.

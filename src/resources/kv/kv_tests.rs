@@ -369,16 +369,78 @@ fn a_store_that_is_full_of_history_gives_it_up_at_once() {
     store.put(b"a", b"");
 }
 
+/// Its history is less than the quarter at which any store compacts.
+#[test]
+fn a_nearly_full_store_compacts_before_it_refuses() {
+    let mut store = Store::limited(1_000_000, 0);
+    store.put(b"large", &vec![0; 850_000]);
+    for _ in 0..2_000 {
+        store.put(b"leader", &[0; 250]);
+        store.host.pass(SECOND);
+    }
+}
+
+/// Nodes that are full take no put, so no later revision can come.
+#[test]
+fn a_compaction_frees_a_large_deletion_of_its_own_revision() {
+    let mut store = Store::new();
+    for key in 0..20_u8 {
+        store.put(&[key], &vec![0; 900_000]);
+    }
+    let state_bytes = |store: &Store| {
+        margay_machine::Machine::fullness(store.host.machine())
+            .unwrap()
+            .state_bytes
+    };
+    for (keys, left) in [(Keys::Between(&[0], &[10]), 10), (ALL, 0)] {
+        let revision = store.call(&Txn::delete(keys)).unwrap().revision;
+        store.call(&Compact(revision)).unwrap();
+        store.host.pass(GRACE + SECOND);
+        assert_eq!(
+            store.values(At::Revision(revision)).map(|it| it.is_empty()),
+            Ok(left == 0)
+        );
+        assert_eq!(
+            store.values(At::Before(Position::new(revision, 0))),
+            Err(Refused::Compacted(revision + 1))
+        );
+        assert_eq!(store.host.machine().state.versions.past_bytes(), 0);
+        assert_eq!(state_bytes(&store) / 900_000, left);
+    }
+    store.put(b"a", b"");
+}
+
+#[test]
+fn a_limit_can_fall_below_what_is_in_use_and_rise_again() {
+    let mut store = Store::new();
+    let limits = |bytes_max| Limits {
+        bytes_max,
+        ..Limits::default()
+    };
+    store.put(b"a", &[0; 2_000]);
+    store.host.alter(&limits(1_000)).unwrap();
+    assert_eq!(store.call(&Txn::put(b"b", b"")), Err(Refused::Full));
+    assert_eq!(store.status().keys, 1);
+    store.host.alter(&limits(10_000)).unwrap();
+    store.put(b"b", b"");
+    assert!(
+        store
+            .host
+            .alter(&Limits {
+                first_revision: 9,
+                ..limits(10_000)
+            })
+            .is_err()
+    );
+}
+
 /// No compaction can go beyond the deletion, and without keys or room nothing could make a later revision.
 #[test]
 fn a_full_store_has_room_again_when_its_last_revision_deleted_everything() {
     for history_bytes_max in [0, u64::MAX] {
         let mut store = Store::limited(1_500, history_bytes_max);
         store.put(b"a", &[0; 1_200]);
-        let revision = store.call(&Txn::delete(ALL)).unwrap().revision;
-        if history_bytes_max > 0 {
-            store.call(&Compact(revision)).unwrap();
-        }
+        store.call(&Txn::delete(ALL)).unwrap();
         store.host.pass(GRACE * 2);
         store.put(b"a", b"");
         store.put(b"b", b"");

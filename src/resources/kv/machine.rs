@@ -15,6 +15,7 @@ use super::versions::Versions;
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
 use core::time::Duration;
+use margay_machine::Shortage;
 use margay_machine::{
     Apply, Commit, Context, Decode, Fullness, Machine, Residual, SessionChange, SessionId,
     TimerKey, Upcoming, era_of, serial_at, shared,
@@ -32,6 +33,13 @@ const RECLAIMED_AT_ONCE: usize = 1_000;
 /// A call of the timer ends no further lease once it has ended this many leases and keys.
 const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 
+/// A store with less room than this share of its limit is nearly full.
+const NEARLY_FULL_SHARE: u64 = 10;
+/// History up to this share of the limit stays until a put is refused.
+const SLIVER_SHARE: u64 = 100;
+/// A compaction keeps the changes of its own revision for watchers, unless they hold more than this. After the deletion
+/// of everything, no later revision may come while the nodes are full.
+const FLOOR_BYTES_MAX: u64 = 4 << 20;
 /// The largest output of a transaction: most of its steps need one byte.
 const COMMITTED_BYTES_MAX: usize = 2_048;
 
@@ -159,30 +167,51 @@ impl Kv {
         }
     }
 
+    /// With more history than this, half of it goes. It must not take more than the room that is left, or puts would
+    /// be refused before its grace is over. A sliver of it is not worth the watchers that a compaction ends.
+    fn history_bytes_max(&self, context: &Context<Self>) -> u64 {
+        let (usual, bytes_max) = (self.limits.history_bytes(), self.limits.bytes_max);
+        let room = bytes_max.saturating_sub(self.bytes());
+        match context.version() >= 2 && room < bytes_max / NEARLY_FULL_SHARE {
+            true => usual.min(room.max(bytes_max / SLIVER_SHARE)),
+            false => usual,
+        }
+    }
+
     fn tend_history(&mut self, context: &mut Context<Self>) {
+        let history_bytes_max = self.history_bytes_max(context);
         let State {
             history, versions, ..
         } = &mut self.state;
-        if versions.past_bytes() > self.limits.history_bytes()
+        if versions.past_bytes() > history_bytes_max
             && !versions.has_changes_before(history.floor())
             && let Some((oldest, _)) = versions.changes(Position::default()).next()
         {
             history.compact_half(oldest.revision);
         }
-        if context.has_events() && history.begin_grace() {
+        // A floor that has passed a revision is at the next one before that is made.
+        let is_floor_heavy = context.version() >= 2
+            && history.floor() == history.revision()
+            && history.compacted() == history.revision()
+            && versions.history_bytes() > FLOOR_BYTES_MAX;
+        if context.has_events() && history.begin_grace(is_floor_heavy) {
             set_timer(context, GRACE_END, GRACE);
         }
     }
 
     /// Writers help, so that reclaiming keeps up with any number of them.
-    fn commit(&mut self, txn: &Txn<'_>) -> Result<Committed, Refused> {
+    fn commit(&mut self, txn: &Txn<'_>, version: u32) -> Result<Committed, Refused> {
+        let spared_bytes = if version >= 2 {
+            0
+        } else {
+            self.limits.history_bytes()
+        };
         let committed = self.transact(txn);
         let State {
             history, versions, ..
         } = &mut self.state;
         // Halving takes a grace for each step, and frees nothing while the room is held by the newest revisions.
-        if committed == Err(Refused::Full) && versions.history_bytes() > self.limits.history_bytes()
-        {
+        if committed == Err(Refused::Full) && versions.history_bytes() > spared_bytes {
             let _ = history.compact(history.revision());
         }
         let committed = committed?;
@@ -262,6 +291,10 @@ impl Machine for Kv {
     type Options = Limits;
     type Event = Moved;
     const NAME: Option<&'static str> = Some("kv");
+    /// Version 2 compacts when the store is nearly full, and frees a large deletion without a later revision.
+    const VERSION: u32 = 2;
+    const VERSION_OLDEST: u32 = 1;
+    const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
     /// `Remaining` and `Listen`.
     const COMMANDS_FOR_READERS: &'static [u16] = &[7, 9];
 
@@ -271,6 +304,13 @@ impl Machine for Kv {
             state.history.bump(limits.first_revision);
         }
         Self::restore(limits, state)
+    }
+
+    fn may_alter(old: &Limits, new: &Limits) -> Result<(), &'static str> {
+        match old.first_revision == new.first_revision {
+            true => Ok(()),
+            false => Err("first_revision cannot change"),
+        }
     }
 
     fn look_ahead(&self, upcoming: &Upcoming<'_, Self>) {
@@ -294,8 +334,19 @@ impl Machine for Kv {
         self.around(context, |kv, context| match key {
             EXPIRY => kv.expire(context),
             GRACE_END => {
-                kv.state.history.end_grace();
-                kv.state.versions.on_floor_moved(kv.state.history.floor());
+                let State {
+                    history, versions, ..
+                } = &mut kv.state;
+                history.end_grace();
+                versions.on_floor_moved(history.floor());
+                let floor_bytes = versions.past_bytes() - versions.history_bytes();
+                if context.version() >= 2
+                    && floor_bytes > FLOOR_BYTES_MAX
+                    && history.floor() == history.compacted()
+                {
+                    history.pass_floor();
+                    versions.on_floor_moved(history.floor());
+                }
                 kv.reclaim(context);
             }
             _ => kv.reclaim(context),
@@ -311,8 +362,14 @@ impl Apply<Txn<'_>> for Kv {
     type Output = Result<Committed, Refused>;
     const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
 
+    fn needs_room(&self, txn: &Txn<'_>, _: Shortage) -> bool {
+        txn.steps.iter().any(|step| matches!(step, Step::Put(_)))
+    }
+
     fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, _| kv.commit(&commit.command))
+        self.around(context, |kv, context| {
+            kv.commit(&commit.command, context.version())
+        })
     }
 }
 
@@ -337,14 +394,17 @@ impl Apply<Staged<'_>> for Kv {
     const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
 
     fn apply(&mut self, commit: Commit<Staged<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, _| {
+        self.around(context, |kv, context| {
             let Staged(ticket, rest) = commit.command;
             let staged = kv.state.staged.take(&session_of(&commit));
             let (_, first) = staged
                 .filter(|it| it.0 == ticket)
                 .ok_or(Refused::NotStaged)?;
             let bytes = [first.borrow(), rest].concat();
-            kv.commit(&Txn::decode(&bytes).map_err(|_| Refused::NotStaged)?)
+            kv.commit(
+                &Txn::decode(&bytes).map_err(|_| Refused::NotStaged)?,
+                context.version(),
+            )
         })
     }
 }
@@ -438,6 +498,7 @@ impl Apply<Listen> for Kv {
 
 impl Residual for Kv {
     type Frozen = State;
+    const FROZEN_SINCE: u32 = 1;
 
     fn freeze(&self) -> State {
         self.state.clone()

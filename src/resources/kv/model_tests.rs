@@ -70,6 +70,13 @@ fn draw_txn(random: &mut Random, depth: u32) -> Txn<'static> {
 }
 
 impl Workload for Kv {
+    fn draw_options(random: &mut Random) -> Option<Limits> {
+        Some(Limits {
+            bytes_max: random.below(8_000),
+            ..Limits::default()
+        })
+    }
+
     fn draw(random: &mut Random) -> Drawn<Self> {
         let id = *random.pick(&[i64::MIN, 0, 1, 1, 2]);
         let number = *random.pick(&[0, 1, 2, 3, 5, 9, 20, TTL_SECONDS_MAX, u64::MAX]);

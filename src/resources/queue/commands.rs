@@ -13,6 +13,7 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Reverse;
 use core::time::Duration;
+use margay_machine::Shortage;
 use margay_machine::{
     Answer, Apply, ApplyKept, Commit, Context, Index, Keep, Live, LogTime, OUTPUT_BYTES_CEILING,
     SessionId, TIMER_NS_MAX, View, operations,
@@ -21,6 +22,8 @@ use margay_machine::{
 /// The most that an output of a take needs beside its items, and that an item needs beside its bytes.
 const FRAMING_BYTES: usize = 20;
 
+/// About what a leased, returned or dead item adds to a checkpoint.
+const RESIDUAL_BYTES_PER_ITEM: u64 = 40;
 /// The room for items in the output of a take.
 const ROOM_BYTES: usize = OUTPUT_BYTES_CEILING - FRAMING_BYTES;
 
@@ -242,6 +245,12 @@ impl Apply<Take<'_>> for Queues {
     type Output = Result<Taken, Refused>;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES_CEILING;
     const GROWS_STATE: bool = false;
+
+    /// A fresh item that is taken enters the residual, and stays there if its worker fails. Dead ones are in it.
+    fn needs_room(&self, take: &Take<'_>, shortage: Shortage) -> bool {
+        let items = self.state.piled.len() + self.state.leased.len() + batch_size(take.count);
+        !take.dead && items as u64 * RESIDUAL_BYTES_PER_ITEM > shortage.residual_bytes_max
+    }
 
     fn apply(&mut self, commit: Commit<Take<'_>>, context: &mut Context<Self>) -> Self::Output {
         let (take, fence) = (commit.command, context.serial());

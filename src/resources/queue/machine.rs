@@ -278,6 +278,14 @@ impl Machine for Queues {
         Self::restore(limits, State::default())
     }
 
+    fn may_alter(_: &Limits, _: &Limits) -> Result<(), &'static str> {
+        Ok(())
+    }
+
+    fn on_alter(&mut self, limits: Limits) {
+        self.limits = limits;
+    }
+
     /// Leaves all work to the timer, because many sessions can end in one entry. It fires before the next command.
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
         let (state, owner) = (&mut self.state, Owner::Session(session.number()));

@@ -18,6 +18,12 @@ const MINUTE: Duration = Duration::from_secs(60);
 const JOBS: &str = "jobs";
 
 impl Workload for Queues {
+    fn draw_options(random: &mut Random) -> Option<Limits> {
+        let mut limits = Limits::default();
+        (limits.queue_items_max, limits.tries_max) = (random.below(20), random.below(3));
+        Some(limits)
+    }
+
     fn draw(random: &mut Random) -> Drawn<Self> {
         let queue = *random.pick(&["a", "a", "b"]);
         let time = *random.pick(&[Duration::ZERO, Duration::ZERO, SECOND, Duration::MAX]);

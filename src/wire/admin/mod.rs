@@ -29,6 +29,7 @@ mod moves;
 mod node;
 mod node_requests;
 mod node_table;
+mod options;
 pub mod placement;
 mod places;
 mod quorums;
@@ -43,6 +44,7 @@ mod status;
 pub mod system;
 mod transfer;
 mod upgrade;
+mod usage;
 
 pub use address::is_elsewhere;
 pub use ballots::{
@@ -74,6 +76,7 @@ pub use node_requests::{
 pub use node_table::{
     CLUSTER_NODES_MAX, NodeAddress, NodeChange, NodeEnd, NodeRefusal, NodeRow, NodeState, NodeTable,
 };
+pub use options::{GroupOptions, OptionsAnswer, OptionsChange, OptionsRequest};
 pub use places::{NodeReplace, NodeReplaced, Welcome};
 pub use quorums::{JointVoters, QuorumsReport, QuorumsRequest};
 pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
@@ -93,6 +96,7 @@ pub use status::{
 };
 pub use transfer::{GroupTransfer, Transferred};
 pub use upgrade::{MachineOffer, Raise, Upgrade, UpgradeRequest};
+pub use usage::{GroupUsage, UsageReport, UsageRequest};
 
 use crate::client::{ResponseHead, ResponseWriter};
 use crate::error::WireError;

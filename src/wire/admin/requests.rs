@@ -31,6 +31,7 @@ use super::node_requests::{
     AddressesSet, KnownNodes, KnownNodesRequest, NodeChangeAnswer, NodeChangeRequest,
 };
 use super::node_table::NodeRefusal;
+use super::options::{OptionsAnswer, OptionsRequest};
 use super::places::{NodeReplace, NodeReplaced};
 use super::quorums::{QuorumsReport, QuorumsRequest};
 use super::recovery::{ReplicaRecover, ReplicaRecovered};
@@ -42,6 +43,7 @@ use super::slots::{KeyspaceCreateSpread, SlotMap, SlotMapRequest, SpreadCreated}
 use super::status::{Status, StatusRequest};
 use super::transfer::{GroupTransfer, Transferred};
 use super::upgrade::{Upgrade, UpgradeRequest};
+use super::usage::{UsageReport, UsageRequest};
 use crate::error::WireError;
 use crate::frame::{AnyFrame, AnyKind, FrameKind};
 use margay_types::{Ballot, GroupId};
@@ -157,6 +159,8 @@ requests! {
     AddressesSet(AddressesSet) = AddressesSet -> Result<(), NodeRefusal>, for Cluster;
     MovesConfirm(MovesConfirm) = MovesConfirm -> Option<MoveCounts>, for Cluster;
     Quorums(QuorumsRequest) = Quorums -> QuorumsReport, for Cluster;
+    Usage(UsageRequest) = Usage -> UsageReport, for Cluster;
+    Options(OptionsRequest) = Options -> OptionsAnswer, for Group;
     ChangeOrder(ChangeRequest) = ChangeOrder -> Result<Vec<Move>, ChangeRefusal>, for Cluster;
     ChangeList(ChangeListRequest) = ChangeList -> Result<Vec<Change>, ChangeRefusal>, for Cluster;
     Settings(SettingsRequest) = Settings -> Result<Vec<(String, u64)>, ChangeRefusal>, for Cluster;

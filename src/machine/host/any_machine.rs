@@ -1,0 +1,147 @@
+//! The interface behind which the type of a machine is erased.
+
+use crate::encoding::codec::Decode;
+use crate::encoding::digest::Digest;
+use crate::encoding::pieces::DecodeError;
+use crate::interface::context::{Context, SessionChange, View};
+use crate::interface::fullness::{Fullness, Shortage};
+use crate::interface::machine::Machine;
+use crate::interface::operations::{Call, Frozen, Operations, Unfit};
+use crate::interface::surroundings::Surroundings;
+use crate::interface::timers::TimerKey;
+use crate::interface::upcoming::{NextCommand, Upcoming};
+use crate::kept::entry::Live;
+use crate::kept::handle::Keep;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use margay_types::{OperationId, SessionId};
+
+/// A machine of whichever type.
+pub(crate) trait AnyMachine: core::any::Any {
+    fn apply(
+        &mut self,
+        call: Call<'_>,
+        around: Surroundings<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Unfit>;
+    fn apply_kept(
+        &mut self,
+        call: (Call<'_>, Keep<'_>),
+        around: Surroundings<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Unfit>;
+    fn reinstate<'a>(
+        &mut self,
+        operation: OperationId,
+        live: Live<'a, &'a [u8]>,
+        keep: Keep<'_>,
+    ) -> Result<(), Unfit>;
+    fn on_session(&mut self, session: SessionId, change: SessionChange, around: Surroundings<'_>);
+    fn on_timer(&mut self, key: TimerKey, around: Surroundings<'_>);
+    fn answer(
+        &self,
+        operation: OperationId,
+        bytes: &[u8],
+        view: &View,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Unfit>;
+    fn freeze(&self, version: u32) -> Box<dyn Frozen>;
+    fn digest(&self, digest: &mut Digest);
+    fn fullness(&self) -> Option<Fullness>;
+    fn look_ahead(&self, next: NextCommand<'_>);
+    fn raise(self: Box<Self>, version: u32, options: &[u8]) -> Made;
+    fn alter(self: Box<Self>, version: u32, options: &[u8]) -> Made;
+    fn needs_room(&self, operation: OperationId, bytes: &[u8], shortage: Shortage) -> bool;
+}
+
+impl<M: Operations> AnyMachine for M {
+    fn apply(
+        &mut self,
+        call: Call<'_>,
+        around: Surroundings<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Unfit> {
+        self.apply_operation(call, &mut Context::new(around), out)
+    }
+
+    fn apply_kept(
+        &mut self,
+        call: (Call<'_>, Keep<'_>),
+        around: Surroundings<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Unfit> {
+        self.apply_kept_operation(call, &mut Context::new(around), out)
+    }
+
+    fn reinstate<'a>(
+        &mut self,
+        operation: OperationId,
+        live: Live<'a, &'a [u8]>,
+        keep: Keep<'_>,
+    ) -> Result<(), Unfit> {
+        self.reinstate_operation(operation, live, keep)
+    }
+
+    fn on_session(&mut self, session: SessionId, change: SessionChange, around: Surroundings<'_>) {
+        Machine::on_session(self, session, change, &mut Context::new(around));
+    }
+
+    fn on_timer(&mut self, key: TimerKey, around: Surroundings<'_>) {
+        Machine::on_timer(self, key, &mut Context::new(around));
+    }
+
+    fn answer(
+        &self,
+        operation: OperationId,
+        bytes: &[u8],
+        view: &View,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Unfit> {
+        self.answer_operation(operation, bytes, view, out)
+    }
+
+    fn freeze(&self, version: u32) -> Box<dyn Frozen> {
+        self.freeze_state(version)
+    }
+
+    fn digest(&self, digest: &mut Digest) {
+        Machine::digest(self, digest);
+    }
+
+    fn look_ahead(&self, next: NextCommand<'_>) {
+        Machine::look_ahead(self, &Upcoming::new(next));
+    }
+
+    fn fullness(&self) -> Option<Fullness> {
+        Machine::fullness(self)
+    }
+
+    fn raise(self: Box<Self>, version: u32, options_bytes: &[u8]) -> Made {
+        let options = options::<M>(version, options_bytes)?;
+        Ok(Box::new(self.raise_state(options)))
+    }
+
+    fn alter(self: Box<Self>, version: u32, options_bytes: &[u8]) -> Made {
+        Ok(Box::new(
+            self.alter_state(options::<M>(version, options_bytes)?),
+        ))
+    }
+
+    fn needs_room(&self, operation: OperationId, bytes: &[u8], shortage: Shortage) -> bool {
+        self.operation_needs_room(operation, bytes, shortage)
+    }
+}
+
+/// A machine made from bytes.
+pub(crate) type Made = Result<Box<dyn AnyMachine>, DecodeError>;
+
+/// No bytes mean the default. New groups write it down, where its type can be written.
+pub(super) fn options<M: Machine>(version: u32, bytes: &[u8]) -> Result<M::Options, DecodeError> {
+    if bytes.is_empty() {
+        Ok(M::Options::default())
+    } else if version == M::VERSION {
+        M::Options::decode(bytes)
+    } else {
+        M::options_of(version, bytes)
+    }
+}

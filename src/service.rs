@@ -23,6 +23,7 @@ use margay_node::config::{Config, HttpTls, SecurityMode};
 use margay_node::monitor::{Monitor, Protection, Setup};
 use margay_node::runtime::disk_probe::{self, DiskFacts, Hazard};
 use margay_node::runtime::host::certificates;
+use margay_node::runtime::host::memory;
 use margay_node::runtime::host::service_manager::Notifier;
 use margay_node::runtime::probe;
 use margay_node::runtime::security::handshakes::Handshakes;
@@ -69,6 +70,7 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
     security
         .as_deref()
         .map_or(Ok(()), |it| secure(it, &shards))?;
+    watch_memory(&config, &shards)?;
     let reserved = config.http_listen.map_or(0, |_| HTTP_DESCRIPTORS);
     let shares = probe::descriptor_shares_beside(probe::process_limits(), shards.len(), reserved)?;
     // It comes before the first write, so that it answers if the disk does not.
@@ -125,6 +127,16 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         }),
         None => ended.map(|exit| exit.failure),
     }
+}
+
+fn watch_memory(config: &Config, shards: &[ShardPlacement]) -> Result<(), RuntimeError> {
+    let shards = shards.to_vec();
+    memory::watch(config.memory_limit_bytes, move || keep_off(&shards)).map_err(|source| {
+        RuntimeError::Kernel {
+            what: "start the thread that measures memory",
+            source,
+        }
+    })
 }
 
 /// Starts the threads that TLS needs.

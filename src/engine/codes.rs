@@ -308,6 +308,12 @@ codes! {
     LinesLeftOut = 252, Done, "lines of the log were left out";
     /// The state of a machine is at its limit, or nearly.
     KeyspaceFull = 253, Done, "a keyspace is nearly full, or full";
+    /// A node uses most of its memory.
+    LittleMemory = 254, Done, "memory is getting short";
+    /// A node refuses to grow, because its memory is at the limit.
+    MemoryFull = 255, Done, "the memory is full";
+    /// A replica has no machine, because its node lacks the memory.
+    StateDoesNotFit = 256, Done, "a state does not fit into memory";
 
     /// A door would be open to other machines, and nobody has agreed to that.
     DoorExposed = 260, Configuration, "the door would be open to the network";
@@ -350,6 +356,8 @@ codes! {
     DrainForgotten = 371, Done, "a node is drained";
     /// A verb would give up what may be the only copy of acknowledged writes.
     WouldLoseWrites = 372, Refused, "this could lose acknowledged writes";
+    /// A verb would bring more state to a node than it has room for.
+    WouldNotFit = 373, Refused, "there is no room for that";
 
     /// Something connected that does not speak Margay's protocol.
     StrangerConnected = 401, Done, "a stranger connected";

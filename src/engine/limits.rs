@@ -20,9 +20,11 @@ mod access;
 mod backup;
 mod journal;
 mod kept;
+mod memory;
 pub mod monitor;
+mod operators;
 
-pub use self::{access::*, backup::*, journal::*, kept::*};
+pub use self::{access::*, backup::*, journal::*, kept::*, memory::*, operators::*};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -483,18 +485,3 @@ const _: () = assert!(
 /// Most stamps in one frame to a peer. More go into further frames.
 /// Test: `many_stamps_go_in_several_frames`.
 pub const STAMPS_PER_FRAME_MAX: usize = 4_096;
-
-// Operators.
-
-/// Most replicas in one page of a status. The others are on the next pages.
-/// Test: `a_page_has_so_many_groups_whatever_is_asked`.
-pub const GROUPS_PER_STATUS_MAX: usize = 1_024;
-/// Most questions under way that need an answer from all shards of a node. More are refused: `Overloaded`. Also the
-/// most questions that one shard may leave unanswered: then it is not asked any more, and reported as silent.
-/// Tests: `an_operator_who_asks_without_end_finds_an_end`, `a_shard_that_hangs_is_not_asked_without_end`.
-pub const SURVEYS_MAX: usize = 256;
-/// Ticks that a shard has to answer such a question.
-pub const SURVEY_TICKS: u64 = 100;
-/// Most operators that wait for the end of one formation. More are refused: `Overloaded`.
-/// Test: `founders_who_wait_are_bounded`.
-pub const WAITING_FOUNDERS_MAX: usize = 64;

@@ -441,6 +441,35 @@ fn a_full_disk_is_emptied_by_releasing() {
     }
 }
 
+/// Each segment is two thirds garbage, also those that the copies go to.
+#[test]
+fn a_log_whose_copies_lie_among_garbage_is_full_only_when_a_restart_would_not_help() {
+    let mut shelves = Shelves::new(1, 1);
+    let fill = |shelves: &mut Shelves, key: &mut u32| {
+        let mut refusals = 0;
+        while refusals < 20 {
+            let is_done = shelves.try_put(*key, LARGE_BYTES / 4).is_ok()
+                && shelves.try_put(0, LARGE_BYTES).is_ok();
+            if is_done {
+                (*key, refusals) = (*key + 1, 0);
+            } else {
+                refusals += 1;
+                shelves.world.steps(20);
+                shelves.leave();
+            }
+        }
+    };
+    let mut key = 1;
+    fill(&mut shelves, &mut key);
+    let before = key;
+    shelves.restart();
+    fill(&mut shelves, &mut key);
+    assert!(
+        key - before <= before / 20,
+        "{before} entries before the restart, {key} after it"
+    );
+}
+
 /// It takes no more entries, so it cannot learn from them that the others have released what fills it.
 #[test]
 fn a_follower_that_is_full_of_kept_entries_gets_the_smaller_state() {

@@ -173,6 +173,14 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         Mutant::TwinAdmitted,
         "twins::a_twin_is_refused_while_the_original_answers",
     ),
+    (
+        Mutant::OptionsForgotten,
+        "options::altered_options_outlive_a_checkpoint",
+    ),
+    (
+        Mutant::MarkDecidesAtApply,
+        "memory::a_full_follower_applies_what_the_others_apply",
+    ),
 ];
 
 #[test]

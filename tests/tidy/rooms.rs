@@ -53,7 +53,8 @@ const ROOMS: [Room; 60] = [
     // A worker's command runs under the guard of `margay lock`.
     room("command/verbs", "queue", &["lock"]),
     // The files of a stopped node are read in one way.
-    room("command/verbs", "backup", &["inspect"]),
+    // A restore can end with other options.
+    room("command/verbs", "backup", &["inspect", "keyspace"]),
     room("command/verbs", "*", &[]),
     // Subjects and the structs that hold their state call each other: `subjects` checks that the state is private.
     // The parts below them know no shard and no group, only the data of some subjects.
@@ -81,7 +82,7 @@ const ROOMS: [Room; 60] = [
         &["sockets", "cold", "kernel", "host", "*"],
     ),
     room("runtime", "sockets", &["cold", "kernel", "*"]),
-    room("runtime", "cold", &["kernel", "*"]),
+    room("runtime", "cold", &["kernel", "host", "*"]),
     room("runtime", "kernel", &["*"]),
     room("runtime", "host", &["*"]),
     // What all of them use, such as the clock and the errors.

@@ -113,7 +113,7 @@ operations! { System {
 /// Size limit of a keyspace's settings, in bytes. Options take up most of it. Larger ones are refused with
 /// `BadOptions`.
 /// Test: `options_and_names_have_a_bound`.
-pub const SETTINGS_BYTES_MAX: usize = 64 << 10;
+pub const SETTINGS_BYTES_MAX: usize = crate::limits::OPTIONS_BYTES_MAX;
 /// Size limit of the names of all keyspaces and their machines together, in bytes. Every map contains them, and must
 /// fit in a frame together with the groups. More are refused with `BadGroupCount`, with a maximum of 0.
 /// Test: `options_and_names_have_a_bound`.

@@ -16,6 +16,7 @@ mod host;
 mod journal;
 mod lock;
 mod log;
+mod memory;
 mod monitor;
 mod nodes;
 mod outage;
@@ -166,6 +167,10 @@ impl Code {
             Self::OlderDiskInUse => &twins::OLDER_DISK_IN_USE,
             Self::ReplicasLeft => &history::REPLICAS_LEFT,
             Self::KeyspaceFull => &log::KEYSPACE_FULL,
+            Self::LittleMemory => &memory::LITTLE_MEMORY,
+            Self::MemoryFull => &memory::MEMORY_FULL,
+            Self::StateDoesNotFit => &memory::STATE_DOES_NOT_FIT,
+            Self::WouldNotFit => &memory::WOULD_NOT_FIT,
             Self::CertificateUnfit => &security::CERTIFICATE_UNFIT,
             Self::CertificateExpires => &security::CERTIFICATE_EXPIRES,
             Self::CertificateLacksHost => &security::CERTIFICATE_LACKS_HOST,

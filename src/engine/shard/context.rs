@@ -19,6 +19,7 @@ use crate::shard::links::outbox::Outbox;
 use crate::shard::links::peers::Peers;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::{GroupInventory, Steps};
+use crate::shard::memory::Memory;
 use crate::shard::older_disk::OlderDisk;
 use crate::shard::requests::attachments::{Attachment, Attachments, NotAttached};
 use crate::shard::requests::origins::Origins;
@@ -87,6 +88,8 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) cleaner: Cleaner,
     /// The checkpoints that are kept for backups.
     pub(crate) pins: Pins,
+    /// The memory of the process.
+    pub(crate) memory: Memory,
     /// Whether the disk has gone back in time.
     pub(crate) older_disk: OlderDisk,
     /// The versions that groups should have.
@@ -156,6 +159,7 @@ impl<S: Seams> ShardContext<S> {
             workers: Workers::default(),
             cleaner: Cleaner::default(),
             pins: Pins::default(),
+            memory: Memory::default(),
             older_disk: OlderDisk::default(),
             registry,
             versions: Rc::default(),

@@ -147,7 +147,9 @@ pub(crate) fn beat<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>,
     if !context.alarms.is_beat() || context.versions.rules() == Rules::FIRST {
         return;
     }
-    context.peers.beat(space.is_free(), &mut context.outbox);
+    context
+        .peers
+        .beat(space.takes_commands(), &mut context.outbox);
     let tick = context.alarms.tick();
     for peer in context
         .peers

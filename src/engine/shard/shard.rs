@@ -202,9 +202,7 @@ impl<S: Seams> Shard<S> {
                 group: id,
                 replica,
                 piece,
-            } => {
-                self.with_replica(id, replica, |it, context| it.on_piece(context, piece));
-            }
+            } => self.with_replica(id, replica, |it, context| it.on_piece(context, piece)),
             ColdDone::Arrived {
                 group: id,
                 replica,
@@ -234,6 +232,15 @@ impl<S: Seams> Shard<S> {
                 checkpoint::on_read_for_backup(context, key, to, read)
             }
             ColdDone::Cleaning(done) => cleaning::on_cleaned(groups, context, done),
+            ColdDone::Reloaded {
+                group: id,
+                replica,
+                result,
+            } => self.with_replica(id, replica, |it, context| it.on_reloaded(context, result)),
+            ColdDone::DiskRoom(to, bytes) => {
+                let question = self.health.on_disk_room(bytes);
+                self.survey_for(vec![to], question);
+            }
             ColdDone::Free(bytes) => self.health.on_free_bytes(bytes),
             ColdDone::CatchUpsDue => catch_up::on_catch_ups_due(groups, context),
             ColdDone::Recorded {

@@ -1,4 +1,4 @@
-//! Shards report to each other whether their logs accept commands, so that groups can avoid full logs.
+//! Shards report to each other whether they accept commands, so that groups can avoid full logs and full memory.
 //!
 //! ```text
 //!   the leader's log is full        a member with space takes over, if a quorum has space
@@ -27,6 +27,7 @@ use margay_wire::peer::room;
 #[derive(Debug)]
 pub(crate) struct Space {
     is_free: bool,
+    has_memory: bool,
     /// When that last changed.
     changed_ns: Option<u64>,
 }
@@ -35,6 +36,7 @@ impl Default for Space {
     fn default() -> Self {
         Self {
             is_free: true,
+            has_memory: true,
             changed_ns: None,
         }
     }
@@ -46,6 +48,11 @@ impl Space {
         self.is_free
     }
 
+    /// Did the memory, too?
+    pub(crate) fn takes_commands(&self) -> bool {
+        self.is_free && self.has_memory
+    }
+
     /// Checks whether the log has become full, or has space again. Informs peers and operators of a change. While the
     /// log is full, leaders here hand over to nodes with space.
     pub(crate) fn check<S: Seams>(
@@ -55,10 +62,13 @@ impl Space {
         repairs: &Repairs,
     ) {
         let has_space = takes_commands(&context.log);
-        if has_space != self.is_free {
-            self.is_free = has_space;
+        let before = (self.is_free, self.has_memory);
+        (self.is_free, self.has_memory) = (has_space, !context.memory.is_full());
+        if before != (self.is_free, self.has_memory) {
             self.changed_ns = Some(context.now_ns);
             self.send(context, None);
+        }
+        if has_space != before.0 {
             context.news.tell(News {
                 code: Code::LittleSpace,
                 group: None,
@@ -68,7 +78,7 @@ impl Space {
                 },
             });
         }
-        if !has_space && context.peers.is_any_free() {
+        if !self.takes_commands() && context.peers.is_any_free() {
             for group in groups.values_mut() {
                 if group.is_leading() {
                     group.hand_over_if_full(context);
@@ -80,7 +90,7 @@ impl Space {
     /// Is the log full, or was it a moment ago? On a full disk it has room whenever it reuses a segment.
     pub(crate) fn was_lately_full<S: Seams>(&self, context: &ShardContext<S>) -> bool {
         let is_recent = |at_ns: u64| context.now_ns - at_ns < LATELY_FULL_NS;
-        let is_full = !self.is_free || !takes_commands(&context.log);
+        let is_full = !self.takes_commands() || !takes_commands(&context.log);
         is_full || self.changed_ns.is_some_and(is_recent)
     }
 
@@ -89,7 +99,7 @@ impl Space {
         if context.versions.rules() > Rules::FIRST {
             context
                 .peers
-                .tell_room(to, self.is_free, &mut context.outbox);
+                .tell_room(to, self.takes_commands(), &mut context.outbox);
         }
     }
 }
@@ -156,7 +166,7 @@ impl Leader<'_> {
     /// others are a quorum.
     #[inline(always)]
     pub(crate) fn has_space_for_commands<S: Seams>(&self, context: &ShardContext<S>) -> bool {
-        if !takes_commands(&context.log) {
+        if !takes_commands(&context.log) || context.memory.is_full() {
             return false;
         }
         // If no log is full, only the reachability of a quorum would remain to be checked, and that is not done here.

@@ -58,11 +58,21 @@ pub(crate) struct Twins {
 /// A process that wants to be a peer.
 #[derive(Clone, Copy)]
 pub(crate) struct Caller {
-    pub(crate) life: ProcessLife,
+    life: ProcessLife,
     /// The moves that its directory has confirmed.
-    pub(crate) move_count: u32,
+    move_count: u32,
     /// It claims a move or a recovery that is unknown here.
-    pub(crate) is_doubtful: bool,
+    is_doubtful: bool,
+}
+
+impl Caller {
+    pub(crate) const fn new(life: ProcessLife, move_count: u32, is_doubtful: bool) -> Self {
+        Self {
+            life,
+            move_count,
+            is_doubtful,
+        }
+    }
 }
 
 /// The process that was let in last as one peer.
@@ -152,8 +162,8 @@ impl Twins {
     /// A node has dialed that belongs to a copy of this node, which was recovered.
     pub(crate) fn on_successor<S: Seams>(&mut self, context: &mut ShardContext<S>, node: NodeId) {
         let text = format!(
-            "node {node} or a copy of it was recovered by force, and the nodes of that history are refused; if the recovery \
-             was meant, stop this node"
+            "node {node} or a copy of it was recovered by force, and the nodes of that history are refused; \
+             if the recovery was meant, stop this node"
         );
         self.refuse(context, node, SUCCESSORS, |_| Some(text));
     }

@@ -22,6 +22,7 @@ use crate::shard::group::reads::Reads;
 use crate::shard::journal::Moment;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::Reconfiguration;
+use crate::shard::memory::Unloading;
 use crate::shard::repair::Skips;
 use crate::shard::shard::Shard;
 use crate::shard::versions::Versions;
@@ -71,6 +72,7 @@ tasks![
     Listeners,
     Skips,
     MachineInstance,
+    Unloading,
     Checkpoints,
     Versions,
     Reconfiguration,

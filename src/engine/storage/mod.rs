@@ -52,3 +52,5 @@ pub use memory::index;
 pub use memory::kept_places::EntryId;
 pub use options::{LogOptions, Sequence};
 pub use segments::filling::format_log;
+
+pub(crate) use device::disk::room_for_states;

@@ -57,6 +57,8 @@ pub struct Config {
     pub cores: Cores,
     /// `log.*`.
     pub log: LogConfig,
+    /// `memory.limit`, unless it is `auto`.
+    pub memory_limit_bytes: Option<u64>,
     /// `election.least_ms`: the least election timeout.
     pub election_timeout_min_ms: u64,
     /// `security.*`; `None` in the mode `off`.
@@ -108,11 +110,13 @@ impl Config {
         let in_flight_writes = layers.value(&setting::IN_FLIGHT_WRITES, value::number, problems);
         let segment_bytes = layers.value(&setting::SEGMENT_BYTES, value::blocks, problems);
         let spares = layers.value(&setting::SPARES, value::number, problems);
+        let memory_limit_bytes = layers.value(&setting::MEMORY_LIMIT, value::memory, problems);
         let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
         let security = SecurityConfig::read(layers, problems);
         Some(Self {
             lacks_security_mode: security::lacks_mode(layers),
             security,
+            memory_limit_bytes: memory_limit_bytes?,
             election_timeout_min_ms: timeout_ms?,
             data: data?,
             listen: listen?,

@@ -182,6 +182,16 @@ pub(super) const SPARES: Setting = Setting {
     restart: Restart::Needed,
 };
 
+pub(super) const MEMORY_LIMIT: Setting = Setting {
+    key: "memory.limit",
+    default: Some("auto"),
+    range: None,
+    unit: "auto, or bytes",
+    consequence: "the memory that the node may use, if that is less than its host, its control group and its resource \
+                  limits allow; set it if other programs need memory, too; at 90 % the node refuses to grow",
+    restart: Restart::Needed,
+};
+
 pub(super) const ELECTION_TIMEOUT_MIN: Setting = Setting {
     key: "election.least_ms",
     default: Some("50"),
@@ -255,7 +265,7 @@ pub(super) const HTTP_TLS: Setting = Setting {
 };
 
 /// All settings, in the order of the reference.
-pub const SETTINGS: [&Setting; 14] = [
+pub const SETTINGS: [&Setting; 15] = [
     &DATA,
     &LISTEN,
     &HTTP_LISTEN,
@@ -263,6 +273,7 @@ pub const SETTINGS: [&Setting; 14] = [
     &IN_FLIGHT_WRITES,
     &SEGMENT_BYTES,
     &SPARES,
+    &MEMORY_LIMIT,
     &ELECTION_TIMEOUT_MIN,
     &SECURITY_MODE,
     &SECURITY_CA,

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 
 /// Direct I/O writes whole blocks of this size, so file sizes are multiples of it.
 const BLOCK_BYTES: u64 = 4096;
+/// A node needs most of this without any state. A smaller number has probably lost its unit.
+const MEMORY_BYTES_MIN: u64 = 128 << 20;
 
 pub(super) fn path(_: &Setting, text: &str) -> Result<PathBuf, String> {
     if text.is_empty() {
@@ -46,6 +48,20 @@ pub(super) fn blocks(setting: &Setting, text: &str) -> Result<u64, String> {
         return Err(format!("it must be a multiple of {BLOCK_BYTES}"));
     }
     Ok(bytes)
+}
+
+/// A limit of memory, or `auto`.
+pub(super) fn memory(_: &Setting, text: &str) -> Result<Option<u64>, String> {
+    if text.trim() == "auto" {
+        return Ok(None);
+    }
+    match size(text)? {
+        bytes @ MEMORY_BYTES_MIN.. => Ok(Some(bytes)),
+        _ => Err(format!(
+            "it must be auto, or at least {}MiB",
+            MEMORY_BYTES_MIN >> 20
+        )),
+    }
 }
 
 fn within(setting: &Setting, number: u64) -> Result<u64, String> {

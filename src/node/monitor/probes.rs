@@ -98,6 +98,7 @@ mod tests {
             connections: 0,
             log_bytes: 0,
             written_bytes: 0,
+            memory: None,
         };
         change(&mut pulse);
         let pulse = Some(pulse);

@@ -6,6 +6,7 @@
 use super::probes::{findings, is_live};
 use super::snapshot::{ShardView, Snapshot};
 use margay_engine::codes::Code;
+use margay_engine::limits::MemoryUse;
 use margay_engine::limits::monitor::METRICS_KEYSPACES_MAX;
 use margay_engine::shard::{KeyspaceInventory, Latencies, Pulse};
 use margay_wire::Refusal;
@@ -177,6 +178,12 @@ metrics! {
         MEMORY: Gauge "process_resident_bytes" [], "Memory",
             "Resident memory of the process.",
             |it| it.usage.resident_bytes.map(one).unwrap_or_default();
+        MEMORY_USED: Gauge "memory_used_bytes" [], "Memory in use",
+            "Memory that counts against the limit: the resident memory, less what the allocator can use again.",
+            |it| memory(it, |usage| usage.used_bytes);
+        MEMORY_LIMIT: Gauge "memory_limit_bytes" [], "Limit of memory",
+            "The least of the limits of the process. At 90 % of it the node refuses to grow.",
+            |it| memory(it, |usage| usage.limit_bytes);
         UPTIME: Gauge "uptime_seconds" [], "Time since the start",
             "Time since the process started.",
             |it| vec![(Vec::new(), it.up_seconds.floor())];
@@ -201,7 +208,7 @@ metrics! {
 }
 
 /// Reasons that put data or service at risk now. They always have a series; others only while they last.
-pub const URGENT: [Code; 8] = [
+pub const URGENT: [Code; 10] = [
     Code::ReplicaDiverged,
     Code::GroupSplit,
     Code::DamagedReplica,
@@ -210,6 +217,8 @@ pub const URGENT: [Code; 8] = [
     Code::LostReplica,
     Code::DiskHangs,
     Code::KeptEntriesLost,
+    Code::MemoryFull,
+    Code::StateDoesNotFit,
 ];
 
 fn one(value: u64) -> Series {
@@ -222,6 +231,15 @@ fn labelled(label: impl ToString, value: u64) -> (Vec<String>, f64) {
 
 fn sum(snapshot: &Snapshot, of: fn(&Pulse) -> u64) -> Series {
     one(snapshot.pulses().map(of).sum())
+}
+
+fn memory(snapshot: &Snapshot, of: fn(MemoryUse) -> u64) -> Series {
+    snapshot
+        .pulses()
+        .find_map(|it| it.memory)
+        .map(of)
+        .map(one)
+        .unwrap_or_default()
 }
 
 fn shards_that(snapshot: &Snapshot, are: fn(&ShardView) -> bool) -> Series {

@@ -257,8 +257,8 @@ pub(super) const KEYSPACE_FULL: Explanation = Explanation {
     meaning: "The state of a group is at 95 % or more of the limit in the options of its keyspace.",
     danger: "At the limit, its machine refuses commands that add to it. Reads and deletions go on.",
     done: "Nothing. No data is dropped, but a `kv` may compact its history.",
-    remedy: "Delete what is not needed, or work the queue off. `margay keyspace show` has the limit; a higher one \
-             takes a new keyspace.",
+    remedy: "Delete what is not needed, or work the queue off. `margay keyspace show` has the limit; `keyspace alter` \
+             raises it.",
     avoid: "Do not restart nodes or add disks for it: the limit is not one of the hosts.",
     concerns: &["margay keyspace show", "margay kv compact"],
 };

@@ -119,6 +119,7 @@ fn need_of_operator<'a, S: Seams>(
         | Asked::Timing(_)
         | Asked::Logs(_)
         | Asked::Quorums(_)
+        | Asked::Usage(_)
         | Asked::Kept(_)
         | Asked::Chain(_)
         | Asked::KnownNodes(_)
@@ -131,7 +132,12 @@ fn need_of_operator<'a, S: Seams>(
         Asked::KeyspaceCreateSpread(it) => admin(&it.asked.name),
         Asked::KeyspaceDelete(it) => admin(&it.name),
         Asked::ChangeOrder(it) if let Order::Alter { keyspace, .. } = &it.order => admin(keyspace),
-        Asked::SessionList(_)
+        Asked::Options(it) if it.change.is_none() && group != GroupId::SYSTEM => {
+            let absent = || context.inventory.refusal_of(group);
+            Need::In(keyspace_of(groups, group).ok_or_else(absent)?, Role::Read)
+        }
+        Asked::Options(_)
+        | Asked::SessionList(_)
         | Asked::SessionExpire(_)
         | Asked::GroupTransfer(_)
         | Asked::GroupSkip(_)

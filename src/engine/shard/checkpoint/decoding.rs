@@ -8,10 +8,12 @@ use crate::shard::checkpoint::format::Opening;
 use crate::shard::context::ShardContext;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::ColdDone;
+use crate::storage::room_for_states;
 use crate::storage::{ChunkReader, Disk};
 use crossbeam::channel::{self, TryRecvError, TrySendError};
 use margay_machine::{Host, HostError, Registry, Stream, ThawedHost};
 use margay_raft::Configuration;
+use margay_types::GroupId;
 use margay_types::{Index, Rules};
 use std::fmt;
 use std::time::Duration;
@@ -65,6 +67,8 @@ impl fmt::Debug for DecodedState {
 pub(crate) enum NotRead {
     /// The shard stops.
     GivenUp,
+    /// The state does not fit into the memory that is left.
+    NoMemory,
     /// The bytes cannot be read back, or this binary cannot run what they say.
     Bad(String),
 }
@@ -73,11 +77,12 @@ pub(crate) enum NotRead {
 pub(crate) async fn read<D: Disk>(
     disk: &D,
     registry: Registry,
+    group: GroupId,
     mut chunks: ChunkReader<D>,
 ) -> Result<DecodedState, NotRead> {
     if !D::HAS_THREADS {
         let mut all = Vec::new();
-        while let Some(chunk) = next(&mut chunks).await? {
+        while let Some(chunk) = next(disk, group, &mut chunks).await? {
             all.push(chunk);
         }
         return decode(&registry, all.into_iter());
@@ -90,7 +95,7 @@ pub(crate) async fn read<D: Disk>(
         let _ = done.send(arrived);
     });
     disk.aside(work).await.map_err(|_| NotRead::GivenUp)?;
-    while let Some(chunk) = next(&mut chunks).await? {
+    while let Some(chunk) = next(disk, group, &mut chunks).await? {
         let mut offered = to_read.try_send(chunk);
         while let Err(TrySendError::Full(chunk)) = offered {
             pause(disk).await?;
@@ -116,7 +121,14 @@ async fn pause<D: Disk>(disk: &D) -> Result<(), NotRead> {
     disk.pause(LOOK_PAUSE).await.map_err(|_| NotRead::GivenUp)
 }
 
-async fn next<D: Disk>(chunks: &mut ChunkReader<D>) -> Result<Option<Vec<u8>>, NotRead> {
+async fn next<D: Disk>(
+    disk: &D,
+    group: GroupId,
+    chunks: &mut ChunkReader<D>,
+) -> Result<Option<Vec<u8>>, NotRead> {
+    if room_for_states(disk, group) == 0 {
+        return Err(NotRead::NoMemory);
+    }
     let chunk = chunks.next().await.transpose();
     chunk.map_err(|error| match error.is_given_up() {
         true => NotRead::GivenUp,
@@ -141,6 +153,7 @@ impl<S: Seams> ShardContext<S> {
     /// Reads a checkpoint apart from the loop. The result comes back as what `done` makes of it.
     pub(crate) fn decode_checkpoint(
         &self,
+        group: GroupId,
         chunks: ChunkReader<S::Disk>,
         done: impl FnOnce(Result<Box<DecodedState>, NotRead>) -> ColdDone<S::Disk> + 'static,
     ) {
@@ -149,7 +162,7 @@ impl<S: Seams> ShardContext<S> {
         self.log.disk().spawn(Box::pin(async move {
             let result = match readers.begin(&disk).await {
                 Ok(()) => {
-                    let result = read(&disk, registry, chunks).await;
+                    let result = read(&disk, registry, group, chunks).await;
                     readers.end();
                     result
                 }

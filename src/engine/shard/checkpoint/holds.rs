@@ -16,6 +16,7 @@
 //! Commands that meet a hold are refused as not ready, as during a transfer, and their clients send them again.
 
 use crate::limits::{BACKUP_HOLD_NS, BACKUP_QUIET_NS};
+use crate::limits::{MEMORY_EXHAUSTED_PERCENT, PIN_BYTES};
 use crate::shard::checkpoint::pins::{Claim, PIN_GONE, PinKey};
 use crate::shard::context::ShardContext;
 use crate::shard::group::{Group, Groups};
@@ -129,7 +130,7 @@ fn measure<S: Seams>(groups: &Groups, context: &ShardContext<S>, to: Requester, 
         .iter()
         .map(|id| groups.get(id).map_or(0, |it| bytes_of(it)));
     let mut room = Box::<CheckpointRoom>::default();
-    (room.checkpoint_bytes, room.pins_left) = (sizes.collect(), context.pins.left() as u64);
+    (room.checkpoint_bytes, room.pins_left) = (sizes.collect(), pins_left(context));
     let (free, inbox) = (context.log.bytes_before_soft_mark(), context.cold.clone());
     let key = (asked.group, asked.run);
     context.log.disk().spawn(Box::pin(async move {
@@ -326,4 +327,13 @@ impl Group {
 
 fn lost(reason: &str) -> HoldStage {
     HoldStage::Lost(reason.to_owned())
+}
+
+/// How many more pins the shard has a place and the memory for.
+fn pins_left<S: Seams>(context: &ShardContext<S>) -> u64 {
+    let room_bytes = context
+        .memory
+        .usage()
+        .map_or(u64::MAX, |it| it.room_bytes(MEMORY_EXHAUSTED_PERCENT));
+    (context.pins.left() as u64).min(room_bytes / PIN_BYTES)
 }

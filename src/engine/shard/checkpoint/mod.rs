@@ -92,6 +92,10 @@ pub(crate) struct Triggers {
     appended_bytes: u64,
     /// Was a skip applied since the last checkpoint began?
     has_skip: bool,
+    /// The largest size that the machine has told since then.
+    peak_bytes: u64,
+    /// Is it much smaller now?
+    has_shrunk: bool,
     /// Was the last state that the leader offered from before the entry that stopped the machine?
     needs_newer_state: bool,
 }
@@ -105,6 +109,12 @@ impl Triggers {
     /// A skip was applied.
     pub(crate) fn on_skip(&mut self) {
         self.has_skip = true;
+    }
+
+    /// The machine tells the size of its state. A checkpoint is due if that has lost a quarter, and `worth_bytes`.
+    pub(crate) fn on_size(&mut self, state_bytes: u64, worth_bytes: u64) {
+        self.peak_bytes = self.peak_bytes.max(state_bytes);
+        self.has_shrunk = self.peak_bytes - state_bytes >= worth_bytes.max(self.peak_bytes / 4);
     }
 }
 
@@ -225,8 +235,12 @@ impl Group {
 
     /// How much the state has, or may have by now.
     pub(crate) fn state_bytes(&self) -> u64 {
-        let kept_bytes = self.kept.live_at_checkpoint().bytes();
-        self.checkpoints.newest_bytes + kept_bytes + self.machine.triggers.appended_bytes
+        self.state_bytes_at_checkpoint() + self.machine.triggers.appended_bytes
+    }
+
+    /// The size of the newest checkpoint, with the entries that it keeps.
+    pub(crate) fn state_bytes_at_checkpoint(&self) -> u64 {
+        self.checkpoints.newest_bytes + self.kept.live_at_checkpoint().bytes()
     }
 
     /// The state of another replica would be of no use for a while.

@@ -1,5 +1,6 @@
 //! A member receives a checkpoint: it asks for the chunks, and writes them into its log beside its present state.
 
+use crate::limits::UNLOADED_FOR_REFILL_BYTES;
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, STREAM_WITHOUT_ROOM_NS};
 use crate::shard::checkpoint::decoding::{DecodedState, NotRead};
 use crate::shard::checkpoint::fetching::Fetch;
@@ -10,9 +11,11 @@ use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::ColdDone;
 use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
+use crate::storage::room_for_states;
 use crate::storage::{Room, record};
 use margay_machine::StopReason;
 use margay_raft::{Position, Refill};
+use margay_types::GroupId;
 use margay_types::{Index, ReplicaNumber, Rules};
 use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 
@@ -45,7 +48,7 @@ impl Group {
         let stopped = self.machine.stopped.as_deref();
         let is_refused = stopped.is_some_and(|stopped| stopped.reason == StopReason::Refused);
         // A new replica may wait for nothing but the state.
-        let is_refused = is_refused && !self.awaits_state();
+        let is_refused = is_refused && !self.awaits_state() && !self.is_unloaded();
         let is_refused = is_refused || self.has_mixed_histories();
         match self.replica.refill_at(at) {
             Some(Refill::Replaces) => !is_refused,
@@ -84,19 +87,28 @@ impl Group {
         }
         self.replica.on_state_offered(at);
         let stopped = self.machine.stopped.as_ref();
-        let is_old =
-            stopped.is_some_and(|it| it.index > at.index && it.reason != StopReason::Refused);
+        let is_old = stopped.is_some_and(|it| {
+            it.index > at.index && (it.reason != StopReason::Refused || it.lacks_memory())
+        });
         self.machine.triggers.needs_newer_state = is_old;
         if !self.would_use(at) {
             return;
         }
         let now_ns = context.now_ns;
+        // No chunk would find space, and a checkpoint of the present state may be about to free some.
         let is_full = context.log.room() >= Room::Hard && !self.may_shrink_by(context, offer.bytes);
+        let is_refused = match &self.checkpoints.incoming {
+            Some(it) if it.is_of(at, &offer) || !it.is_replaceable(now_ns) => false,
+            None if is_full => true,
+            Some(_) | None => !self.make_memory_for(context, at, offer.bytes),
+        };
+        if is_refused {
+            return;
+        }
         match &mut self.checkpoints.incoming {
             Some(incoming) if incoming.is_of(at, &offer) => incoming.ask_again(now_ns),
             Some(incoming) if !incoming.is_replaceable(now_ns) => return,
-            // No chunk would find space, and a checkpoint of the present state may be about to free some.
-            None if is_full => return,
+
             Some(_) | None => {
                 self.drop_incoming(context);
                 if self.is_writing_checkpoint() {
@@ -112,12 +124,38 @@ impl Group {
         context.upkeep.add(self.id());
     }
 
+    /// Returns whether a state of this size may fit. The present one goes first, so the node never needs both.
+    fn make_memory_for<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        at: Position,
+        bytes: u64,
+    ) -> bool {
+        let is_short = room_for_states(context.log.disk(), self.id()) / 2 <= bytes;
+        let is_large =
+            self.memory_bytes() >= UNLOADED_FOR_REFILL_BYTES && self.id() != GroupId::SYSTEM;
+        if (is_short || is_large) && self.machine.stopped.is_none() && !self.unload(context) {
+            return false;
+        }
+        if self.replica.refill_at(at) == Some(Refill::Replaces) {
+            self.delay_reload(context);
+        }
+        let may_fit = self.may_offered_state_fit(context, bytes);
+        if !may_fit && !self.unloading.has_begun() {
+            // A new replica has nothing to drop, and its reason must say what it waits for.
+            self.on_unloaded(context);
+        }
+        may_fit
+    }
+
     /// May a state of this size use the reserve of a full log? Such a log takes no entries, so only a state can tell it
-    /// that its kept entries were released.
+    /// that its kept entries were released. And a replica without a machine has no other way to release any.
     pub(super) fn may_shrink_by<S: Seams>(&self, context: &ShardContext<S>, bytes: u64) -> bool {
         let segment_bytes = context.log.segment_bytes();
         let kept_bytes = self.kept.live_at_checkpoint().bytes();
-        kept_bytes > segment_bytes + bytes && context.log.room() >= Room::Hard
+        let is_small = kept_bytes > segment_bytes + bytes
+            || (self.is_unloaded() && bytes <= segment_bytes / 2);
+        is_small && context.log.room() >= Room::Hard
     }
 
     /// Discards what has arrived of a stream.
@@ -227,10 +265,11 @@ impl Group {
             }
             Stage::Stored(batch) if batch <= context.log.durable() => {
                 incoming.stage = Stage::Reading;
-                let stream = incoming.number;
+                let (stream, bytes) = (incoming.number, incoming.offer.bytes);
+                self.on_reading_offered_state(context, bytes);
                 let chunks = context.log.read_unfinished(self.id());
                 let (group, replica) = (self.id(), self.replica.number());
-                context.decode_checkpoint(chunks, move |result| ColdDone::Arrived {
+                context.decode_checkpoint(group, chunks, move |result| ColdDone::Arrived {
                     group,
                     replica,
                     stream,
@@ -264,9 +303,26 @@ impl Group {
                 self.on_useless_state(context, &reason);
                 self.drop_incoming(context);
             }
+            Err(NotRead::NoMemory) => self.on_state_too_large(context),
             // No thread was free, or the shard stops.
             Err(NotRead::GivenUp) => self.drop_incoming(context),
         }
+    }
+
+    /// The memory has run out while the state was read.
+    fn on_state_too_large<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if self
+            .checkpoints
+            .incoming
+            .as_ref()
+            .is_some_and(|it| it.sender != Sender::Leader)
+        {
+            self.checkpoints.useless =
+                Some("the state does not fit into the memory of the node".into());
+        } else if self.machine.stopped.is_none() {
+            self.unload(context);
+        }
+        self.drop_incoming(context);
     }
 
     /// This binary cannot run the state that has arrived.

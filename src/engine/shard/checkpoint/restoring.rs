@@ -198,7 +198,7 @@ impl Group {
         context: &mut ShardContext<S>,
         chunk: &[u8],
     ) -> Result<(), Refusal> {
-        demand_space(context)?;
+        self.demand_space(context)?;
         let place = |group: &Self| {
             group
                 .checkpoints
@@ -218,7 +218,7 @@ impl Group {
         context: &mut ShardContext<S>,
         records: &[u8],
     ) -> Result<(), Refusal> {
-        demand_space(context)?;
+        self.demand_space(context)?;
         let group = self.id();
         let incoming = self.checkpoints.incoming.as_mut();
         let fetch = incoming
@@ -259,6 +259,19 @@ impl Group {
         self.try_install(context);
     }
 
+    /// A restore must not take the space that lets the other groups free some. If none comes, what has arrived is
+    /// dropped, so that they can write again.
+    fn demand_space<S: Seams>(&mut self, context: &ShardContext<S>) -> Result<(), Refusal> {
+        let has_space = context.log.room() == Room::Free && !context.memory.is_full();
+        if let Some(incoming) = &mut self.checkpoints.incoming {
+            incoming.without_space_ns =
+                (!has_space).then(|| incoming.without_space_ns.unwrap_or(context.now_ns));
+        }
+        has_space.then_some(()).ok_or(Refusal::NoSpace {
+            retry_after_ms: NO_SPACE_RETRY_MS,
+        })
+    }
+
     fn open<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Result<(), Refusal> {
         // Other settings may be under way, which these would undo.
         if self.may_maintain() && context.format.demand(Rules::RESTORING) {
@@ -272,12 +285,4 @@ impl Group {
         }
         Ok(())
     }
-}
-
-/// A restore must not take the space that lets the other groups free some.
-fn demand_space<S: Seams>(context: &ShardContext<S>) -> Result<(), Refusal> {
-    let full = Refusal::NoSpace {
-        retry_after_ms: NO_SPACE_RETRY_MS,
-    };
-    (context.log.room() == Room::Free).then_some(()).ok_or(full)
 }

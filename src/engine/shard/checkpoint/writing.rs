@@ -93,6 +93,7 @@ impl Group {
             .trigger_bytes(self.machine.host.session_count());
         let is_due = self.machine.triggers.appended_bytes >= trigger_bytes
             || self.machine.triggers.has_skip
+            || self.machine.triggers.has_shrunk
             || self.replays_without_versions();
         self.checkpoints.writing.is_none() && (holds_space || is_due)
     }
@@ -148,6 +149,9 @@ impl Group {
         }
         self.machine.triggers.appended_bytes = 0;
         self.machine.triggers.has_skip = false;
+        self.machine.triggers.has_shrunk = false;
+        self.machine.triggers.peak_bytes =
+            self.machine.host.fullness().map_or(0, |it| it.state_bytes);
         self.checkpoints.delayed_since_ns = None;
         let frozen = match self.machine.host.freeze() {
             Ok(frozen) => frozen,

@@ -160,7 +160,7 @@ impl Group {
             return Next::Never;
         };
         let is_waiting = rebuild.again_ns.is_some_and(|at_ns| context.now_ns < at_ns);
-        let next = if is_waiting || *rebuilds_left == 0 {
+        let next = if is_waiting || *rebuilds_left == 0 || context.memory.is_exhausted() {
             Next::Later
         } else if context.log.covered() < rebuild.after {
             Next::Soon

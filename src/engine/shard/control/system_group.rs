@@ -6,6 +6,7 @@ use crate::shard::group::{Group, Groups};
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use margay_machine::CommandHeader;
+use margay_machine::CommandView;
 use margay_raft::EntryKind;
 
 use margay_types::{GroupId, Index, Rules};
@@ -80,7 +81,8 @@ impl<'a, S: Seams> SystemGroup<'a, S> {
         if C::IS_UPKEEP {
             leader.admit_with_reserve(context, payload.len())?;
         } else {
-            leader.admit(context, C::OPERATION, payload.len())?;
+            let command = CommandView::decode(&payload).map_err(|_| Refusal::BadRequest)?;
+            leader.admit(context, &command, payload.len())?;
         }
         match to {
             Some(to) => leader.append_for(context, to, EntryKind::CommandPlain, &payload),

@@ -5,11 +5,15 @@ use crate::shard::checkpoint::Stream;
 use crate::shard::membership::Description;
 use crate::storage::payload::Created;
 use crate::storage::recovery::{FoundCheckpoint, GroupStatus, Peers, RecoveredGroup, Wound};
+use crate::storage::room_for_states;
 use crate::storage::{Disk, Log, StorageError, record};
 use margay_raft::{Configuration, Position, Standing, TermRun};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Stamp};
 use std::collections::VecDeque;
 use xxhash_rust::xxh3::Xxh3;
+
+/// The creation and the members of a group are within the first chunks of its checkpoint.
+const OPENING_CHUNKS: usize = 2;
 
 /// Why a replica cannot start although storage found it intact.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -75,6 +79,8 @@ pub struct RecoveredReplica {
     pub(crate) raft: margay_raft::Recovered,
     /// The machine's host part of the checkpoint. `None` if the group has only its birth.
     pub(crate) host: Option<VecDeque<Vec<u8>>>,
+    /// There was no memory for the checkpoint, so `host` has only its beginning.
+    pub(crate) is_cut: bool,
     pub(crate) checkpoint_bytes: u64,
     pub(crate) log_time_max: LogTime,
 }
@@ -128,10 +134,12 @@ impl RecoveredReplicas {
     /// repair it from.
     pub async fn read<D: Disk>(
         log: &Log<D>,
-        groups: Vec<RecoveredGroup>,
+        mut groups: Vec<RecoveredGroup>,
         peers: Peers,
     ) -> Result<Self, ReplicaError> {
         let mut found = Self::default();
+        // If not all states fit, a large one must not keep out many small ones.
+        groups.sort_by_key(|it| it.checkpoint.as_ref().map(|it| it.pointer.stream_bytes));
         for mut group in groups {
             let mut is_lost = true;
             let reason = match &group.status {
@@ -178,6 +186,8 @@ impl RecoveredReplicas {
                 wound: group.wound.take(),
             });
         }
+        found.whole.sort_by_key(|it| it.group);
+        found.damaged.sort_by_key(|it| it.group);
         Ok(found)
     }
 }
@@ -189,6 +199,7 @@ pub(crate) struct Base {
     pub(crate) configuration: (Index, Configuration),
     /// The machine's host part. `None` for a birth.
     pub(crate) host: Option<VecDeque<Vec<u8>>>,
+    is_cut: bool,
     checkpoint_bytes: u64,
 }
 
@@ -228,6 +239,7 @@ pub(crate) fn read_group<D: Disk>(
                 ..raft
             },
             host: base.host,
+            is_cut: base.is_cut,
             checkpoint_bytes: base.checkpoint_bytes,
             log_time_max: last_entry.await?,
         })
@@ -241,12 +253,13 @@ fn read_base<D: Disk>(
     let (group, own) = (found.group, found.identity);
     let created = found.created.as_ref().map(|(created, _)| created.clone());
     let checkpoint = found.checkpoint.as_ref();
-    let stream = checkpoint.map(|checkpoint| read_stream(log, group, checkpoint));
+    let stream = checkpoint.map(|it| (read_stream(log, group, it), it.pointer.stream_bytes));
     async move {
-        let Some(stream) = stream else {
+        let Some((stream, stream_bytes)) = stream else {
             return Base::of_birth(group, created);
         };
         let mut base = Base::of_checkpoint(group, stream.await?)?;
+        base.is_cut = std::mem::replace(&mut base.checkpoint_bytes, stream_bytes) < stream_bytes;
         // Another replica may have written the stream.
         if let Some(own) = own {
             base.created.incarnation = own.incarnation;
@@ -273,6 +286,7 @@ impl Base {
             description: stream.opening.description,
             configuration: stream.opening.configuration,
             host: Some(stream.host),
+            is_cut: false,
             checkpoint_bytes,
         })
     }
@@ -305,6 +319,7 @@ impl Base {
                 description,
                 configuration,
                 host: None,
+                is_cut: false,
                 checkpoint_bytes: 0,
             })
         });
@@ -332,6 +347,7 @@ fn configurations_from(
     Ok(configurations)
 }
 
+/// Reads a checkpoint. Of one that does not fit into the memory, only the opening is returned.
 fn read_stream<D: Disk>(
     log: &Log<D>,
     group: GroupId,
@@ -341,10 +357,15 @@ fn read_stream<D: Disk>(
     let at = (group, pointer.at.index);
     let stored = (0..pointer.chunks).map(|number| (number, checkpoint.chunk(number)));
     let stored = stored.map(|(number, place)| log.load_chunk_at(at, number, place));
-    let stored: Vec<_> = stored.collect();
+    let (stored, disk): (Vec<_>, D) = (stored.collect(), log.disk().clone());
     async move {
         let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
+        let may_fit = room_for_states(&disk, group) > pointer.stream_bytes;
         for chunk in stored {
+            if chunks.len() >= OPENING_CHUNKS && !(may_fit && room_for_states(&disk, group) > 0) {
+                chunks.truncate(OPENING_CHUNKS);
+                return Ok(chunks);
+            }
             let chunk = chunk.await?;
             hash.update(&chunk);
             chunks.push_back(chunk);

@@ -1,7 +1,7 @@
 //! Is there room for another command? `proposals` checks its size and its sequence number.
 //!
 //! ```text
-//!   command ─> room on the disk? ─> few enough under way? ─> oldest one recent? ─> output fits the caches? ─> append
+//!   command ─> disk and memory?  ─> few enough under way? ─> oldest one recent? ─> output fits the caches? ─> append
 //!                  NoSpace               Overloaded               Overloaded          WindowFull, Overloaded
 //! ```
 //!
@@ -10,28 +10,26 @@
 //! client when to retry. The more clients are refused, the longer this delay becomes. Otherwise they would retry so
 //! often that the leader does nothing but refuse.
 
-use crate::limits::{
-    NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX, PROPOSAL_MS_MAX, PROPOSALS_MAX,
-};
+use crate::limits::{NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_MS_MAX, PROPOSALS_MAX};
 use crate::shard::context::ShardContext;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::waiters::Waiters;
 use crate::storage::{Room, record};
-use margay_machine::CheckedCommand;
-use margay_types::{OperationId, SessionId};
+use margay_machine::{CheckedCommand, CommandView, Shortage};
+use margay_types::{GroupId, SessionId};
 use margay_wire::refusal::Refusal;
 
-/// Are there too many bytes under way, or is the oldest command too old, to accept a command of `payload_bytes`?
+/// Would a command of `payload_bytes` put more than `bytes_max` under way, or is the oldest command too old?
 /// `age_ns_max` is asked only when the usual limit is passed.
 fn is_behind(
     under_way: &Waiters,
-    payload_bytes: usize,
+    (payload_bytes, bytes_max): (usize, usize),
     now_ns: u64,
     age_ns_max: impl Fn() -> u64,
 ) -> bool {
     let age_ns = now_ns.saturating_sub(under_way.oldest_ns().unwrap_or(now_ns));
-    under_way.bytes() + payload_bytes > PROPOSAL_BYTES_MAX
+    under_way.bytes() + payload_bytes > bytes_max
         || (age_ns > PROPOSAL_MS_MAX * 1_000_000 && age_ns > age_ns_max())
 }
 
@@ -44,21 +42,17 @@ impl Leader<'_> {
     pub(crate) fn admit<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        operation: OperationId,
+        command: &CommandView<'_>,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
-        if !self.has_space_for_commands(context) && !self.may_pass_soft_mark(context, operation) {
+        if !self.has_space_for_commands(context) && !self.may_pass_soft_mark(context, command) {
             return Err(Refusal::NoSpace {
                 retry_after_ms: NO_SPACE_RETRY_MS,
             });
         }
         let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
-        if is_behind(
-            &self.state.waiters,
-            payload_bytes,
-            context.now_ns,
-            age_ns_max,
-        ) {
+        let sizes = (payload_bytes, context.memory.under_way_bytes_max());
+        if is_behind(&self.state.waiters, sizes, context.now_ns, age_ns_max) {
             return Err(self.overloaded(context.now_ns));
         }
         self.admit_upkeep(context, payload_bytes)
@@ -66,14 +60,30 @@ impl Leader<'_> {
     }
 
     /// Commands that do not grow the state are accepted up to the hard mark. Without them nobody could give up a lock,
-    /// or delete what fills the disk.
+    /// or delete what fills the disk or the memory.
     #[cold]
     fn may_pass_soft_mark<S: Seams>(
         &self,
         context: &ShardContext<S>,
-        operation: OperationId,
+        command: &CommandView<'_>,
     ) -> bool {
-        context.log.room() < Room::Hard && !self.machine.host.grows_state(operation)
+        let (log, segment_bytes) = (&context.log, context.log.segment_bytes());
+        // The old checkpoint stays beside the new one, and both must leave the last two segments alone.
+        let on_disk =
+            (log.upkeep_bytes_left().saturating_sub(2 * segment_bytes) / 2).max(segment_bytes / 4);
+        let shortage = Shortage::new(if context.memory.is_exhausted() {
+            segment_bytes / 4
+        } else {
+            on_disk
+        });
+        // Members do not say whether it is their memory that is full, from which group 0 is exempt.
+        let is_exempt = self.id() == GroupId::SYSTEM && log.room() == Room::Free;
+        is_exempt
+            || (log.room() < Room::Hard
+                && !self
+                    .machine
+                    .host
+                    .needs_room(command.operation, command.bytes, shortage))
     }
 
     /// Is there room for one more entry about sessions, or of the leader's own upkeep? Ordinary commands are refused
@@ -167,6 +177,7 @@ impl Leader<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::PROPOSAL_BYTES_MAX;
     use crate::shard::links::address::ConnectionId;
     use crate::shard::requests::requester::{Purpose, Requester};
     use margay_types::{Index, ShardId};
@@ -185,12 +196,17 @@ mod tests {
             purpose: Purpose::Output,
         };
         let mut taken = 0;
-        while !is_behind(&under_way, COMMAND_BYTES, 5, || 0) {
+        while !is_behind(&under_way, (COMMAND_BYTES, PROPOSAL_BYTES_MAX), 5, || 0) {
             taken += 1;
             under_way.push(Index::new(taken), requester, COMMAND_BYTES, 5);
         }
         assert_eq!(taken, (PROPOSAL_BYTES_MAX / COMMAND_BYTES) as u64);
         under_way.take_appended(Index::new(1), |_| {});
-        assert!(!is_behind(&under_way, COMMAND_BYTES, 5, || 0));
+        assert!(!is_behind(
+            &under_way,
+            (COMMAND_BYTES, PROPOSAL_BYTES_MAX),
+            5,
+            || 0
+        ));
     }
 }

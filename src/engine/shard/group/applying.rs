@@ -23,6 +23,7 @@ use margay_machine::{
     Answers, CommandView, Host, Input, InputError, KeepingEntry, Recipient, Stopped,
 };
 use margay_raft::{Configuration, EntryKind, Position};
+use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, SequenceNumber, SessionId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::refusal::Refusal;
@@ -35,6 +36,8 @@ pub(super) enum Loading {
     No,
     /// Yes, or it waits for a place. Applying continues when the entries arrive.
     UnderWay,
+    /// No, and nothing is applied until there is memory again.
+    Paused,
     /// No, but the machine must get its kept entries first.
     Rebuilding,
 }
@@ -49,6 +52,9 @@ impl Group {
 
     /// Applies committed entries, as far as this turn allows, and answers the queries that waited for them.
     pub(crate) fn apply_committed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if context.memory.is_exhausted() && self.can_apply() && self.must_wait_for_memory() {
+            self.loading = Loading::Paused;
+        }
         if self.can_apply() {
             self.apply_some(context);
             // Timers that did not fit into these entries get the next one at once.
@@ -109,6 +115,13 @@ impl Group {
     pub(crate) fn on_load_place<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         self.loading = Loading::No;
         self.touch(context);
+    }
+
+    /// There is memory again.
+    pub(crate) fn resume_applying<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if self.loading == Loading::Paused {
+            self.on_load_place(context);
+        }
     }
 
     /// Reads some of these entries from disk. The caller has taken a place among the loads.
@@ -232,6 +245,13 @@ impl Group {
         let log_time = entry.log_time().expect("an entry has a log time");
         let (index, term) = (entry.index(), entry.term());
         let applied = match Input::decode(view.kind.number(), view.payload) {
+            Ok(Input::Command(_))
+                if mutant::is(Mutant::MarkDecidesAtApply) && context.memory.is_full() =>
+            {
+                self.machine
+                    .host
+                    .apply(index, log_time, term, Input::Tick, answers)
+            }
             Ok(input) => self
                 .machine
                 .host

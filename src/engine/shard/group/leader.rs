@@ -149,7 +149,7 @@ impl Group {
         let leader = self.leading()?;
         match (&leader.machine.stopped, loading) {
             (Some(_), _) => Err(Refusal::StoppedMachine),
-            (None, Loading::Rebuilding) => Err(Refusal::NotReady {
+            (None, Loading::Rebuilding | Loading::Paused) => Err(Refusal::NotReady {
                 retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
             }),
             (None, Loading::No | Loading::UnderWay) => Ok(leader),

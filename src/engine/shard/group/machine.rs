@@ -119,6 +119,9 @@ impl Group {
     /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
     /// on other replicas; the next leader of the group knows the outcome.
     pub(crate) fn on_stopped<S: Seams>(&mut self, context: &mut ShardContext<S>, stopped: Stopped) {
+        if stopped.lacks_memory() {
+            self.on_unloaded(context);
+        }
         if !stopped.awaits_state() {
             context.news.tell(News::of_stopped(self.id(), &stopped));
         }
@@ -168,7 +171,7 @@ impl Group {
 
 impl<S: Seams> ShardContext<S> {
     /// Drops a state. A frozen copy shares its data, so a large state can be freed on another thread.
-    pub(super) fn drop_apart(&mut self, mut host: Host, bytes: u64) {
+    pub(crate) fn drop_apart(&mut self, mut host: Host, bytes: u64) {
         let frozen =
             (bytes >= DROPPED_AT_ONCE_BYTES_MAX).then(|| (host.freeze(), host.live().cloned()));
         self.dismantle(&mut host);

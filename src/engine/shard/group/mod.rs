@@ -43,6 +43,7 @@ use crate::shard::journal::GroupJournal;
 use crate::shard::leader_balance::Tenure;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::{Identity, PeerStamps};
+use crate::shard::memory::Unloading;
 use crate::shard::quiescence::Quiescence;
 use crate::shard::repair::Skips;
 use crate::shard::upkeep::{self, NextVisit};
@@ -98,6 +99,7 @@ pub(crate) struct Group {
     pub(crate) skips: Skips,
     pub(crate) kept: KeptEntries,
     pub(crate) journal: GroupJournal,
+    pub(crate) unloading: Unloading,
 }
 
 /// The end of the group's log on this shard.
@@ -143,6 +145,7 @@ impl Group {
             skips: Skips::default(),
             kept: KeptEntries::default(),
             journal: GroupJournal::new(&replica),
+            unloading: Unloading::default(),
             replica,
             identity,
         }

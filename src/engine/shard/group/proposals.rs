@@ -77,7 +77,7 @@ impl Leader<'_> {
         if header.session.is_some() {
             return Err(Refusal::BadRequest);
         }
-        self.admit(context, header.operation, payload.len())?;
+        self.admit(context, &header, payload.len())?;
         if !self.machine.host.takes_loose_commands()
             || self.machine.host.check_decoded(&header).is_err()
         {
@@ -124,7 +124,7 @@ impl Leader<'_> {
         if header.operation == SKIP {
             self.admit_upkeep(context, payload.len())?;
         } else {
-            self.admit(context, header.operation, payload.len())?;
+            self.admit(context, header, payload.len())?;
         }
         let command = self
             .machine

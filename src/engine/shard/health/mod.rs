@@ -24,6 +24,7 @@ mod slow_machine;
 mod space_forecast;
 mod status;
 mod surveys;
+mod usage;
 
 use crate::codes::Code;
 use crate::limits::FULL_RATIO;
@@ -62,6 +63,9 @@ pub(crate) struct Health {
     laggards: Laggards,
     links: LinkWatch,
     surveys: Surveys,
+    is_asking_disk: bool,
+    /// What the disk has answered last.
+    disk_room_bytes: Option<u64>,
 }
 
 impl Health {
@@ -94,7 +98,8 @@ impl<S: Seams> Shard<S> {
         let stopped = self.groups.iter().filter_map(|(id, group)| {
             let stopped = group.machine.stopped.as_ref();
             group
-                .news_of_restore()
+                .news_of_memory(&self.context)
+                .or_else(|| group.news_of_restore())
                 .or_else(|| Some(News::of_stopped(id, stopped?)))
         });
         let now_ns = self.context.now_ns;
@@ -110,7 +115,13 @@ impl<S: Seams> Shard<S> {
             it.news_of_lost_entries(now_ns)
                 .or_else(|| it.news_of_rebuilding())
         });
-        for news in damaged.chain(lost).chain(stopped).chain(slow).chain(forgot) {
+        for news in damaged
+            .chain(lost)
+            .chain(stopped)
+            .chain(slow)
+            .chain(forgot)
+            .chain(self.context.memory.news(own))
+        {
             reasons.push(reason(own, news.code, news.group, news.text));
         }
         if self.is_stopping() {
@@ -161,23 +172,36 @@ pub(crate) fn little_space<S: Seams>(
         Room::Hard => "appends are refused",
         Room::Reserve => "only the reserve is left",
     };
-    let holders = context.log.oldest_holders();
+    let mut holders = context.log.oldest_holders();
+    holders.extend(context.log.oldest_keepers());
+    holders.sort_unstable();
+    holders.dedup();
     let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
     let damaged = damaged
         .take(HOLDERS_NAMED_MAX)
         .map(|id| format!("group {id}, which is damaged"));
     let holding = holders.iter().take(HOLDERS_NAMED_MAX).map(|id| {
-        match groups.get(id).and_then(|group| laggard(group)) {
-            Some(member) => format!("group {id} ({member})"),
-            None => format!("group {id}"),
+        let group = groups.get(id);
+        let keyspace = group
+            .map(|it| it.identity.description().keyspace())
+            .filter(|it| !it.is_empty());
+        let keyspace = keyspace
+            .map(|it| format!(" of keyspace {it}"))
+            .unwrap_or_default();
+        match group.and_then(|group| laggard(group)) {
+            Some(member) => format!("group {id} ({member}){keyspace}"),
+            None => format!("group {id}{keyspace}"),
         }
     });
     let holding: Vec<String> = damaged.chain(holding).collect();
     let used = context.log.used_bytes() >> 20;
-    let text = format!(
-        "{mark}; the log uses {used} MiB; its oldest segment is still needed by {}",
-        holding.join(", ")
-    );
+    let mut text = format!("{mark}; the log uses {used} MiB");
+    if !holding.is_empty() {
+        text += &format!(
+            "; its oldest segment is still needed by {}",
+            holding.join(", ")
+        );
+    }
     Some(reason(context.facts.shard, Code::LittleSpace, None, text))
 }
 

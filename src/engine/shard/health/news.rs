@@ -58,6 +58,12 @@ impl News {
             let text = stopped.message.clone();
             return Self { code, group, text };
         }
+        if stopped.lacks_memory() {
+            let (code, group) = (Code::StateDoesNotFit, Some(group));
+            let text = "its state is left on disk until there is memory for it, or for a newer one"
+                .to_owned();
+            return Self { code, group, text };
+        }
         if stopped.reason == StopReason::Unreadable && stopped.message.starts_with(LOST) {
             let text = format!(
                 "{}; the machine has stopped: see `margay recover plan {group}`",

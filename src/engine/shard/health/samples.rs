@@ -3,6 +3,7 @@
 //! A [`Pulse`] costs the same however many groups there are. An [`Inventory`] visits them all.
 
 use super::meters::Counts;
+use crate::limits::MemoryUse;
 use crate::limits::monitor::PEER_SILENT_TICKS;
 use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
@@ -31,6 +32,7 @@ pub struct Pulse {
     pub connections: u64,
     pub log_bytes: u64,
     pub written_bytes: u64,
+    pub memory: Option<MemoryUse>,
     /// When the first certificate of the node expires, in seconds since 1970. Only the first shard tells it.
     pub expiry_seconds: Option<u64>,
     /// The address by which the cluster knows this node.
@@ -165,6 +167,7 @@ impl<S: Seams> Shard<S> {
             connections: context.attachments.connection_count() as u64,
             log_bytes: context.log.used_bytes(),
             written_bytes: context.log.written_bytes(),
+            memory: context.memory.usage(),
             expiry_seconds: self.access.report().expiry_seconds,
             address: self.known_address().map(str::to_owned),
         }

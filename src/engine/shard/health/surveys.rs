@@ -2,6 +2,7 @@
 
 use super::kept::{logs_part, merge_logs};
 use super::quorums::{merge_quorums, quorums_part};
+use super::usage::{merge_usage, usage_part};
 use crate::codes::Code;
 use crate::limits::{OVERLOADED_RETRY_MS, SURVEY_TICKS, SURVEYS_MAX};
 use crate::shard::context::ShardContext;
@@ -15,6 +16,7 @@ use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use crate::shard::versions;
 use margay_types::ShardId;
+use margay_wire::admin::UsageRequest;
 use margay_wire::admin::{HealthReason, LogsRequest, QuorumsRequest, StatusRequest};
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
@@ -115,6 +117,7 @@ impl<S: Seams> Shard<S> {
     pub(crate) fn part_of(&mut self, question: &Question) -> Part {
         match question {
             Question::Status(asked) => Part::Status(self.status_part(asked)),
+            Question::Usage(_) => Part::Usage(Box::new(usage_part(&self.groups, &self.context))),
             Question::Leaders => Part::Leaders(cluster_map::leader_hints(&self.groups)),
             Question::Behind => Part::Behind(versions::count_behind(&self.groups, &self.context)),
             Question::Quorums => Part::Quorums(quorums_part(
@@ -168,59 +171,41 @@ impl<S: Seams> Shard<S> {
         };
         let silent = survey.silent(self.context.siblings());
         let to = survey.to[0];
+        let parts = survey.parts.into_values();
         let answered = match survey.question {
             Question::Status(asked) => {
-                let parts = survey.parts.into_values().filter_map(|part| match part {
-                    Part::Status(part) => Some(part),
-                    Part::Leaders(_) | Part::Behind(_) | Part::Logs(_) | Part::Quorums(_) => None,
-                });
-                let status = self.merge_status(&asked, parts.collect(), silent);
+                let status =
+                    self.merge_status(&asked, parts.filter_map(Part::status).collect(), silent);
                 self.context.send_answer::<StatusRequest>(to, &status)
             }
             Question::Leaders => {
-                let parts = survey.parts.into_values().flat_map(|part| match part {
-                    Part::Leaders(hints) => hints,
-                    Part::Status(_) | Part::Behind(_) | Part::Logs(_) | Part::Quorums(_) => {
-                        Vec::new()
-                    }
-                });
-                let hints = parts.collect();
-                let map = cluster_map::map(
-                    &mut SystemGroup::of(&mut self.groups, &mut self.context),
-                    &hints,
-                );
-                map.and_then(|map| {
-                    cluster_map::send_maps(
-                        &mut SystemGroup::of(&mut self.groups, &mut self.context),
-                        &survey.to,
-                        map,
-                    )
-                })
+                let hints = parts.filter_map(Part::leaders).flatten().collect();
+                let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
+                cluster_map::map(system, &hints)
+                    .and_then(|map| cluster_map::send_maps(system, &survey.to, map))
             }
             Question::Behind => {
-                let parts = survey.parts.into_values().map(|part| match part {
-                    Part::Behind(count) => count,
-                    Part::Status(_) | Part::Leaders(_) | Part::Logs(_) | Part::Quorums(_) => 0,
-                });
                 // A silent shard may still have replicas that are behind, so it counts as one.
                 let silent = u32::try_from(silent.len()).unwrap_or(u32::MAX);
-                let behind = parts.fold(silent, u32::saturating_add);
+                let behind = parts
+                    .filter_map(Part::behind)
+                    .fold(silent, u32::saturating_add);
                 versions::answer(&mut self.context, to, behind, Vec::new())
             }
             Question::Logs => {
-                let parts = survey.parts.into_values().filter_map(|part| match part {
-                    Part::Logs(part) => Some(*part),
-                    Part::Status(_) | Part::Leaders(_) | Part::Behind(_) | Part::Quorums(_) => None,
-                });
-                let logs = merge_logs(&self.context, parts.collect());
+                let logs = merge_logs(
+                    &self.context,
+                    parts.filter_map(Part::logs).map(|it| *it).collect(),
+                );
                 self.context.send_answer::<LogsRequest>(to, &logs)
             }
+            Question::Usage(disk_room_bytes) => {
+                let usage =
+                    merge_usage(parts.filter_map(Part::usage).map(|it| *it), disk_room_bytes);
+                self.context.send_answer::<UsageRequest>(to, &usage)
+            }
             Question::Quorums => {
-                let parts = survey.parts.into_values().filter_map(|part| match part {
-                    Part::Quorums(part) => Some(part),
-                    Part::Status(_) | Part::Leaders(_) | Part::Behind(_) | Part::Logs(_) => None,
-                });
-                let mut report = merge_quorums(parts);
+                let mut report = merge_quorums(parts.filter_map(Part::quorums));
                 report.wanted = self.changes.wanted_voters();
                 self.context.send_answer::<QuorumsRequest>(to, &report)
             }

@@ -7,6 +7,7 @@ use crate::shard::group::Group;
 use crate::shard::links::message::{SiblingMessage, Word};
 use crate::shard::links::question::Question;
 use crate::shard::links::seams::Seams;
+use crate::shard::options;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shard::Shard;
 use crate::shard::{access, checkpoint, health, journal, versions};
@@ -47,6 +48,12 @@ impl<S: Seams> Shard<S> {
             Asked::Status(asked) => return self.survey(to, Question::Status(asked)),
             Asked::Logs(_) => return self.survey(to, Question::Logs),
             Asked::Quorums(_) => return self.survey(to, Question::Quorums),
+            Asked::Usage(_) => {
+                return {
+                    let question = self.health.ask_disk(&self.context, to);
+                    question.map_or(Ok(()), |it| self.survey(to, it))
+                };
+            }
             Asked::Timing(asked) => answer(to, asked, |_| Ok(self.context.timing.report())),
             Asked::Security(asked) => answer(to, asked, |_| Ok(self.access.report().clone())),
             Asked::Map(fields) => return self.route_map(to, fields),
@@ -112,6 +119,10 @@ impl<S: Seams> Shard<S> {
             Asked::GroupTransfer(asked) => answer(to, asked, |it| {
                 let (group, context) = self.enter(it.group)?;
                 group.transfer(context, it)
+            }),
+            Asked::Options(asked) => answer(to, asked, |it| {
+                let (group, context) = self.enter(it.group)?;
+                options::answer(group, context, it)
             }),
             Asked::GroupAcknowledge(asked) => answer(to, asked, |it| {
                 let (group, context) = self.enter(it.group)?;

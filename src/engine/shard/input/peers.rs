@@ -34,11 +34,7 @@ impl<S: Seams> Shard<S> {
         self.twins.judge(
             &mut self.context,
             peer,
-            Caller {
-                life,
-                move_count: counts.moves,
-                is_doubtful,
-            },
+            Caller::new(life, counts.moves, is_doubtful),
         )?;
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         self.nodes.learn_move(

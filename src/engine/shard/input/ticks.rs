@@ -2,6 +2,7 @@
 
 use crate::limits::TICK_NS;
 use crate::shard::links::seams::Seams;
+use crate::shard::memory;
 use crate::shard::shard::Shard;
 use crate::shard::{membership, quiescence};
 use std::time::Duration;
@@ -22,6 +23,7 @@ impl<S: Seams> Shard<S> {
     }
 
     fn run_tick(&mut self) {
+        memory::watch(&mut self.groups, &mut self.context);
         for id in self.context.alarms.advance() {
             if let Some(group) = self.groups.get_mut(&id) {
                 group.on_alarm(&mut self.context);

@@ -72,6 +72,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::Audit(_)
         | Asked::Security(_)
         | Asked::Quorums(_)
+        | Asked::Usage(_)
         | Asked::MovesConfirm(_)
         | Asked::HoldStep(_)
         | Asked::SessionList(_) => return None,
@@ -135,6 +136,10 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
                 it,
                 format!("skip a call at entry {} of group {group}", it.callback.0),
             )
+        }
+        Asked::Options(it) => {
+            it.change.as_ref().filter(|it| !it.is_plan)?;
+            Wording::of(it, format!("alter the options of group {group}"))
         }
         Asked::GroupAcknowledge(_) => {
             Wording::plain(format!("acknowledge the losses of group {group}"))

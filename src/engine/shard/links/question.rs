@@ -3,6 +3,7 @@
 use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::{
     GroupStatus, HealthReason, LeaderHint, LogsReport, QuorumsReport, ShardStatus, StatusRequest,
+    UsageReport,
 };
 
 /// A question to every shard.
@@ -18,6 +19,8 @@ pub(crate) enum Question {
     Logs,
     /// The links, and the joint configurations.
     Quorums,
+    /// What is in use. The answer of the disk comes with it.
+    Usage(Option<u64>),
 }
 
 /// The answer of one shard.
@@ -33,6 +36,8 @@ pub(crate) enum Part {
     Logs(Box<LogsReport>),
     /// Its links and joint configurations.
     Quorums(QuorumsReport),
+    /// What it uses.
+    Usage(Box<UsageReport>),
 }
 
 /// The state of one shard.
@@ -48,4 +53,23 @@ pub(crate) struct StatusPart {
     pub(crate) health: Vec<HealthReason>,
     /// Every group that has a replica here: intact, damaged or being born. Or a tombstone with this number.
     pub(crate) known: Vec<(GroupId, Option<ReplicaNumber>)>,
+}
+
+macro_rules! parts {
+    ($($name:ident: $variant:ident -> $part:ty;)*) => {
+        impl Part {
+            $(pub(crate) fn $name(self) -> Option<$part> {
+                if let Self::$variant(part) = self { Some(part) } else { None }
+            })*
+        }
+    };
+}
+
+parts! {
+    status: Status -> StatusPart;
+    leaders: Leaders -> Vec<(GroupId, LeaderHint)>;
+    behind: Behind -> u32;
+    logs: Logs -> Box<LogsReport>;
+    quorums: Quorums -> QuorumsReport;
+    usage: Usage -> Box<UsageReport>;
 }

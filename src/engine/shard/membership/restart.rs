@@ -11,15 +11,18 @@ use crate::shard::older_disk;
 use crate::shard::shard::Shard;
 use crate::storage::EntryId;
 use crate::storage::payload::Created;
+use crate::storage::room_for_states;
 use margay_machine::{Host, HostError, LiveSet, Registry, Stream};
 use margay_raft::Replica;
 use margay_types::{GroupId, Index, Term};
+use std::cell::Cell;
 use std::collections::VecDeque;
+use std::rc::Rc;
 use std::sync::Arc;
 
 impl<S: Seams> Shard<S> {
     /// Adds a replica that recovery found on the disk.
-    pub(crate) fn add_recovered(&mut self, found: RecoveredReplica) {
+    pub(crate) fn add_recovered(&mut self, mut found: RecoveredReplica) {
         let id = found.group;
         if is_tombstone(&found.created) {
             return self.tombstones.add(NewReplica {
@@ -41,31 +44,7 @@ impl<S: Seams> Shard<S> {
             });
             return;
         }
-        let machine = found.created.machine.clone();
-
-        let spare = found
-            .host
-            .as_ref()
-            .filter(|_| self.context.log.last_kept(id).is_some());
-        let spare = spare.cloned();
-        let host = host_of(
-            &self.context.registry,
-            &found.created,
-            &found.description,
-            found.host,
-        );
-        // A binary that refuses the group must not free its entries.
-        let live = match (&host, spare) {
-            (Ok(host), _) => Some(host.live().cloned().unwrap_or_default()),
-            (Err(_), Some(pieces)) => {
-                LiveSet::of_checkpoint(&mut Stream::new(pieces.into_iter())).ok()
-            }
-            (Err(_), None) => None,
-        };
-        // If this binary lacks what the group needs, it refuses only this group and serves the others. The replica
-        // still stores entries and votes.
-        let host =
-            host.unwrap_or_else(|error| Host::refused(&machine, found.raft.commit_index, &error));
+        let (host, live) = recovered_host(&self.context, &mut found);
         let checkpoint = host.applied_index();
         let applied_configuration = found
             .raft
@@ -156,6 +135,41 @@ pub(super) fn seed_of<S: Seams>(context: &ShardContext<S>, group: GroupId) -> u6
     context.facts.seed ^ (u64::from(group.number()) << 32)
 }
 
+/// The host of a recovered replica, and its live set if that can be read. If this binary or the memory cannot run the
+/// group, only this group is refused. Its replica still stores entries and votes.
+fn recovered_host<S: Seams>(
+    context: &ShardContext<S>,
+    found: &mut RecoveredReplica,
+) -> (Host, Option<LiveSet>) {
+    let (id, pieces) = (found.group, found.host.take());
+    let spare = pieces
+        .as_ref()
+        .filter(|_| context.log.last_kept(id).is_some())
+        .cloned();
+    // How much a state needs shows only while it is read, so the reading ends at the mark.
+    let (is_cut, disk) = (Rc::new(Cell::new(found.is_cut)), context.log.disk().clone());
+    let was_cut = Rc::clone(&is_cut);
+    let has_room = move |_: &Vec<u8>| {
+        is_cut.set(is_cut.get() || room_for_states(&disk, id) == 0);
+        !is_cut.get()
+    };
+    let state = pieces.map(|it| Stream::new(it.into_iter().take_while(has_room)));
+    let (machine, commit) = (&found.created.machine, found.raft.commit_index);
+    let host = match host_of(&context.registry, &found.created, &found.description, state) {
+        _ if was_cut.get() => Host::without_memory(machine, commit),
+        Ok(host) => {
+            let live = host.live().cloned().unwrap_or_default();
+            return (host, Some(live));
+        }
+        Err(error) => Host::refused(machine, commit, &error),
+    };
+    // Without a machine, the replica must not free its entries.
+    (
+        host,
+        spare.and_then(|it| LiveSet::of_checkpoint(&mut Stream::new(it.into_iter())).ok()),
+    )
+}
+
 /// Makes the host of a replica from its checkpoint, or else from its creation.
 ///
 /// # Errors
@@ -164,10 +178,10 @@ fn host_of(
     registry: &Registry,
     created: &Created,
     description: &Description,
-    checkpoint: Option<VecDeque<Vec<u8>>>,
+    checkpoint: Option<Stream>,
 ) -> Result<Host, HostError> {
     match checkpoint {
-        Some(pieces) => Host::restore_from(registry, &mut Stream::new(pieces.into_iter())),
+        Some(mut state) => Host::restore_from(registry, &mut state),
         None => description.host_of(registry, created),
     }
 }
@@ -200,7 +214,7 @@ pub fn trial_of(
         registry,
         &base.created,
         &base.description,
-        pieces.map(Arc::unwrap_or_clone),
+        pieces.map(|it| Stream::new(Arc::unwrap_or_clone(it).into_iter())),
     );
     (host.err().map(|error| error.to_string()), live.collect())
 }

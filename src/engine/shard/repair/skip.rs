@@ -182,7 +182,7 @@ impl Group {
             self.go_back_to(context, host.zip(members));
         } else if let Some(chunks) = context.log.read_newest_checkpoint(group) {
             self.skips.is_reading = true;
-            context.decode_checkpoint(chunks, move |result| ColdDone::Rebuilt {
+            context.decode_checkpoint(group, chunks, move |result| ColdDone::Rebuilt {
                 group,
                 replica,
                 result,

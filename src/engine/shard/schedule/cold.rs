@@ -161,6 +161,14 @@ pub(crate) enum ColdDone<D: Disk> {
     Cleaning(Cleaned),
     /// The pause between two pieces for followers that are far behind is over.
     CatchUpsDue,
+    /// An unloaded replica has read its own checkpoint.
+    Reloaded {
+        group: GroupId,
+        replica: ReplicaNumber,
+        result: Result<Box<DecodedState>, NotRead>,
+    },
+    /// An operator has asked what the node uses, and its log takes this many bytes before it is full.
+    DiskRoom(Requester, u64),
     /// The log can grow by this many bytes.
     Free(u64),
     /// The write of the node's manifest ended.

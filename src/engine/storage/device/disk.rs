@@ -10,8 +10,10 @@
 //!
 //! Disks use direct I/O, so all offsets, lengths and buffers of reads and writes are multiples of the write unit.
 
+use crate::limits::{MEMORY_EXHAUSTED_PERCENT, MemoryUse};
 use crate::storage::device::block::{Block, Slice};
 use crate::storage::device::budgets::Chore;
+use margay_types::GroupId;
 use std::future::Future;
 use std::io;
 use std::path::Path;
@@ -98,6 +100,11 @@ pub trait Disk: Clone + 'static {
     /// Free bytes in the file system of `path`.
     fn free_bytes(&self, path: &Path) -> impl Future<Output = io::Result<u64>>;
 
+    /// The memory of the process right now. It must be cheap. With `None`, nothing is refused.
+    fn memory(&self) -> Option<MemoryUse> {
+        None
+    }
+
     /// Waits, so that cold work leaves the disk to the foreground.
     ///
     /// # Errors
@@ -151,4 +158,10 @@ pub trait Disk: Clone + 'static {
         work();
         std::future::ready(Ok(()))
     }
+}
+
+/// How much more of a state may be read into memory right now.
+pub(crate) fn room_for_states(disk: &impl Disk, group: GroupId) -> u64 {
+    let usage = disk.memory().filter(|_| group != GroupId::SYSTEM);
+    usage.map_or(u64::MAX, |it| it.room_bytes(MEMORY_EXHAUSTED_PERCENT))
 }

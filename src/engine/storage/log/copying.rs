@@ -123,7 +123,7 @@ impl<D: Disk> Log<D> {
         let gaining = sources.iter().filter(|(live, load)| {
             let is_loss =
                 is_short && self.waits_for_older(live) && load.bytes > self.segment_bytes / 8;
-            self.is_gain(*load, is_short) && !is_loss
+            self.is_gain(live.name, *load, is_short) && !is_loss
         });
         let scored = gaining.map(|(live, load)| {
             let garbage = u128::from(self.segment_bytes - load.bytes);
@@ -136,14 +136,20 @@ impl<D: Disk> Log<D> {
         names.find(|name| is_ready(*name))
     }
 
-    /// Would the copies take less room than their source? Not if that is itself copies of which none has died: large
-    /// entries may leave much of every segment unused.
-    fn is_gain(&self, load: Load, is_short: bool) -> bool {
+    /// Would the copies take less room than their source? Not if nearly all that was written to it are copies of which
+    /// none has died: large entries may leave much of every segment unused.
+    fn is_gain(&self, name: SegmentName, load: Load, is_short: bool) -> bool {
         let is_sparse = match is_short {
             true => self.copying_bytes(load.bytes) <= self.segment_bytes / 8 * 7,
             false => load.bytes <= self.segment_bytes / 2,
         };
-        is_sparse && load.copied_bytes < self.segment_bytes / 3
+        let written_bytes = || {
+            let own = self.segments.iter().find(|it| it.live.name == name);
+            own.map_or(0, |it| it.written_bytes)
+        };
+        is_sparse
+            && (load.copied_bytes < self.segment_bytes / 3
+                || self.copying_bytes(load.copied_bytes) < written_bytes() / 8 * 7)
     }
 
     fn waits_for_older(&self, segment: &LiveSegment<D::File>) -> bool {
@@ -161,7 +167,7 @@ impl<D: Disk> Log<D> {
         let is_blocked = self.full_segments().any(|(live, uses)| {
             let load = self.kept.load(live.name.number);
             let is_wanted = self.doubtful.contains(&live.name.number)
-                || (is_needed && self.is_gain(load, true));
+                || (is_needed && self.is_gain(live.name, load, true));
             is_wanted && uses.entries == 0 && uses.checkpoints == 0 && self.waits_for_older(live)
         });
         (is_blocked && sources.first()?.0.name == oldest).then_some(oldest)
@@ -195,6 +201,15 @@ impl<D: Disk> Log<D> {
     pub fn keepers_of(&self, segment: SegmentName) -> impl Iterator<Item = (GroupId, u64)> {
         let shares = self.kept.shares_in(segment.number, GroupId::SYSTEM);
         shares.map(|(id, share)| (id, share.bytes))
+    }
+
+    /// The groups with kept entries in the oldest segment.
+    pub fn oldest_keepers(&self) -> impl Iterator<Item = GroupId> {
+        self.segments
+            .front()
+            .into_iter()
+            .flat_map(|it| self.keepers_of(it.live.name))
+            .map(|(id, _)| id)
     }
 
     /// Looks at up to `looks` places for entries of the source. `take` gets each with its size, and says whether it

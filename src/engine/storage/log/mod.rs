@@ -71,6 +71,8 @@ pub(super) struct Segment<F> {
     pub(super) heads_complete: Option<u64>,
     /// The next write of the manifest will include what this segment holds.
     pub(super) is_noted_full: bool,
+    /// How much was written to it. Known only of one that this process has filled.
+    pub(super) written_bytes: u64,
 }
 
 /// A batch with its place in the log, and the writes to report when it is durable.
@@ -386,6 +388,7 @@ impl<F> Segment<F> {
             pin: Rc::new(()),
             heads_complete: None,
             is_noted_full: false,
+            written_bytes: 0,
         }
     }
 }

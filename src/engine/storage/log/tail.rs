@@ -169,6 +169,9 @@ impl<D: Disk> Log<D> {
             "the spare {:?} holds batches that are needed",
             spare.name
         );
+        if let Some(full) = self.segments.back_mut() {
+            full.written_bytes = self.tail_offset;
+        }
         self.segments.push_back(Segment::new(LiveSegment {
             name: spare.name,
             file: spare.file,

@@ -142,12 +142,20 @@ function showOwn(own) {
   draw("writes", own.points, (points) => chart(points, quantiles("write"), time, logarithmic));
 }
 
+function joined(rows, more, key) {
+  const byKey = new Map(more.map((it) => [it[key], it]));
+  return rows.map((it) => ({ ...it, ...byKey.get(it[key]) }));
+}
+
 function nodeTable(nodes) {
   const told = (cell) => (node) => (node.state === "down" ? null : cell(node));
   const count = (key) => told((node) => number(node[key]));
   return table(nodes, [
     ["Node", (it) => it.node], ["Address", (it) => it.address], ["State", (it) => badge(it.state)],
     ["Role", told((it) => it.role)], ["Log space", told((it) => element("span", TONES[it.space] ?? "bad", it.space))],
+    ["Memory", (it) => it.memory_limit_bytes && `${size(it.memory_used_bytes)} of ${size(it.memory_limit_bytes)}`],
+    ["Log", (it) => it.log_bytes && size(it.log_bytes), "number"],
+    ["Disk room", (it) => (it.disk_room_bytes == null ? null : size(it.disk_room_bytes)), "number"],
     ["Version", told((it) => it.version)], ["Up", told((it) => age(it.up_ms)), "number"],
     ["Shards", count("shards"), "number"], ["Replicas", count("replicas"), "number"],
     ["Leads", count("leads"), "number"], ["Lag", count("lag_entries"), "number"],
@@ -182,6 +190,8 @@ function keyspaceTable(rows) {
   return table(rows, [
     ["Keyspace", (it) => it.name], ["Machine", (it) => it.machine],
     ["State of its groups", (it) => element("span", "", ...states(it))],
+    ["Size", (it) => (it.state_bytes == null ? null : size(it.state_bytes)), "number"],
+    ["Of its limit", (it) => (it.full_percent == null ? null : `${it.full_percent} %`), "number"],
     ["Groups", (it) => number(it.groups), "number"], ["Sessions", (it) => number(it.sessions), "number"],
     ["Committed entries", (it) => number(it.entries), "number"],
   ]);
@@ -224,9 +234,9 @@ function showCluster(cluster) {
     ...problems(rows, cluster.explanations),
     omitted ? remark(`And ${number(omitted)} more, which the verb health lists.`) : "",
   ]);
-  draw("nodes", cluster.nodes, nodeTable);
+  draw("nodes", joined(cluster.nodes, cluster.usage.nodes, "node"), nodeTable);
   draw("changes", cluster.changes, changeTable);
-  draw("keyspaces", keyspaceRows(cluster.keyspaces), keyspaceTable);
+  draw("keyspaces", keyspaceRows(joined(cluster.keyspaces, cluster.usage.keyspaces, "name")), keyspaceTable);
   showGroups();
 }
 

@@ -6,9 +6,11 @@
 use super::helper::{Job, JobAnswer};
 use super::io::{Finished, Io};
 use crate::runtime::clock::{BootClock, nanoseconds};
+use crate::runtime::host::memory;
 use crate::runtime::kernel::operation::{Descriptor, Operation};
 use crate::runtime::kernel::ring::Product;
 use io_uring::types::Timespec;
+use margay_engine::limits::MemoryUse;
 use margay_engine::shard::Clock;
 use margay_engine::storage::{
     Aside, Block, Budgets, Chore, ColdTask, Disk, OpenMode, Slice, WriteToken,
@@ -191,6 +193,10 @@ impl Disk for RingDisk {
     async fn remove(&self, path: &Path) -> io::Result<()> {
         let path = path_of(path)?;
         self.run(Operation::Remove { path }).await
+    }
+
+    fn memory(&self) -> Option<MemoryUse> {
+        memory::usage()
     }
 
     async fn free_bytes(&self, path: &Path) -> io::Result<u64> {

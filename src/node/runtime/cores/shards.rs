@@ -33,6 +33,10 @@ impl<C> Shards<C> {
     ///
     /// # Errors
     /// Gives it back when the mailbox is full. To a core that is not there it is lost.
+    #[expect(
+        clippy::result_large_err,
+        reason = "it is the letter itself, which the caller still needs"
+    )]
     pub(crate) fn send(&self, to: ShardId, letter: Letter<C>) -> Result<(), Letter<C>> {
         match self.senders.get(usize::from(to.number())) {
             Some(sender) => sender.send(letter),
@@ -45,6 +49,10 @@ impl<C> Shards<C> {
     ///
     /// # Errors
     /// Gives it back when there is no room.
+    #[expect(
+        clippy::result_large_err,
+        reason = "it is the letter itself, which the caller still needs"
+    )]
     pub(crate) fn hand(
         &self,
         to: ShardId,

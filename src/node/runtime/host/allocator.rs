@@ -1,12 +1,70 @@
-//! The allocator for servers, and the thread that gives its free memory back.
+//! The allocator for servers, which counts what it has handed out, and the thread that gives its free memory back.
 
 use libmimalloc_sys as allocator;
+use mimalloc::MiMalloc;
 use nix::sys::signal::{SigSet, SigmaskHow};
+use rustix::process::{Resource, getrlimit};
+use std::alloc::{GlobalAlloc, Layout};
+use std::cell::Cell;
+use std::sync::atomic::{AtomicIsize, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
-/// The allocator of servers.
-pub use mimalloc::MiMalloc as Allocator;
+/// The allocator of servers: mimalloc, with a count of the bytes in use.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Allocator;
+
+/// A thread adds to the count of the process when it has this much to add or take off.
+const UNCOUNTED_BYTES_MAX: isize = 64 << 10;
+static ALLOCATED_BYTES: AtomicIsize = AtomicIsize::new(0);
+thread_local! {
+    static UNCOUNTED_BYTES: Cell<isize> = const { Cell::new(0) };
+}
+
+#[inline(always)]
+fn count(bytes: isize) {
+    let sum = UNCOUNTED_BYTES.get().wrapping_add(bytes);
+    UNCOUNTED_BYTES.set(sum);
+    if sum.unsigned_abs() > UNCOUNTED_BYTES_MAX.cast_unsigned() {
+        ALLOCATED_BYTES.fetch_add(UNCOUNTED_BYTES.replace(0), Relaxed);
+    }
+}
+
+// SAFETY: every call is passed on to mimalloc as it came, and counting allocates nothing.
+unsafe impl GlobalAlloc for Allocator {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        count(layout.size().cast_signed());
+        // SAFETY: the caller keeps the contract of this trait.
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        count(layout.size().cast_signed());
+        // SAFETY: as above.
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        count(-layout.size().cast_signed());
+        // SAFETY: as above.
+        unsafe { MiMalloc.dealloc(pointer, layout) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        count(size.cast_signed() - layout.size().cast_signed());
+        // SAFETY: as above.
+        unsafe { MiMalloc.realloc(pointer, layout, size) }
+    }
+}
+
+/// About the bytes that are allocated. Zero in a program with another allocator.
+pub(super) fn allocated_bytes() -> u64 {
+    u64::try_from(ALLOCATED_BYTES.load(Relaxed)).unwrap_or(0)
+}
 
 /// `mi_option_purge_delay`, by its number: for so many milliseconds memory stays free before it is given back.
 const PURGE_DELAY: allocator::mi_option_t = 15;
@@ -44,6 +102,12 @@ fn is_in_use() -> bool {
 
 /// Takes giving back memory off the shards, if the program has this allocator.
 pub fn tune() {
+    // The C library reserves 64 MiB of addresses for each thread, and such a limit counts them.
+    #[cfg(target_env = "gnu")]
+    if getrlimit(Resource::As).current.is_some() {
+        // SAFETY: it only sets a number, and no other thread runs yet.
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
+    }
     if is_in_use() && begin_to_give_back() {
         // SAFETY: options are set here alone, at the start of the program. The new thread sleeps meanwhile.
         unsafe { allocator::mi_option_set(PURGE_DELAY, PURGE_DELAY_MS) };

@@ -9,6 +9,7 @@ pub(crate) mod directory_lock;
 pub(crate) mod directory_watch;
 pub mod disk_probe;
 pub mod huge_pages;
+pub mod memory;
 pub(crate) mod placement;
 pub mod probe;
 mod root;

@@ -1,5 +1,6 @@
 //! What the process uses of its host, and what its file system has left.
 
+use super::memory::resident_bytes;
 use std::fs;
 use std::path::Path;
 
@@ -27,13 +28,6 @@ impl Usage {
             cpu_seconds: cpu_seconds(),
         }
     }
-}
-
-fn resident_bytes() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let (_, rest) = status.split_once("\nVmRSS:")?;
-    let kibibytes: u64 = rest.split_whitespace().next()?.parse().ok()?;
-    Some(kibibytes << 10)
 }
 
 fn cpu_seconds() -> Option<f64> {

@@ -126,7 +126,7 @@ mod tests {
         .unwrap();
         let key = network.open(ours, Phase::Greeting(Greeting::new(None)), 0);
         let hello = Hello::of_client(HelloKind::Client, ClusterId::ZERO);
-        network.begin_handover(key, ShardId::new(1), &hello, 0);
+        network.begin_handover(key, ShardId::new(1), &hello, Counts::default());
         let connection = network.connections.find_mut(key).unwrap();
         let Phase::HandingOver(handover) = &mut connection.phase else {
             panic!("its handover has begun");

@@ -213,7 +213,7 @@ impl Driver {
             let known = self.heard.entry(row.incarnation);
             let (heard_tick, liveness) = known.or_insert((tick, Liveness::Down));
             let has_room = if row.node == context.node {
-                context.log.room() == Room::Free
+                context.log.room() == Room::Free && !context.memory.is_full()
             } else {
                 context.peers.has_room(row.node, GroupId::SYSTEM) != Some(false)
             };

@@ -1,0 +1,71 @@
+//! The marks of memory, in percent of a node's limit, and what a node does about them.
+
+/// From here on `health` has a reason. Test: `the_marks_warn_refuse_and_let_deletions_through`.
+pub const MEMORY_LOW_PERCENT: u64 = 80;
+/// From here on the node counts as full, and commands that grow the state are refused with `NoSpace`.
+/// Test: `the_marks_warn_refuse_and_let_deletions_through`.
+pub const MEMORY_FULL_PERCENT: u64 = 90;
+/// From here on followers apply nothing, and no state is read in. The gap lets all replicas apply what a leader has
+/// admitted below the last mark, and the deletions behind it. Test: `an_exhausted_follower_unloads_and_returns`.
+pub const MEMORY_EXHAUSTED_PERCENT: u64 = 94;
+/// While memory stays exhausted, a shard unloads one state in so many ticks. What it frees takes a moment to show.
+pub const UNLOAD_TICKS: u64 = 150;
+/// A state of this size is dropped before that of the leader takes its place, however much room there is.
+pub const UNLOADED_FOR_REFILL_BYTES: u64 = 16 << 20;
+/// An unloaded state is not read in again for this long.
+pub const RELOAD_PAUSE_NS: u64 = 5_000_000_000;
+/// After this long, a state that did not fit is tried again although there is no more room.
+pub const MISFIT_NS: u64 = 600_000_000_000;
+/// The ticks between two looks at which states have shrunk.
+pub const SHRINK_TICKS: u64 = 300;
+/// What a pin of a backup is taken to need.
+pub const PIN_BYTES: u64 = 64 << 10;
+
+/// The memory of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemoryUse {
+    /// What is in use, without what the allocator can hand out again.
+    pub used_bytes: u64,
+    /// Beyond this, the kernel would end the process.
+    pub limit_bytes: u64,
+}
+
+/// The highest mark that is reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum MemoryMark {
+    #[default]
+    Free,
+    Low,
+    Full,
+    Exhausted,
+}
+
+impl MemoryUse {
+    /// So much of this limit.
+    #[must_use]
+    pub const fn new(used_bytes: u64, limit_bytes: u64) -> Self {
+        Self {
+            used_bytes,
+            limit_bytes,
+        }
+    }
+
+    /// How much more can be used below the mark at this percentage.
+    #[must_use]
+    pub const fn room_bytes(self, percent: u64) -> u64 {
+        (self.limit_bytes / 100 * percent).saturating_sub(self.used_bytes)
+    }
+
+    pub(crate) const fn mark(self) -> MemoryMark {
+        if self.room_bytes(MEMORY_LOW_PERCENT) > 0 {
+            MemoryMark::Free
+        } else if self.room_bytes(MEMORY_FULL_PERCENT) > 0 {
+            MemoryMark::Low
+        } else if self.room_bytes(MEMORY_EXHAUSTED_PERCENT) > 0 {
+            MemoryMark::Full
+        } else {
+            MemoryMark::Exhausted
+        }
+    }
+}

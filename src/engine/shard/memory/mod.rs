@@ -1,0 +1,217 @@
+//! A node refuses growth before the kernel ends it.
+//!
+//! ```text
+//!   80 %  low         `health` has a reason
+//!   90 %  full        as on a full disk: leaders hand over, or refuse what grows the state (`space`, `admission`)
+//!   94 %  exhausted   followers apply nothing; if that lasts, the largest state is dropped (`unloading`)
+//! ```
+//!
+//! No mark changes what an entry comes to: it is refused before it is appended, or applied later. Group 0 is exempt,
+//! so keyspaces can always be deleted.
+
+mod unloading;
+
+use crate::codes::Code;
+use crate::limits::{
+    COMMAND_BYTES_MAX, MEMORY_EXHAUSTED_PERCENT, MEMORY_FULL_PERCENT, MemoryMark, MemoryUse,
+    PROPOSAL_BYTES_MAX, SHRINK_TICKS, UNLOAD_TICKS,
+};
+use crate::shard::context::ShardContext;
+use crate::shard::group::{Group, Groups};
+use crate::shard::health::News;
+use crate::shard::links::seams::Seams;
+use crate::storage::Disk;
+use margay_types::{GroupId, ShardId};
+
+pub(crate) use unloading::Unloading;
+
+/// The commands under way in one group may take this share of the room. A state can be several times as large as the
+/// commands that make it.
+const UNDER_WAY_SHARE: u64 = 8;
+/// A mark is left only when this share of the limit is free below it, so that the log has no line for each byte.
+const CALM_SHARE: u64 = 200;
+/// A state that has lost this share of the node's limit is worth a checkpoint.
+const SHRUNK_SHARE: u64 = 20;
+
+/// What a shard knows of the memory of its process.
+#[derive(Debug)]
+pub(crate) struct Memory {
+    mark: MemoryMark,
+    under_way_bytes_max: usize,
+    usage: Option<MemoryUse>,
+    /// While memory is exhausted: the tick at which the next state is unloaded.
+    unload_tick: Option<u64>,
+}
+
+impl Default for Memory {
+    fn default() -> Self {
+        Self {
+            mark: MemoryMark::Free,
+            under_way_bytes_max: PROPOSAL_BYTES_MAX,
+            usage: None,
+            unload_tick: None,
+        }
+    }
+}
+
+impl Memory {
+    pub(crate) fn is_full(&self) -> bool {
+        self.mark >= MemoryMark::Full
+    }
+
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.mark == MemoryMark::Exhausted
+    }
+
+    /// The most bytes that the commands under way in one group may have.
+    pub(crate) fn under_way_bytes_max(&self) -> usize {
+        self.under_way_bytes_max
+    }
+
+    /// As of the last tick.
+    pub(crate) fn usage(&self) -> Option<MemoryUse> {
+        self.usage
+    }
+
+    /// What operators should know. The memory is that of the whole node, so only its first shard tells.
+    pub(crate) fn news(&self, shard: ShardId) -> Option<News> {
+        let (code, effect) = match self.mark {
+            MemoryMark::Free => return None,
+            MemoryMark::Low => (
+                Code::LittleMemory,
+                format!("at {MEMORY_FULL_PERCENT} % it refuses to grow"),
+            ),
+            MemoryMark::Full => (
+                Code::MemoryFull,
+                "commands that grow the state are refused, unless a quorum has room".to_owned(),
+            ),
+            MemoryMark::Exhausted => (Code::MemoryFull, "its followers apply nothing".to_owned()),
+        };
+        let text = format!("{}; {effect}", self.figures());
+        (shard == ShardId::FIRST).then_some(News {
+            code,
+            group: None,
+            text,
+        })
+    }
+
+    /// `it uses 470 of 512 MiB (91 %)`.
+    fn figures(&self) -> String {
+        let MemoryUse {
+            used_bytes,
+            limit_bytes,
+        } = self.usage.unwrap_or(MemoryUse::new(0, 0));
+        let percent = (used_bytes * 100).checked_div(limit_bytes).unwrap_or(0);
+        format!(
+            "it uses {} of {} MiB of memory ({percent} %)",
+            used_bytes >> 20,
+            limit_bytes >> 20
+        )
+    }
+
+    /// Returns whether the mark has changed.
+    fn measure(&mut self, usage: MemoryUse) -> bool {
+        let calm = MemoryUse::new(
+            usage.used_bytes + usage.limit_bytes / CALM_SHARE,
+            usage.limit_bytes,
+        );
+        let mark = self.mark.clamp(usage.mark(), calm.mark());
+        let share = usize::try_from(usage.room_bytes(MEMORY_EXHAUSTED_PERCENT) / UNDER_WAY_SHARE)
+            .unwrap_or(usize::MAX);
+        self.under_way_bytes_max = share.clamp(2 * COMMAND_BYTES_MAX, PROPOSAL_BYTES_MAX);
+        self.usage = Some(usage);
+        std::mem::replace(&mut self.mark, mark) != mark
+    }
+}
+
+/// Each tick: looks at the memory, and acts on its marks.
+pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    let Some(usage) = context.log.disk().memory() else {
+        return;
+    };
+    let (tick, shard) = (context.alarms.tick(), context.facts.shard);
+    if context.memory.measure(usage) {
+        let text = format!("there is enough memory again: {}", context.memory.figures());
+        let relief = (shard == ShardId::FIRST).then_some(News {
+            code: Code::LittleMemory,
+            group: None,
+            text,
+        });
+        if let Some(news) = context.memory.news(shard).or(relief) {
+            context.news.tell(news);
+        }
+    }
+    if context.memory.is_exhausted() {
+        if *context
+            .memory
+            .unload_tick
+            .get_or_insert(tick + UNLOAD_TICKS)
+            <= tick
+            && unload_largest(groups, context)
+        {
+            context.memory.unload_tick = Some(tick + UNLOAD_TICKS);
+        }
+    } else if context.memory.unload_tick.take().is_some() {
+        groups
+            .values_mut()
+            .for_each(|group| group.resume_applying(context));
+    }
+    if tick.is_multiple_of(SHRINK_TICKS) {
+        groups
+            .values_mut()
+            .for_each(|group| note_size(group, context, usage));
+    }
+}
+
+/// Returns false if the largest state cannot be dropped at this moment.
+fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) -> bool {
+    let loaded = groups.values_mut().filter(|it| {
+        it.must_wait_for_memory() && it.machine.stopped.is_none() && !it.is_set_aside()
+    });
+    loaded
+        .max_by_key(|it| it.memory_bytes())
+        .is_none_or(|largest| largest.unload(context))
+}
+
+/// The checkpoint of a state that has shrunk is renewed. Otherwise a restart would need the memory of the old state,
+/// and a member that has no room for that would never be offered the new one.
+fn note_size<S: Seams>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
+    let is_awaited = group.is_leading()
+        && group
+            .replica
+            .progress()
+            .any(|it| !it.applies && it.honoured.is_some());
+    let worth_bytes = if is_awaited {
+        1
+    } else {
+        usage.limit_bytes / SHRUNK_SHARE
+    };
+    if group.state_bytes() >= worth_bytes
+        && !group.is_rebuilding()
+        && let Some(fullness) = group.machine.host.fullness()
+    {
+        group
+            .machine
+            .triggers
+            .on_size(fullness.state_bytes, worth_bytes);
+        group.arrange_visit(context);
+    }
+}
+
+impl Group {
+    /// Does exhausted memory hold up this replica? A leader that serves has admitted nothing that grows since the node
+    /// was full, and must go on applying deletions.
+    pub(crate) fn must_wait_for_memory(&self) -> bool {
+        self.id() != GroupId::SYSTEM && !self.has_applied_own_term()
+    }
+
+    /// About the memory of its state. A machine that is being rebuilt has only a part of that yet.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let fullness = self
+            .machine
+            .host
+            .fullness()
+            .filter(|_| !self.is_rebuilding());
+        fullness.map_or_else(|| self.state_bytes(), |it| it.state_bytes)
+    }
+}

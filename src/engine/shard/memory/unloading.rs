@@ -1,0 +1,301 @@
+//! A replica whose state does not fit votes and stores, but has no machine. Its group can be moved or deleted, and the
+//! other groups of the node have the memory.
+//!
+//! ```text
+//!   exhausted memory, a start, a refill ──> unloaded ─┬─ there is room ───────────> reads its own checkpoint
+//!                                                     └─ the leader's state fits ─> is refilled
+//! ```
+//!
+//! Only reading a state tells what it needs: small keys take many times their encoded size. So a replica tries, gives
+//! up at the mark, and tries again only with clearly more room for each byte.
+
+use crate::codes::Code;
+use crate::limits::{MISFIT_NS, RELOAD_PAUSE_NS};
+use crate::shard::checkpoint::{DecodedState, NotRead};
+use crate::shard::context::ShardContext;
+use crate::shard::group::Group;
+use crate::shard::health::News;
+use crate::shard::links::seams::Seams;
+use crate::shard::schedule::cold::ColdDone;
+use crate::shard::upkeep::Task;
+use crate::storage::room_for_states;
+use margay_machine::Host;
+use margay_raft::Configuration;
+use margay_types::Index;
+
+/// It has something only from when the state is dropped, until the replica has caught up again.
+#[derive(Debug, Default)]
+pub(crate) struct Unloading(Option<Box<Attempts>>);
+
+impl Unloading {
+    pub(crate) fn has_begun(&self) -> bool {
+        self.0.is_some()
+    }
+}
+
+/// What a replica has tried in order to get a machine again.
+#[derive(Debug, Default)]
+struct Attempts {
+    /// With its own checkpoint.
+    own: Option<Attempt>,
+    /// With a state of the leader.
+    offered: Option<Attempt>,
+    again_ns: u64,
+    is_reading: bool,
+}
+
+/// A state that was read in, with the room that there was for it.
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    state_bytes: u64,
+    room_bytes: u64,
+    at_ns: u64,
+}
+
+impl Attempt {
+    /// Is it worth making, after the one before has failed? It needs an eighth more room for each byte.
+    fn is_promising(self, before: Option<Self>) -> bool {
+        let is_better = |before: Self| {
+            let weigh = |room: u64, state: u64| u128::from(room) * u128::from(state.max(1));
+            let room_before = before.room_bytes.saturating_add(before.room_bytes / 8);
+            weigh(self.room_bytes, before.state_bytes) > weigh(room_before, self.state_bytes)
+                || self.at_ns - before.at_ns > MISFIT_NS
+        };
+        // Without a limit, no attempt has failed for lack of memory.
+        self.room_bytes == u64::MAX
+            || (self.room_bytes > self.state_bytes && before.is_none_or(is_better))
+    }
+}
+
+/// An unloaded replica reads its checkpoint when that may fit. One that has caught up forgets its attempts.
+impl Task for Unloading {
+    const PREVENTS_QUIESCENCE: bool = false;
+
+    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+        group.unloading.0.is_some()
+    }
+
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        if group.unloading.0.is_none() || group.is_being_refilled() {
+            return;
+        }
+        if group.is_unloaded() {
+            return group.reload(context);
+        }
+        let commit = group.replica.commit_index();
+        let has_caught_up = group.machine.host.applied_index() == commit
+            && commit >= group.leader_commit()
+            && group.replica.leader().is_some();
+        if has_caught_up
+            && group.machine.stopped.is_none()
+            && !group.is_rebuilding()
+            && !context.memory.is_exhausted()
+        {
+            group.unloading.0 = None;
+        }
+    }
+}
+
+impl Group {
+    pub(crate) fn is_unloaded(&self) -> bool {
+        self.machine
+            .stopped
+            .as_ref()
+            .is_some_and(|it| it.lacks_memory())
+    }
+
+    /// Drops the machine. Returns false while entries are read for it.
+    pub(crate) fn unload<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+        if self.is_loading() {
+            return false;
+        }
+        let host = Host::without_memory(
+            &self.identity.created().machine,
+            self.machine.host.applied_index(),
+        );
+        let stopped = host.stopped().cloned().expect("it has no machine");
+        // The checkpoint has a share in the state.
+        self.give_up_checkpoint(context);
+        self.end_reads(context);
+        self.replace_host(context, host, self.machine.applied_configuration.clone());
+        self.on_stopped(context, stopped);
+        true
+    }
+
+    /// The replica has no machine for lack of memory.
+    pub(crate) fn on_unloaded<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.unloading.0.get_or_insert_default().again_ns = context.now_ns + RELOAD_PAUSE_NS;
+        self.arrange_visit(context);
+    }
+
+    /// Is a state of the leader worth its transfer?
+    pub(crate) fn may_offered_state_fit<S: Seams>(
+        &self,
+        context: &ShardContext<S>,
+        state_bytes: u64,
+    ) -> bool {
+        self.attempt(context, state_bytes)
+            .is_promising(self.unloading.0.as_ref().and_then(|it| it.offered))
+    }
+
+    /// It has arrived, and is read in now.
+    pub(crate) fn on_reading_offered_state<S: Seams>(
+        &mut self,
+        context: &ShardContext<S>,
+        state_bytes: u64,
+    ) {
+        let attempt = self.attempt(context, state_bytes);
+        if attempt.room_bytes < u64::MAX {
+            self.unloading.0.get_or_insert_default().offered = Some(attempt);
+        }
+    }
+
+    /// Puts off reading the own checkpoint, which would be in the way of a state that the replica cannot do without.
+    pub(crate) fn delay_reload<S: Seams>(&mut self, context: &ShardContext<S>) {
+        if let Some(unloading) = &mut self.unloading.0 {
+            unloading.again_ns = context.now_ns + RELOAD_PAUSE_NS;
+        }
+    }
+
+    fn attempt<S: Seams>(&self, context: &ShardContext<S>, state_bytes: u64) -> Attempt {
+        Attempt {
+            state_bytes,
+            room_bytes: room_for_states(context.log.disk(), self.id()),
+            at_ns: context.now_ns,
+        }
+    }
+
+    fn reload<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let attempt = self.attempt(context, self.state_bytes_at_checkpoint());
+        let is_writing = self.is_writing_checkpoint();
+        let unloading = self.unloading.0.get_or_insert_default();
+        if is_writing
+            || unloading.is_reading
+            || context.now_ns < unloading.again_ns
+            || !attempt.is_promising(unloading.own)
+        {
+            return;
+        }
+        let (group, replica) = (self.identity.group(), self.replica.number());
+        if self.checkpoints.index() == Index::ZERO {
+            unloading.own = Some(attempt);
+            let description = self.identity.description();
+            let host = description
+                .host_of(&context.registry, self.identity.created())
+                .ok();
+            let members = description.configuration().map(|it| (Index::ZERO, it));
+            self.load_host(context, host.zip(members));
+        } else if let Some(chunks) = context.log.read_newest_checkpoint(group) {
+            (unloading.own, unloading.is_reading) = (Some(attempt), true);
+            context.decode_checkpoint(group, chunks, move |result| ColdDone::Reloaded {
+                group,
+                replica,
+                result,
+            });
+        }
+    }
+
+    /// The own checkpoint was read. The state of the leader may have come first.
+    pub(crate) fn on_reloaded<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        result: Result<Box<DecodedState>, NotRead>,
+    ) {
+        if let Some(unloading) = &mut self.unloading.0 {
+            unloading.is_reading = false;
+        }
+        self.delay_reload(context);
+        let base = match result {
+            Ok(state) if state.is_at(self.checkpoints.index()) => state
+                .restore(&context.registry)
+                .map_err(|it| it.to_string()),
+            Err(NotRead::Bad(reason)) => Err(reason),
+            Ok(_) | Err(NotRead::GivenUp | NotRead::NoMemory) => return,
+        };
+        match base {
+            Ok(base) if self.is_unloaded() && !self.is_set_aside() => {
+                self.load_host(context, Some(base))
+            }
+            Ok((host, _)) => context.drop_apart(host, self.state_bytes()),
+            Err(reason) => context
+                .news
+                .tell(News::of_useless_state(self.id(), &reason)),
+        }
+    }
+
+    fn load_host<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        base: Option<(Host, (Index, Configuration))>,
+    ) {
+        let Some((host, configuration)) = base.filter(|(host, _)| host.stopped().is_none()) else {
+            return;
+        };
+        // A start that left the checkpoint on disk has not seen which entries it keeps.
+        self.on_live_set_found(context, Some(host.live().cloned().unwrap_or_default()));
+        self.replace_host(context, host, configuration);
+        self.resume_log_time(context);
+        if let Some(mut leader) = self.as_leader() {
+            leader.wait_for_replay();
+        }
+        self.touch(context);
+    }
+
+    /// What operators should know of an unloaded replica.
+    pub(crate) fn news_of_memory<S: Seams>(&self, context: &ShardContext<S>) -> Option<News> {
+        let (keyspace, figures) = (
+            self.identity.description().keyspace(),
+            context.memory.figures(),
+        );
+        let (code, text) = match self.is_being_refilled() {
+            true => (
+                Code::MemberBehind,
+                "it receives the state of its leader".to_owned(),
+            ),
+            false => (
+                Code::StateDoesNotFit,
+                format!(
+                    "its replica of keyspace {keyspace} votes and stores, but does not apply; \
+                     without that state {figures}"
+                ),
+            ),
+        };
+        let is_meant = self.is_unloaded()
+            || (self.unloading.0.is_some()
+                && self
+                    .machine
+                    .stopped
+                    .as_ref()
+                    .is_some_and(|it| it.awaits_state()));
+        is_meant.then(|| News {
+            code,
+            group: Some(self.id()),
+            text,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_is_tried_again_with_more_room_for_each_byte_or_much_later() {
+        let attempt = |state_bytes, room_bytes, at_ns| Attempt {
+            state_bytes,
+            room_bytes,
+            at_ns,
+        };
+        let failed = Some(attempt(100, 400, 0));
+        assert!(
+            attempt(100, 400, 0).is_promising(None) && !attempt(100, 100, 0).is_promising(None)
+        );
+        assert!(
+            !attempt(100, 440, 1).is_promising(failed) && !attempt(95, 400, 1).is_promising(failed)
+        );
+        assert!(
+            attempt(100, 460, 1).is_promising(failed) && attempt(80, 400, 1).is_promising(failed)
+        );
+        assert!(attempt(100, 400, MISFIT_NS + 1).is_promising(failed));
+    }
+}

@@ -1,0 +1,270 @@
+//! Nodes at the marks of their memory.
+
+use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
+use crate::deletions::delete;
+use crate::histories::ask;
+use crate::world::World;
+use margay_engine::codes::Code;
+use margay_engine::limits::MemoryUse;
+use margay_engine::limits::{RELOAD_PAUSE_NS, TICK_NS, UNLOAD_TICKS};
+use margay_types::Index;
+use margay_wire::admin::StatusRequest;
+use margay_wire::refusal::Refusal;
+
+fn set_percent(world: &mut World, place: usize, percent: u64) {
+    world.nodes[place]
+        .disk
+        .set_memory(Some(MemoryUse::new(percent << 20, 100 << 20)));
+}
+
+fn reason(world: &mut World, place: usize, code: Code) -> Option<String> {
+    let asked = StatusRequest {
+        from_group: GROUP,
+        groups_max: 1,
+    };
+    let health = ask(world, place, &asked).health;
+    health
+        .into_iter()
+        .find(|it| it.code == code.number())
+        .map(|it| it.text)
+}
+
+/// What the machine has applied, and its effect chain. `None` while it is not in memory.
+pub(crate) fn state(world: &mut World, place: usize) -> Option<(Index, [u8; 16])> {
+    let host = world
+        .shard(place)
+        .replicas()
+        .find(|it| it.group == GROUP)
+        .unwrap()
+        .host;
+    host.stopped()
+        .is_none()
+        .then(|| (host.applied_index(), host.chain()))
+}
+
+pub(crate) fn until_equal(world: &mut World) {
+    world.until("all replicas have the same state", |world| {
+        let states = [0, 1, 2].map(|place| state(world, place));
+        (states[0].is_some() && states.iter().all(|it| *it == states[0])).then_some(())
+    });
+}
+
+fn ticks(count: u64) -> usize {
+    usize::try_from(count).unwrap()
+}
+
+struct Stage {
+    world: World,
+    client: Client,
+    session: Session,
+    sequence: u64,
+    leader: usize,
+    follower: usize,
+}
+
+impl Stage {
+    fn new() -> Self {
+        let mut world = formed(3, 1);
+        let leader = leader_of(&mut world, GROUP).unwrap();
+        let mut client = Client::connect(&mut world, leader, 1);
+        let session = client.open(&mut world);
+        Self {
+            world,
+            client,
+            session,
+            sequence: 0,
+            leader,
+            follower: (leader + 1) % 3,
+        }
+    }
+
+    /// The leader comes last, so that it has nobody to hand over to.
+    fn set_all(&mut self, percent: u64) {
+        for step in 1..=3 {
+            set_percent(&mut self.world, (self.leader + step) % 3, percent);
+            self.world.steps(5);
+        }
+    }
+
+    fn try_to_write(&mut self, bytes: usize) -> Told {
+        let request =
+            self.client
+                .count_large(&mut self.world, self.session, self.sequence + 1, bytes);
+        let told = self.client.wait(&mut self.world, request);
+        self.sequence += u64::from(matches!(told, Told::Done(_)));
+        told
+    }
+
+    fn write(&mut self, count: usize, bytes: usize) {
+        for _ in 0..count {
+            let told = self.try_to_write(bytes);
+            assert!(matches!(told, Told::Done(_)), "{told:?}");
+        }
+    }
+
+    fn unload_follower(&mut self) {
+        let follower = self.follower;
+        set_percent(&mut self.world, follower, 95);
+        self.world.until("the state is dropped", |world| {
+            state(world, follower).is_none().then_some(())
+        });
+    }
+
+    fn relieve_follower(&mut self) {
+        set_percent(&mut self.world, self.follower, 50);
+        self.world.steps(ticks(RELOAD_PAUSE_NS / TICK_NS));
+
+        until_equal(&mut self.world);
+    }
+}
+
+#[test]
+fn the_marks_warn_refuse_and_let_deletions_through() {
+    let mut stage = Stage::new();
+    let leader = stage.leader;
+    let other = stage.client.open_many(&mut stage.world, 2)[1];
+    stage.set_all(79);
+    assert_eq!(reason(&mut stage.world, leader, Code::LittleMemory), None);
+    stage.set_all(81);
+    let told = reason(&mut stage.world, leader, Code::LittleMemory).unwrap();
+    assert!(told.contains("81 of 100 MiB"), "{told}");
+    stage.write(1, 10);
+
+    stage.set_all(91);
+    assert!(reason(&mut stage.world, leader, Code::MemoryFull).is_some());
+    assert!(matches!(
+        stage.try_to_write(10),
+        Told::Refused(Refusal::NoSpace { .. })
+    ));
+    let without_growth = stage.client.swarm(&mut stage.world, other, 0);
+    assert!(matches!(
+        stage.client.wait(&mut stage.world, without_growth),
+        Told::Done(_)
+    ));
+
+    stage.set_all(70);
+    stage.write(1, 10);
+    assert_eq!(reason(&mut stage.world, leader, Code::MemoryFull), None);
+}
+
+#[test]
+fn a_full_follower_applies_what_the_others_apply() {
+    let mut stage = Stage::new();
+    set_percent(&mut stage.world, stage.follower, 91);
+    stage.world.steps(10);
+    stage.write(5, 10);
+    until_equal(&mut stage.world);
+}
+
+#[test]
+fn a_full_leader_hands_over_and_two_full_followers_make_it_refuse() {
+    let mut stage = Stage::new();
+    let leader = stage.leader;
+    stage.set_all(91);
+    set_percent(&mut stage.world, leader, 50);
+    stage.world.steps(10);
+    assert!(matches!(
+        stage.try_to_write(10),
+        Told::Refused(Refusal::NoSpace { .. })
+    ));
+    stage.set_all(50);
+    set_percent(&mut stage.world, leader, 91);
+    stage.world.until("another one leads", |world| {
+        leader_of(world, GROUP).filter(|it| *it != leader)
+    });
+}
+
+#[test]
+fn an_exhausted_follower_unloads_and_returns() {
+    let mut stage = Stage::new();
+    let follower = stage.follower;
+    stage.write(3, 10);
+    until_equal(&mut stage.world);
+    set_percent(&mut stage.world, follower, 95);
+    stage.world.steps(2);
+    let before = state(&mut stage.world, follower);
+    stage.write(3, 10);
+    assert_eq!(
+        state(&mut stage.world, follower),
+        before,
+        "it applies nothing"
+    );
+    stage.unload_follower();
+    assert!(reason(&mut stage.world, follower, Code::StateDoesNotFit).is_some());
+    stage.write(3, 10);
+    stage.relieve_follower();
+    assert_eq!(
+        reason(&mut stage.world, follower, Code::StateDoesNotFit),
+        None
+    );
+}
+
+#[test]
+fn a_short_peak_costs_no_state() {
+    let mut stage = Stage::new();
+    set_percent(&mut stage.world, stage.follower, 95);
+    stage.write(3, 10);
+    stage.world.steps(ticks(UNLOAD_TICKS / 2));
+    set_percent(&mut stage.world, stage.follower, 50);
+    stage.world.steps(5);
+    assert_eq!(
+        state(&mut stage.world, stage.follower),
+        state(&mut stage.world, stage.leader)
+    );
+}
+
+/// Meanwhile its log fills up, and the others release what it lacks.
+#[test]
+fn an_unloaded_follower_returns_after_a_long_time() {
+    let mut stage = Stage::new();
+    stage.write(40, 200 << 10);
+    stage.unload_follower();
+    stage.write(120, 200 << 10);
+    stage.relieve_follower();
+    stage.world.crash(stage.follower);
+    stage.world.start(stage.follower);
+    until_equal(&mut stage.world);
+}
+
+#[test]
+fn nodes_without_room_for_a_state_start_and_delete_its_keyspace() {
+    let mut stage = Stage::new();
+    stage.write(40, 200 << 10);
+    stage.world.steps(100);
+    for place in 0..3 {
+        stage.world.crash(place);
+        set_percent(&mut stage.world, place, 95);
+        stage.world.start(place);
+    }
+    for place in 0..3 {
+        assert_eq!(state(&mut stage.world, place), None);
+    }
+    delete(&mut stage.world);
+    stage.world.until("the replicas are gone", |world| {
+        (0..3)
+            .all(|place| world.shard(place).replicas().all(|it| it.group != GROUP))
+            .then_some(())
+    });
+}
+
+#[test]
+fn nodes_that_all_dropped_a_state_serve_it_again() {
+    let mut stage = Stage::new();
+    stage.write(40, 200 << 10);
+    for place in 0..3 {
+        stage.world.crash(place);
+        set_percent(&mut stage.world, place, 95);
+        stage.world.start(place);
+    }
+    stage.world.steps(500);
+    stage.set_all(50);
+    until_equal(&mut stage.world);
+    let leader = stage
+        .world
+        .until("one leads", |world| leader_of(world, GROUP));
+    stage.world.steps(100);
+    let mut client = Client::connect(&mut stage.world, leader, 2);
+    let session = client.open_many(&mut stage.world, 1)[0];
+    let request = client.count(&mut stage.world, session, (1, 1), 0);
+    assert!(matches!(client.wait(&mut stage.world, request), Told::Done(it) if it[0] == 41));
+}

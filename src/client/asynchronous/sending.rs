@@ -29,6 +29,16 @@ impl<M: Machine> Session<M> {
         Ok(typed::Session::of(session.within(timeout)))
     }
 
+    /// A handle to the same session that cancels a command when its call times out or is dropped. The command is not
+    /// sent again, so it cannot take effect long after its caller was told of a failure. A copy that a node has already
+    /// may still be applied.
+    #[must_use]
+    pub fn giving_up(&self) -> Self {
+        let mut session = self.clone();
+        session.gives_up = true;
+        session
+    }
+
     pub(super) const fn turn(&self, _bytes: usize, _until_ns: u64) -> Result<Turn, ClientError> {
         Ok(Turn)
     }
@@ -57,7 +67,10 @@ impl<M: Machine> Session<M> {
         wish: Wish,
         _until_ns: u64,
     ) -> Fate {
-        session.fate_in_turn(operation, bytes, wish).await
+        match self.gives_up {
+            true => session.fate_or_give_up(operation, bytes, wish).await,
+            false => session.fate_in_turn(operation, bytes, wish).await,
+        }
     }
 
     pub(super) async fn send_loose(

@@ -8,6 +8,7 @@ use margay_machine::DecodeOwned;
 use margay_types::{Index, SessionId};
 use margay_wire::Refusal;
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// What an event counts in addition to its payload.
@@ -22,6 +23,8 @@ struct Unread {
     /// With their numbers, and the indexes of their entries.
     events: VecDeque<(u64, Index, Arc<[u8]>)>,
     bytes: usize,
+    /// A lower limit than the usual one, which the program may change.
+    bytes_max: Option<Arc<AtomicUsize>>,
     /// Why no more events come.
     end: Option<Refusal>,
     waker: Option<Waker>,
@@ -93,7 +96,11 @@ impl Mailbox {
         self.change(|unread| {
             unread.bytes += OVERHEAD_BYTES + payload.len();
             unread.events.push_back((number, index, payload));
-            unread.trim(UNREAD_EVENT_BYTES_MAX);
+            let own = unread
+                .bytes_max
+                .as_ref()
+                .map(|it| it.load(Ordering::Relaxed));
+            unread.trim(own.unwrap_or(usize::MAX).min(UNREAD_EVENT_BYTES_MAX));
         });
     }
 
@@ -127,6 +134,11 @@ impl Drop for Mailbox {
 }
 
 impl Reader {
+    #[cfg(feature = "tokio")]
+    pub(crate) fn limit_unread(&self, bytes_max: Arc<AtomicUsize>) {
+        lock(&self.unread).bytes_max = Some(bytes_max);
+    }
+
     #[cfg(feature = "tokio")]
     pub(crate) fn unread_index(&self) -> Option<Index> {
         lock(&self.unread).events.front().map(|it| it.1)

@@ -22,6 +22,8 @@ pub struct Session<M> {
     pub(super) group: GroupId,
     /// Takes the place of the shared session.
     pub(super) own: Option<Arc<Own>>,
+    /// Whether a command that nobody waits for any more is cancelled. Only the client on Tokio can be told so.
+    pub(super) gives_up: bool,
     machine: PhantomData<fn() -> M>,
 }
 
@@ -38,6 +40,7 @@ impl<M> Clone for Session<M> {
             client: self.client.clone(),
             group: self.group,
             own: self.own.clone(),
+            gives_up: self.gives_up,
             machine: PhantomData,
         }
     }
@@ -49,6 +52,7 @@ impl<M: Machine> Session<M> {
             client,
             group,
             own: None,
+            gives_up: false,
             machine: PhantomData,
         }
     }
@@ -77,6 +81,7 @@ impl<M: Machine> Session<M> {
             client,
             group: self.group,
             own: self.own.clone(),
+            gives_up: self.gives_up,
             machine: PhantomData,
         }
     }

@@ -2,7 +2,6 @@
 
 use margay_types::Rules;
 use margay_wire::admin::MovesConfirm;
-use margay_wire::admin::QuorumsRequest;
 use margay_wire::admin::access::{AccessChange, AccessListRequest};
 use margay_wire::admin::audit::AuditRequest;
 use margay_wire::admin::backup::HoldStep;
@@ -18,6 +17,7 @@ use margay_wire::admin::{
 use margay_wire::admin::{
     GroupsCountOn, KeptRequest, LogsRequest, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
+use margay_wire::admin::{OptionsRequest, QuorumsRequest, UsageRequest};
 use margay_wire::admin::{SessionExpire, SessionListRequest};
 
 /// Whether a request changes the cluster. If it does, a missing answer leaves the outcome unknown.
@@ -214,6 +214,17 @@ impl Question for SecurityRequest {
 
 /// Safe to repeat.
 impl Question for MovesConfirm {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::TRUST;
+}
+
+impl Question for UsageRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::TRUST;
+}
+
+/// Safe to repeat.
+impl Question for OptionsRequest {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::TRUST;
 }

@@ -5,6 +5,7 @@
 //! | not the leader, leadership lost | find the leader, attach there, resend everything unanswered |
 //! | not ready | wait, then resend from this command on |
 //! | overloaded, no space, window full, stopped | the same, with fewer at a time: see `allowance`, `overload` |
+//! | no space for a while, and later commands wait | the command is skipped, because those may free space |
 //! | next is n | resend from n on |
 //! | too large, bad operation, denied | the command completes with this refusal, and its number is skipped |
 //! | output gone, skipped, output too large | the command completes with this refusal, whatever its epoch |
@@ -179,7 +180,15 @@ impl Protocol {
         if !is_stopped || refusal.leader_hint().is_none() {
             session.obstacle = Some(refusal);
         }
+        let lacks_space = refusal.code() == Code::NoSpace;
+        if lacks_space {
+            session.shortage.on_refused(self.now_ns);
+        }
+        let is_in_the_way = lacks_space
+            && session.shortage.is_lasting(self.now_ns)
+            && sequence.next() < session.sequencer.next();
         match Reaction::to(&refusal) {
+            Reaction::Wait if is_in_the_way => self.skip(key, sequence, refusal),
             Reaction::Wait => {
                 session.sequencer.rewind(sequence);
                 if refusal.code() != Code::NotReady {

@@ -399,6 +399,9 @@ impl Protocol {
             session.sequencer.take_back();
             return Err(SubmitError::TooLarge { bytes, bytes_max });
         }
+        if session.is_paused(self.now_ns) {
+            self.make_way_for(key, operation);
+        }
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
         self.transmit(key);
         Ok(sequence)

@@ -4,7 +4,7 @@ use super::Protocol;
 use crate::protocol::keys::SessionKey;
 use crate::protocol::state::timer::Timer;
 use crate::protocol::state::waiting_room::{TOP_UP_NS, WaitingRoom};
-use margay_types::{GroupId, SequenceNumber};
+use margay_types::{GroupId, OperationId, SequenceNumber};
 use margay_wire::{Code, Refusal};
 
 impl Protocol {
@@ -22,6 +22,28 @@ impl Protocol {
             session.sequencer.skip(id, sequence, refusal);
             refusal
         })
+    }
+
+    /// A command was submitted behind one that waits for space. If it is of another kind it may free some, so the first
+    /// is skipped now. Others wait for the next refusal, or two producers would fill the log with skips.
+    #[cold]
+    pub(super) fn make_way_for(&mut self, key: SessionKey, operation: OperationId) {
+        let Some(session) = self
+            .sessions
+            .get_mut(key)
+            .filter(|it| it.shortage.is_lasting(self.now_ns))
+        else {
+            return;
+        };
+        let refusal = session.obstacle.filter(|it| it.code() == Code::NoSpace);
+        let waiting = session
+            .sequencer
+            .first_unsent()
+            .filter(|(_, waiting)| *waiting != operation);
+        if let Some((refusal, (sequence, _))) = refusal.zip(waiting) {
+            session.paused_until_ns = None;
+            self.skip(key, sequence, refusal);
+        }
     }
 
     /// The leader of a group has refused a request because it has too many.

@@ -10,6 +10,8 @@ use core::time::Duration;
 use futures_core::Stream;
 use margay_machine::DecodeOwned;
 use margay_types::{Index, SessionId};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 /// The events of one session, each once and in order, whatever connections break and leaders change. It is a
 /// [`Stream`].
@@ -44,6 +46,12 @@ impl<E: DecodeOwned> Events<E> {
     #[must_use]
     pub fn unread_index(&self) -> Option<Index> {
         self.reader.unread_index()
+    }
+
+    /// Keeps fewer unread events than usual: beyond this many bytes, the oldest are reported as lost. A program with
+    /// many readers can give them one limit, and change it as they come and go.
+    pub fn limit_unread(&self, bytes_max: Arc<AtomicUsize>) {
+        self.reader.limit_unread(bytes_max);
     }
 
     /// Passes over events until `is_wanted` accepts one, for at most `timeout`.

@@ -115,6 +115,37 @@ impl Session {
         }
     }
 
+    /// The same, but the command is cancelled if its time is over or this future is dropped.
+    pub(crate) async fn fate_or_give_up(
+        &self,
+        operation: OperationId,
+        bytes: Vec<u8>,
+        wish: Wish,
+    ) -> Fate {
+        let deadline_ns = self.client.deadline_ns();
+        let Some(_turn) = self.turns.wait(bytes.len(), deadline_ns).await else {
+            return Fate::NotSent(ClientError::TimedOut);
+        };
+        let mut open = match self.post_in_turn(deadline_ns, operation, bytes, wish).await {
+            Ok(call) => OpenCall {
+                session: self,
+                call,
+                is_open: true,
+            },
+            Err(error) => return Fate::NotSent(error),
+        };
+        let fate = open.call.next_fate().await;
+        if matches!(fate, Fate::UnderWay(_)) {
+            let (session, call) = (self.hold.key, open.call.ticket());
+            let _ = self
+                .client
+                .post_in_turn(Request::GiveUp { session, call })
+                .await;
+        }
+        open.is_open = false;
+        fate
+    }
+
     /// Submits a command as soon as there is room in the queue.
     pub(crate) async fn post_in_turn(
         &self,
@@ -230,5 +261,20 @@ impl Session {
                 answer,
             })
             .await
+    }
+}
+
+/// A command that is cancelled if nobody waits for it any more.
+struct OpenCall<'a> {
+    session: &'a Session,
+    call: Call,
+    is_open: bool,
+}
+
+impl Drop for OpenCall<'_> {
+    fn drop(&mut self) {
+        if self.is_open {
+            let _ = self.session.give_up(&self.call);
+        }
     }
 }

@@ -20,5 +20,6 @@ pub(crate) mod renewals;
 pub(crate) mod router;
 pub(crate) mod sequencer;
 pub(crate) mod session;
+pub(crate) mod shortage;
 pub(crate) mod timer;
 pub(crate) mod waiting_room;

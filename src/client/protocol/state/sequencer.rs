@@ -181,6 +181,18 @@ impl Sequencer {
         self.send_from <= sequence.number()
     }
 
+    /// The command that is sent next, with its operation, unless that is a skip already.
+    pub(crate) fn first_unsent(&self) -> Option<(SequenceNumber, OperationId)> {
+        let command = self
+            .in_flight
+            .get(usize::try_from(self.on_wire()).ok()?)
+            .filter(|it| matches!(it.fate, Fate::Waiting))?;
+        Some((
+            SequenceNumber::new(self.send_from),
+            CommandView::decode(&command.payload).ok()?.operation,
+        ))
+    }
+
     /// The next command to send, in order. Records that it is sent in this epoch.
     pub(crate) fn take_unsent(&mut self, epoch: u8) -> Option<(SequenceNumber, &[u8])> {
         let is_unanswered =

@@ -12,6 +12,7 @@
 //! its request, and only if that is not going to be resent anyway. When a leader steps down, it refuses hundreds of
 //! commands in flight, and the first refusal is enough.
 
+use super::shortage::Shortage;
 use crate::protocol::keys::{ConnectionId, SessionKey};
 use crate::protocol::state::allowance::Allowance;
 use crate::protocol::state::backoff::Backoff;
@@ -77,6 +78,7 @@ pub(crate) struct Session {
     pub(crate) backoff: Backoff,
     /// The last refusal of a command since the last progress.
     pub(crate) obstacle: Option<Refusal>,
+    pub(crate) shortage: Shortage,
     /// Redirects and repetitions since the last progress.
     pub(crate) hops: u32,
     /// How often the session moved to the next connection to its shard.
@@ -120,6 +122,7 @@ impl Session {
             paused_until_ns: None,
             backoff: Backoff::default(),
             obstacle: None,
+            shortage: Shortage::default(),
             hops: 0,
             moves: 0,
             window: 1,

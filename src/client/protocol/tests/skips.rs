@@ -27,6 +27,41 @@ fn a_command_that_is_refused_for_good_is_skipped_under_its_number() {
     assert_eq!(world.news(), ["1 Refused(BadOperation)", "2 done b"]);
 }
 
+/// The command behind it may be the deletion that frees the space.
+#[test]
+fn a_command_that_is_refused_for_space_for_long_makes_way_for_the_next() {
+    let (mut world, key) = World::with_session();
+    let full = Refusal::NoSpace {
+        retry_after_ms: 500,
+    };
+    world.submit(key, b"a");
+    let refuse = |world: &mut World| {
+        let asked = world.asked("n1:1");
+        let first = asked
+            .iter()
+            .find(|it| it.kind == FrameKind::Command)
+            .expect("it is sent again");
+        assert_ne!(first.command().2, SKIP);
+        world.refuse("n1:1", first, full);
+    };
+    for _ in 0..2 {
+        refuse(&mut world);
+        world.pass(600);
+    }
+    world.submit(key, b"b");
+    refuse(&mut world);
+    let mut again = world.asked("n1:1");
+    again.retain(|it| it.kind == FrameKind::Command);
+    assert_eq!(again[0].command().2, SKIP);
+    world.refuse("n1:1", &again[0], Refusal::Skipped);
+    let next = world.asked("n1:1");
+    world.apply("n1:1", &next[0]);
+    assert_eq!(
+        world.news(),
+        ["1 Refused(NoSpace { retry_after_ms: 500 })", "2 done b"]
+    );
+}
+
 /// A leader was replaced, and its machine has an older version. It refuses for good a command that the new leader has
 /// applied. A skip has no output, so an output under this number belongs to the command, which was applied after all.
 #[test]

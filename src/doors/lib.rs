@@ -1,7 +1,12 @@
 //! Doors serve other protocols than Margay's own. Each is a client of Margay, and stores nothing.
 
+mod budget;
+mod decoding;
 #[cfg(feature = "etcd")]
 pub mod etcd;
 pub mod gateway;
 mod listening;
+mod room;
 mod tls;
+
+pub use budget::Budget;

@@ -1,15 +1,21 @@
 //! The threads of a door, and the loop that accepts its connections.
 
+use margay_client::clock::now_ns;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{self, Handle, Runtime};
-use tokio::sync::{Semaphore, oneshot};
-use tokio::time::sleep;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::task::yield_now;
+use tokio::time::{sleep, timeout};
 
 /// The pause between two looks at whether to stop, and after an accept that failed.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
+
+/// The pause between two warnings that connections are not taken.
+const WARNING_PAUSE_NS: u64 = 10_000_000_000;
 
 pub(crate) fn new_runtime() -> io::Result<Runtime> {
     let mut builder = runtime::Builder::new_current_thread();
@@ -25,30 +31,115 @@ pub(crate) fn new_thread(name: &str) -> io::Result<(Handle, oneshot::Sender<()>)
     Ok((handle, running))
 }
 
-/// Gives each connection a task, which holds one of the places. Further connections wait in the kernel's queue.
+/// The places for connections.
+#[derive(Debug)]
+pub(crate) struct Places {
+    count: usize,
+    free: Arc<Semaphore>,
+    /// The connections that have not sent a byte yet. The oldest makes way for a new one.
+    silent: watch::Sender<()>,
+    crowded: Notify,
+}
+
+impl Places {
+    pub(crate) fn new(count: usize) -> Arc<Self> {
+        Arc::new(Self {
+            count,
+            free: Arc::new(Semaphore::new(count)),
+            silent: watch::Sender::new(()),
+            crowded: Notify::new(),
+        })
+    }
+
+    /// The name, the description and the value of each of their metrics.
+    pub(crate) fn counts(&self) -> [(&'static str, &'static str, usize); 2] {
+        [
+            (
+                "connections",
+                "Open connections",
+                self.count - self.free.available_permits(),
+            ),
+            (
+                "connections_limit",
+                "Connections that the budget and the descriptors allow",
+                self.count,
+            ),
+        ]
+    }
+
+    /// Closes the silent connections, and waits for the end of the others.
+    pub(crate) async fn drain(&self) {
+        self.silent.send_replace(());
+        let _ = self
+            .free
+            .acquire_many(u32::try_from(self.count).unwrap_or(u32::MAX))
+            .await;
+    }
+
+    async fn take(&self) -> Option<OwnedSemaphorePermit> {
+        if let Ok(place) = Arc::clone(&self.free).try_acquire_owned() {
+            return Some(place);
+        }
+        // Those that were accepted just before may have their first bytes by now.
+        yield_now().await;
+        if self.silent.receiver_count() == 0 {
+            return Arc::clone(&self.free).try_acquire_owned().ok();
+        }
+        self.crowded.notify_one();
+        timeout(PAUSE, Arc::clone(&self.free).acquire_owned())
+            .await
+            .ok()?
+            .ok()
+    }
+
+    /// Waits for the first byte of a connection. No protocol times a connection before that.
+    async fn hear(&self, socket: &TcpStream, patience: Duration) -> bool {
+        let (mut silent, mut first) = (self.silent.subscribe(), [0]);
+        tokio::select! { biased;
+        heard = timeout(patience, socket.peek(&mut first)) => matches!(heard, Ok(Ok(1))),
+        () = self.crowded.notified() => false,
+        _ = silent.changed() => false, }
+    }
+}
+
+/// Gives each connection a task, which holds one of the places. One that finds no place is closed at once, and one that
+/// says nothing after `patience`.
 pub(crate) async fn accept<F: Future<Output: Send> + Send + 'static>(
     listener: TcpListener,
-    places: Arc<Semaphore>,
-    greet: impl Fn(TcpStream) -> F,
+    places: Arc<Places>,
+    patience: Duration,
+    greet: impl Fn(TcpStream) -> F + Send + Sync + 'static,
 ) {
-    let mut has_failed = false;
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
-        match listener.accept().await {
-            Ok((socket, _)) => {
-                has_failed = false;
-                let _ = socket.set_nodelay(true);
-                let conversation = Box::pin(greet(socket));
-                tokio::spawn(async move {
-                    conversation.await;
-                    drop(place);
-                });
-            }
-            Err(error) => {
-                if !std::mem::replace(&mut has_failed, true) {
-                    tracing::warn!(%error, "cannot accept a connection");
-                }
-                sleep(PAUSE).await;
-            }
+    let (greet, mut told_ns) = (Arc::new(greet), None::<u64>);
+    let mut tell = |text: &dyn Display| {
+        if told_ns.is_none_or(|it| now_ns() - it > WARNING_PAUSE_NS) {
+            told_ns = Some(now_ns());
+            tracing::warn!("cannot take a connection: {text}");
         }
+    };
+    loop {
+        let socket = match listener.accept().await {
+            Ok((socket, _)) => socket,
+            Err(error) => {
+                tell(&error);
+                sleep(PAUSE).await;
+                continue;
+            }
+        };
+        let Some(place) = places.take().await else {
+            tell(&format_args!(
+                "all {} places are taken; see --memory-budget and ulimit -n",
+                places.count
+            ));
+            continue;
+        };
+        let _ = socket.set_nodelay(true);
+        let (places, greet) = (Arc::clone(&places), Arc::clone(&greet));
+        tokio::spawn(async move {
+            if places.hear(&socket, patience).await {
+                Box::pin(greet(socket)).await;
+            }
+            drop(place);
+        });
     }
 }

@@ -13,7 +13,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 /// The time for a handshake of TLS. Then its connection is closed, and its place is free.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 
 /// After a refused handshake is logged, others are only counted for this time. Connections look as often whether their
 /// authority is still trusted.

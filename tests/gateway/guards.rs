@@ -1,13 +1,12 @@
 //! Who gets into a gateway, and how many.
 
-use crate::harness::{Answer, Gateway, PATIENCE, SERVER, cluster, command, fails, until};
+use crate::harness::{Answer, Gateway, SERVER, cluster, command, fails, until};
 use crate::tools;
-use crate::turns::take_turn_alone;
-use rustix::process::{Resource, getrlimit, setrlimit};
+
 use serde_json::Value;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::process::Command;
-use std::time::Duration;
+
 use tokio_tungstenite::tungstenite;
 
 const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
@@ -87,36 +86,58 @@ fn with_an_authority_only_clients_with_a_certificate_get_in() {
 }
 
 #[test]
-fn more_sockets_are_refused_and_more_connections_wait() {
-    take_turn_alone();
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
-    setrlimit(Resource::Nofile, files).unwrap();
+fn more_sockets_are_refused_and_silent_connections_make_way() {
     let cluster = cluster(1, &["jobs"]);
-    let gateway = Gateway::start(&cluster, &["--silence-max", "5m"]);
-    let mut sockets = Vec::from_iter((0..1_024).map(|_| gateway.open("jobs")));
+    let gateway = Gateway::start(
+        &cluster,
+        &["--silence-max", "5m", "--memory-budget", "64MiB"],
+    );
+    let mut sockets = Vec::from_iter((0..32).map(|_| gateway.open("jobs")));
     let url = format!("ws://{}/v1/jobs/session", gateway.address);
     let one_more = || tungstenite::client(&url, gateway.connect()).map_err(|it| it.to_string());
     assert!(one_more().unwrap_err().contains("503"));
     sockets.pop();
     until("its place", || one_more().is_ok());
 
-    let idle = Vec::from_iter((sockets.len()..4_096).map(|_| gateway.connect()));
-    let waiting = gateway.send("GET /health", "", "");
-    waiting
-        .set_read_timeout(Some(Duration::from_secs(1)))
+    let _silent = Vec::from_iter((0..600).map(|_| gateway.connect()));
+    assert_eq!(gateway.output("jobs/queries/Length", &Value::Null), 0);
+    let mut metrics = String::new();
+    gateway
+        .send("GET /metrics", "", "")
+        .read_to_string(&mut metrics)
         .unwrap();
-    assert!(waiting.peek(&mut [0]).is_err());
-    drop(idle);
-    waiting.set_read_timeout(Some(PATIENCE)).unwrap();
-    assert_eq!(Answer::of(waiting).status, 200);
+    for line in [
+        "connections_limit 512",
+        "websockets_limit 32",
+        "budget_bytes 67108864",
+        r#"requests_total{outcome="answered"} 1"#,
+    ] {
+        assert!(
+            metrics.contains(&format!("margay_gateway_{line}")),
+            "{metrics}"
+        );
+    }
+}
+
+#[test]
+fn a_body_past_a_limit_is_refused_before_it_is_read_or_decoded() {
+    let cluster = cluster(1, &["jobs"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    let mut stream = gateway.connect();
+    let head =
+        "POST /v1/jobs/queries/Length HTTP/1.1\r\nHost: test\r\nContent-Length: 1000000000\r\n\r\n";
+    stream.write_all(head.as_bytes()).unwrap();
+    Answer::of(stream).is_refusal(413, "at most");
+    let objects = format!("[{}0]", "{},".repeat(600_000));
+    gateway
+        .post("jobs/commands/Submit", &objects)
+        .is_refusal(413, "objects");
 }
 
 #[test]
 fn large_bodies_that_never_end_leave_room_for_small_ones() {
-    take_turn_alone();
     let cluster = cluster(1, &["jobs"]);
-    let gateway = Gateway::start(&cluster, &[]);
+    let gateway = Gateway::start(&cluster, &["--memory-budget", "64MiB"]);
     let head =
         "POST /v1/jobs/queries/Length HTTP/1.1\r\nHost: test\r\nContent-Length: 2097152\r\n\r\n";
     let almost = head.to_owned() + &" ".repeat((2 << 20) - 1);
@@ -126,7 +147,7 @@ fn large_bodies_that_never_end_leave_room_for_small_ones() {
         stream
     };
     let large = || gateway.post("jobs/queries/Length", &" ".repeat(2 << 20));
-    let mut stalled = Vec::from_iter((0..128).map(stall));
+    let mut stalled = Vec::from_iter((0..4).map(stall));
     until("the room to be full", || {
         stalled.push(stall(0));
         large().status == 503

@@ -11,10 +11,10 @@ use super::protocol::messages::{
     RangeResponse, UnlockRequest,
 };
 use super::range::{BY_CREATION, range};
-use super::room::Share;
 use super::store::Store;
 use super::txn;
 use super::watch::{Hub, RETRY, next_change};
+use crate::room::Share;
 use bytes::Bytes;
 use margay_resources::kv::{Compare, Field, Grant, KEY_BYTES_MAX, Keys, Put, Relation, Step, Txn};
 use tokio::time::sleep;

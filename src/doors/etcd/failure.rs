@@ -1,5 +1,6 @@
 //! Why a call fails, in gRPC's codes and etcd's words. Clients match those words exactly.
 
+use crate::room::Lack;
 use hyper::StatusCode;
 use margay_client::{ClientError, Conclusion, Refusal, SubmitError};
 use margay_resources::kv::Refused;
@@ -83,6 +84,15 @@ impl Failure {
         Self {
             code,
             message: message.into(),
+        }
+    }
+}
+
+impl From<Lack> for Failure {
+    fn from(lack: Lack) -> Self {
+        match lack {
+            Lack::TooLarge => TOO_LARGE,
+            Lack::Taken => TOO_MANY,
         }
     }
 }

@@ -6,8 +6,8 @@ use super::protocol::messages::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use super::protocol::{Inlet, Outlet};
-use super::room::Share;
 use super::store::Store;
+use crate::room::Share;
 use bytes::Bytes;
 use margay_client::QueryLevel;
 use margay_resources::kv::{Attached, Grant, Leases, RENEWALS_MAX, Remaining, Renew, Revoke};

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub(super) use crate::room::SMALL_BYTES_MAX;
+
 /// A larger write gets `request is too large`, as from etcd.
 pub(super) const WRITE_BYTES_MAX: usize = 3 << 19;
 
@@ -14,17 +16,24 @@ pub(super) const JSON_BYTES_MAX: usize = 4 << 20;
 /// Comparisons or operations of one branch. A nested transaction gets what its parent has left.
 pub(super) const TXN_OPERATIONS_MAX: usize = 128;
 
-/// A larger answer, or revision of a watch, gets `request is too large`.
-pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
+/// Values in the JSON of a request, or comparisons and operations in its transactions. Each takes a hundred times the
+/// memory of its bytes, so more get `too many operations` before they are decoded.
+pub(super) const ITEMS_MAX: usize = 32_768;
+/// About the memory of one that is decoded.
+pub(super) const ITEM_BYTES: usize = 64;
+/// A request with more of them is decoded by another thread, like a large one.
+pub(super) const ITEMS_HERE_MAX: usize = 512;
 
-/// Requests and answers up to this size take nothing of the room, so large ones cannot shut them out.
-pub(super) const SMALL_BYTES_MAX: usize = 32 << 10;
-
-/// The room that all larger ones share. Without room, a request gets `too many requests`.
-pub(super) const ROOM_BYTES_MAX: usize = 1 << 30;
-
+/// Large requests and answers share this part of the budget. Without room, a request gets `too many requests`.
+pub(super) const ROOM_SHARE: usize = 2;
 /// The same for events on their way to watchers. Without room, a watcher waits.
-pub(super) const WATCH_ROOM_BYTES_MAX: usize = 512 << 20;
+pub(super) const WATCH_ROOM_SHARE: usize = 4;
+/// The events that are fetched for all watchers have this part.
+pub(super) const PULL_SHARE: usize = 8;
+/// The newest events have this part at most, and so have the keys of watchers.
+pub(super) const RING_SHARE: usize = 16;
+/// An event is in memory as it was fetched, and encoded.
+pub(super) const EVENT_COPIES: usize = 2;
 
 /// A client that takes this long for a request, or for the next piece of a large answer, loses its stream. A stream of
 /// messages may take any time.
@@ -36,14 +45,14 @@ pub(super) const CROWDED_STALL: Duration = Duration::from_secs(1);
 /// A connection that has no call for this long is closed, unless it speaks HTTP/2.
 pub(super) const IDLE: Duration = Duration::from_secs(300);
 
-/// Further connections wait in the kernel's queue.
+/// With a small budget or few descriptors, fewer. Further connections are closed.
 pub(super) const CONNECTIONS_MAX: usize = 16_384;
 
 /// Streams of one HTTP/2 connection. Its client waits before it opens more.
 pub(super) const CONNECTION_STREAMS_MAX: u32 = 8_192;
 
 /// Calls under way, of each of three kinds: single requests, all that waits for changes, and all that renews a lease.
-/// More get `too many requests`.
+/// With a small budget, fewer. More get `too many requests`.
 pub(super) const CALLS_MAX: usize = 16_384;
 
 /// Watchers of a door. More are created and cancelled at once.
@@ -63,3 +72,6 @@ pub(super) const CATCH_UPS_MAX: usize = 2;
 
 /// A store that has not answered for this long counts as having no leader.
 pub(super) const LEADERLESS: Duration = Duration::from_secs(3);
+
+/// When nodes refuse a write for lack of space, the door compacts a history that is this part of the store.
+pub(super) const HISTORY_SHARE: u64 = 10;

@@ -4,8 +4,8 @@ use super::failure::{Code, Failure, NO_AUTHENTICATION, NO_LEADER, Result};
 use super::protocol::messages::{
     AlarmRequest, Empty, HeaderResponse, HealthResponse, Member, MemberListResponse, StatusResponse,
 };
-use super::room::Share;
 use super::store::{Store, member_id};
+use crate::room::Share;
 use margay_client::QueryLevel;
 use margay_resources::kv::Status;
 use std::net::SocketAddr;

@@ -18,7 +18,7 @@ mod metrics;
 mod probes;
 mod protocol;
 mod range;
-mod room;
+
 mod routes;
 mod server;
 mod store;

@@ -1,11 +1,11 @@
 //! Ranges: the pages of one state, filtered, sorted and cut.
 
 use super::failure::Result;
-use super::protocol::Outlet;
 use super::protocol::messages::{KeyValue, RangeRequest, RangeResponse, RangeStreamResponse};
-use super::room::Share;
+use super::protocol::{Dialect, Outlet};
 use super::store::Store;
 use super::validation::{Operation, keys};
+use crate::room::Share;
 use bytes::Bytes;
 use margay_client::{QueryLevel, Session};
 use margay_resources::kv::{At, Kv, Pair, Position, Range, Refused, Value};
@@ -70,7 +70,10 @@ pub(super) async fn range_stream(
     outlet: &mut Outlet,
 ) -> Result<()> {
     Operation::Range(&request).check()?;
-    let (mut scan, mut share) = (Scan::of(store, &request), store.room.share());
+    let (mut scan, mut share) = (
+        Scan::of(store, &request),
+        store.room.share_of_copies(Dialect::Json.copies()),
+    );
     let message = |response| RangeStreamResponse {
         range_response: Some(response),
     };

@@ -1,17 +1,19 @@
 //! Which path leads to which call, and how many calls there may be.
 
 use super::election::Candidate;
-use super::failure::{Failure, GONE, NO_LEADER, REPLACED, Result, TIMED_OUT, TOO_MANY};
+use super::failure::{Failure, GONE, NO_LEADER, NO_SPACE, REPLACED, Result, TIMED_OUT, TOO_MANY};
 use super::lease::{self, Renewal};
-use super::limits::{CALLS_MAX, STALL};
+use super::limits::{CALLS_MAX, CONNECTIONS_MAX, SMALL_BYTES_MAX, STALL};
 use super::maintenance::{self, SERVING};
 use super::metrics::{self, Metrics};
 use super::protocol::messages::{CampaignResponse, Empty, LockResponse};
 use super::protocol::{self, Body, Dialect, Inlet, Message, Outlet};
-use super::room::Share;
 use super::store::Store;
 use super::watch::{self, Hub};
 use super::{election, probes, range, txn};
+use crate::decoding::Decoder;
+use crate::listening::Places;
+use crate::room::Share;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, ORIGIN};
 use hyper::{Method, Request, Response, StatusCode};
@@ -44,6 +46,9 @@ pub(super) struct Routes {
     watching: Handle,
     renewals: mpsc::Sender<Renewal>,
     metrics: Metrics,
+    decoder: Decoder,
+    pub(super) places: Arc<Places>,
+    calls_max: usize,
     requests: Arc<Semaphore>,
     watch_streams: Arc<Semaphore>,
     lease_streams: Arc<Semaphore>,
@@ -68,11 +73,21 @@ struct Call {
 }
 
 impl Routes {
-    pub(super) fn new(store: Store, renewals: mpsc::Sender<Renewal>, watching: Handle) -> Self {
-        let calls = || Arc::new(Semaphore::new(CALLS_MAX));
+    pub(super) fn new(
+        store: Store,
+        renewals: mpsc::Sender<Renewal>,
+        watching: Handle,
+        decoder: Decoder,
+    ) -> Self {
+        let budget = store.settings.budget;
+        let calls_max = budget.calls(CALLS_MAX);
+        let calls = || Arc::new(Semaphore::new(calls_max));
         Self {
             store,
-            hub: Hub::new(),
+            decoder,
+            calls_max,
+            places: Places::new(budget.connections(CONNECTIONS_MAX)),
+            hub: Hub::new(budget),
             watching,
             renewals,
             metrics: Metrics::new(),
@@ -115,7 +130,11 @@ impl Routes {
             routes: Arc::clone(&self),
             connection,
             dialect,
-            inlet: Inlet::new(body, dialect, self.store.room.share()),
+            inlet: Inlet::new(
+                body,
+                dialect,
+                self.store.room.share_of_copies(dialect.copies()),
+            ),
             needs_leader: text("hasleader").or(text("grpc-metadata-hasleader")) == Some("true"),
         };
         let response = match call.needs_leader && self.store.standing().is_none() {
@@ -129,7 +148,7 @@ impl Routes {
     }
 
     fn metrics_text(&self) -> String {
-        let used = |calls: &Semaphore| CALLS_MAX - calls.available_permits();
+        let used = |calls: &Semaphore| self.calls_max - calls.available_permits();
         let buffered = self.store.room.used_bytes() + self.hub.room.used_bytes();
         let counts = [
             (
@@ -158,7 +177,15 @@ impl Routes {
                 buffered,
             ),
         ];
-        self.metrics.text(&self.store, &counts)
+        let budget = (
+            "budget_bytes",
+            "The memory that callers may use",
+            self.store.settings.budget.bytes(),
+        );
+        self.metrics.text(
+            &self.store,
+            &[&counts[..], &self.places.counts(), &[budget]].concat(),
+        )
     }
 }
 
@@ -229,7 +256,7 @@ impl Call {
     }
 
     async fn request<Q: Message>(&mut self) -> Result<Q> {
-        timeout(STALL, self.inlet.only())
+        timeout(STALL, self.inlet.only(&self.routes.decoder))
             .await
             .map_err(|_| TIMED_OUT)?
     }
@@ -241,8 +268,11 @@ impl Call {
     ) -> Result<Response<Body>> {
         let (routes, began_ns) = (Arc::clone(&self.routes), now_ns());
         let _place = routes.requests.try_acquire().map_err(|_| TOO_MANY)?;
-        let mut share = routes.store.room.share();
+        let mut share = routes.store.room.share_of_copies(self.dialect.copies());
         let answer = serve(&routes.store, self.request().await?, &mut share).await;
+        if answer.as_ref().is_err_and(|it| *it == NO_SPACE) {
+            routes.store.on_no_space();
+        }
         routes
             .metrics
             .note_request(method, Duration::from_nanos(now_ns() - began_ns));
@@ -333,6 +363,7 @@ impl Call {
         match kind {
             Streamed::Range => range::range_stream(store, self.request().await?, outlet).await,
             Streamed::KeepAlive => {
+                self.inlet.limit(SMALL_BYTES_MAX);
                 lease::keep_alive(store, &routes.renewals, &mut self.inlet, outlet).await
             }
             Streamed::Watch => watch::serve(store, &routes.hub, &mut self.inlet, outlet).await,

@@ -1,14 +1,13 @@
 //! Accepts connections, and runs what a door does besides its calls.
 
 use super::lease;
-use super::limits::{
-    CONNECTION_STREAMS_MAX, CONNECTIONS_MAX, IDLE, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL,
-};
+use super::limits::{CONNECTION_STREAMS_MAX, IDLE, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL};
 use super::protocol::Lenient;
 use super::routes::{Connection, Routes};
 use super::store::{Settings, Store};
+use crate::decoding::Decoder;
 use crate::listening::{self, PAUSE, new_runtime, new_thread};
-use crate::tls::Handshakes;
+use crate::tls::{HANDSHAKE_TIME, Handshakes};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -23,7 +22,7 @@ use std::{fmt, io};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 /// A door that has found its keyspace.
@@ -69,7 +68,12 @@ impl Door {
         let (handle, _watching) = new_thread("watches")?;
         let handshakes = Handshakes::start(self.store.settings.tls.clone(), &["h2", "http/1.1"])?;
         let (renewals, waiting) = mpsc::channel(8 * RENEWALS_MAX);
-        let routes = Arc::new(Routes::new(self.store, renewals, handle.clone()));
+        let routes = Arc::new(Routes::new(
+            self.store,
+            renewals,
+            handle.clone(),
+            Decoder::start()?,
+        ));
         self.runtime.block_on(async {
             let listener = TcpListener::from_std(listener)?;
             let [a, b, c, d] = [(); 4].map(|()| Arc::clone(&routes));
@@ -113,8 +117,11 @@ async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, rout
         .initial_stream_window_size(window_bytes / 4)
         .initial_connection_window_size(window_bytes)
         .auto_date_header(false);
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let greet = |socket| {
+    let (places, patience) = (
+        Arc::clone(&routes.places),
+        handshakes.as_ref().map_or(IDLE, |_| HANDSHAKE_TIME),
+    );
+    let greet = move |socket| {
         greet(
             builder.clone(),
             socket,
@@ -122,7 +129,7 @@ async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, rout
             Arc::clone(&routes),
         )
     };
-    listening::accept(listener, places, greet).await;
+    listening::accept(listener, places, patience, greet).await;
 }
 
 async fn greet(
@@ -132,13 +139,13 @@ async fn greet(
     routes: Arc<Routes>,
 ) -> Option<()> {
     let own_address = socket.local_addr().ok()?;
-    // Neither protocol times a connection before it is known which one it speaks.
+
     let Some(handshakes) = handshakes else {
-        timeout(IDLE, socket.peek(&mut [0])).await.ok()?.ok()?;
         converse(&builder, socket, own_address, routes).await;
         return Some(());
     };
     let (mut stream, epoch) = handshakes.accept(socket).await?;
+    // Neither protocol times a connection before it is known which one it speaks.
     let first = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
     timeout(IDLE, first).await.ok()?.ok()?;
     tokio::select! {

@@ -1,13 +1,15 @@
 //! The keyspace behind a door: its sessions, and whether it answers.
 
 use super::failure::Result;
-use super::limits::{LEADERLESS, ROOM_BYTES_MAX, SCANS_MAX};
+use super::limits::{HISTORY_SHARE, LEADERLESS, ROOM_SHARE, SCANS_MAX};
 use super::protocol::messages::ResponseHeader;
-use super::room::Room;
+use crate::Budget;
+use crate::room::Room;
 use margay_client::{Client, ClientError, Conclusion, Options, QueryLevel, Session};
-use margay_resources::kv::{Kv, Standing, Status};
+use margay_resources::kv::{Compact, Kv, Standing, Status};
 use margay_types::ClusterId;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::{sleep, timeout};
@@ -38,6 +40,8 @@ pub struct Settings {
     /// The certificate for the clients of etcd. If it comes with authorities, they need certificates, too. Towards the
     /// cluster, a door uses the TLS of its process.
     pub tls: Option<Arc<margay_tls::Store>>,
+    /// The memory for all that its callers cause.
+    pub budget: Budget,
 }
 
 impl Settings {
@@ -52,6 +56,7 @@ impl Settings {
             progress_interval: Duration::from_secs(5),
             timeout: margay_client::options::TIMEOUT,
             tls: None,
+            budget: Budget::default(),
         }
     }
 }
@@ -95,8 +100,9 @@ impl Sessions {
         }
         let cluster = reads.1.driver().refresh_map().await?.cluster;
         Ok(Self {
-            writes: writes.0,
-            renewals: renewals.0,
+            // A client that was told of a timeout may have written something else since.
+            writes: writes.0.giving_up(),
+            renewals: renewals.0.giving_up(),
             reads: reads.0,
             clients: [writes.1, renewals.1, reads.1],
             cluster,
@@ -116,6 +122,8 @@ pub(super) struct Store {
     /// The last answer; `None` while the store has no leader.
     standing: watch::Sender<Option<Standing>>,
     pub(super) member_id: u64,
+    /// Was a write refused for lack of space since the last look?
+    lacks_space: AtomicBool,
 }
 
 impl Store {
@@ -124,10 +132,11 @@ impl Store {
         let standing = sessions.first;
         Ok(Self {
             member_id: member_id(settings.advertise.first().unwrap_or(&settings.keyspace)),
+            room: Room::new(settings.budget.bytes() / ROOM_SHARE),
             settings,
-            room: Room::new(ROOM_BYTES_MAX),
             scans: Semaphore::new(SCANS_MAX),
             staging: Mutex::new(()),
+            lacks_space: AtomicBool::new(false),
             sessions: watch::Sender::new(Arc::new(sessions)),
             standing: watch::Sender::new(Some(standing)),
         })
@@ -173,6 +182,29 @@ impl Store {
         let _ = self.standing.subscribe().wait_for(Option::is_none).await;
     }
 
+    pub(super) fn on_no_space(&self) {
+        self.lacks_space.store(true, Relaxed);
+    }
+
+    /// The store compacts by itself near its own limit, but cannot know that the disks or the memory of its nodes are
+    /// full. Deleted values would stay in its history.
+    async fn free_history(&self, standing: Standing) {
+        if standing.history_bytes > standing.bytes / HISTORY_SHARE
+            && standing.compacted < standing.revision
+        {
+            tracing::warn!(
+                standing.revision,
+                "writes are refused for lack of space, so the door compacts"
+            );
+            let _ = self
+                .sessions()
+                .writes
+                .within(LEADERLESS)
+                .call(&Compact(standing.revision))
+                .await;
+        }
+    }
+
     /// Looks at the store for ever. It asks beside the renewals, so that a queue of reads is not taken for an outage.
     pub(super) async fn observe(&self) {
         let (mut revision, mut told) = (self.sessions().first.revision, None);
@@ -187,6 +219,9 @@ impl Store {
             match standing {
                 Ok(standing) => {
                     (revision, told) = (standing.revision, None);
+                    if self.lacks_space.swap(false, Relaxed) {
+                        self.free_history(standing).await;
+                    }
                     if !had_leader {
                         tracing::info!("the keyspace answers again");
                     }

@@ -8,9 +8,9 @@ use super::protocol::messages::{
     TxnResponse,
 };
 use super::range::{positive, range_before};
-use super::room::Share;
 use super::store::Store;
 use super::validation::{Operation, keys};
+use crate::room::Share;
 use bytes::Bytes;
 use margay_client::QueryLevel;
 use margay_machine::Encode;

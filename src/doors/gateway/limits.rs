@@ -2,14 +2,22 @@
 
 use std::time::Duration;
 
+/// It is also the limit of the request line with all headers.
+pub(super) use crate::room::SMALL_BYTES_MAX;
+
 /// A larger body gets `too_large`, and a larger message ends its WebSocket. The largest command fits in base64.
 pub(super) const BODY_BYTES_MAX: usize = 2 << 20;
 
-/// The request line with all headers. Bodies up to this size take nothing of the room.
-pub(super) const SMALL_BYTES_MAX: usize = 32 << 10;
-
-/// The room that all larger bodies share until they are answered. Without room, a request gets `unavailable`.
-pub(super) const ROOM_BYTES_MAX: usize = 256 << 20;
+/// A body that is refused is still read up to this size, because a client that is sending would miss the refusal.
+pub(super) const DRAINED_BYTES_MAX: usize = 8 * BODY_BYTES_MAX;
+/// Objects and lists in one body. Each takes up to a hundred times the memory of its bytes.
+pub(super) const CONTAINERS_MAX: usize = 65_536;
+/// The largest output of a query. Nobody knows the size of one before it has arrived.
+pub(super) const OUTPUT_BYTES_MAX: usize = 1 << 20;
+/// The least of its events that a WebSocket may leave unread, however many there are.
+pub(super) const UNREAD_BYTES_MIN: usize = 256 << 10;
+/// A request for `/openapi.json` gets the last document for this long, unless the keyspaces have changed.
+pub(super) const DOCUMENT_AGE_MAX_NS: u64 = 2_000_000_000;
 
 /// The time for a body, and for an answer that its client does not read.
 pub(super) const STALL: Duration = Duration::from_secs(30);
@@ -17,10 +25,10 @@ pub(super) const STALL: Duration = Duration::from_secs(30);
 /// A connection that brings no whole head of a request for this long is closed.
 pub(super) const IDLE: Duration = Duration::from_secs(120);
 
-/// Further connections wait in the kernel's queue.
-pub(super) const CONNECTIONS_MAX: u32 = 4_096;
+/// With a small budget or few descriptors, fewer. Further connections are closed.
+pub(super) const CONNECTIONS_MAX: usize = 4_096;
 
-/// Connections that are WebSockets. More get `unavailable`.
+/// Connections that are WebSockets; with a small budget, fewer. More get `unavailable`.
 pub(super) const SOCKETS_MAX: usize = 1_024;
 
 /// Requests of one WebSocket that are not answered yet. At this many, the gateway stops reading from it.

@@ -6,10 +6,15 @@
 //!                      └── openapi               outcome: applied, refused or unknown
 //! ```
 //!
-//! One thread does everything but the handshakes of TLS. Several gateways can serve one cluster.
+//! One thread does everything but the handshakes of TLS and the work on large bodies. Several gateways can serve one
+//! cluster.
 
+mod allowance;
+mod input;
 mod keyspaces;
 mod limits;
+mod metered;
+mod metrics;
 mod openapi;
 mod outcome;
 mod request;

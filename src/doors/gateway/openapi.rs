@@ -1,7 +1,7 @@
 //! `/openapi.json`: each operation of each keyspace that the gateway can serve now.
 
 use super::keyspaces::{Found, Keyspaces};
-use super::outcome::{Cause, Failure, status_of};
+use super::outcome::{Cause, status_of};
 use super::request::{COMMAND_LEVELS, QUERY_LEVELS};
 use futures_util::future::join_all;
 use margay_json::{Kind, Operation};
@@ -13,22 +13,23 @@ const AT_ONCE: usize = 64;
 const SESSION: &str = "A WebSocket that is one session. Send {id, command or query, input, level, token}. The \
                        messages that come back are in `x-messages`.";
 
-pub(super) async fn document(keyspaces: &Keyspaces) -> Result<Value, Failure> {
-    let map = keyspaces.client.driver().refresh_map().await?;
+pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
     let (mut paths, mut schemas) = (Map::new(), Map::new());
     let mut unavailable = Vec::new();
-    for some in map.keyspaces.chunks(AT_ONCE) {
-        let all = join_all(some.iter().map(|it| keyspaces.find(&it.name))).await;
+    for some in all.chunks(AT_ONCE) {
+        let all = join_all(some.iter().map(|it| keyspaces.find(it))).await;
         for (keyspace, found) in some.iter().zip(all) {
             let found = match found {
                 Err(it) if matches!(it.cause, Cause::NotFound | Cause::Forbidden) => continue,
                 Err(_) => {
-                    unavailable.push(&keyspace.name);
+                    unavailable.push(keyspace);
                     continue;
                 }
                 Ok(found) => found,
             };
-            paths.extend(paths_of(&keyspace.name, &found));
+            // Sessions are renewed on this thread, too.
+            tokio::task::yield_now().await;
+            paths.extend(paths_of(keyspace, &found));
             for (name, schema) in found.description.definitions() {
                 let (name, mut schema) =
                     (format!("{}.{name}", found.machine), moved(schema, &found));
@@ -45,13 +46,13 @@ pub(super) async fn document(keyspaces: &Keyspaces) -> Result<Value, Failure> {
         json!({"get": {"operationId": "health", "responses": health}}),
     );
     let responses = Cause::ALL.map(|it| (it.facts().1, response(it.facts().2, &failure(it))));
-    Ok(json!({
+    json!({
         "openapi": "3.1.0",
         "info": {"title": "Margay gateway", "version": "1"},
         "paths": paths,
         "x-unavailable-keyspaces": unavailable,
         "components": {"schemas": schemas, "responses": Value::from_iter(responses)},
-    }))
+    })
 }
 
 fn paths_of(keyspace: &str, found: &Found) -> Vec<(String, Value)> {

@@ -1,5 +1,6 @@
 //! What the gateway says about a request. Its status is what is known: applied or answered, refused, or unknown.
 
+use crate::room::{Lack, Share};
 use hyper::StatusCode;
 use margay_client::{
     ClientError, Conclusion, Delivered, Fate, Refusal, Reply, SubmitError, Token, TokenError,
@@ -19,6 +20,8 @@ pub(super) struct Done {
     /// Only for commands of the level `linearizable`.
     is_received: Option<bool>,
     pub(super) token: Option<Token>,
+    /// Pays for a large output.
+    pub(super) share: Option<Share>,
 }
 
 /// A request without an output.
@@ -95,6 +98,17 @@ impl Cause {
     }
 }
 
+impl From<Lack> for Failure {
+    fn from(lack: Lack) -> Self {
+        match lack {
+            Lack::TooLarge => {
+                Cause::TooLarge.because("it does not fit into the budget of the gateway")
+            }
+            Lack::Taken => Cause::Unavailable.because("too many large requests"),
+        }
+    }
+}
+
 impl From<Mistake> for Failure {
     fn from(mistake: Mistake) -> Self {
         Cause::BadInput.of(mistake)
@@ -159,17 +173,29 @@ pub(super) fn of_command(
         json: json.map_err(|it| Cause::NoOutput.of(it))?,
         is_received: wants_receipt.then_some(delivered.is_received_by_all),
         token: None,
+        share: None,
     })
 }
 
-pub(super) fn of_query(description: &Description, operation: &Operation, reply: &Reply) -> Outcome {
-    let json = description.output_json(operation, &reply.bytes);
+/// `share` pays for the answer.
+pub(super) fn of_query(
+    description: &Description,
+    operation: &Operation,
+    reply: &Reply,
+    mut share: Share,
+) -> Outcome {
+    share.resize(reply.bytes.len())?;
+    let json = description
+        .output_json(operation, &reply.bytes)
+        .map_err(|it| Cause::Refused.of(it))?;
+    share.resize(json.len())?;
     Ok(Done {
         kind: Kind::Query,
         index: reply.index.number(),
-        json: json.map_err(|it| Cause::Refused.of(it))?,
+        json,
         is_received: None,
         token: None,
+        share: Some(share),
     })
 }
 

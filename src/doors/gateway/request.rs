@@ -1,9 +1,10 @@
 //! What a request asks for besides its input: the parameters of a URL, or the fields of a message.
 
-use super::outcome::{self, Outcome};
+use super::outcome::Failure;
 use margay_client::encoded::{AnyMachine, Until};
-use margay_client::{Client, QueryLevel, Session, Token};
-use margay_json::{Description, Mistake, Operation};
+use margay_client::{Client, QueryLevel, Reply, Session, Token};
+use margay_json::Mistake;
+use margay_types::OperationId;
 use percent_encoding::percent_decode_str;
 
 /// The first is the default.
@@ -66,18 +67,16 @@ impl Parameters {
         &self,
         client: &Client,
         session: &Session<AnyMachine>,
-        description: &Description,
-        operation: &Operation,
+        operation: OperationId,
         bytes: Vec<u8>,
-    ) -> Outcome {
+    ) -> Result<Reply, Failure> {
         let level = self.level(&QUERY_LEVELS)?;
         if let Some(token) = &self.token {
             let token = token.parse::<Token>();
             let token = token.map_err(|error| Mistake::new(error).in_field("token"))?;
             Box::pin(client.at_least(&token)).await?;
         }
-        let reply = session.read_encoded(operation.id(), bytes, level).await?;
-        outcome::of_query(description, operation, &reply)
+        Ok(session.read_encoded(operation, bytes, level).await?)
     }
 }
 

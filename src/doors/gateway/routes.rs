@@ -1,25 +1,32 @@
 //! Answers requests of HTTP.
 
+use super::allowance::Allowance;
 use super::keyspaces::{Found, Keyspaces};
-use super::limits::{BODY_BYTES_MAX, ROOM_BYTES_MAX, SMALL_BYTES_MAX, SOCKETS_MAX, STALL};
-use super::openapi;
+use super::limits::{
+    BODY_BYTES_MAX, DOCUMENT_AGE_MAX_NS, DRAINED_BYTES_MAX, SMALL_BYTES_MAX, STALL,
+};
+use super::metrics::{self, Metrics};
 use super::outcome::{self, Cause, Failure, Outcome};
 use super::request::{COMMAND_LEVELS, Parameters, QUERY_LEVELS};
 use super::settings::Settings;
 use super::socket::Socket;
+use super::{input, openapi};
+use crate::room::Share;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use hyper::header::{self, HeaderValue};
 use hyper::upgrade::OnUpgrade;
 use hyper::{Method, StatusCode};
+use margay_client::clock::now_ns;
 use margay_client::encoded::{AnyMachine, Until};
 use margay_client::{Client, ClientState, Delivered, Fate, QueryLevel, Reply, Session};
 use margay_json::{Kind, Operation};
+use margay_types::Index;
 use percent_encoding::percent_decode_str;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Semaphore, SemaphorePermit};
+
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
 
@@ -32,14 +39,29 @@ pub(super) type Upgrade = Mutex<Option<(OnUpgrade, Socket)>>;
 /// How long a machine waits for slow receivers, unless its author has chosen otherwise.
 const RECEIPT_TIME: Duration = Duration::from_secs(5);
 
+const JSON: &str = "application/json";
 const PATHS: &str = "no such path; there are POST /v1/KEYSPACE/commands/NAME, POST /v1/KEYSPACE/queries/NAME, \
-                     GET /v1/KEYSPACE/session, GET /openapi.json and GET /health";
+                     GET /v1/KEYSPACE/session, GET /openapi.json, GET /health and GET /metrics";
 
 pub(super) struct Routes {
     pub(super) settings: Settings,
     pub(super) keyspaces: Keyspaces,
-    room: Semaphore,
-    sockets: Arc<Semaphore>,
+    pub(super) allowance: Arc<Allowance>,
+    pub(super) metrics: Arc<Metrics>,
+    /// The last `/openapi.json`, with the version of its map and the time when it was made.
+    document: tokio::sync::Mutex<Option<(Index, u64, Bytes)>>,
+}
+
+/// The text of an answer, which is paid for until its connection lets go of it.
+struct Paid {
+    text: String,
+    _share: Option<Share>,
+}
+
+impl AsRef<[u8]> for Paid {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
 }
 
 enum Route<'a> {
@@ -47,15 +69,17 @@ enum Route<'a> {
     Session(&'a str),
     Description,
     Health,
+    Metrics,
 }
 
 impl Routes {
-    pub(super) fn new(client: Client, settings: Settings) -> Self {
+    pub(super) fn new(client: Client, settings: Settings, allowance: Allowance) -> Self {
         Self {
             keyspaces: Keyspaces::new(client, settings.catalog.clone()),
             settings,
-            room: Semaphore::new(ROOM_BYTES_MAX),
-            sockets: Arc::new(Semaphore::new(SOCKETS_MAX)),
+            allowance: Arc::new(allowance),
+            metrics: Arc::default(),
+            document: tokio::sync::Mutex::default(),
         }
     }
 
@@ -71,7 +95,7 @@ impl Routes {
             return refusal(Cause::Forbidden.because(reason));
         }
         let mut response = match request.method() == Method::OPTIONS {
-            true => preflight(),
+            true => preflight(&request),
             false => (Box::pin(self.route(request, upgrade)).await).unwrap_or_else(refusal),
         };
         let headers = response.headers_mut();
@@ -82,7 +106,10 @@ impl Routes {
 
     async fn route(&self, mut request: Request, upgrade: &Upgrade) -> Result<Response, Failure> {
         // A client that is still sending would miss a refusal, so the body comes first.
-        let (body, _room) = self.body(&mut request).await?;
+        let (body, _share) = self
+            .body(&mut request)
+            .await
+            .inspect_err(|it| self.metrics.note(&Err(it.clone())))?;
         let uri = request.uri().clone();
         let path = percent_decode_str(uri.path()).decode_utf8_lossy();
         let (method, route) = match Vec::from_iter(path.splitn(5, '/'))[..] {
@@ -95,6 +122,7 @@ impl Routes {
             ["", "v1", keyspace, "session"] => ("GET", Route::Session(keyspace)),
             ["", "openapi.json"] => ("GET", Route::Description),
             ["", "health"] => ("GET", Route::Health),
+            ["", "metrics"] => ("GET", Route::Metrics),
             _ => return Err(Cause::NotFound.because(PATHS)),
         };
         let is_probe = request.method() == Method::HEAD && matches!(route, Route::Health);
@@ -111,18 +139,53 @@ impl Routes {
                     &["key", "group", "level", "token"][..3 + usize::from(kind == Kind::Query)];
                 let parameters = Parameters::of_url(uri.query(), known)?;
                 let call = |found| self.call(found, kind, name, &parameters, &body);
-                Ok(told(&keyspaces.with(keyspace, call).await))
+                let outcome = keyspaces.with(keyspace, call).await;
+                self.metrics.note(&outcome);
+                Ok(told(outcome))
             }
             Route::Session(keyspace) => Box::pin(self.open(keyspace, request, upgrade)).await,
-            Route::Description => {
-                let document = Box::pin(openapi::document(keyspaces)).await?;
-                Ok(json(StatusCode::OK, document.to_string()))
+            Route::Description => Ok(typed(
+                StatusCode::OK,
+                JSON,
+                Box::pin(self.document()).await?,
+            )),
+            Route::Metrics => {
+                let is_connected = keyspaces.client.state() == ClientState::Connected;
+                Ok(typed(
+                    StatusCode::OK,
+                    metrics::CONTENT_TYPE,
+                    self.metrics.text(&self.allowance, is_connected).into(),
+                ))
             }
-            Route::Health if keyspaces.client.state() == ClientState::Connected => {
-                Ok(json(StatusCode::OK, r#"{"status":"connected"}"#.to_owned()))
-            }
+            Route::Health if keyspaces.client.state() == ClientState::Connected => Ok(typed(
+                StatusCode::OK,
+                JSON,
+                "{\"status\":\"connected\"}\n".into(),
+            )),
             Route::Health => Err(unreached()),
         }
+    }
+
+    /// All who ask at about the same time get one document.
+    async fn document(&self) -> Result<Bytes, Failure> {
+        let map = self.keyspaces.client.driver().refresh_map().await?;
+        let mut last = self.document.lock().await;
+        if let Some((version, made_ns, text)) = &*last
+            && *version >= map.version
+            && now_ns() - made_ns < DOCUMENT_AGE_MAX_NS
+        {
+            return Ok(text.clone());
+        }
+        let names: Vec<String> = map.keyspaces.iter().map(|it| it.name.clone()).collect();
+        let document = openapi::document(&self.keyspaces, &names).await;
+        let text = self
+            .allowance
+            .decoder
+            .run(true, move || Bytes::from(format!("{document}\n")))
+            .await
+            .ok_or_else(unread)?;
+        *last = Some((map.version, now_ns(), text.clone()));
+        Ok(text)
     }
 
     async fn call(
@@ -131,12 +194,23 @@ impl Routes {
         kind: Kind,
         name: &str,
         parameters: &Parameters,
-        body: &[u8],
+        body: &Bytes,
     ) -> Outcome {
         let description = &*found.description;
         let operation = description.operation(kind, name);
         let operation = operation.map_err(|it| Cause::NotFound.of(it))?;
-        let bytes = description.encode(operation, &margay_json::parse(body)?)?;
+        let (decoder, own) = (
+            &self.allowance.decoder,
+            (Arc::clone(&found.description), name.to_owned()),
+        );
+        let encode = {
+            let ((description, name), body) = (own.clone(), body.clone());
+            move || input::of_body(&description, kind, &name, &body)
+        };
+        let bytes = decoder
+            .run(body.len() > SMALL_BYTES_MAX, encode)
+            .await
+            .ok_or_else(unread)??;
         let session = found.session(parameters)?;
         let client = &self.keyspaces.client;
         let mut done = if kind == Kind::Query {
@@ -144,7 +218,24 @@ impl Routes {
                 // It is asked outside any session, and could otherwise go back behind an answer of this gateway.
                 Box::pin(async { client.at_least(&session.token().await?).await }).await?;
             }
-            Box::pin(parameters.ask(client, &session, description, operation, bytes)).await?
+            let leave = timeout(
+                self.settings.timeout,
+                self.allowance.posted_queries.acquire(),
+            )
+            .await;
+            let _leave =
+                leave.map_err(|_| Cause::Unavailable.because("too many queries are under way"))?;
+            let reply = Box::pin(parameters.ask(client, &session, operation.id(), bytes)).await?;
+            let (is_large, share) = (reply.bytes.len() > SMALL_BYTES_MAX, self.allowance.share());
+            let convert = move || {
+                outcome::of_query(
+                    &own.0,
+                    own.0.operation(kind, &own.1).expect("it was found"),
+                    &reply,
+                    share,
+                )
+            };
+            decoder.run(is_large, convert).await.ok_or_else(unread)??
         } else {
             let until = parameters.level(&COMMAND_LEVELS)?;
             let fate = self.command(&session, operation, &bytes, until).await?;
@@ -168,7 +259,10 @@ impl Routes {
             Box::pin(reached).await.map_err(|_| unreached())?;
         }
         if until == Until::Applied {
-            return Ok(shared.call_encoded(operation.id(), bytes, until).await);
+            return Ok(shared
+                .giving_up()
+                .call_encoded(operation.id(), bytes, until)
+                .await);
         }
         // In the shared session, all later commands would wait for its receivers, too.
         let own = Box::pin(shared.open()).await?.within(limit + RECEIPT_TIME);
@@ -183,12 +277,11 @@ impl Routes {
         upgrade: &Upgrade,
     ) -> Result<Response, Failure> {
         let parameters = Parameters::of_url(request.uri().query(), &["key", "group"])?;
-        let response = create_response_with_body(&request, Full::default)
-            .map_err(|error| Cause::BadInput.because(format!("this needs a WebSocket: {error}")))?;
-        let place = Arc::clone(&self.sockets).try_acquire_owned().map_err(|_| {
-            Cause::Unavailable.because(format!("the gateway has {SOCKETS_MAX} WebSockets"))
-        })?;
-        let place = Arc::new(place);
+        let response = match handshake(&mut request) {
+            Ok(response) => response,
+            Err(refusal) => return Ok(*refusal),
+        };
+        let place = Arc::new(self.allowance.place_for_socket()?);
         let open = |found| Socket::open(found, &parameters, Arc::clone(&place));
         let socket = self.keyspaces.with(keyspace, open).await?;
         *upgrade.lock().unwrap_or_else(PoisonError::into_inner) =
@@ -196,53 +289,38 @@ impl Routes {
         Ok(response)
     }
 
-    /// Reads a body. One that is refused is still read to its end, unless its client waits for leave to send it.
-    async fn body(
-        &self,
-        request: &mut Request,
-    ) -> Result<(Vec<u8>, Option<SemaphorePermit<'_>>), Failure> {
+    /// Reads a body. One that is refused is still read for a while, unless its client waits for leave to send it.
+    async fn body(&self, request: &mut Request) -> Result<(Bytes, Share), Failure> {
         let too_large =
             || Cause::TooLarge.because(format!("a body has at most {BODY_BYTES_MAX} bytes"));
-        let size = request.body().size_hint().exact().unwrap_or_default();
-        if size > BODY_BYTES_MAX as u64 && request.headers().contains_key(header::EXPECT) {
+        let size = usize::try_from(request.body().size_hint().exact().unwrap_or_default())
+            .unwrap_or(usize::MAX);
+        if size > DRAINED_BYTES_MAX
+            || (size > BODY_BYTES_MAX && request.headers().contains_key(header::EXPECT))
+        {
             return Err(too_large());
         }
         let read = async {
-            let mut body = Ok((Vec::new(), None::<SemaphorePermit<'_>>));
-            while let Some(frame) = request.body_mut().frame().await {
+            let (mut body, mut read_bytes) = (Ok((Vec::new(), self.allowance.share())), 0);
+            while read_bytes <= DRAINED_BYTES_MAX
+                && let Some(frame) = request.body_mut().frame().await
+            {
                 let frame = frame.map_err(|error| Cause::BadInput.because(error))?;
                 let piece = frame.data_ref().map_or(&[][..], |it| &it[..]);
-                body = body.and_then(|(mut bytes, mut room)| {
-                    if bytes.len() + piece.len() > BODY_BYTES_MAX {
+                read_bytes += piece.len();
+                body = body.and_then(|(mut bytes, mut share)| {
+                    if read_bytes.max(size) > BODY_BYTES_MAX {
                         return Err(too_large());
                     }
+                    share.grow(piece.len())?;
                     bytes.extend_from_slice(piece);
-                    self.make_room(&mut room, bytes.len())?;
-                    Ok((bytes, room))
+                    Ok((bytes, share))
                 });
             }
-            body
+            body.map(|(bytes, share)| (bytes.into(), share))
         };
         let late = |_| Cause::TooSlow.because(format!("the body took more than {STALL:?}"));
         timeout(STALL, read).await.map_err(late)?
-    }
-
-    fn make_room<'a>(
-        &'a self,
-        room: &mut Option<SemaphorePermit<'a>>,
-        bytes: usize,
-    ) -> Result<(), Failure> {
-        let had = SMALL_BYTES_MAX + room.as_ref().map_or(0, SemaphorePermit::num_permits);
-        if bytes > had {
-            let more = u32::try_from(bytes - had).expect("a body is small");
-            let more = self.room.try_acquire_many(more);
-            let more = more.map_err(|_| Cause::Unavailable.because("too many large requests"))?;
-            match room {
-                Some(room) => room.merge(more),
-                None => *room = Some(more),
-            }
-        }
-        Ok(())
     }
 }
 
@@ -250,23 +328,62 @@ fn unreached() -> Failure {
     Cause::Unavailable.because("no node can be reached")
 }
 
-fn json(status: StatusCode, text: String) -> Response {
-    let mut response = Response::new((text + "\n").into());
+fn unread() -> Failure {
+    Cause::Refused.because("the gateway has failed at this request")
+}
+
+/// The answer that makes a connection a WebSocket, or else its refusal.
+fn handshake(request: &mut Request) -> Result<Response, Box<Response>> {
+    // A header may come as several lines, of which the library reads only the first.
+    let lines = request
+        .headers()
+        .get_all(header::CONNECTION)
+        .iter()
+        .map(HeaderValue::as_bytes);
+    if let Ok(joined) = HeaderValue::from_bytes(&Vec::from_iter(lines).join(&b", "[..])) {
+        request.headers_mut().insert(header::CONNECTION, joined);
+    }
+    create_response_with_body(request, Full::default).map_err(|error| {
+        let mut response =
+            refusal(Cause::BadInput.because(format!("this needs a WebSocket: {error}")));
+        response.headers_mut().insert(
+            header::SEC_WEBSOCKET_VERSION,
+            HeaderValue::from_static("13"),
+        );
+        Box::new(response)
+    })
+}
+
+fn typed(status: StatusCode, kind: &'static str, text: Bytes) -> Response {
+    let mut response = Response::new(text.into());
     *response.status_mut() = status;
-    let kind = HeaderValue::from_static("application/json");
-    response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 
-fn told(outcome: &Outcome) -> Response {
-    json(outcome::status_code(outcome), outcome::text("", outcome))
+fn told(outcome: Outcome) -> Response {
+    let (status, text) = (
+        outcome::status_code(&outcome),
+        outcome::text("", &outcome) + "\n",
+    );
+    typed(
+        status,
+        JSON,
+        Bytes::from_owner(Paid {
+            text,
+            _share: outcome.ok().and_then(|it| it.share),
+        }),
+    )
 }
 
 fn refusal(failure: Failure) -> Response {
-    told(&Err(failure))
+    told(Err(failure))
 }
 
-fn preflight() -> Response {
+/// The origin is allowed, so its pages may send any header, such as those of a proxy or of tracing.
+fn preflight(request: &Request) -> Response {
     let mut response = Response::default();
     *response.status_mut() = StatusCode::NO_CONTENT;
     for (name, value) in [
@@ -276,6 +393,14 @@ fn preflight() -> Response {
     ] {
         let value = HeaderValue::from_static(value);
         response.headers_mut().insert(name, value);
+    }
+    if let Some(asked) = request
+        .headers()
+        .get(header::ACCESS_CONTROL_REQUEST_HEADERS)
+    {
+        response
+            .headers_mut()
+            .insert(header::ACCESS_CONTROL_ALLOW_HEADERS, asked.clone());
     }
     response
 }

@@ -1,10 +1,11 @@
 //! Accepts the connections of a gateway, and ends them when it stops.
 
-use super::limits::{CONNECTIONS_MAX, IDLE, LINGER, SMALL_BYTES_MAX, STALL};
+use super::allowance::Allowance;
+use super::limits::{IDLE, LINGER, SMALL_BYTES_MAX, STALL};
 use super::routes::{Routes, Upgrade};
 use super::settings::Settings;
 use crate::listening::{PAUSE, accept, new_runtime};
-use crate::tls::Handshakes;
+use crate::tls::{HANDSHAKE_TIME, Handshakes};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -16,7 +17,7 @@ use std::{fmt, io};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// A gateway that is connected to its cluster.
@@ -39,16 +40,20 @@ impl Gateway {
     /// As the client's `connect`.
     pub fn connect(settings: Settings) -> Result<Self, ClientError> {
         let (addresses, limit) = (&settings.addresses, settings.timeout);
-        let runtime = new_runtime().map_err(|error| ClientError::NotReached {
+        let failed = |error: io::Error| ClientError::NotReached {
             addresses: addresses.clone(),
             reason: error.to_string(),
-        })?;
+        };
+        let (runtime, allowance) = (
+            new_runtime().map_err(failed)?,
+            Allowance::new(settings.budget).map_err(failed)?,
+        );
         let options = Options::default();
         let client = match &settings.cluster {
             Some(name) => runtime.block_on(Client::connect_to(name, addresses, options, limit)),
             None => runtime.block_on(Client::connect_with(addresses, options, limit)),
         };
-        let routes = Arc::new(Routes::new(client?, settings));
+        let routes = Arc::new(Routes::new(client?, settings, allowance));
         Ok(Self { routes, runtime })
     }
 
@@ -69,7 +74,10 @@ impl Gateway {
         let Self { routes, runtime } = self;
         let handshakes = Handshakes::start(routes.settings.tls.clone(), &["http/1.1"])?;
         let (stop, stopping) = watch::channel(false);
-        let places = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
+        let (places, patience) = (
+            &routes.allowance.places,
+            handshakes.as_ref().map_or(IDLE, |_| HANDSHAKE_TIME),
+        );
         let served = Arc::clone(&routes);
         let greet = move |socket| {
             greet(
@@ -81,10 +89,11 @@ impl Gateway {
         };
         runtime.block_on(async {
             let listener = TcpListener::from_std(listener)?;
-            let accepting = tokio::spawn(accept(listener, Arc::clone(&places), greet));
+            let accepting = tokio::spawn(accept(listener, Arc::clone(places), patience, greet));
             let mut known = ClientState::Connected;
             while !should_stop() {
                 sleep(PAUSE).await;
+                routes.allowance.divide_events();
                 let state = routes.keyspaces.client.state();
                 match (
                     std::mem::replace(&mut known, state) != state,
@@ -98,7 +107,7 @@ impl Gateway {
             accepting.abort();
             stop.send_replace(true);
             let patience = routes.settings.timeout + 2 * LINGER;
-            let _ = timeout(patience, places.acquire_many(CONNECTIONS_MAX)).await;
+            let _ = timeout(patience, places.drain()).await;
             // Sessions whose end is not confirmed end by their timeout.
             let _ = routes.keyspaces.client.within(LINGER).close().await;
             Ok(())
@@ -149,7 +158,17 @@ async fn converse(
     }
     let upgrade = upgrade.into_inner();
     let (connection, socket) = upgrade.unwrap_or_else(PoisonError::into_inner)?;
-    let (client, silence_max) = (routes.keyspaces.client.clone(), routes.settings.silence_max);
-    Box::pin(socket.serve(connection.await.ok()?, client, silence_max, stopping)).await;
+    let shared = (
+        routes.keyspaces.client.clone(),
+        Arc::clone(&routes.allowance),
+        Arc::clone(&routes.metrics),
+    );
+    Box::pin(socket.serve(
+        connection.await.ok()?,
+        shared,
+        routes.settings.silence_max,
+        stopping,
+    ))
+    .await;
     Some(())
 }

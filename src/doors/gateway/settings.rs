@@ -1,5 +1,6 @@
 //! What a gateway serves, and how.
 
+use crate::Budget;
 use margay_json::Catalog;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,8 @@ pub struct Settings {
     /// The certificate for its clients. If it comes with authorities, they need certificates, too. Towards the cluster,
     /// a gateway uses the TLS of its process.
     pub tls: Option<Arc<margay_tls::Store>>,
+    /// The memory for all that its callers cause.
+    pub budget: Budget,
 }
 
 impl Settings {
@@ -37,6 +40,7 @@ impl Settings {
             silence_max: Duration::from_secs(10),
             origins: Vec::new(),
             tls: None,
+            budget: Budget::default(),
         }
     }
 }

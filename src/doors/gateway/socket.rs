@@ -4,20 +4,25 @@
 //! gap in that order. Answers and events leave in the order of the log. The session is closed when the socket ends,
 //! and the socket when the session does.
 
+use super::allowance::Allowance;
+use super::input::{self, Asked};
 use super::keyspaces::Found;
 use super::limits::{
     BODY_BYTES_MAX, LINGER, SMALL_BYTES_MAX, UNANSWERED_BYTES_MAX, UNANSWERED_MAX,
 };
-use super::outcome::{self, Cause, Failure};
+use super::metered::Metered;
+use super::metrics::Metrics;
+use super::outcome::{self, Failure};
 use super::request::{COMMAND_LEVELS, Parameters};
 use super::unanswered::{Answer, Place, Unanswered};
+use crate::room::Share;
 use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
+
 use margay_client::encoded::{AnyMachine, Event, Until};
 use margay_client::{Client, EventError, Events, OwnSession};
-use margay_json::{Kind, Mistake};
-use serde_json::{Map, Value, json};
+use margay_json::Kind;
+use serde_json::{Value, json};
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,10 +56,15 @@ type End = (CloseCode, String);
 struct Conversation {
     socket: Socket,
     client: Client,
-    stream: WebSocketStream<TokioIo<Upgraded>>,
+    allowance: Arc<Allowance>,
+    metrics: Arc<Metrics>,
+    stream: WebSocketStream<Metered>,
     silence_max: Duration,
     unanswered: Unanswered,
-    unanswered_bytes: usize,
+    /// Pays for the messages of the requests in `unanswered`.
+    requests: Share,
+    /// Pays for the buffer of the stream, which stays as large as the largest message that was sent.
+    sent: Share,
     is_flushed: bool,
     sent_count: u64,
 }
@@ -80,7 +90,7 @@ impl Socket {
     pub(super) async fn serve(
         self,
         connection: Upgraded,
-        client: Client,
+        (client, allowance, metrics): (Client, Arc<Allowance>, Arc<Metrics>),
         silence_max: Duration,
         stopping: watch::Receiver<bool>,
     ) {
@@ -89,14 +99,19 @@ impl Socket {
             .write_buffer_size(SMALL_BYTES_MAX)
             .max_frame_size(Some(BODY_BYTES_MAX))
             .max_message_size(Some(BODY_BYTES_MAX));
-        let connection = TokioIo::new(connection);
+        let connection = Metered::new(connection, allowance.room.share());
+        self.events
+            .limit_unread(Arc::clone(&allowance.unread_bytes_max));
         let mut conversation = Conversation {
             socket: self,
             client,
             stream: WebSocketStream::from_raw_socket(connection, Role::Server, Some(sizes)).await,
             silence_max,
             unanswered: Unanswered::default(),
-            unanswered_bytes: 0,
+            requests: allowance.share(),
+            sent: allowance.room.share(),
+            allowance,
+            metrics,
             is_flushed: true,
             sent_count: 0,
         };
@@ -118,7 +133,7 @@ impl Conversation {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let has_room = self.unanswered.len() < UNANSWERED_MAX
-                && self.unanswered_bytes < UNANSWERED_BYTES_MAX;
+                && self.requests.bytes() < UNANSWERED_BYTES_MAX;
             tokio::select! {
                 biased;
                 answers = self.unanswered.ready() => self.answer_in_order(answers).await?,
@@ -127,7 +142,7 @@ impl Conversation {
                     return Err((CloseCode::Away, "the gateway stops".to_owned()));
                 }
                 _ = ticks.tick() => {
-                    silent_ticks += u32::from(has_room);
+                    silent_ticks += u32::from(has_room && !self.stream.get_ref().is_waiting());
                     if silent_ticks > PINGS {
                         return Err(self.silence());
                     }
@@ -150,49 +165,85 @@ impl Conversation {
     }
 
     async fn on_message(&mut self, message: Option<Result<Message, Error>>) -> Result<(), End> {
-        let bytes = match message.transpose().map_err(broken)? {
+        let message = message.transpose().map_err(broken)?;
+        self.stream
+            .get_mut()
+            .on_message(message.as_ref().map_or(0, Message::len));
+        let bytes = match message {
             None | Some(Message::Close(_)) => return Err((CloseCode::Normal, "closed".to_owned())),
             Some(Message::Ping(_) | Message::Pong(_) | Message::Frame(_)) => return Ok(()),
             Some(message @ (Message::Text(_) | Message::Binary(_))) => message.into_data(),
         };
-        let (id, begun) = match margay_json::parse(&bytes) {
-            Ok(Value::Object(mut fields)) => {
-                let id = fields.remove("id").unwrap_or_default();
-                (id.clone(), self.begin(id, bytes.len(), fields).await)
-            }
-            Ok(_) => (
-                Value::Null,
-                Err(Cause::BadInput.because("expected an object")),
-            ),
-            Err(mistake) => (Value::Null, Err(mistake.into())),
-        };
-        self.unanswered_bytes += bytes.len();
-        match begun {
-            Ok(()) => Ok(()),
-            Err(failure) => self.answer((id, bytes.len(), Err(failure))).await,
+        let (size, description) = (bytes.len(), Arc::clone(&self.socket.found.description));
+        let read = self.allowance.decoder.run(size > SMALL_BYTES_MAX, move || {
+            input::of_message(&description, &bytes)
+        });
+        let (id, asked) = read
+            .await
+            .ok_or((CloseCode::Error, "the message cannot be read".to_owned()))?;
+        let paid = asked.and_then(|asked| Ok(self.requests.grow(size).map(|()| asked)?));
+        match paid {
+            Ok(asked) if asked.kind == Kind::Query => self.begin_query(id, size, asked).await,
+            Ok(asked) => match self.begin_command(id.clone(), size, asked).await {
+                Ok(()) => Ok(()),
+                Err(failure) => self.answer((id, size, Err(failure))).await,
+            },
+            Err(failure) => self.answer((id, 0, Err(failure))).await,
         }
     }
 
-    async fn begin(
-        &mut self,
-        id: Value,
-        size: usize,
-        fields: Map<String, Value>,
-    ) -> Result<(), Failure> {
-        let (kind, name, input, parameters) = read(fields)?;
-        let description = Arc::clone(&self.socket.found.description);
-        let operation = description.operation(kind, &name);
-        let operation = operation.map_err(|it| Cause::NotFound.of(it))?;
-        let (operation_id, bytes) = (operation.id(), description.encode(operation, &input)?);
-        if kind == Kind::Query {
-            let (client, session) = (self.client.clone(), self.socket.session.clone());
-            self.unanswered.add_query(Box::pin(async move {
-                let operation = description.operation(kind, &name).expect("it was found");
-                let asked = parameters.ask(&client, &session, &description, operation, bytes);
-                (id, size, asked.await)
-            }));
-            return Ok(());
+    /// One query is always allowed. Without leave for another, it waits for those before it.
+    async fn begin_query(&mut self, id: String, size: usize, asked: Asked) -> Result<(), End> {
+        let mut leave = None;
+        while self.unanswered.has_queries() && leave.is_none() {
+            leave = Arc::clone(&self.allowance.socket_queries)
+                .try_acquire_owned()
+                .ok();
+            if leave.is_none() {
+                let answers = self.unanswered.ready().await;
+                self.answer_in_order(answers).await?;
+            }
         }
+        let (client, session) = (self.client.clone(), self.socket.session.clone());
+        let (description, share) = (
+            Arc::clone(&self.socket.found.description),
+            self.allowance.share(),
+        );
+        self.unanswered.add_query(Box::pin(async move {
+            let operation = description
+                .operation(asked.kind, &asked.name)
+                .expect("it was found");
+            let reply = asked
+                .parameters
+                .ask(&client, &session, operation.id(), asked.bytes)
+                .await;
+            drop(leave);
+            (
+                id,
+                size,
+                reply.and_then(|it| outcome::of_query(&description, operation, &it, share)),
+            )
+        }));
+        Ok(())
+    }
+
+    async fn begin_command(
+        &mut self,
+        id: String,
+        size: usize,
+        asked: Asked,
+    ) -> Result<(), Failure> {
+        let Asked {
+            kind,
+            name,
+            bytes,
+            parameters,
+        } = asked;
+        let description = Arc::clone(&self.socket.found.description);
+        let operation_id = description
+            .operation(kind, &name)
+            .expect("it was found")
+            .id();
         let until = parameters.level(&COMMAND_LEVELS)?;
         let session = self.socket.session.within(FOR_EVER);
         let fate = session.submit_encoded(operation_id, bytes, until).await;
@@ -264,7 +315,8 @@ impl Conversation {
     }
 
     async fn answer(&mut self, (id, size, outcome): Answer) -> Result<(), End> {
-        self.unanswered_bytes -= size;
+        self.requests.force(self.requests.bytes() - size);
+        self.metrics.note(&outcome);
         let before = format!(r#""type":"answer","id":{id},"#);
         self.feed(Message::text(outcome::text(&before, &outcome)))
             .await
@@ -277,6 +329,7 @@ impl Conversation {
     async fn feed(&mut self, message: Message) -> Result<(), End> {
         self.is_flushed = false;
         self.sent_count += 1;
+        self.sent.force(self.sent.bytes().max(message.len()));
         let fed = timeout(self.silence_max, async {
             if self.sent_count.is_multiple_of(MESSAGES_PER_PING) {
                 self.stream.feed(Message::Ping(bytes::Bytes::new())).await?;
@@ -324,36 +377,10 @@ fn broken(error: Error) -> End {
         let reason = format!("a message has at most {BODY_BYTES_MAX} bytes");
         return (CloseCode::Size, reason);
     }
-    (CloseCode::Protocol, error.to_string())
-}
-
-/// The kind, name, input and parameters of a request.
-fn read(mut fields: Map<String, Value>) -> Result<(Kind, String, Value, Parameters), Mistake> {
-    let kind = match (fields.get("command"), fields.get("query")) {
-        (None, Some(_)) => Kind::Query,
-        _ => Kind::Command,
+    let code = if matches!(error, Error::Utf8(_)) {
+        CloseCode::Invalid
+    } else {
+        CloseCode::Protocol
     };
-    let known = ["id", kind.word(), "input", "level", "token"];
-    let known = &known[..4 + usize::from(kind == Kind::Query)];
-    if let Some(name) = fields.keys().find(|it| !known.contains(&it.as_str())) {
-        return Err(Mistake::unknown("field", name, known.iter().copied()).in_field(name));
-    }
-    let mut text = |name| match fields.remove(name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::String(text)) => Ok(Some(text)),
-        Some(_) => Err(Mistake::new("expected a string").in_field(name)),
-    };
-    let name = text(kind.word())?;
-    let name = name.ok_or_else(|| Mistake::new("a message needs `command` or `query`"))?;
-    let parameters = Parameters {
-        level: text("level")?,
-        token: text("token")?,
-        ..Parameters::default()
-    };
-    Ok((
-        kind,
-        name,
-        fields.remove("input").unwrap_or_default(),
-        parameters,
-    ))
+    (code, error.to_string())
 }

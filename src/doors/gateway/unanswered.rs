@@ -3,13 +3,13 @@
 use super::outcome::Outcome;
 use futures_util::future::BoxFuture;
 use margay_json::Kind;
-use serde_json::Value;
+
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::Poll;
 
-/// The id of a request, the size of its message, and what became of it.
-pub(super) type Answer = (Value, usize, Outcome);
+/// The id of a request as JSON, the size of its message, and what became of it.
+pub(super) type Answer = (String, usize, Outcome);
 
 /// Where an answer stands in the log. At one index, the command comes first, then its events, and then queries.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +46,10 @@ impl Unanswered {
 
     pub(super) fn has_commands(&self) -> bool {
         !self.commands.is_empty()
+    }
+
+    pub(super) fn has_queries(&self) -> bool {
+        !self.queries.is_empty()
     }
 
     pub(super) fn add_command(&mut self, command: BoxFuture<'static, Answer>) {

@@ -48,9 +48,14 @@ impl Door {
 
     /// The same, told of only these nodes.
     pub(super) fn start_at(cluster: &Cluster, endpoints: &[String]) -> Self {
+        Self::start_with(cluster, endpoints, &["--timeout", "30s"])
+    }
+
+    /// The same, with these options.
+    pub(super) fn start_with(cluster: &Cluster, endpoints: &[String], options: &[&str]) -> Self {
         let (http, parent) = (Http::draw(), std::process::id().to_string());
         let mut command = margay(&["--parent", &parent, "etcd", "--listen", &http.address]);
-        command.args(["--progress-interval", "100ms", "--timeout", "30s"]);
+        command.args(["--progress-interval", "100ms"]).args(options);
         command.args(["-e", &endpoints.join(",")]);
         let process = Verb::of(cluster, command);
         let door = Self { process, http };

@@ -2,6 +2,7 @@
 //!
 //! * `door` — the process, and a client of its JSON.
 //! * `grpc` — a client of its gRPC, which shares no code with the door.
+//! * `bounds` — callers that take too much, or go away, and nodes that are full.
 //! * `calls` — keys, leases and refusals, and the door of `dev`.
 //! * `elections` — the services for locks and elections.
 //! * `watches` — watchers that are behind, idle, or do not read.
@@ -10,6 +11,7 @@
 mod door;
 mod grpc;
 
+mod bounds;
 mod calls;
 mod elections;
 mod outages;

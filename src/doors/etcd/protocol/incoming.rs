@@ -1,13 +1,18 @@
 //! Reads the messages of a call.
 
-use super::{Dialect, Message, PREFIX_BYTES};
-use crate::etcd::failure::{Code, Failure, GONE, Result};
-use crate::etcd::limits::{JSON_BYTES_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX};
-use crate::etcd::room::Share;
+use super::messages::TxnRequest;
+use super::{Dialect, Message, PREFIX_BYTES, transaction};
+use crate::decoding::Decoder;
+use crate::etcd::failure::{Code, Failure, GONE, Result, TOO_MANY_OPERATIONS};
+use crate::etcd::limits::{
+    ITEM_BYTES, ITEMS_HERE_MAX, ITEMS_MAX, JSON_BYTES_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX,
+};
+use crate::room::Share;
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde_json::Value;
+use std::any::Any;
 use std::fmt::Display;
 
 /// The body of a request.
@@ -16,8 +21,8 @@ pub(in crate::etcd) struct Inlet {
     dialect: Dialect,
     buffer: BytesMut,
     scan: Scan,
-    /// The size of the last message as it came. Its keys and values keep all of that alive.
-    message_bytes: usize,
+    /// The most bytes that may wait in the buffer of a stream.
+    buffer_bytes_max: usize,
     share: Share,
 }
 
@@ -28,7 +33,7 @@ impl Inlet {
             dialect,
             buffer: BytesMut::new(),
             scan: Scan::default(),
-            message_bytes: 0,
+            buffer_bytes_max: usize::MAX,
             share,
         }
     }
@@ -40,32 +45,85 @@ impl Inlet {
             if let Some(message) = self.buffered()? {
                 return Ok(Some(message));
             }
-            let Some(body) = &mut self.body else {
+            if self.body.is_none() {
                 return match self.buffer.trim_ascii().is_empty() {
                     true => Ok(None),
                     false => Err(malformed("it ends too early")),
                 };
-            };
-            match body.frame().await {
-                None => self.body = None,
-                Some(Err(_)) => return Err(GONE),
-                Some(Ok(frame)) => {
-                    let data = frame.into_data().unwrap_or_default();
-                    self.share.grow(data.len())?;
-                    self.buffer.extend_from_slice(&data);
-                }
             }
+            check_size(self.buffer.len(), self.buffer_bytes_max)?;
+            self.receive().await?;
         }
     }
 
-    /// The message of a call that has one. JSON may leave it out.
-    pub(in crate::etcd) async fn only<M: Message>(&mut self) -> Result<M> {
-        let message = self.next().await?.unwrap_or_default();
-        // A body that is dropped before its end costs a reset of the stream, or the connection.
-        match self.next::<M>().await? {
-            None => self.share.resize(self.message_bytes).map(|()| message),
-            Some(_) => Err(malformed("another one follows it")),
+    /// Refuses a larger message of this stream. Its messages are decoded where they arrive.
+    pub(in crate::etcd) const fn limit(&mut self, bytes_max: usize) {
+        self.buffer_bytes_max = bytes_max;
+    }
+
+    async fn receive(&mut self) -> Result<()> {
+        let Some(body) = &mut self.body else {
+            return Ok(());
+        };
+        match body.frame().await {
+            None => self.body = None,
+            Some(Err(_)) => return Err(GONE),
+            Some(Ok(frame)) => {
+                let data = frame.into_data().unwrap_or_default();
+                self.share.grow(data.len())?;
+                self.buffer.extend_from_slice(&data);
+            }
         }
+        Ok(())
+    }
+
+    /// Drops what is left of a body in JSON. A client that is still sending would miss its refusal.
+    async fn drain(&mut self) {
+        let mut read_bytes = std::mem::take(&mut self.buffer).len();
+        self.share.force(0);
+        while self.dialect == Dialect::Json
+            && read_bytes <= JSON_BYTES_MAX
+            && let Some(body) = &mut self.body
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            read_bytes += frame.data_ref().map_or(0, Bytes::len);
+        }
+    }
+
+    /// The message of a call that has one. JSON may leave it out. It is decoded when the whole body is there, so a
+    /// caller that keeps back the last byte holds no more than it has sent.
+    pub(in crate::etcd) async fn only<M: Message>(&mut self, decoder: &Decoder) -> Result<M> {
+        while self.body.is_some() {
+            if let Err(failure) = self.receive().await {
+                self.drain().await;
+                return Err(failure);
+            }
+            match self.dialect {
+                Dialect::Json => check_size(self.buffer.len(), JSON_BYTES_MAX)?,
+                Dialect::Grpc => {
+                    if frame_bytes(&self.buffer)?
+                        .is_some_and(|it| self.buffer.len() > PREFIX_BYTES + it)
+                    {
+                        return Err(malformed("another one follows it"));
+                    }
+                }
+            }
+        }
+        let (dialect, mut buffer) = (self.dialect, std::mem::take(&mut self.buffer));
+        let separators = || buffer.iter().filter(|it| matches!(it, b',' | b'{')).count();
+        let is_large = buffer.len() > SMALL_BYTES_MAX
+            || (dialect == Dialect::Json && separators() > ITEMS_HERE_MAX);
+        let decode = move || {
+            let decoded = take_message(dialect, &mut Scan::default(), &mut buffer)?;
+            match (buffer.trim_ascii().is_empty(), decoded) {
+                (true, decoded) => Ok(decoded.unwrap_or_default()),
+                (false, Some(_)) => Err(malformed("another one follows it")),
+                (false, None) => Err(malformed("it ends too early")),
+            }
+        };
+        let (message, items): (M, usize) = decoder.run(is_large, decode).await.ok_or(GONE)??;
+        self.share.grow(items * ITEM_BYTES)?;
+        Ok(message)
     }
 
     /// Up to `count` messages: the next one, and those that have come with it.
@@ -81,27 +139,39 @@ impl Inlet {
 
     fn buffered<M: Message>(&mut self) -> Result<Option<M>> {
         let had_bytes = self.buffer.len();
-        let message = match self.dialect {
-            Dialect::Grpc => {
-                take_frame(&mut self.buffer)?.map(|it| M::decode(it).map_err(malformed))
-            }
-            Dialect::Json => self
-                .scan
-                .take_object(&mut self.buffer)?
-                .map(|it| parse(&it)),
-        };
-        if message.is_some() {
-            self.message_bytes = had_bytes - self.buffer.len();
-            // Otherwise the rest keeps the memory of the message for as long as the stream lives.
-            if self.message_bytes > SMALL_BYTES_MAX {
-                self.buffer = BytesMut::from(&self.buffer[..]);
-            }
+        let message = take_message(self.dialect, &mut self.scan, &mut self.buffer)?;
+        // Otherwise the rest keeps the memory of the message for as long as the stream lives.
+        if had_bytes - self.buffer.len() > SMALL_BYTES_MAX {
+            self.buffer = BytesMut::from(&self.buffer[..]);
         }
-        message.transpose()
+        Ok(message.map(|(message, _)| message))
     }
 }
 
-fn malformed(why: impl Display) -> Failure {
+/// The first message in the buffer if it is whole, with the number of its parts.
+fn take_message<M: Message>(
+    dialect: Dialect,
+    scan: &mut Scan,
+    buffer: &mut BytesMut,
+) -> Result<Option<(M, usize)>> {
+    if dialect == Dialect::Json {
+        return scan
+            .take_object(buffer)?
+            .map(|(text, items)| Ok((parse(&text)?, items)))
+            .transpose();
+    }
+    let Some(frame) = take_frame(buffer)? else {
+        return Ok(None);
+    };
+    let (mut message, mut items) = (M::default(), 0);
+    match (&mut message as &mut dyn Any).downcast_mut::<TxnRequest>() {
+        Some(txn) => *txn = transaction::decode(frame, 0, &mut items)?,
+        None => message.merge(frame).map_err(malformed)?,
+    }
+    Ok(Some((message, items)))
+}
+
+pub(super) fn malformed(why: impl Display) -> Failure {
     Failure::new(
         Code::InvalidArgument,
         format!("cannot read the request: {why}"),
@@ -116,7 +186,8 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {
     Ok(())
 }
 
-fn take_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>> {
+/// The size of the first message, once its prefix is there.
+fn frame_bytes(buffer: &[u8]) -> Result<Option<usize>> {
     let Some(&[flag, a, b, c, d]) = buffer.first_chunk::<PREFIX_BYTES>() else {
         return Ok(None);
     };
@@ -127,8 +198,12 @@ fn take_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>> {
         ));
     }
     let bytes = u32::from_be_bytes([a, b, c, d]) as usize;
-    check_size(bytes, MESSAGE_BYTES_MAX)?;
-    Ok((buffer.len() >= PREFIX_BYTES + bytes).then(|| {
+    check_size(bytes, MESSAGE_BYTES_MAX).map(|()| Some(bytes))
+}
+
+fn take_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>> {
+    let whole = frame_bytes(buffer)?.filter(|bytes| buffer.len() >= PREFIX_BYTES + bytes);
+    Ok(whole.map(|bytes| {
         buffer.advance(PREFIX_BYTES);
         take(buffer, bytes)
     }))
@@ -154,13 +229,15 @@ fn parse<M: Message>(text: &[u8]) -> Result<M> {
 #[derive(Default)]
 struct Scan {
     seen: usize,
+    items: usize,
     depth: usize,
     is_in_string: bool,
     is_escaped: bool,
 }
 
 impl Scan {
-    fn take_object(&mut self, buffer: &mut BytesMut) -> Result<Option<Bytes>> {
+    /// Returns the object with about the number of its values.
+    fn take_object(&mut self, buffer: &mut BytesMut) -> Result<Option<(Bytes, usize)>> {
         while let Some(&byte) = buffer.get(self.seen) {
             self.seen += 1;
             match byte {
@@ -168,12 +245,15 @@ impl Scan {
                 b'\\' if self.is_in_string => self.is_escaped = true,
                 b'"' if self.depth > 0 => self.is_in_string = !self.is_in_string,
                 _ if self.is_in_string || byte.is_ascii_whitespace() => {}
-                b'{' => self.depth += 1,
+                _ if self.items > ITEMS_MAX => return Err(TOO_MANY_OPERATIONS),
+                b'{' => (self.depth, self.items) = (self.depth + 1, self.items + 1),
                 _ if self.depth == 0 => return Err(malformed("expected an object of JSON")),
                 b'}' if self.depth == 1 => {
-                    return Ok(Some(take(buffer, std::mem::take(self).seen)));
+                    let Self { seen, items, .. } = std::mem::take(self);
+                    return Ok(Some((take(buffer, seen), items)));
                 }
                 b'}' => self.depth -= 1,
+                b',' | b'[' => self.items += 1,
                 _ => {}
             }
         }
@@ -191,10 +271,15 @@ mod tests {
         let (mut scan, mut buffer, mut found) = (Scan::default(), BytesMut::new(), Vec::new());
         for byte in objects.concat().bytes() {
             buffer.extend_from_slice(&[byte]);
-            found.extend(scan.take_object(&mut buffer).unwrap());
+            found.extend(scan.take_object(&mut buffer).unwrap().map(|it| it.0));
         }
         assert_eq!(found, objects);
         assert!(scan.take_object(&mut BytesMut::from("[1]")).is_err());
+        let many = format!(r#"{{"compare": [{}"#, "{},".repeat(ITEMS_MAX));
+        assert_eq!(
+            Scan::default().take_object(&mut many.as_str().into()),
+            Err(TOO_MANY_OPERATIONS)
+        );
     }
 
     #[test]

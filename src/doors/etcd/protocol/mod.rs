@@ -5,6 +5,7 @@ mod incoming;
 mod json;
 pub(super) mod messages;
 mod outgoing;
+mod transaction;
 
 pub(super) use authority::Lenient;
 pub(super) use incoming::Inlet;
@@ -23,6 +24,16 @@ pub(super) enum Dialect {
     Grpc,
     /// Objects follow each other.
     Json,
+}
+
+impl Dialect {
+    /// How often a message is in memory at once, between its bytes and those of the cluster.
+    pub(super) const fn copies(self) -> usize {
+        match self {
+            Self::Grpc => 3,
+            Self::Json => 4,
+        }
+    }
 }
 
 /// The bytes before a message of gRPC.

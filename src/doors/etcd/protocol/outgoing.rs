@@ -6,7 +6,7 @@
 use super::{Dialect, Message, PREFIX_BYTES};
 use crate::etcd::failure::{Failure, GONE, Result};
 use crate::etcd::limits::{CROWDED_STALL, SMALL_BYTES_MAX, STALL};
-use crate::etcd::room::{Room, Share};
+use crate::room::{Room, Share};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -360,7 +360,8 @@ mod tests {
         assert!(timeout(STALL, hang_up.notified()).await.is_err());
         let (mut sent, body) = (Box::pin(outlet.send(message)), response.body_mut());
         let (waited, _kept) = tokio::join!(timeout(10 * STALL, &mut sent), body.frame());
-        assert!(waited.is_err() && room.share().grow(1 << 20).is_err());
+        let mut others = [room.share(), room.share()];
+        assert!(waited.is_err() && others.iter_mut().any(|it| it.grow(500_000).is_err()));
         let sent = sent.await;
         assert_eq!(sent, Err(GONE));
         outlet.end(sent).await;

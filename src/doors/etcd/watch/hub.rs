@@ -2,10 +2,11 @@
 
 use super::pull::{Pulled, pull};
 use super::ring::Ring;
+use crate::Budget;
 use crate::etcd::failure::{NO_LEADER, Result, TOO_LARGE};
-use crate::etcd::limits::{ANSWER_BYTES_MAX, CATCH_UPS_MAX, WATCH_ROOM_BYTES_MAX};
-use crate::etcd::room::Room;
+use crate::etcd::limits::{CATCH_UPS_MAX, PULL_SHARE, RING_SHARE, WATCH_ROOM_SHARE};
 use crate::etcd::store::Store;
+use crate::room::Room;
 use margay_client::{EventError, Session};
 use margay_resources::kv::{Changes, Keys, Kv, Listen, Moved, Position};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -28,17 +29,19 @@ pub(in crate::etcd) struct Hub {
     /// Pays for the events that streams have taken.
     pub(in crate::etcd) room: Room,
     pub(super) catch_ups: Semaphore,
+    pull_bytes_max: usize,
     ring: Mutex<Ring>,
     bell: Notify,
     moved: Notify,
 }
 
 impl Hub {
-    pub(in crate::etcd) fn new() -> Self {
+    pub(in crate::etcd) fn new(budget: Budget) -> Self {
         Self {
-            room: Room::new(WATCH_ROOM_BYTES_MAX),
+            room: Room::new(budget.bytes() / WATCH_ROOM_SHARE),
+            pull_bytes_max: budget.bytes() / PULL_SHARE,
             catch_ups: Semaphore::new(CATCH_UPS_MAX),
-            ring: Mutex::default(),
+            ring: Mutex::new(Ring::within(budget.bytes() / RING_SHARE)),
             bell: Notify::new(),
             moved: Notify::new(),
         }
@@ -111,7 +114,7 @@ impl Hub {
 
     async fn catch_up(&self, session: &Session<Kv>) -> Result<()> {
         // No watcher that holds room can stop the hub.
-        let room = Room::new(ANSWER_BYTES_MAX);
+        let room = Room::new(self.pull_bytes_max);
         loop {
             let head = self.ring().head();
             let mut query = Changes::new(Keys::From(&[]), Position::after(head));

@@ -3,7 +3,7 @@
 use crate::etcd::failure::Result;
 use crate::etcd::protocol::messages::{Event, KeyValue};
 use crate::etcd::range::{size_bytes, whole};
-use crate::etcd::room::Share;
+use crate::room::Share;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use margay_client::{QueryLevel, Session};

@@ -4,11 +4,10 @@
 
 use super::index::{Index, WatcherId};
 use super::pull::{OMITTED, event_bytes, key_of, revision_of};
-use crate::etcd::failure::TOO_MANY;
 use crate::etcd::limits::{RING_BYTES_MAX, SMALL_BYTES_MAX, WATCHED_BYTES_MAX, WATCHERS_MAX};
 use crate::etcd::protocol::messages::{Event, WatchCreateRequest};
-use crate::etcd::room::Share;
 use crate::etcd::validation::keys;
+use crate::room::{Lack, Share};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -70,9 +69,22 @@ pub(super) struct Ring {
     index: Index,
     watcher_count: usize,
     watched_bytes: usize,
+    /// A lower limit of both sizes, from a small budget.
+    bytes_max: Option<usize>,
 }
 
 impl Ring {
+    pub(super) fn within(bytes_max: usize) -> Self {
+        Self {
+            bytes_max: Some(bytes_max),
+            ..Self::default()
+        }
+    }
+
+    fn limit(&self, usual_bytes: usize) -> usize {
+        self.bytes_max.map_or(usual_bytes, |it| it.min(usual_bytes))
+    }
+
     pub(super) const fn head(&self) -> u64 {
         self.head
     }
@@ -127,7 +139,7 @@ impl Ring {
     /// Adds a watcher while the store is at `revision`, unless there are too many.
     pub(super) fn add(&mut self, (stream, id): WatcherId, watcher: Watcher, revision: u64) -> bool {
         if self.watcher_count == WATCHERS_MAX
-            || self.watched_bytes + watcher.bytes() > WATCHED_BYTES_MAX
+            || self.watched_bytes + watcher.bytes() > self.limit(WATCHED_BYTES_MAX)
         {
             return false;
         }
@@ -189,7 +201,7 @@ impl Ring {
             self.events.push_back(event);
         }
         self.head = through;
-        while self.bytes > RING_BYTES_MAX
+        while self.bytes > self.limit(RING_BYTES_MAX)
             && let Some(oldest) = self.events.pop_front()
         {
             self.bytes -= event_bytes(&oldest);
@@ -255,8 +267,8 @@ impl Ring {
         }
         match share.resize(bytes) {
             Ok(()) => {}
-            Err(failure) if failure == TOO_MANY => return Some((id, watcher, Due::NoRoom(bytes))),
-            Err(_) => return Some((id, watcher, Due::Behind(from))),
+            Err(Lack::Taken) => return Some((id, watcher, Due::NoRoom(bytes))),
+            Err(Lack::TooLarge) => return Some((id, watcher, Due::Behind(from))),
         }
         let events = events.into_iter().cloned().collect();
         self.hand_over((stream, id), through);
@@ -285,7 +297,7 @@ impl Ring {
 mod tests {
     use super::*;
     use crate::etcd::protocol::messages::KeyValue;
-    use crate::etcd::room::Room;
+    use crate::room::Room;
     use bytes::Bytes;
 
     fn watcher(key: &'static str, start: u64) -> Watcher {
@@ -368,7 +380,9 @@ mod tests {
         assert!(ring.add((stream, 0), watcher("a", 2), 1));
         put(&mut ring, "a", &vec![0; 1 << 20].into());
         assert!(ring.is_watched(b"a") && !ring.is_watched(b"b"));
-        let due = ring.take_due(stream, 0, &mut Room::new(0).share());
+        let mut other = Room::new(2 << 20).share();
+        other.grow(2 << 20).unwrap();
+        let due = ring.take_due(stream, 0, &mut other.room().share());
         assert!(matches!(due, Some((0, _, Due::NoRoom(bytes))) if bytes > 1 << 20));
         ring.events[0].kind = OMITTED;
         assert!(matches!(

@@ -7,13 +7,14 @@ use super::hub::{Hub, RETRY};
 use super::pull::{Pulled, event_bytes, pull, revision_of};
 use super::ring::{Due, Watcher};
 use crate::etcd::failure::{COMPACTED, Result, TOO_LARGE, TOO_MANY};
+use crate::etcd::limits::EVENT_COPIES;
 use crate::etcd::limits::WRITE_BYTES_MAX;
 use crate::etcd::protocol::messages::{Event, WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::etcd::protocol::{Inlet, Outlet};
 use crate::etcd::range::positive;
-use crate::etcd::room::Share;
 use crate::etcd::store::Store;
 use crate::etcd::validation::keys;
+use crate::room::Share;
 use bytes::Bytes;
 use margay_resources::kv::{Changes, Position, Standing};
 use std::collections::{BTreeSet, VecDeque};
@@ -228,7 +229,7 @@ impl Stream<'_> {
 
     /// Serves one watcher, and returns whether any was owed something.
     async fn serve_next(&mut self) -> Result<bool> {
-        let (hub, mut share) = (self.hub, self.hub.room.share());
+        let (hub, mut share) = (self.hub, self.hub.room.share_of_copies(EVENT_COPIES));
         loop {
             let due = hub
                 .ring()

@@ -1,0 +1,99 @@
+//! Decodes a transaction of gRPC. Two bytes are a comparison of over a hundred, so the parts are counted while they are
+//! decoded. It also allows deeper nesting than `prost` does.
+
+use super::incoming::malformed;
+use super::messages::{Compare, RequestOp, TxnRequest};
+use crate::etcd::failure::{Result, TOO_MANY_OPERATIONS};
+use crate::etcd::limits::{ITEMS_MAX, TXN_OPERATIONS_MAX};
+use bytes::Bytes;
+use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
+
+/// Adds the comparisons and operations to `items`.
+pub(super) fn decode(mut bytes: Bytes, depth: usize, items: &mut usize) -> Result<TxnRequest> {
+    let mut txn = TxnRequest::default();
+    while let Some((tag, field)) = next_field(&mut bytes)? {
+        *items += 1;
+        match tag {
+            1 => txn.compare.push(Compare::decode(field).map_err(malformed)?),
+            2 => txn.success.push(operation(field, depth, items)?),
+            3 => txn.failure.push(operation(field, depth, items)?),
+            _ => {}
+        }
+        let longest = txn
+            .compare
+            .len()
+            .max(txn.success.len())
+            .max(txn.failure.len());
+        if longest > TXN_OPERATIONS_MAX || *items > ITEMS_MAX {
+            return Err(TOO_MANY_OPERATIONS);
+        }
+    }
+    Ok(txn)
+}
+
+fn operation(mut bytes: Bytes, depth: usize, items: &mut usize) -> Result<RequestOp> {
+    let mut op = RequestOp::default();
+    while let Some((tag, field)) = next_field(&mut bytes)? {
+        match tag {
+            1 => op.request_range = Some(Message::decode(field).map_err(malformed)?),
+            2 => op.request_put = Some(Message::decode(field).map_err(malformed)?),
+            3 => op.request_delete_range = Some(Message::decode(field).map_err(malformed)?),
+            // Each level takes one of the operations that a branch may have.
+            4 if depth >= TXN_OPERATIONS_MAX => return Err(TOO_MANY_OPERATIONS),
+            4 => op.request_txn = Some(decode(field, depth + 1, items)?.into()),
+            _ => {}
+        }
+    }
+    Ok(op)
+}
+
+/// The next field that has a length. Neither message has others.
+fn next_field(bytes: &mut Bytes) -> Result<Option<(u32, Bytes)>> {
+    while !bytes.is_empty() {
+        let (tag, kind) = decode_key(bytes).map_err(malformed)?;
+        if kind == WireType::LengthDelimited {
+            let length = prost::decode_length_delimiter(&mut *bytes).map_err(malformed)?;
+            if length > bytes.len() {
+                return Err(malformed("it ends too early"));
+            }
+            return Ok(Some((tag, bytes.split_to(length))));
+        }
+        skip_field(kind, tag, bytes, DecodeContext::default()).map_err(malformed)?;
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn nested(depth: usize) -> TxnRequest {
+        (0..depth).fold(TxnRequest::default(), |inner, _| TxnRequest {
+            compare: vec![Compare::default()],
+            success: vec![RequestOp {
+                request_txn: Some(inner.into()),
+                ..RequestOp::default()
+            }],
+            failure: Vec::new(),
+        })
+    }
+
+    #[test]
+    fn a_transaction_may_be_as_deep_as_a_branch_is_long() {
+        let decoded = |depth| decode(nested(depth).encode_to_vec().into(), 0, &mut 0);
+        assert_eq!(decoded(127), Ok(nested(127)));
+        assert_eq!(decoded(129), Err(TOO_MANY_OPERATIONS));
+    }
+
+    #[test]
+    fn decoding_ends_at_the_first_part_too_many() {
+        let mut items = 0;
+        assert_eq!(
+            decode([10, 0].repeat(1_000_000).into(), 0, &mut items),
+            Err(TOO_MANY_OPERATIONS)
+        );
+        assert_eq!(items, TXN_OPERATIONS_MAX + 1);
+        assert!(decode(Bytes::from_static(&[10, 5, 0]), 0, &mut 0).is_err());
+    }
+}

@@ -1,0 +1,101 @@
+//! How a gateway divides its budget.
+//!
+//! ```text
+//!   3/8   large bodies, messages and answers, by their sizes
+//!   1/8   queries under way, each as the largest output: half for POST, half for WebSockets
+//!   1/8   events that WebSockets have not read
+//!   rest  one query of each WebSocket, which needs no leave
+//! ```
+
+use super::limits::{CONNECTIONS_MAX, OUTPUT_BYTES_MAX, SOCKETS_MAX, UNREAD_BYTES_MIN};
+use super::outcome::{Cause, Failure};
+use crate::Budget;
+use crate::decoding::Decoder;
+use crate::listening::Places;
+use crate::room::{Room, Share};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// A request is in memory as JSON, encoded, and in the client's frame. An answer is there as often.
+const COPIES: usize = 3;
+
+pub(super) struct Allowance {
+    budget: Budget,
+    pub(super) places: Arc<Places>,
+    pub(super) decoder: Decoder,
+    pub(super) room: Room,
+    /// A POST waits for its leave to ask. Its answer is taken at once, so no slow reader can keep one.
+    pub(super) posted_queries: Semaphore,
+    pub(super) socket_queries: Arc<Semaphore>,
+    sockets: Arc<Semaphore>,
+    sockets_max: usize,
+    /// What each WebSocket may leave unread.
+    pub(super) unread_bytes_max: Arc<AtomicUsize>,
+}
+
+impl Allowance {
+    pub(super) fn new(budget: Budget) -> io::Result<Self> {
+        let queries = budget.bytes() / 16 / OUTPUT_BYTES_MAX;
+        let sockets_max = SOCKETS_MAX.min(budget.bytes() / 2 / OUTPUT_BYTES_MAX);
+        Ok(Self {
+            budget,
+            places: Places::new(budget.connections(CONNECTIONS_MAX)),
+            decoder: Decoder::start()?,
+            room: Room::new(budget.bytes() / 8 * 3),
+            posted_queries: Semaphore::new(queries),
+            socket_queries: Arc::new(Semaphore::new(queries)),
+            sockets: Arc::new(Semaphore::new(sockets_max)),
+            sockets_max,
+            unread_bytes_max: Arc::new(AtomicUsize::new(usize::MAX)),
+        })
+    }
+
+    /// A share for a request or an answer.
+    pub(super) fn share(&self) -> Share {
+        self.room.share_of_copies(COPIES)
+    }
+
+    pub(super) fn place_for_socket(&self) -> Result<OwnedSemaphorePermit, Failure> {
+        let place = Arc::clone(&self.sockets).try_acquire_owned();
+        self.divide_events();
+        place.map_err(|_| {
+            Cause::Unavailable.because(format!("the gateway has {} WebSockets", self.sockets_max))
+        })
+    }
+
+    /// Divides the memory for unread events among the WebSockets that are open now.
+    pub(super) fn divide_events(&self) {
+        let each = self.budget.bytes() / 8 / self.socket_count().max(1);
+        self.unread_bytes_max
+            .store(each.max(UNREAD_BYTES_MIN), Relaxed);
+    }
+
+    fn socket_count(&self) -> usize {
+        self.sockets_max - self.sockets.available_permits()
+    }
+
+    /// The name, the description and the value of each metric of what is in use.
+    pub(super) fn counts(&self) -> Vec<(&'static str, &'static str, usize)> {
+        let own = [
+            ("websockets", "Open WebSockets", self.socket_count()),
+            (
+                "websockets_limit",
+                "WebSockets that the budget allows",
+                self.sockets_max,
+            ),
+            (
+                "buffered_bytes",
+                "Memory of large requests and answers",
+                self.room.used_bytes(),
+            ),
+            (
+                "budget_bytes",
+                "The memory that callers may use",
+                self.budget.bytes(),
+            ),
+        ];
+        [&own[..], &self.places.counts()].concat()
+    }
+}

@@ -1,0 +1,131 @@
+//! From the JSON of a request to the bytes of its operation. The parsed form is many times larger than either, so it
+//! never outlives these functions.
+
+use super::limits::CONTAINERS_MAX;
+use super::outcome::{Cause, Failure};
+use super::request::Parameters;
+use margay_json::{Description, Kind, Mistake};
+use serde_json::{Map, Value};
+
+/// What a message of a WebSocket asks for.
+pub(super) struct Asked {
+    pub(super) kind: Kind,
+    pub(super) name: String,
+    pub(super) bytes: Vec<u8>,
+    pub(super) parameters: Parameters,
+}
+
+/// Encodes the body of a POST.
+pub(super) fn of_body(
+    description: &Description,
+    kind: Kind,
+    name: &str,
+    body: &[u8],
+) -> Result<Vec<u8>, Failure> {
+    let operation = description
+        .operation(kind, name)
+        .map_err(|it| Cause::NotFound.of(it))?;
+    Ok(description.encode(operation, &parse(body)?)?)
+}
+
+/// Reads a message. Returns its id as JSON, too.
+pub(super) fn of_message(
+    description: &Description,
+    message: &[u8],
+) -> (String, Result<Asked, Failure>) {
+    let mut fields = match parse(message) {
+        Ok(Value::Object(fields)) => fields,
+        Ok(_) => {
+            return (
+                Value::Null.to_string(),
+                Err(Cause::BadInput.because("expected an object")),
+            );
+        }
+        Err(failure) => return (Value::Null.to_string(), Err(failure)),
+    };
+    let id = fields.remove("id").unwrap_or_default().to_string();
+    let asked = read(fields)
+        .map_err(Failure::from)
+        .and_then(|(kind, name, input, parameters)| {
+            let operation = description
+                .operation(kind, &name)
+                .map_err(|it| Cause::NotFound.of(it))?;
+            let bytes = description.encode(operation, &input)?;
+            Ok(Asked {
+                kind,
+                name,
+                bytes,
+                parameters,
+            })
+        });
+    (id, asked)
+}
+
+fn parse(text: &[u8]) -> Result<Value, Failure> {
+    if text.len() > CONTAINERS_MAX && containers(text) > CONTAINERS_MAX {
+        return Err(Cause::TooLarge.because(format!(
+            "a request has at most {CONTAINERS_MAX} objects and lists"
+        )));
+    }
+    Ok(margay_json::parse(text)?)
+}
+
+fn containers(text: &[u8]) -> usize {
+    let (mut count, mut is_in_string, mut is_escaped) = (0, false, false);
+    for byte in text {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_in_string = !is_in_string,
+            b'{' | b'[' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
+/// The kind, name, input and parameters of a request.
+fn read(mut fields: Map<String, Value>) -> Result<(Kind, String, Value, Parameters), Mistake> {
+    let kind = match (fields.get("command"), fields.get("query")) {
+        (None, Some(_)) => Kind::Query,
+        _ => Kind::Command,
+    };
+    let known = ["id", kind.word(), "input", "level", "token"];
+    let known = &known[..4 + usize::from(kind == Kind::Query)];
+    if let Some(name) = fields.keys().find(|it| !known.contains(&it.as_str())) {
+        return Err(Mistake::unknown("field", name, known.iter().copied()).in_field(name));
+    }
+    let mut text = |name| match fields.remove(name) {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text)),
+        Some(_) => Err(Mistake::new("expected a string").in_field(name)),
+    };
+    let name = text(kind.word())?;
+    let name = name.ok_or_else(|| Mistake::new("a message needs `command` or `query`"))?;
+    let parameters = Parameters {
+        level: text("level")?,
+        token: text("token")?,
+        ..Parameters::default()
+    };
+    Ok((
+        kind,
+        name,
+        fields.remove("input").unwrap_or_default(),
+        parameters,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn too_many_objects_are_refused_and_brackets_in_strings_are_none() {
+        let objects = format!("[{}0]", "{},".repeat(CONTAINERS_MAX));
+        assert_eq!(
+            parse(objects.as_bytes()).map_err(|it| it.cause),
+            Err(Cause::TooLarge)
+        );
+        assert!(parse(format!(r#""\"{objects}""#).as_bytes()).is_ok());
+    }
+}

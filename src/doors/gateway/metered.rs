@@ -1,0 +1,95 @@
+//! The connection of a WebSocket, which pays for its buffers before they grow.
+//!
+//! The buffer of a WebSocket stays as large as its largest message, so that is what it pays for as long as it lives.
+//! Without room a large message waits. To refuse it would end the session, and its locks.
+
+use super::limits::{BODY_BYTES_MAX, SMALL_BYTES_MAX};
+use crate::room::Share;
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
+
+/// The pause between two looks for room.
+const RETRY: Duration = Duration::from_millis(50);
+
+pub(super) struct Metered {
+    connection: TokioIo<Upgraded>,
+    share: Share,
+    largest_bytes: usize,
+    /// What was read since the last whole message.
+    read_bytes: usize,
+    waiting: Option<Pin<Box<Sleep>>>,
+}
+
+impl Metered {
+    pub(super) fn new(connection: Upgraded, share: Share) -> Self {
+        Self {
+            connection: TokioIo::new(connection),
+            share,
+            largest_bytes: 0,
+            read_bytes: 0,
+            waiting: None,
+        }
+    }
+
+    /// A message of this size has arrived whole.
+    pub(super) fn on_message(&mut self, bytes: usize) {
+        self.largest_bytes = self.largest_bytes.max(bytes);
+        self.read_bytes = 0;
+        self.share.force(self.largest_bytes);
+    }
+
+    /// Is it the gateway that does not read?
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.waiting.is_some()
+    }
+}
+
+impl AsyncRead for Metered {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        // It pays for the largest message at once. Otherwise many half messages could wait for each other.
+        while self.read_bytes > SMALL_BYTES_MAX.max(self.largest_bytes)
+            && self.share.resize(BODY_BYTES_MAX).is_err()
+        {
+            ready!(
+                self.waiting
+                    .get_or_insert_with(|| Box::pin(sleep(RETRY)))
+                    .as_mut()
+                    .poll(context)
+            );
+            self.waiting = None;
+        }
+        self.waiting = None;
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.connection).poll_read(context, buffer))?;
+        self.read_bytes += buffer.filled().len() - before;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Metered {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.connection).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.connection).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.connection).poll_shutdown(context)
+    }
+}

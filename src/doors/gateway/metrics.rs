@@ -1,0 +1,45 @@
+//! The text of `/metrics`.
+
+use super::allowance::Allowance;
+use super::outcome::{Outcome, status_of};
+use prometheus_client::encoding::prometheus_text::encode;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
+
+pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// What is counted as it happens.
+#[derive(Default)]
+pub(super) struct Metrics {
+    requests: Family<[(&'static str, &'static str); 1], Counter>,
+}
+
+impl Metrics {
+    pub(super) fn note(&self, outcome: &Outcome) {
+        let word = outcome
+            .as_ref()
+            .map_or_else(|it| it.cause.facts().1, |it| status_of(it.kind));
+        self.requests.get_or_create(&[("outcome", word)]).inc();
+    }
+
+    pub(super) fn text(&self, allowance: &Allowance, is_connected: bool) -> String {
+        let mut registry = Registry::with_prefix("margay_gateway");
+        registry.register(
+            "requests",
+            "Commands and queries, by their status or the code of their error",
+            self.requests.clone(),
+        );
+        for (name, help, count) in allowance.counts().into_iter().chain([(
+            "connected",
+            "Whether a node is reached",
+            is_connected.into(),
+        )]) {
+            registry.register(name, help, ConstGauge::new((count as u64).cast_signed()));
+        }
+        let mut text = String::new();
+        encode(&mut text, &registry).expect("a string takes any text");
+        text
+    }
+}

@@ -1,0 +1,128 @@
+//! No caller of a door takes more than its share, or leaves a write behind. `tests/pressure` has the real sizes.
+
+use super::door::{Door, base64, cluster};
+use super::grpc::{Grpc, Message};
+use crate::harness::{eventually, take_turn_alone};
+use crate::memory::cap;
+use serde_json::json;
+use std::io::Write;
+use std::net::TcpStream;
+
+const SMALLEST: [&str; 4] = ["--memory-budget", "64MiB", "--timeout", "30s"];
+
+#[test]
+fn large_bodies_that_never_end_leave_room_for_small_ones() {
+    let cluster = cluster(1);
+    let door = Door::start_with(&cluster, &cluster.endpoints(), &SMALLEST);
+    let head = "POST /v3/kv/range HTTP/1.1\r\nHost: a\r\nContent-Length: 4000000\r\n\r\n";
+    let stall = || {
+        let mut socket = TcpStream::connect(&door.http.address).unwrap();
+        socket
+            .write_all((head.to_owned() + &" ".repeat(3_999_999)).as_bytes())
+            .unwrap();
+        socket
+    };
+    let large = || {
+        door.post(
+            "kv/range",
+            "",
+            &(" ".repeat(3_999_000) + r#"{"key": "YQ=="}"#),
+        )
+    };
+    let stalled: Vec<TcpStream> = (0..20).map(|_| stall()).collect();
+    eventually("the room is full", || {
+        (large().status == 429).then_some(()).ok_or("it is not")
+    });
+    door.put("a", "b");
+    door.http.measures("margay_etcd_buffered_bytes", |it| {
+        it > 0.0 && it <= f64::from(32 << 20)
+    });
+    drop(stalled);
+    door.http
+        .measures("margay_etcd_buffered_bytes", |it| it == 0.0);
+    assert_eq!(large().status, 200);
+}
+
+#[test]
+fn a_request_of_too_many_parts_is_refused_in_both_dialects() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    let compares = format!(r#"{{"compare": [{}{{}}]}}"#, "{},".repeat(1_000_000));
+    door.post("kv/txn", "", &compares)
+        .demand_refusal(400, 3, "etcdserver: too many operations");
+    let status = Grpc::connect(&door)
+        .call("KV/Txn", &Message::of([10, 0].repeat(900_000)))
+        .unwrap_err();
+    assert!(
+        format!("{status:?}").contains("too many operations"),
+        "{status:?}"
+    );
+}
+
+#[test]
+fn silent_connections_make_way_for_callers() {
+    let cluster = cluster(1);
+    let door = Door::start_with(&cluster, &cluster.endpoints(), &SMALLEST);
+    door.http
+        .measures("margay_etcd_connections_limit", |it| it == 512.0);
+    let _silent: Vec<TcpStream> = (0..600)
+        .map(|_| TcpStream::connect(&door.http.address).unwrap())
+        .collect();
+    door.put("a", "b");
+    door.http
+        .measures("margay_etcd_connections", |it| it <= 512.0);
+}
+
+/// The nodes are killed before the write, so that none has a copy.
+#[test]
+fn a_write_that_was_called_failed_does_not_land_later() {
+    let mut cluster = cluster(1);
+    let door = Door::start_with(&cluster, &cluster.endpoints(), &["--timeout", "2s"]);
+    let put = |key: &str| {
+        door.post(
+            "kv/put",
+            "",
+            &json!({"key": base64(key), "value": base64("v")}).to_string(),
+        )
+        .status
+    };
+    cluster.nodes[0].kill();
+    assert_ne!(put("failed"), 200);
+    cluster.nodes[0].start();
+    eventually("a later write is done", || {
+        (put("later") == 200).then_some(()).ok_or("not yet")
+    });
+    assert!(door.get("failed")["kvs"].is_null());
+}
+
+/// The store is far from its own limit, so only the door knows that its history is in the way.
+#[test]
+fn writes_go_on_when_what_filled_the_memory_is_deleted() {
+    take_turn_alone();
+    let mut cluster = cluster(1);
+    cap(&mut cluster, 230);
+    let door = Door::start_with(&cluster, &cluster.endpoints(), &["--timeout", "3s"]);
+    let value = base64([7; 900_000]);
+    let put = |key: u32| {
+        door.post(
+            "kv/put",
+            "",
+            &json!({"key": base64(key.to_be_bytes()), "value": value}).to_string(),
+        )
+    };
+    let refused = (0..500)
+        .map(put)
+        .find(|it| it.status == 429)
+        .expect("the cap holds no 450 MB");
+    refused.demand_refusal(429, 8, "etcdserver: mvcc: database space exceeded");
+    door.call(
+        "kv/deleterange",
+        &json!({"key": base64([0]), "range_end": base64([0])}),
+    );
+    eventually("there is room", || {
+        (0..20)
+            .all(|key| put(key).status == 200)
+            .then_some(())
+            .ok_or("not yet")
+    });
+}

@@ -87,7 +87,12 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     if verb.asks_cluster() && !verb.is_server() {
         cluster::choose(console, &mut globals)?;
     }
-    verb.execute(console, &globals, program, Arguments::command)
+    let asks_cluster = verb.asks_cluster();
+    let outcome = verb.execute(console, &globals, program, Arguments::command);
+    match asks_cluster {
+        true => outcome.map_err(|it| cluster::name_full_nodes(it, &globals)),
+        false => outcome,
+    }
 }
 
 /// Prints the help, the version, or what is wrong with the arguments.

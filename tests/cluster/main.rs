@@ -96,6 +96,7 @@ mod lost_entries;
 mod manual;
 mod many_groups;
 mod measurements;
+mod memory;
 mod moments;
 mod monitoring;
 mod moves;

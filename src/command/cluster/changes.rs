@@ -3,10 +3,12 @@
 //! The cluster carries a change out. A verb only watches, so it may end at any time, and be repeated.
 
 use super::choice::with_members;
+use super::fitting::Needs;
 use super::map::read_map;
 use super::named_node::node_name;
 use super::operator_failure::{Named, operator_failure};
 use super::unanswered::Unanswered;
+use super::usage::Usage;
 use crate::terminal::{Console, Globals, Outcome, Progress, counted, refused, rough_size, table};
 use clap::Args;
 use margay_client::operator::{Deadline, Question, ask_cluster};
@@ -309,6 +311,11 @@ impl Errand {
     pub(crate) fn carry_out(&self, console: &Console, globals: &Globals, pace: Pace) -> Outcome {
         let globals = &with_members(globals)?;
         let moves = self.send(console, globals, Intent::Plan, pace)?;
+        if !moves.is_empty() {
+            let map = read_map(globals)?;
+            let usage = Usage::of_map(&map);
+            Needs::of_moves(&usage, &moves).demand_room(&usage, &map)?;
+        }
         let is_under_way = |it: &Change| it.cause == self.cause;
         let mut state = "planned";
         if !pace.dry_run {

@@ -7,6 +7,8 @@
 pub(crate) mod changes;
 mod choice;
 mod client_failure;
+mod fitting;
+mod full_nodes;
 
 mod group_number;
 mod groups;
@@ -34,10 +36,13 @@ mod security;
 mod survey;
 mod timing;
 mod unanswered;
+mod usage;
 mod warning;
 
 pub(crate) use choice::{choose, demand_named, with_members};
 pub(crate) use client_failure::{call_failure, client_failure};
+pub(crate) use fitting::Needs;
+pub(crate) use full_nodes::name_full_nodes;
 pub(crate) use group_number::demand_known;
 pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview};
 pub(crate) use leader::ask_leader;
@@ -59,4 +64,5 @@ pub(crate) use security::{SecurityOverview, older_rules};
 pub(crate) use survey::Survey;
 pub(crate) use timing::TimingOverview;
 pub(crate) use unanswered::Unanswered;
+pub(crate) use usage::{KeyspaceUsage, NodeUsage, Usage, size_text};
 pub(crate) use warning::Warning;

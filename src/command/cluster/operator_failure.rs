@@ -89,11 +89,10 @@ pub(super) fn tls_failure(address: &str, reason: &str) -> Failure {
 
 /// The error when a node refuses a request.
 pub(super) fn refused(address: &str, refusal: &Refusal) -> Failure {
-    let text = match refusal {
-        Refusal::UnknownGroup => {
-            "it has no replica of the group: it has only just joined, or lost its log".to_owned()
-        }
-        _ => refusal.to_string(),
+    let text = if matches!(refusal, Refusal::UnknownGroup) {
+        "it has no replica of the group: it has only just joined, or lost its log".to_owned()
+    } else {
+        refusal.to_string()
     };
     let reason = |code| {
         Failure::new(code)
@@ -115,8 +114,8 @@ pub(super) fn refused(address: &str, refusal: &Refusal) -> Failure {
     } else if matches!(refusal, Refusal::NoSpace { .. }) {
         reason(Code::LittleSpace)
             .with("changed", "nothing")
-            .remedy("free space on the disks of the nodes, and repeat the command;")
-            .remedy("margay health   shows which disks are full")
+            .remedy("delete what is not needed, or give the nodes more disk or memory, and repeat the command;")
+            .remedy("margay health   shows which nodes are full")
     } else if refusal.is_transient() && !refusal.is_known_not_applied() {
         reason(Code::OutcomeUnknown)
             .remedy("repeat exactly the same command: what was already done is not done again")

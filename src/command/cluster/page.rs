@@ -25,6 +25,8 @@ pub fn describe_cluster(cluster: ClusterId, endpoints: &[String]) -> Result<Desc
     }
     let up = survey.up().map(|(node, _)| survey.reach(node).to_owned());
     let mut page = describe(&survey);
+    let usage = survey.usage();
+    page["usage"] = json!({ "nodes": usage.nodes(), "keyspaces": usage.keyspaces(&survey.map) });
     page["changes"] = changes(&up.collect::<Vec<_>>());
     Ok(Description {
         json: page.to_string(),

@@ -15,6 +15,7 @@
 use super::operator_failure::{Named, operator_failure};
 use super::parallel::at_once;
 use super::rivals::{Rival, history_at, judge};
+use super::usage::Usage;
 use margay_client::operator::{Deadline, Line, OperatorError, ask, ask_cluster, locate};
 use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::{Code, Failure};
@@ -56,6 +57,16 @@ pub(crate) enum Seen {
 }
 
 impl Survey {
+    /// Asks the nodes that have answered what they use.
+    pub(crate) fn usage(&self) -> Usage {
+        Usage::ask(
+            &self
+                .up()
+                .map(|(it, _)| (it.node, self.reach(it)))
+                .collect::<Vec<_>>(),
+        )
+    }
+
     /// Asks the endpoints for the map, and then each node in it for its state.
     ///
     /// # Errors

@@ -1,10 +1,12 @@
 //! What the gateway and the etcd door share: who may reach them, and how they begin and stop.
 
 use super::runtime_failure;
-use crate::terminal::file_failure;
+use crate::terminal::{file_failure, rough_size};
 use clap::Args;
+use margay_doors::Budget;
 use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::Signals;
+use margay_node::runtime::host::{memory, probe};
 use margay_tls::{Files, Store, Usage};
 use std::cell::Cell;
 use std::net::{SocketAddr, TcpListener};
@@ -12,7 +14,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Who may reach a door.
+/// What a door needs besides its budget.
+const PROCESS_BYTES: u64 = 128 << 20;
+
+/// Who may reach a door, and how much its callers may use.
 #[derive(Args, Debug, Default)]
 pub(crate) struct Admission {
     /// Serve TLS with this certificate
@@ -30,6 +35,10 @@ pub(crate) struct Admission {
     /// Listen beyond loopback, though clients need no certificate
     #[arg(long)]
     pub(crate) insecure: bool,
+
+    /// Memory for its callers [default: half of the limit, up to 2GiB]
+    #[arg(long, value_name = "SIZE", value_parser = budget_bytes)]
+    pub(crate) memory_budget: Option<u64>,
 }
 
 impl Admission {
@@ -52,6 +61,25 @@ impl Admission {
             )
             .remedy("listen on 127.0.0.1, or add --cert-file, --key-file and --trusted-ca-file,")
             .remedy("or add --insecure if you trust the whole network"))
+    }
+
+    /// Raises the limit of open files as far as it may, and returns the budget of memory.
+    pub(crate) fn take_resources(&self) -> Budget {
+        let (descriptors, limit_bytes) = (
+            probe::process_limits().descriptors,
+            memory::limit_bytes().unwrap_or(u64::MAX),
+        );
+        let budget = self
+            .memory_budget
+            .map_or(Budget::within(limit_bytes), Budget::new);
+        tracing::info!(budget = %rough_size(budget.bytes() as u64), descriptors, "limits for callers");
+        if budget.bytes() as u64 > limit_bytes.saturating_sub(PROCESS_BYTES) {
+            tracing::warn!(
+                "the process may use only {}: callers can make the kernel end it",
+                rough_size(limit_bytes)
+            );
+        }
+        budget
     }
 
     /// The certificates for its clients, if it has any.
@@ -125,4 +153,14 @@ pub(crate) fn stop_signal() -> Result<impl Fn() -> bool, Failure> {
         has_come.set(has_come.get() || signals.came_within(Duration::ZERO).unwrap_or(true));
         has_come.get()
     })
+}
+
+fn budget_bytes(text: &str) -> Result<u64, String> {
+    match margay_client::input::size(text)? {
+        bytes @ Budget::BYTES_MIN.. => Ok(bytes),
+        _ => Err(format!(
+            "it must be at least {}MiB",
+            Budget::BYTES_MIN >> 20
+        )),
+    }
 }

@@ -8,7 +8,7 @@ use clap::Args;
 use margay_doors::gateway::{self, Settings};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
-use margay_node::runtime::host::{probe, service_manager};
+use margay_node::runtime::host::service_manager;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -49,8 +49,7 @@ impl Gateway {
         let address = self.admission.allow(self.listen)?;
         let (listener, address) = door::bind(address, "--listen", "another gateway")?;
         let _lines = logging::start(globals);
-        // It raises the limit of open files as far as it may.
-        let _ = probe::process_limits();
+        let budget = self.admission.take_resources();
         let tls = self.admission.followed_certificates()?;
         let mut globals = globals.clone();
         let gateway = choose(console, &mut globals).and_then(|()| {
@@ -61,6 +60,7 @@ impl Gateway {
             settings.silence_max = self.silence_max.unwrap_or(settings.silence_max);
             settings.origins.clone_from(&self.allow_origin);
             settings.tls = tls;
+            settings.budget = budget;
             gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))
         });
         if should_stop() {

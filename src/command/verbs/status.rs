@@ -5,6 +5,7 @@
 //!
 //! To add a new fact, change `shard/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
+use crate::cluster::{KeyspaceUsage, NodeUsage};
 use crate::cluster::{NodeOverview, Overview, SecurityOverview, Survey, TimingOverview, rows};
 use crate::terminal::{Console, Globals, Outcome, Rounds, argument_value, columns, table};
 use clap::Args;
@@ -33,6 +34,8 @@ struct Report {
     overview: Overview,
     timing: Vec<TimingOverview>,
     security: Vec<SecurityOverview>,
+    usage: Vec<NodeUsage>,
+    keyspaces: Vec<KeyspaceUsage>,
 }
 
 impl Status {
@@ -74,7 +77,10 @@ impl Status {
 fn ask_nodes(globals: &Globals) -> Result<(Report, Survey), Failure> {
     let deadline = Deadline::after(globals.timeout());
     let survey = Survey::of(&globals.addresses_with_given_up(), deadline)?;
+    let usage = survey.usage();
     let report = Report {
+        usage: usage.nodes(),
+        keyspaces: usage.keyspaces(&survey.map),
         overview: Overview::new(&survey),
         timing: TimingOverview::all(&survey, deadline.share(2)),
         security: SecurityOverview::all(&survey, deadline.share(2)),
@@ -82,12 +88,14 @@ fn ask_nodes(globals: &Globals) -> Result<(Report, Survey), Failure> {
     Ok((report, survey))
 }
 
-/// The table, a line about the groups, one about the timeouts, those about TLS, and one for each problem.
+/// The table, and lines about the groups, what is in use, the timeouts, TLS, and each problem.
 fn text(
     Report {
         overview,
         timing,
         security,
+        usage,
+        keyspaces,
     }: &Report,
 ) -> String {
     let header = [
@@ -98,6 +106,8 @@ fn text(
         table(&header, overview.nodes.iter().map(node_row)),
         groups_line(overview),
     ];
+    lines.extend(usage.iter().map(NodeUsage::line));
+    lines.extend(KeyspaceUsage::lines(keyspaces));
     lines.extend(TimingOverview::lines(timing));
     lines.extend(SecurityOverview::lines(security));
     lines.extend(overview.warnings.iter().map(ToString::to_string));

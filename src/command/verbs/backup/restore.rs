@@ -11,20 +11,25 @@ use super::manifest::Keys;
 use super::nodes::{Nodes, is_deleted};
 use super::pace::{self, Pace};
 use super::plan::{self, Found, Source};
-use crate::cluster::{MachineOffers, Named, node_names, operator_failure};
+
+use crate::cluster::{MachineOffers, Named, Needs, Usage, node_names, operator_failure};
+
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused, rough_size};
+use crate::verbs::keyspace::{alter_restored, check_options};
 use clap::Args;
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_engine::limits::REPLICAS_DEFAULT;
-
+use margay_json::Catalog;
 use margay_types::{GroupId, Rules};
 use margay_wire::Refusal;
+use margay_wire::admin::Map;
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored};
 use margay_wire::admin::{
     Intent, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Spread,
 };
 use serde::Serialize;
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 /// Make keyspaces from a backup; repeat it to go on after an interruption
@@ -45,13 +50,17 @@ pub(crate) struct Restore {
     /// Give that keyspace another name
     #[arg(long = "as", value_name = "NAME", value_parser = argument_value::name, requires = "keyspace")]
     new_name: Option<String>,
-    /// Number of copies of each group [default: 3 or more, or one per node]
+    /// Copies of each group [default: 3 or more, or one per node]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
+    /// Other options for that keyspace, as for `keyspace alter`
+    #[arg(long, value_name = "NAME=VALUE|FILE", requires = "keyspace")]
+    options: Vec<OsString>,
+
     /// Most bytes per second to send to the cluster, such as 20MiB
     #[arg(long, value_name = "SIZE", value_parser = pace::rate)]
     rate: Option<u64>,
-    /// New versions and fences are above N, too; `now` takes N from the clock
+    /// New versions and fences are above N, too; `now` uses the clock
     #[arg(long, value_name = "N", value_parser = Above::parse)]
     above: Option<Above>,
     /// Groups that a stopped node did not have begin empty
@@ -95,9 +104,19 @@ struct Restored {
 }
 
 impl Restore {
-    pub(crate) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        if self.new_name.is_some() && self.keyspace.len() > 1 {
-            return Ok(console.misused("--as takes exactly one --keyspace"));
+    pub(crate) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
+        if self.keyspace.len() > 1 && (self.new_name.is_some() || !self.options.is_empty()) {
+            let flag = if self.new_name.is_some() {
+                "--as"
+            } else {
+                "--options"
+            };
+            return Ok(console.misused(&format!("{flag} takes exactly one --keyspace")));
         }
         let mut pace = Pace::new(console, self.rate);
         let all = plan::find(&self.from, &self.keyspace, &pace)?;
@@ -115,6 +134,8 @@ impl Restore {
         let mut known = Vec::new();
         for job in &jobs {
             job.demand_machine(&offers, &nodes)?;
+            let asked = &job.request.asked;
+            check_options(catalog, &asked.machine, &asked.options, &self.options)?;
             known.push(job.ask(&nodes.globals, Intent::Plan)?);
         }
         let is_foreign = |job: &&Job| job.found.cluster != nodes.map.cluster.to_string();
@@ -123,6 +144,7 @@ impl Restore {
             .zip(&known)
             .filter(|(_, it)| it.is_none())
             .map(|(job, _)| job);
+        demand_room(new.clone(), &nodes.map)?;
         if let Some(job) = new.find(is_foreign).filter(|_| self.above.is_none()) {
             console.warn(&above::warning(&job.found.cluster));
         }
@@ -132,6 +154,15 @@ impl Restore {
             let restored = job.run(known, &mut nodes, &mut pace)?;
             if jobs.len() > 1 && !restored.existed {
                 pace.note(&format!("keyspace {} serves", restored.name));
+            }
+            if !restored.existed && !self.options.is_empty() {
+                alter_restored(
+                    console,
+                    &nodes.globals,
+                    catalog,
+                    &restored.name,
+                    &self.options,
+                )?;
             }
             keyspaces.push(restored);
         }
@@ -416,6 +447,20 @@ impl Job {
                 .remedy("start the nodes that are down, or choose another number with --replicas"),
         }
     }
+}
+
+/// Refuses keyspaces that cannot fit, wherever their groups go.
+fn demand_room<'a>(jobs: impl Iterator<Item = &'a Job>, map: &Map) -> Result<(), Failure> {
+    let (usage, mut needs) = (Usage::of_map(map), Needs::default());
+    for job in jobs {
+        let replicas = Some(job.request.asked.replicas)
+            .filter(|it| *it > 0)
+            .unwrap_or(REPLICAS_DEFAULT);
+        for source in job.sources.iter().flatten() {
+            needs.add_group(&usage, map, source.saved.plain_bytes(), replicas.into());
+        }
+    }
+    needs.demand_room(&usage, map)
 }
 
 fn empty_warning(restored: &Restored) -> String {

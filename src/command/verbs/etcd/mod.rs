@@ -67,7 +67,7 @@ pub(super) fn open(
     tls: Option<&Arc<Store>>,
     globals: &Globals,
 ) -> Result<Door, Failure> {
-    let keyspace = options.keyspace();
+    let (keyspace, budget) = (options.keyspace(), options.admission.take_resources());
     if store::provide(globals, keyspace, !options.no_create)? {
         tracing::info!(keyspace, machine = store::MACHINE, "created the keyspace");
     }
@@ -77,6 +77,7 @@ pub(super) fn open(
         let mut settings = Settings::new(&endpoints.join(","), keyspace);
         settings.cluster = cluster.map(str::to_owned);
         settings.tls = tls.cloned();
+        settings.budget = budget;
         settings.advertise.clone_from(&options.advertise);
         settings.progress_interval = options
             .progress_interval

@@ -82,6 +82,10 @@ impl DoorOptions {
             ("--keyspace", self.keyspace.clone()),
             ("--advertise", advertise),
             ("--progress-interval", interval.map(|it| it.to_string())),
+            (
+                "--memory-budget",
+                self.admission.memory_budget.map(|it| it.to_string()),
+            ),
         ];
         let given = given.into_iter();
         let words = given.filter_map(|(flag, value)| Some(format!("{flag}={}", value?)));

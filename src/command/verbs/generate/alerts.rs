@@ -121,6 +121,9 @@ fn warnings(job: &str) -> Vec<Alert> {
         "DiskFilling", warning, 5, "{{ $labels.instance }} has less than 15 % of its disk left",
             "Commands are refused when the disks of a quorum are full. See `margay explain M212`.",
             format!("{} / {} < 0.15", of(&table::DISK_FREE), of(&table::DISK_SIZE));
+        "MemoryFilling", warning, 2, "{{ $labels.instance }} uses over 80 % of its memory",
+            "At 90 % it refuses to grow. See `margay explain M254`.",
+            format!("{} / {} > 0.8", of(&table::MEMORY_USED), of(&table::MEMORY_LIMIT));
         "KeyspaceFilling", warning, 5, "Keyspace {{ $labels.keyspace }} is above 85 % of its limit",
             "Its machine refuses to grow at the limit. `margay keyspace show {{ $labels.keyspace }}` shows it.",
             format!("max by (job, keyspace) ({}) > 0.85", of(&table::FULL));

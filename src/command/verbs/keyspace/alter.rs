@@ -1,12 +1,25 @@
-//! `margay keyspace alter`: gives the groups of a keyspace more or fewer replicas.
+//! `margay keyspace alter`: gives the groups of a keyspace other options, or more or fewer replicas.
 
+use super::altering::Altering;
 use crate::cluster::changes::{Errand, Pace};
+use crate::cluster::{keyspaces, read_map};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted};
 use clap::{ArgGroup, Args};
+use margay_engine::codes::{Exit, program};
+use margay_json::Catalog;
 use margay_wire::admin::{Cause, Order};
+use serde::Serialize;
+use std::ffi::OsString;
 
-/// Change the number of replicas of each group of a keyspace
+/// Change the limits of a keyspace, or the number of its replicas
 #[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+Options that are not named stay as they are. A limit below what is in use only refuses growth.
+
+Examples:
+  margay keyspace alter orders --options state_bytes_max=8GiB
+  margay keyspace alter orders --replicas 5"))]
+#[command(override_usage = program::short_commands("margay keyspace alter [OPTIONS] <NAME>"))]
 #[command(group(ArgGroup::new("counts").required(true).multiple(true)))]
 pub(super) struct Alter {
     /// Name of the keyspace
@@ -22,12 +35,34 @@ pub(super) struct Alter {
     #[arg(long, value_name = "N", group = "counts")]
     passive: Option<u16>,
 
+    /// Option of the machine, such as state_bytes_max=8GiB
+    #[arg(long, value_name = "NAME=VALUE|FILE", group = "counts")]
+    #[arg(conflicts_with_all = ["replicas", "passive", "no_wait"])]
+    options: Vec<OsString>,
+
     #[command(flatten)]
     pace: Pace,
 }
 
+/// A change of options, for programs.
+#[derive(Serialize)]
+struct Report {
+    keyspace: String,
+    dry_run: bool,
+    /// The groups that had other options.
+    changed_groups: usize,
+}
+
 impl Alter {
-    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
+        if !self.options.is_empty() {
+            return self.alter_options(console, globals, catalog);
+        }
         let voters = self.replicas.map(|it| counted(it.into(), "voter"));
         let passive = self.passive.map(|it| counted(it.into(), "passive replica"));
         let counts: Vec<String> = voters.into_iter().chain(passive).collect();
@@ -42,5 +77,37 @@ impl Alter {
             advice: None,
         };
         errand.carry_out(console, globals, self.pace)
+    }
+
+    fn alter_options(&self, console: &Console, globals: &Globals, catalog: &Catalog) -> Outcome {
+        let map = &read_map(globals)?;
+        let altering = Altering {
+            console,
+            globals,
+            catalog,
+            map,
+            keyspace: keyspaces::named(&map.keyspaces, &self.name)?,
+            typed: &self.options,
+        };
+        let dry_run = self.pace.dry_run;
+        let report = Report {
+            keyspace: self.name.clone(),
+            dry_run,
+            changed_groups: altering.run(dry_run)?,
+        };
+        console.result(&report, |it| match (it.changed_groups, dry_run) {
+            (0, _) => format!("keyspace {} has these options already", it.keyspace),
+            (count, true) => format!(
+                "{} of keyspace {} would get these options",
+                counted(count, "group"),
+                it.keyspace
+            ),
+            (count, false) => format!(
+                "keyspace {} has the new options, in {}",
+                it.keyspace,
+                counted(count, "group")
+            ),
+        });
+        Ok(Exit::Done)
     }
 }

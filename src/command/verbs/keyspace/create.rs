@@ -75,7 +75,7 @@ impl Create {
                 .because("the machine `kv` has one group, which counts the revisions of all keys")
                 .remedy("leave out --groups, or spread the keys with --machine map"));
         }
-        let options = options::read(catalog, &self.machine, &self.options)?;
+        let options = options::read(catalog, &self.machine, &[], &self.options)?;
         let map = read_map(globals)?;
         let offers = MachineOffers::ask(&map, &globals.addresses(), globals.timeout());
         let request = KeyspaceCreate {
@@ -116,6 +116,9 @@ impl Create {
             let map = read_map(globals).ok();
             let note = map.and_then(|map| super::cores::idle_note(&map, &keyspace.groups));
             note.iter().for_each(|it| console.note(it));
+        }
+        if !existed && let Ok(map) = read_map(globals) {
+            super::altering::note_room(console, &map, &keyspace, &request.options);
         }
         let report = CreateReport {
             existed,

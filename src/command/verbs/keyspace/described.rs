@@ -9,6 +9,7 @@ use std::path::Path;
 
 pub(super) fn of_pairs(
     description: &Description,
+    base: &[u8],
     typed: &[(&str, &str)],
 ) -> Result<Vec<u8>, Failure> {
     let value = |(name, text): &(&str, &str)| {
@@ -20,8 +21,16 @@ pub(super) fn of_pairs(
         };
         ((*name).to_owned(), value)
     };
-    let given = typed.iter().map(value).collect();
-    encode(description, given)
+    let base = (!base.is_empty())
+        .then(|| description.options_json(description.version(), base).ok())
+        .flatten();
+    let mut given = if let Some(Value::Object(fields)) = base {
+        fields
+    } else {
+        Map::new()
+    };
+    given.extend(typed.iter().map(value));
+    encode(description, given.into())
         .map_err(|it| refusal(description, Failure::new(Code::ValueRefused), &it))
 }
 
@@ -43,7 +52,7 @@ pub(super) fn of_file(
         (Some("bin"), _) | (_, None) => return Ok(None),
         (Some("toml"), Some(text)) => toml_of(text),
         (Some("json"), Some(text)) => margay_json::parse(text.as_bytes()),
-        // Options can never be changed, and the digit 5 is also the encoding of 53.
+        // The digit 5 is also the encoding of 53.
         (_, Some(text)) if text.trim().parse::<f64>().is_ok() => {
             return Err(with_options(description, malformed())
                 .with("reason", "it has a number, but not the name of an option")

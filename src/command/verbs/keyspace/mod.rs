@@ -1,6 +1,7 @@
 //! `margay keyspace`: keyspaces, which are named sets of groups.
 
 mod alter;
+mod altering;
 mod cores;
 mod create;
 mod delete;
@@ -13,6 +14,8 @@ mod show;
 use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 use margay_json::Catalog;
+
+pub(super) use altering::{alter_restored, check_options};
 
 /// Create, list, show, alter and delete keyspaces, where programs keep their data
 #[derive(Args, Debug)]
@@ -41,7 +44,7 @@ impl Keyspace {
             Verb::Create(create) => create.execute(console, globals, catalog),
             Verb::List(list) => list.execute(console, globals),
             Verb::Show(show) => show.execute(console, globals, catalog),
-            Verb::Alter(alter) => alter.execute(console, globals),
+            Verb::Alter(alter) => alter.execute(console, globals, catalog),
             Verb::Delete(delete) => delete.execute(console, globals),
         }
     }

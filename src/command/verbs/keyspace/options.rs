@@ -28,20 +28,21 @@ impl Encoded {
             return Ok(());
         };
         let reason = format!(
-            "this binary writes the options of version {own}, but the keyspace would begin with {version}"
+            "this binary writes the options of version {own}, but the keyspace would begin with, or has, {version}"
         );
         Err(refused::because(reason)
             .remedy("use the binary of that version, or first: margay upgrade finalize"))
     }
 }
 
-/// Encodes the options that the user typed.
+/// Encodes the options that the user typed. Those that no `NAME=VALUE` names stay as in `base`, or get their defaults.
 ///
 /// # Errors
 /// The option or value that does not exist, with the valid ones. Or that the file cannot be read.
 pub(super) fn read(
     catalog: &Catalog,
     machine: &str,
+    base: &[u8],
     typed: &[OsString],
 ) -> Result<Encoded, Failure> {
     let named: Option<Vec<(&str, &str)>> = typed.iter().map(|it| name_and_value(it)).collect();
@@ -49,14 +50,12 @@ pub(super) fn read(
         ([], _) => Ok(Encoded::default()),
         // The name of a file may look like an option with its value.
         ([file], Some(_)) if Path::new(file).is_file() => of_file(catalog, machine, file),
-        (_, Some(named)) => of_pairs(catalog, machine, &named).map_err(|failure| {
-            match named
-                .iter()
-                .any(|(_, value)| value.contains(',') && value.contains('='))
-            {
-                true => failure.remedy("repeat --options for each option"),
-                false => failure,
-            }
+        (_, Some(named)) => of_pairs(catalog, machine, base, &named).map_err(|failure| match named
+            .iter()
+            .any(|(_, value)| value.contains(',') && value.contains('='))
+        {
+            true => failure.remedy("repeat --options for each option"),
+            false => failure,
         }),
         ([file], None) => of_file(catalog, machine, file),
         (_, None) => Err(Failure::new(Code::ValueRefused)
@@ -108,17 +107,22 @@ fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<Encoded, Fa
     })
 }
 
-fn of_pairs(catalog: &Catalog, machine: &str, typed: &[(&str, &str)]) -> Result<Encoded, Failure> {
+fn of_pairs(
+    catalog: &Catalog,
+    machine: &str,
+    base: &[u8],
+    typed: &[(&str, &str)],
+) -> Result<Encoded, Failure> {
     for (at, (name, _)) in typed.iter().enumerate() {
         if typed[..at].iter().any(|(before, _)| before == name) {
             return Err(refused(name, "it is given twice".to_owned()));
         }
     }
     let is_own = catalog.is_own(machine);
-    let ready = named_options(machine, &[]).filter(|_| !is_own);
+    let ready = named_options(machine, base).filter(|_| !is_own);
     let (bytes, version) = match (ready, catalog.get(machine)) {
         (Some(options), _) => (of_ready(machine, options, typed)?, None),
-        (None, Some(it)) => (described::of_pairs(&it, typed)?, Some(it.version())),
+        (None, Some(it)) => (described::of_pairs(&it, base, typed)?, Some(it.version())),
         (None, None) => {
             let reason = format!("this binary has no description of the machine `{machine}`");
             return Err(refused(typed[0].0, reason)
@@ -193,13 +197,23 @@ pub(super) fn shown(option: &NamedOption) -> String {
     }
 }
 
+/// The most memory that one group of a ready machine may use with these options.
+pub(super) fn limit_bytes(machine: &str, bytes: &[u8]) -> Option<u64> {
+    let is_limit =
+        |it: &NamedOption| matches!(it.name, "state_bytes_max" | "bytes_max" | "queue_bytes_max");
+    named_options(machine, bytes)?
+        .into_iter()
+        .find(is_limit)
+        .map(|it| it.value)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn read(machine: &str, typed: &[&str]) -> Result<Vec<u8>, String> {
         let typed: Vec<OsString> = typed.iter().map(Into::into).collect();
-        let encoded = super::read(&Catalog::default(), machine, &typed);
+        let encoded = super::read(&Catalog::default(), machine, &[], &typed);
         encoded.map(|it| it.bytes).map_err(|it| it.to_string())
     }
 

@@ -1,11 +1,12 @@
 //! `margay keyspace show`: one keyspace with its options, its groups, and the keys that each group has.
 //!
-//! The options are those with which the keyspace was created, including defaults. Those of described machines are
-//! shown by name. For other machines, only their own codec can read them.
+//! The options are those in force in its first group, or those of its creation if that does not answer. Those of
+//! described machines are shown by name. Of others, only their own codec can read them.
 
 use super::described;
 use super::options::shown;
 use crate::cluster::{GroupOverview, Named, Survey, keyspaces, leader_cell, operator_failure};
+use crate::cluster::{NodeUsage, UNTOLD, Usage, ask_leader, size_text};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, table};
 use clap::Args;
 use margay_client::Options;
@@ -17,6 +18,7 @@ use margay_json::Catalog;
 use margay_resources::options::named_options;
 use margay_types::GroupId;
 use margay_wire::Refusal;
+use margay_wire::admin::OptionsRequest;
 use margay_wire::admin::{Keyspace, KeyspaceDetails, KeyspaceDetailsRequest, SLOT_COUNT, Slots};
 use serde::Serialize;
 use serde_json::Value;
@@ -42,6 +44,8 @@ struct Report {
     /// Whether its keys are spread over its groups.
     spread: bool,
     groups: Vec<ReportGroup>,
+    /// What the nodes use that have its replicas.
+    usage: Vec<NodeUsage>,
 }
 
 /// A group of the keyspace.
@@ -56,6 +60,12 @@ struct ReportGroup {
     leader_address: Option<String>,
     /// The nodes that have its replicas.
     replicas: Vec<u16>,
+    /// The size of its state; null if no node tells it.
+    state_bytes: Option<u64>,
+    /// How much of its limit that is.
+    full_percent: Option<u16>,
+    /// Whether it has other options than the first group, as after an `alter` that was interrupted.
+    has_other_options: bool,
 }
 
 /// A range of slots, including both ends.
@@ -78,14 +88,20 @@ impl Show {
         let list = keyspace_list(&endpoints, left()).map_err(failed)?;
         let keyspace = keyspaces::named(&list.keyspaces, &self.name)?;
         let details = self.details(&endpoints, deadline).map_err(failed)?;
-        let options = details.as_ref().map(|details| details.options.as_slice());
+        let survey = Survey::of(&endpoints, deadline)?;
+        let in_force = in_force(globals, &survey, keyspace, deadline.share(4));
+        let options = in_force
+            .as_deref()
+            .or(details.as_ref().map(|details| details.options.as_slice()));
         let names = || self.machine_names(&endpoints, deadline.share(4));
         let named = options.and_then(|options| by_name(catalog, keyspace, options, names));
         let (named, lines) = named.unzip();
         let slots = slot_map(&endpoints, left()).map_err(failed)?;
         let slots = slots.slots_of(&self.name);
-        let survey = Survey::of(&endpoints, deadline)?;
-        let groups = report_groups(&keyspace.groups, slots.as_ref(), &survey);
+        let usage = survey.usage();
+        let groups = report_groups(&keyspace.groups, slots.as_ref(), &survey, &usage);
+        let mut usage = usage.nodes();
+        usage.retain(|node| groups.iter().any(|it| it.replicas.contains(&node.node())));
         let report = Report {
             name: keyspace.name.clone(),
             machine: keyspace.machine.clone(),
@@ -97,6 +113,7 @@ impl Show {
             }),
             spread: groups.iter().filter(|group| group.slot_count > 0).count() > 1,
             groups,
+            usage,
         };
         console.result(&report, |report| text(report, lines));
         Ok(Exit::Done)
@@ -121,6 +138,28 @@ impl Show {
             told => told,
         }
     }
+}
+
+/// The options that the leader of the first group has, if it has a leader and is not too old to tell.
+fn in_force(
+    globals: &Globals,
+    survey: &Survey,
+    keyspace: &Keyspace,
+    deadline: Deadline,
+) -> Option<Vec<u8>> {
+    let first = *keyspace.groups.first()?;
+    GroupOverview::all(survey)
+        .iter()
+        .find(|it| it.group == first)?
+        .leader?;
+    let answer = ask_leader(
+        globals,
+        &survey.map,
+        first,
+        &OptionsRequest::new(first, None),
+        deadline,
+    );
+    answer.ok()?.ok().map(|it| it.bytes)
 }
 
 /// The options for programs and for people, if this binary can read them.
@@ -149,7 +188,16 @@ fn by_name(
     Some((options, lines))
 }
 
-fn report_groups(groups: &[GroupId], slots: Option<&Slots>, survey: &Survey) -> Vec<ReportGroup> {
+fn report_groups(
+    groups: &[GroupId],
+    slots: Option<&Slots>,
+    survey: &Survey,
+    usage: &Usage,
+) -> Vec<ReportGroup> {
+    let first_hash = groups
+        .first()
+        .and_then(|it| usage.group(*it))
+        .map(|it| it.options_hash);
     let seen = GroupOverview::all(survey);
     let of = |group: &GroupId| {
         let ranges = slots.into_iter().flat_map(Slots::ranges);
@@ -165,7 +213,13 @@ fn report_groups(groups: &[GroupId], slots: Option<&Slots>, survey: &Survey) -> 
         let overview = seen.iter().find(|known| known.group == *group);
         let leader = overview.and_then(|known| known.leader);
         let members = overview.into_iter().flat_map(|known| &known.members);
+        let used = usage.group(*group);
         ReportGroup {
+            state_bytes: used.map(|it| it.state_bytes),
+            full_percent: used.and_then(|it| it.percent),
+            has_other_options: used
+                .zip(first_hash)
+                .is_some_and(|(it, first)| it.options_hash != first),
             group: group.number(),
             slot_count: count.sum(),
             slot_ranges: own,
@@ -200,12 +254,28 @@ fn text(report: &Report, options: Option<Vec<String>>) -> String {
             group.state.to_owned(),
             leader_cell(group.leader, group.leader_address.as_deref()),
             nodes.join(" "),
+            group
+                .state_bytes
+                .map_or(UNTOLD.to_owned(), |it| size_text(it, group.full_percent)),
         ]
     });
     lines.push(table(
-        &["GROUP", "KEYS", "STATE", "LEADER", "REPLICAS ON"],
+        &["GROUP", "KEYS", "STATE", "LEADER", "REPLICAS ON", "SIZE"],
         rows,
     ));
+    lines.extend(report.usage.iter().map(NodeUsage::line));
+    let others: Vec<String> = report
+        .groups
+        .iter()
+        .filter(|it| it.has_other_options)
+        .map(|it| it.group.to_string())
+        .collect();
+    if !others.is_empty() {
+        lines.push(format!(
+            "other options are in force in group {}: repeat `margay keyspace alter`",
+            others.join(" ")
+        ));
+    }
     lines.join("\n")
 }
 

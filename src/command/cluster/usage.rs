@@ -1,0 +1,197 @@
+//! The memory and the disk of each node, and how full each keyspace is.
+
+use super::parallel::at_once;
+
+use crate::terminal::rough_size;
+use margay_client::operator::{Deadline, ask};
+use margay_engine::limits::MEMORY_FULL_PERCENT;
+use margay_engine::limits::MemoryUse;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{GroupUsage, Keyspace, Map, UsageReport, UsageRequest};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The time for the nodes to answer. No verb fails for one that does not.
+const ASKING_TIME: Duration = Duration::from_secs(1);
+/// Most keyspaces that `status` names.
+const KEYSPACES_NAMED_MAX: usize = 5;
+
+/// What the nodes that have answered use. Those of an older version do not tell.
+#[derive(Debug, Default)]
+pub(crate) struct Usage {
+    nodes: BTreeMap<NodeId, UsageReport>,
+    /// Of the largest replica of each group.
+    groups: BTreeMap<GroupId, GroupUsage>,
+}
+
+/// What a node uses, for programs.
+#[derive(Debug, Serialize)]
+pub(crate) struct NodeUsage {
+    node: u16,
+    memory_used_bytes: Option<u64>,
+    memory_limit_bytes: Option<u64>,
+    log_bytes: u64,
+    /// How much more its logs take before they refuse commands.
+    disk_room_bytes: Option<u64>,
+}
+
+/// How full a keyspace is, for programs.
+#[derive(Debug, Serialize)]
+pub(crate) struct KeyspaceUsage {
+    name: String,
+    /// Of one replica of each group.
+    state_bytes: u64,
+    /// How much of its limit the fullest group uses.
+    full_percent: Option<u16>,
+}
+
+/// How much more state a node can take before it is full.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Room {
+    pub(super) memory_bytes: u64,
+    pub(super) disk_bytes: u64,
+}
+
+impl Usage {
+    /// Asks the nodes of a map.
+    pub(crate) fn of_map(map: &Map) -> Self {
+        Self::ask(
+            &map.nodes
+                .iter()
+                .map(|it| (it.node, it.address.as_str()))
+                .collect::<Vec<_>>(),
+        )
+    }
+
+    pub(super) fn ask(nodes: &[(NodeId, &str)]) -> Self {
+        let answers = at_once(nodes, |(node, address)| {
+            Some((
+                *node,
+                ask(address, &UsageRequest, Deadline::after(ASKING_TIME)).ok()?,
+            ))
+        });
+        Self::new(answers.into_iter().flatten().collect())
+    }
+
+    pub(super) fn new(nodes: BTreeMap<NodeId, UsageReport>) -> Self {
+        let mut groups: BTreeMap<GroupId, GroupUsage> = BTreeMap::new();
+        for replica in nodes.values().flat_map(|it| &it.groups) {
+            let largest = groups.entry(replica.group).or_insert(*replica);
+            if replica.state_bytes > largest.state_bytes {
+                *largest = *replica;
+            }
+        }
+        Self { nodes, groups }
+    }
+
+    pub(crate) fn group(&self, group: GroupId) -> Option<&GroupUsage> {
+        self.groups.get(&group)
+    }
+
+    /// Does this node have the state of the group in its memory?
+    pub(super) fn has(&self, node: NodeId, group: GroupId) -> bool {
+        self.nodes
+            .get(&node)
+            .is_some_and(|it| it.groups.iter().any(|it| it.group == group))
+    }
+
+    /// What a node does not tell has no limit.
+    pub(super) fn room(&self, node: NodeId) -> Room {
+        let report = self.nodes.get(&node);
+        let memory = report
+            .and_then(|it| it.memory_bytes)
+            .map(|(used, limit)| MemoryUse::new(used, limit));
+        Room {
+            memory_bytes: memory.map_or(u64::MAX, |it| it.room_bytes(MEMORY_FULL_PERCENT)),
+            disk_bytes: report.and_then(|it| it.disk_room_bytes).unwrap_or(u64::MAX),
+        }
+    }
+
+    pub(crate) fn nodes(&self) -> Vec<NodeUsage> {
+        let node = |(node, it): (&NodeId, &UsageReport)| NodeUsage {
+            node: node.number(),
+            memory_used_bytes: it.memory_bytes.map(|(used, _)| used),
+            memory_limit_bytes: it.memory_bytes.map(|(_, limit)| limit),
+            log_bytes: it.log_bytes,
+            disk_room_bytes: it.disk_room_bytes,
+        };
+        self.nodes.iter().map(node).collect()
+    }
+
+    /// `None` if no node has the state of any of its groups.
+    pub(crate) fn keyspace(&self, keyspace: &Keyspace) -> Option<KeyspaceUsage> {
+        let groups = || keyspace.groups.iter().filter_map(|it| self.group(*it));
+        groups().next().map(|_| KeyspaceUsage {
+            name: keyspace.name.clone(),
+            state_bytes: groups().map(|it| it.state_bytes).sum(),
+            full_percent: groups().filter_map(|it| it.percent).max(),
+        })
+    }
+
+    pub(crate) fn keyspaces(&self, map: &Map) -> Vec<KeyspaceUsage> {
+        map.keyspaces
+            .iter()
+            .filter_map(|it| self.keyspace(it))
+            .collect()
+    }
+}
+
+impl NodeUsage {
+    pub(crate) const fn node(&self) -> u16 {
+        self.node
+    }
+
+    /// `node 1   memory 470 MiB of 512 MiB (91 %)   log 1.2 GiB, room for 30 GiB more`.
+    pub(crate) fn line(&self) -> String {
+        let memory = self
+            .memory_used_bytes
+            .zip(self.memory_limit_bytes)
+            .map(|(used, limit)| {
+                format!(
+                    "   memory {} of {} ({} %)",
+                    rough_size(used),
+                    rough_size(limit),
+                    used * 100 / limit.max(1)
+                )
+            });
+        let room = self
+            .disk_room_bytes
+            .map(|it| format!(", room for {} more", rough_size(it)));
+        format!(
+            "node {}{}   log {}{}",
+            self.node,
+            memory.unwrap_or_default(),
+            rough_size(self.log_bytes),
+            room.unwrap_or_default()
+        )
+    }
+}
+
+impl KeyspaceUsage {
+    /// A line for each of the largest keyspaces, and for those that are over half full.
+    pub(crate) fn lines(all: &[Self]) -> Vec<String> {
+        let mut filled: Vec<&Self> = all.iter().filter(|it| it.state_bytes > 0).collect();
+        filled.sort_by_key(|it| std::cmp::Reverse((it.full_percent > Some(50), it.state_bytes)));
+        let line = |it: &&Self| {
+            format!(
+                "keyspace {}   {}",
+                it.name,
+                size_text(it.state_bytes, it.full_percent)
+            )
+        };
+        let mut lines: Vec<String> = filled.iter().take(KEYSPACES_NAMED_MAX).map(line).collect();
+        if let more @ 1.. = filled.len() - lines.len() {
+            lines.push(format!("and {more} more: margay keyspace show NAME"));
+        }
+        lines
+    }
+}
+
+/// `62 MiB, 97 % of its limit`.
+pub(crate) fn size_text(state_bytes: u64, percent: Option<u16>) -> String {
+    rough_size(state_bytes)
+        + &percent
+            .map(|it| format!(", {it} % of its limit"))
+            .unwrap_or_default()
+}

@@ -1,0 +1,227 @@
+//! Nodes under a cap on their memory, and limits that an operator changes.
+
+use crate::harness::{Cluster, PATIENCE, eventually, take_turn_alone, text};
+use margay_client::Options;
+use margay_client::blocking::Client;
+use margay_client::typed::Session;
+use margay_resources::map::{Delete, Map, Put};
+use serde_json::Value;
+use std::time::Duration;
+
+/// Restarts all nodes, so that the kernel refuses them more than this much memory.
+pub(crate) fn cap(cluster: &mut Cluster, mebibytes: u64) {
+    for node in &mut cluster.nodes {
+        node.kill();
+        node.start_through(vec![
+            "prlimit".to_owned(),
+            format!("--data={}", mebibytes << 20),
+        ]);
+        node.start();
+    }
+}
+
+fn formed(nodes: usize) -> Cluster {
+    let cluster = Cluster::blank(nodes);
+    cluster.succeeds(&[
+        "bootstrap",
+        "--name",
+        "prod",
+        "--nodes",
+        &cluster.endpoints().join(","),
+    ]);
+    cluster
+}
+
+fn refusal(cluster: &Cluster, arguments: &[&str]) -> String {
+    let output = cluster.operator_within(arguments, "3s");
+    assert!(!output.status.success(), "{arguments:?}");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+fn json(cluster: &Cluster, arguments: &[&str]) -> Value {
+    serde_json::from_str(&cluster.succeeds(&[arguments, &["-o", "json"]].concat())).unwrap()
+}
+
+struct Filler {
+    client: Client,
+    session: Session<Map>,
+}
+
+impl Filler {
+    fn open(cluster: &Cluster, keyspace: &str) -> Self {
+        let options = Options {
+            session_timeout_ms: 300_000,
+            ..Options::default()
+        };
+        let mut client = Client::connect(&cluster.endpoints(), options, PATIENCE).unwrap();
+        let session = Session::open(&mut client, keyspace).unwrap();
+        Self { client, session }
+    }
+
+    fn put(&mut self, key: u32, time: Duration) -> bool {
+        let put = Put {
+            key: &key.to_be_bytes(),
+            value: &[7; 500_000],
+        };
+        let mut call = self.session.submit(&mut self.client, &put).unwrap();
+        call.wait(time).into_result().is_ok_and(|it| it.is_ok())
+    }
+
+    /// Returns the number of keys, when `health` says that the memory is full.
+    fn fill(&mut self, cluster: &Cluster) -> u32 {
+        let is_full =
+            || String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).contains("M255");
+        (0..1_000)
+            .find(|key| !self.put(*key, Duration::from_secs(3)) && is_full())
+            .expect("the cap holds no 500 MB")
+    }
+
+    fn delete(&mut self, key: u32) {
+        let delete = Delete {
+            key: &key.to_be_bytes(),
+        };
+        self.session
+            .submit(&mut self.client, &delete)
+            .unwrap()
+            .wait(PATIENCE)
+            .into_result()
+            .unwrap();
+    }
+}
+
+#[test]
+fn full_nodes_refuse_live_and_go_on_after_deletions() {
+    take_turn_alone();
+    let mut cluster = formed(3);
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    cap(&mut cluster, 280);
+    let mut filler = Filler::open(&cluster, "kv");
+    let count = filler.fill(&cluster);
+    let said = refusal(&cluster, &["kv", "put", "kv", "a", "b"]);
+    assert!(
+        said.contains("node ") && said.contains("MiB of memory"),
+        "{said}"
+    );
+    let shown = json(&cluster, &["keyspace", "show", "kv"]);
+    assert!(
+        shown["groups"][0]["state_bytes"].as_u64().unwrap() >= u64::from(count / 2) * 500_000,
+        "{shown}"
+    );
+    assert!(
+        shown["usage"][0]["memory_limit_bytes"].as_u64().unwrap() < 280 << 20,
+        "{shown}"
+    );
+
+    // The session that was refused does it.
+    (0..count / 2).for_each(|key| filler.delete(key));
+    assert!(filler.put(0, PATIENCE));
+    assert!(cluster.nodes.iter().all(|it| it.is_running()));
+    cluster.finish();
+}
+
+#[test]
+fn a_node_whose_state_does_not_fit_refuses_a_restore_starts_and_deletes() {
+    take_turn_alone();
+    let mut cluster = formed(1);
+    for name in ["large", "small"] {
+        cluster.succeeds(&["keyspace", "create", name, "--machine", "map"]);
+    }
+    cap(&mut cluster, 420);
+    let mut filler = Filler::open(&cluster, "large");
+    (0..260).for_each(|key| assert!(filler.put(key, PATIENCE), "{key}"));
+    let backup = cluster.directory().join("backup");
+    cluster.succeeds(&["backup", "create", "--to", text(&backup)]);
+    let said = refusal(
+        &cluster,
+        &[
+            "restore",
+            "--from",
+            text(&backup),
+            "--keyspace",
+            "large",
+            "--as",
+            "trial",
+        ],
+    );
+    assert!(
+        said.contains("M373") && said.contains("more of memory"),
+        "{said}"
+    );
+
+    cap(&mut cluster, 210);
+    cluster.succeeds(&["kv", "put", "small", "a", "b"]);
+    let said = refusal(&cluster, &["health"]);
+    assert!(
+        said.contains("M256") && said.contains("keyspace large"),
+        "{said}"
+    );
+    cluster.succeeds(&["keyspace", "delete", "large", "--yes"]);
+    cluster.succeeds(&["health", "--wait"]);
+}
+
+#[test]
+fn a_limit_is_raised_and_outlives_a_restart_and_a_backup() {
+    let mut cluster = formed(3);
+    let create = [
+        "keyspace",
+        "create",
+        "kv",
+        "--machine",
+        "map",
+        "--groups",
+        "2",
+    ];
+    cluster.succeeds(&[&create[..], &["--options", "state_bytes_max=1MiB"]].concat());
+    let mut filler = Filler::open(&cluster, "kv");
+    let taken = |filler: &mut Filler| (0..).take_while(|key| filler.put(*key, PATIENCE)).count();
+    assert_eq!(taken(&mut filler), 2);
+    assert!(
+        refusal(
+            &cluster,
+            &["keyspace", "alter", "kv", "--options", "bytes=1"]
+        )
+        .contains("state_bytes_max")
+    );
+    for _ in 0..2 {
+        cluster.succeeds(&[
+            "keyspace",
+            "alter",
+            "kv",
+            "--options",
+            "state_bytes_max=2MiB",
+        ]);
+    }
+    for node in &mut cluster.nodes {
+        node.kill();
+        node.start();
+    }
+    assert_eq!(taken(&mut filler), 4);
+
+    let backup = cluster.directory().join("backup");
+    cluster.succeeds(&["backup", "create", "--to", text(&backup)]);
+    let restore = [
+        "restore",
+        "--from",
+        text(&backup),
+        "--keyspace",
+        "kv",
+        "--as",
+    ];
+    cluster.succeeds(&[&restore[..], &["same"]].concat());
+    cluster.succeeds(
+        &[
+            &restore[..],
+            &["larger", "--options", "state_bytes_max=3MiB"],
+        ]
+        .concat(),
+    );
+    for (name, mebibytes) in [("kv", 2), ("same", 2), ("larger", 3)] {
+        eventually("the options are shown", || {
+            let shown = json(&cluster, &["keyspace", "show", name]);
+            let is_so = shown["options"]["state_bytes_max"] == mebibytes << 20
+                && shown["groups"][1]["has_other_options"] == false;
+            is_so.then_some(()).ok_or(shown)
+        });
+    }
+    assert_eq!(taken(&mut Filler::open(&cluster, "larger")), 6);
+}

@@ -132,3 +132,17 @@ fn backups_are_of_one_moment_under_all_faults() {
     let reports = demand_kept(&[Trial::Holds], 3_000, 1..=10);
     assert!(reports.iter().map(|it| it.moments).sum::<u64>() >= 10);
 }
+
+/// Whatever a node refuses, puts off or drops, all replicas come to the same state.
+#[test]
+fn nodes_are_short_of_memory_under_all_faults() {
+    let reports = demand_kept(&[Trial::ShortMemory], 4_000, 1..=8);
+    assert!(reports.iter().any(|it| it.unloads > 0));
+}
+
+/// Each put is judged by the limit at its own index.
+#[test]
+fn options_change_under_all_faults() {
+    let reports = demand_kept(&[Trial::Options], 2_000, 1..=8);
+    assert!(reports.iter().map(|it| it.alterations).sum::<u64>() >= 10);
+}

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import resource
 import shutil
 import signal
 import subprocess
@@ -19,6 +20,8 @@ Json = dict[str, Any]
 # The exit codes of a verb that has no bug. See "Errors and exit codes" in the manual.
 VERB_EXITS = (0, 2, 3, 4, 5, 6, 10)
 NODE_IS_GONE = 20
+# The kernel refuses each node more memory than this.
+CAP_BYTES = 448 << 20
 
 
 @dataclass(eq=False)
@@ -126,6 +129,7 @@ class Hosts:
         words = ["run", "--data", str(node.data), "--profile", "laptop", "--cores", f"anywhere:{node.shards}"]
         words += [word for setting in settings for word in ("--set", setting)]
         node.process = self.children.start(node.binary, words, node.log)
+        resource.prlimit(node.process.pid, resource.RLIMIT_DATA, (CAP_BYTES, CAP_BYTES))
         if cut_from:
             # It must not get a word through before the cut is there.
             node.send(signal.SIGSTOP)

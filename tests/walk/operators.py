@@ -6,13 +6,14 @@ import threading
 from collections.abc import Iterator
 
 from hosts import Json
-from ledger import WRITTEN
+from ledger import MAP, WRITTEN
 from stage import KEYSPACES, Stage
 from weather import Weather
 
 NODES_MAX = 6
 VERBS = (
     "join leave drain undrain move move transfer rebalance alter alter cancel zone scratch config backup restore"
+    " limit"
 ).split()
 WEATHERS = [[], ["flips"], ["flips"], ["pauses"], ["starvation"], ["flips", "pauses"]]
 
@@ -72,6 +73,8 @@ class Operator:
                 passive = draw.randint(0, max(0, min(2, len(members) - replicas)))
                 name = draw.choice(list(KEYSPACES))
                 verb("keyspace", "alter", name, "--replicas", replicas, "--passive", passive, *pace)
+            case "limit":
+                verb("keyspace", "alter", MAP, "--options", f"state_bytes_max={draw.randint(100, 999)}MiB")
             case "cancel":
                 for change in self._list("change", "changes")[:1]:
                     verb("change", "cancel", change["change"])

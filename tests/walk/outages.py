@@ -47,6 +47,22 @@ def outage(stage: Stage, how: str) -> None:
             hosts.start(node)
 
 
+def hog(stage: Stage) -> None:
+    """One keyspace fills the memory of the nodes, some of which restart. Then it is deleted."""
+    hosts, value, refusals = stage.hosts, "x" * 900_000, 0
+    hosts.demand("keyspace", "create", "hog", "--machine", "map")
+    # A backup of the hog would take most of the round.
+    with operators(stage, but=("backup", "restore")):
+        for key in attempts(lambda: "the memory does not fill", pause=0, patience=200):
+            status, _ = stage.clients.gateway.post("/v1/hog/commands/Put", {"key": str(key), "value": value})
+            refusals += status != 200
+            if status != 200 and (refusals > 10 or "M255" in hosts.verb("health", is_quiet=True).out):
+                break
+        outage(stage, "kill")
+        stage.nap(1, 4)
+    hosts.delete_keyspace("hog")
+
+
 def storm(stage: Stage) -> None:
     """Bits flip and nodes stall, while backups are taken."""
     with operators(stage, ["flips", stage.draw.choice(["pauses", "starvation"])]):

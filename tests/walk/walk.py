@@ -19,7 +19,7 @@ from deaths import lose_majority, lose_one
 from hosts import Hosts
 from ledger import Excuses
 from mending import heal_and_check
-from outages import outages, reboot, renumber, storm, upgrade
+from outages import hog, outages, reboot, renumber, storm, upgrade
 from stage import Stage
 from verdict import Journal, Wrong
 
@@ -29,6 +29,7 @@ Scene = Callable[[Stage], None]
 SCENES: dict[Scene, int] = {
     outages: 4,
     storm: 3,
+    hog: 2,
     reboot: 2,
     renumber: 1,
     lose_one: 2,

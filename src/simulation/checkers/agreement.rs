@@ -61,6 +61,23 @@ impl Agreed {
         }
     }
 
+    /// Checks the terms of the entries that a replica has committed behind `before`.
+    fn note_committed(&mut self, view: &ReplicaView<'_>, before: Index) -> Result<(), String> {
+        let mut index = before.max(view.replica.log_floor().index).next();
+        while index <= view.replica.commit_index() {
+            if let Some(term) = view.replica.term_at(index) {
+                let known = *self.committed.entry(index).or_insert(term);
+                if known != term {
+                    return Err(format!(
+                        "index {index} is committed with term {term}; term {known} was committed there before"
+                    ));
+                }
+            }
+            index = index.next();
+        }
+        Ok(())
+    }
+
     fn note_chain(&mut self, host: &Host) -> Result<(), String> {
         let (applied, chain) = (host.applied_index(), host.chain());
         match *self.chains.entry(applied).or_insert(chain) == chain {
@@ -148,6 +165,8 @@ pub struct Agreement {
     pub charts: BTreeMap<GroupId, Chart>,
     /// Ends of sessions that were seen for the first time since this list was last taken.
     pub ends: Vec<End>,
+    /// The replicas that have dropped their state for lack of memory.
+    pub unloaded: BTreeSet<(Place, GroupId)>,
     seen: BTreeMap<(Place, GroupId), Seen>,
     flipped: BTreeSet<Place>,
 }
@@ -220,8 +239,9 @@ impl Agreement {
                 && view.host.next_to_reinstate().is_some()
                 && self.flipped.contains(&place)
         };
-        let is_excused =
-            |it: &&Stopped| may_stop || is_unheard(it) || is_unborn(it) || is_damaged(it);
+        let is_excused = |it: &&Stopped| {
+            may_stop || is_unheard(it) || is_unborn(it) || is_damaged(it) || it.lacks_memory()
+        };
         let stopped = view.stopped.filter(|it| !is_excused(it));
         if let Some(stopped) = stopped.filter(|it| !may_stop_with(it)) {
             return Err(format!(
@@ -286,7 +306,18 @@ impl Agreement {
             *seen = Seen::of(number);
         }
         let agreed = self.groups.entry(view.group).or_default();
-        let (commit, applied) = (view.replica.commit_index(), view.host.applied_index());
+        // A state that was dropped for lack of memory begins again at its checkpoint.
+        let is_unloaded = view.stopped.is_some_and(Stopped::lacks_memory);
+        if is_unloaded {
+            seen.applied = Index::ZERO;
+            self.unloaded.insert((place, view.group));
+        }
+        let commit = view.replica.commit_index();
+        let applied = if is_unloaded {
+            Index::ZERO
+        } else {
+            view.host.applied_index()
+        };
         let position = view.replica.last_position();
         let last = (position.term, position.index);
         if commit < seen.commit || applied < seen.applied {
@@ -314,22 +345,11 @@ impl Agreement {
                 note_entries(agreed, ends, shard, view.group, first, last.1)?;
             }
         }
-        let mut index = seen.commit.max(view.replica.log_floor().index).next();
-        while index <= commit {
-            if let Some(term) = view.replica.term_at(index) {
-                let known = *agreed.committed.entry(index).or_insert(term);
-                if known != term {
-                    return Err(format!(
-                        "index {index} is committed with term {term}; term {known} was committed there before"
-                    ));
-                }
-            }
-            index = index.next();
-        }
+        agreed.note_committed(view, seen.commit)?;
         let chart = self.charts.get(&view.group);
-        if chart.is_some_and(|chart| chart.is_at(Mistake::Differs, place)) {
+        if !is_unloaded && chart.is_some_and(|chart| chart.is_at(Mistake::Differs, place)) {
             agreed.mistaken_chains.insert(applied, view.host.chain());
-        } else {
+        } else if !is_unloaded {
             agreed.note_chain(view.host)?;
         }
         let is_known = seen.compared == Some(applied) && view.host.next_to_reinstate().is_none();

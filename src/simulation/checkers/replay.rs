@@ -17,7 +17,9 @@ use crate::users::workload::{MachineKind, bench_output};
 use margay_machine::{CommandView, Settings};
 use margay_raft::EntryKind;
 use margay_resources::bench;
-use margay_resources::map::{CompareAndSet, Compared, Delete, Found, Full, Put, Written};
+use margay_resources::map::{
+    CompareAndSet, Compared, Delete, ENTRY_OVERHEAD_BYTES, Found, Full, Limits, Put, Written,
+};
 use margay_types::{Index, LogTime, Rules, SequenceNumber, SessionId, Term};
 use std::collections::BTreeMap;
 
@@ -52,6 +54,8 @@ struct Model {
     elected: LogTime,
     total: u64,
     keys: BTreeMap<Vec<u8>, (u64, Vec<u8>)>,
+    /// Those of a map.
+    limits: Limits,
     /// It is judged only for the machine `herald`.
     events: EventModel,
     /// `None` unless the machine keeps entries.
@@ -80,6 +84,7 @@ pub fn replay(kind: MachineKind, agreed: &Agreed, history: &GroupHistory) -> Res
         elected: LogTime::ZERO,
         total: 0,
         keys: BTreeMap::new(),
+        limits: Limits::default(),
         events: EventModel::default(),
         keeper: kind.keeper().map(KeeperModel::new),
     };
@@ -249,7 +254,10 @@ impl Model {
                 Ok(None)
             }
             EntryKind::Settings => {
-                self.rules = Settings::decode(payload).map_or(self.rules, |it| it.rules);
+                if let Some(settings) = Settings::decode(payload) {
+                    self.rules = settings.rules;
+                    self.limits = postcard::from_bytes(settings.options).unwrap_or(self.limits);
+                }
                 Ok(None)
             }
             EntryKind::Configuration | EntryKind::Tick | EntryKind::Checkpoint => Ok(None),
@@ -367,6 +375,30 @@ impl Model {
         }))
     }
 
+    /// Gives a key of a map its value, unless that grows the state past its limit.
+    fn set(&mut self, key: &[u8], version: u64, value: &[u8]) -> Result<(), Full> {
+        let size =
+            |key: &[u8], value: &[u8]| (key.len() + value.len()) as u64 + ENTRY_OVERHEAD_BYTES;
+        let state_bytes = self
+            .keys
+            .iter()
+            .map(|(key, (_, value))| size(key, value))
+            .sum();
+        let (before, after) = (
+            self.keys.get(key).map_or(0, |it| size(key, &it.1)),
+            size(key, value),
+        );
+        let state_bytes_max = self.limits.state_bytes_max;
+        if after > before && state_bytes - before + after > state_bytes_max {
+            return Err(Full {
+                state_bytes,
+                state_bytes_max,
+            });
+        }
+        self.keys.insert(key.to_vec(), (version, value.to_vec()));
+        Ok(())
+    }
+
     fn map_command(
         &mut self,
         version: u64,
@@ -378,9 +410,11 @@ impl Model {
             1 => {
                 let put: Put<'_> = postcard::from_bytes(bytes)?;
                 let replaced = known(self, put.key);
-                self.keys
-                    .insert(put.key.to_vec(), (version, put.value.to_vec()));
-                postcard::to_allocvec(&Ok::<_, Full>(Written { version, replaced }))
+                postcard::to_allocvec(
+                    &self
+                        .set(put.key, version, put.value)
+                        .map(|()| Written { version, replaced }),
+                )
             }
             2 => {
                 let delete: Delete<'_> = postcard::from_bytes(bytes)?;
@@ -393,9 +427,11 @@ impl Model {
                 if found != set.expected {
                     return postcard::to_allocvec(&Compared::Differs { version: found });
                 }
-                self.keys
-                    .insert(set.key.to_vec(), (version, set.value.to_vec()));
-                postcard::to_allocvec(&Compared::Set { version })
+                postcard::to_allocvec(
+                    &self
+                        .set(set.key, version, set.value)
+                        .map_or_else(Compared::Full, |()| Compared::Set { version }),
+                )
             }
         }
     }

@@ -6,6 +6,7 @@ use crate::disk::flight::{Completion, Ending, Flight};
 use crate::disk::names::{FileId, Names};
 use crate::disk::options::DiskOptions;
 use crate::disk::tasks::Task;
+use margay_engine::limits::MemoryUse;
 use margay_types::Random;
 use std::cell::RefCell;
 use std::future::Future;
@@ -32,6 +33,7 @@ pub(crate) struct State {
     write_count: u64,
     pub(crate) written_bytes: u64,
     pub(crate) busy_shards: u32,
+    pub(crate) memory: Option<MemoryUse>,
     random: Random,
 }
 
@@ -57,6 +59,7 @@ impl State {
             write_count: 0,
             written_bytes: 0,
             busy_shards: 0,
+            memory: None,
             random: Random::new(options.seed),
         }
     }

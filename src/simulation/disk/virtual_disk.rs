@@ -26,6 +26,7 @@ use crate::disk::names::FileId;
 use crate::disk::options::DiskOptions;
 use crate::disk::state::{State, Wait, bytes_in, power_is_off};
 use crate::disk::tasks::{Flag, Task, Tasks};
+use margay_engine::limits::MemoryUse;
 use margay_engine::storage::Chore;
 use margay_engine::storage::block::{Block, Slice};
 use margay_engine::storage::disk::{ColdTask, Disk, OpenMode, WriteToken};
@@ -266,6 +267,11 @@ impl VirtualDisk {
         self.state.borrow_mut().options.capacity_bytes = capacity_bytes;
     }
 
+    /// From now on the node uses this much memory, in all its lives and whatever it holds. `None`: it has no limit.
+    pub fn set_memory(&self, memory: Option<MemoryUse>) {
+        self.state.borrow_mut().memory = memory;
+    }
+
     fn decay(&self, path: &Path, change: impl FnOnce(&mut Contents)) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
         let FileId(at) = state.names.file(path)?;
@@ -439,6 +445,10 @@ impl Disk for VirtualDisk {
     async fn free_bytes(&self, _path: &Path) -> io::Result<u64> {
         self.operate().await?;
         Ok(self.state.borrow().free_bytes())
+    }
+
+    fn memory(&self) -> Option<MemoryUse> {
+        self.state.borrow().memory
     }
 
     async fn pause(&self, duration: Duration) -> io::Result<()> {

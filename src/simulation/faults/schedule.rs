@@ -40,6 +40,8 @@ pub enum FaultKind {
     HungDisk,
     /// The disk is full for a while.
     FullDisk,
+    /// The node is at one of the marks of its memory for a while.
+    ShortMemory,
     /// The power fails during one of the next operations of the disk.
     CrashAtOperation,
     /// All disks hang, then all machines lose power.

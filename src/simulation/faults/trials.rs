@@ -14,6 +14,8 @@ const FIRST_WITH_BUSY_SHARDS: u64 = 4_000_000;
 
 /// The same for [`Trial::DamagedFrames`], [`Trial::Twins`] and [`Trial::Holds`].
 const FIRST_WITH_TWINS: u64 = 7_000_000;
+/// The same for [`Trial::ShortMemory`] and [`Trial::Options`].
+const FIRST_WITH_MEMORY: u64 = 7_500_000;
 
 /// A fault or a checker that can be turned on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,11 +52,15 @@ pub enum Trial {
     Twins,
     /// An operator takes backups of one moment, whatever else goes wrong.
     Holds,
+    /// A fault: nodes are short of memory, so they refuse commands, apply nothing, or drop their states.
+    ShortMemory,
+    /// An operator changes the limit of a map, to sizes that clients meet.
+    Options,
 }
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 25] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -78,6 +84,8 @@ impl Trial {
         Self::DamagedFrames,
         Self::Twins,
         Self::Holds,
+        Self::ShortMemory,
+        Self::Options,
     ];
 
     /// Its name on the command line.
@@ -107,6 +115,8 @@ impl Trial {
             Self::DamagedFrames => "damaged-frames",
             Self::Twins => "twins",
             Self::Holds => "holds",
+            Self::ShortMemory => "short-memory",
+            Self::Options => "options",
         }
     }
 
@@ -120,7 +130,11 @@ impl Trial {
     const fn rarity(self) -> u64 {
         match self {
             Self::Mistake(_) | Self::LargeState | Self::Heard => 1,
-            Self::Replacing | Self::Flips | Self::Principals => 4,
+            Self::Replacing
+            | Self::Flips
+            | Self::Principals
+            | Self::ShortMemory
+            | Self::Options => 4,
             Self::Moving | Self::BusyShards | Self::DamagedFrames | Self::Holds => 5,
             Self::Deleting => 8,
             Self::Twins => 12,
@@ -136,6 +150,7 @@ impl Trial {
             Self::Principals => FIRST_WITH_PRINCIPALS,
             Self::BusyShards => FIRST_WITH_BUSY_SHARDS,
             Self::DamagedFrames | Self::Twins | Self::Holds => FIRST_WITH_TWINS,
+            Self::ShortMemory | Self::Options => FIRST_WITH_MEMORY,
             Self::Mistake(_)
             | Self::LargeState
             | Self::Replacing

@@ -45,6 +45,10 @@ pub struct Report {
     pub flipped_bits: u64,
     /// How many backups of several groups were of one moment.
     pub moments: u64,
+    /// How many replicas dropped their state for lack of memory.
+    pub unloads: u64,
+    /// How many changes of options were seen in force.
+    pub alterations: u64,
     /// How often the term at an index fell.
     pub falls: u64,
     /// How often a group was recovered by force.
@@ -125,6 +129,8 @@ fn report_of(world: &World, fences: u64, moments: u64) -> Report {
             .sum(),
         fences,
         flipped_bits: world.network.flip_count(),
+        unloads: world.agreement.unloaded.len() as u64,
+        alterations: world.operator.alter_count,
         moments,
         falls: world.fall_count,
         recoveries: count(Histories::recovery_count),

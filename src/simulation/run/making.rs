@@ -31,6 +31,8 @@ const MS: u64 = 1_000_000;
 const NAME: &str = "simulated";
 /// Mean pause between two bits that flip.
 const FLIP_NS: u64 = 1_500 * MS;
+/// Mean pause between two shortages of memory.
+const SHORTAGE_NS: u64 = 1_200 * MS;
 /// Largest filler of a command, if segments must fill up during a run.
 const LARGE_FILLER_BYTES: u64 = 16_000;
 /// The other shards of a node with 32 cores.
@@ -121,6 +123,9 @@ fn draw_schedule(random: &mut Random, options: &RunOptions, node_count: usize) -
     let mut schedule = Schedule::draw(random, node_count);
     if node_count > 2 && options.trials.has(Trial::Flips) {
         schedule.add(FaultKind::Flip, FLIP_NS);
+    }
+    if options.trials.has(Trial::ShortMemory) {
+        schedule.add(FaultKind::ShortMemory, SHORTAGE_NS);
     }
     schedule
 }

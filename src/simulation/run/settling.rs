@@ -144,6 +144,15 @@ impl World {
                 if let Some(next) = view.as_ref().and_then(|it| it.host.next_to_reinstate()) {
                     left.push(format!("node {place} rebuilds group {group}: {next:?}"));
                 }
+                if view
+                    .as_ref()
+                    .and_then(|it| it.stopped)
+                    .is_some_and(|it| it.lacks_memory())
+                {
+                    left.push(format!(
+                        "node {place} has no state of group {group} in memory"
+                    ));
+                }
                 let applied = view.map(|view| view.host.applied_index());
                 let enough = due(*group).unwrap_or(agreed.commit_index())..=agreed.commit_index();
                 if !applied.is_some_and(|it| enough.contains(&it)) {

@@ -6,6 +6,7 @@
 
 use crate::faults::mistaken::MISTAKEN;
 use crate::network::Place;
+use crate::users::limiting::Limiting;
 use crate::users::moving::Moving;
 use crate::users::reshaping::Reshaping;
 use margay_engine::codes::Code;
@@ -40,6 +41,8 @@ pub enum Errand {
     Examine(Place, NodeId),
     /// Change the members of groups.
     Moving(Moving),
+    /// Change the options of a map.
+    Limiting(Limiting),
     /// Change the nodes of the cluster.
     Reshaping(Reshaping),
     /// Create this keyspace and delete it again.
@@ -94,6 +97,7 @@ impl Errand {
             | Self::Raise(_)
             | Self::Replace(_)
             | Self::Moving(_)
+            | Self::Limiting(_)
             | Self::Set(..)
             | Self::Passing(_) => None,
         }
@@ -113,6 +117,7 @@ impl Errand {
                 (60 + 11 * u64::from(group) + 3 * u64::from(node)) * 1_000_000
             }
             Self::Moving(moving) => moving.pause_ns(),
+            Self::Limiting(limiting) => limiting.pause_ns(),
             Self::Reshaping(_) => 13_000_000,
             // At an equal pace, two values would replace each other before either is confirmed.
             Self::Set(_, Some(_)) => 37_000_000,
@@ -140,6 +145,7 @@ impl Errand {
                 write_request(out, 1, &request)
             }
             Self::Moving(moving) => moving.write(out),
+            Self::Limiting(limiting) => limiting.write(out),
             Self::Passing(passing) => match passing.deletion() {
                 Some(delete) => write_request(out, 1, &delete),
                 None => write_request(out, 1, &passing.create),
@@ -231,6 +237,10 @@ impl Errand {
             Self::Examine(_, node) => judge_health(*node, output),
             Self::Moving(moving) => match moving.after(output) {
                 Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Moving(it))),
+                Err(what) => Verdict::Wrong(what),
+            },
+            Self::Limiting(limiting) => match limiting.after(output) {
+                Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Limiting(it))),
                 Err(what) => Verdict::Wrong(what),
             },
             Self::Reshaping(reshaping) => match reshaping.after(output) {

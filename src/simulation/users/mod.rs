@@ -14,6 +14,7 @@ pub(crate) mod habits;
 pub mod herald;
 pub mod history;
 pub mod keepers;
+pub mod limiting;
 pub mod moving;
 pub(crate) mod news;
 pub mod operator;

@@ -46,6 +46,8 @@ pub struct Operator {
     pub(crate) do_nodes_change: bool,
     /// How often a keyspace was refused for that reason.
     pub lack_count: u64,
+    /// How many changes of options it has seen in force.
+    pub alter_count: u64,
     /// Keyspaces that were created since this list was last taken.
     pub made: Vec<Made>,
     /// An answer that breaks a promise, in words.
@@ -66,6 +68,7 @@ impl Operator {
             next_node: 0,
             do_nodes_change: false,
             lack_count: 0,
+            alter_count: 0,
             made: Vec::new(),
             complaint: None,
         };
@@ -102,6 +105,7 @@ impl Operator {
     pub fn give_up_replacing(&mut self, group: GroupId) {
         let is_meant = |errand: &Errand| {
             matches!(errand, Errand::Replace(it) if it.group == group)
+                || matches!(errand, Errand::Limiting(it) if it.group == group)
                 || matches!(errand, Errand::Moving(_) | Errand::Reshaping(_))
         };
         self.errands.retain(|_, errand| !is_meant(errand));
@@ -234,6 +238,8 @@ impl Operator {
             self.lack_count += 1;
             return self.add(now_ns + errand.pause_ns(), errand);
         }
+        self.alter_count +=
+            u64::from(matches!(&errand, Errand::Limiting(it) if it.is_met_by(output)));
         match errand.judge(output) {
             Verdict::Done => {}
             Verdict::Again => self.add(now_ns + errand.pause_ns(), errand),

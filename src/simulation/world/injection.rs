@@ -5,9 +5,14 @@ use crate::faults::schedule::{FaultKind, Schedule, calm_network};
 use crate::network::Place;
 use crate::node::node::Phase;
 use crate::world::world::{Repair, World};
+use margay_engine::limits::MemoryUse;
 use std::time::Duration;
 
 const MS: u64 = 1_000_000;
+/// The memory of a node that is short of it.
+const MEMORY_BYTES: u64 = 100_000_000;
+/// What it uses then: low, full, with room for small states only, and exhausted.
+const USED_BYTES: [u64; 5] = [85_000_000, 91_000_000, 93_990_000, 95_000_000, 99_000_000];
 
 impl World {
     /// Carries out the repairs and faults whose time has come.
@@ -35,6 +40,9 @@ impl World {
                 }
             }
             Repair::Room(place) => self.give_room(place),
+            Repair::Memory(place) => self.nodes[place]
+                .disk
+                .set_memory(Some(MemoryUse::new(0, 10 * MEMORY_BYTES))),
             Repair::PowerCut(place) => {
                 let loss = self.draw_loss();
                 let pause_ns = (10 + self.random.below(500)) * MS;
@@ -140,6 +148,12 @@ impl World {
                 self.nodes[place].is_disk_full = true;
                 self.nodes[place].disk.set_capacity_bytes(0);
                 self.repair_after(2 * long_ns, Repair::Room(place));
+            }
+            FaultKind::ShortMemory => {
+                let memory = MemoryUse::new(*self.random.pick(&USED_BYTES), MEMORY_BYTES);
+                self.trace.note(now_ns, &format!("{memory:?}"));
+                self.nodes[place].disk.set_memory(Some(memory));
+                self.repair_after(3 * long_ns, Repair::Memory(place));
             }
         }
     }

@@ -1,13 +1,16 @@
 //! What the operator and the clients do in a step.
 
 use crate::faults::mistaken::Chart;
+use crate::faults::trials::Trial;
 use crate::plan::keyspaces::IDLE;
 use crate::users::errand::Errand;
 use crate::users::herald::HERALD;
 use crate::users::keepers::Keeper;
+use crate::users::limiting::Limiting;
 use crate::users::workload::MachineKind;
 use crate::world::world::World;
 use margay_machine::Decode;
+use margay_types::Rules;
 
 impl World {
     /// Lets the operator act, and offers the keyspaces that it has created to the clients.
@@ -35,6 +38,17 @@ impl World {
                 self.trace.note(self.now_ns, &format!("{chart:?}"));
                 let charts = made.groups.iter().map(|group| (*group, chart));
                 self.agreement.charts.extend(charts);
+            }
+            if kind == MachineKind::Map
+                && self.trials.has(Trial::Options)
+                && self.rulebook.at_first() >= Rules::TRUST
+            {
+                for group in &made.groups {
+                    self.operator.add(
+                        self.now_ns,
+                        Errand::Limiting(Limiting::draw(&mut self.random, *group)),
+                    );
+                }
             }
             let offered = made.groups.into_iter().map(|group| (group, kind));
             match asked.name.as_str() {

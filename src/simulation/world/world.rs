@@ -102,6 +102,8 @@ pub enum Repair {
     Start(Place),
     /// Give this node's disk room again.
     Room(Place),
+    /// Give this node memory again.
+    Memory(Place),
     /// Cut the power of this node, whose disk hangs.
     PowerCut(Place),
     /// Open these paths again.

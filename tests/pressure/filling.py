@@ -1,0 +1,84 @@
+"""Nodes whose memory is filled in every way."""
+
+import itertools
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+from rig import MIB, Rig, b64, demand, within
+
+CAP_BYTES = 512 * MIB
+VALUE = "x" * 200_000
+WRITERS = 8
+
+Write = Callable[[int], bool]
+
+
+def fill(rig: Rig, write: Write) -> int:
+    """Writes until the nodes say that they are full. Returns a number above all keys."""
+    keys = itertools.count()
+
+    def work(_: int) -> None:
+        while write(next(keys)) or "M255" not in rig.run("health")[1]:
+            rig.demand_alive()
+
+    with ThreadPoolExecutor(WRITERS) as pool:
+        list(pool.map(work, range(WRITERS)))
+    return next(keys)
+
+
+def demand_named(rig: Rig, *words: object) -> None:
+    code, said = rig.run(*words, timeout=5)
+    demand(code != 0 and "node " in said and "MiB" in said and "memory" in said, f"{words} says {said}")
+
+
+def fill_and_free(rig: Rig, machine: str, write: Write, delete: Callable[[int], object], refused: list[str]) -> None:
+    count = fill(rig, write)
+    demand_named(rig, *refused)
+    delete(count)
+    seconds = within(60, f"{machine} takes writes again", lambda: all(write(key) for key in range(50)))
+    peaks = [rig.peak_mib(it) for it in rig.nodes]
+    print(f"{machine}: full after {count * len(VALUE) // MIB} MiB; goes on after {seconds:.0f} s; peaks {peaks} MiB")
+
+
+def filling(rig: Rig) -> None:
+    rig.form(CAP_BYTES)
+    for name, machine in ("map", "map"), ("queues", "queue"):
+        rig.must("keyspace", "create", name, "--machine", machine)
+
+    def put(key: int, keyspace: str = "map") -> bool:
+        return rig.gateway(f"{keyspace}/commands/Put", {"key": str(key), "value": VALUE})[0] == 200
+
+    def delete_keys(count: int) -> None:
+        for key in range(count):
+            demand(rig.gateway("map/commands/Delete", {"key": str(key)})[0] == 200, "a deletion is refused")
+
+    def put_at_door(key: int) -> bool:
+        return rig.door("kv/put", {"key": b64(b"k%d" % key), "value": b64(VALUE.encode())})[0] == 200
+
+    def push(_: int) -> bool:
+        request = {"queue": "jobs", "delay": {"secs": 0, "nanos": 0}, "items": [VALUE]}
+        return rig.gateway("queues/commands/Push", request)[0] == 200
+
+    fill_and_free(rig, "map", put, delete_keys, ["kv", "put", "map", "a", "b"])
+    everything = {"key": b64(b"k"), "range_end": b64(b"l")}
+    fill_and_free(rig, "kv", put_at_door, lambda _: rig.door("kv/deleterange", everything), "kv put etcd a b".split())
+    fill_and_free(rig, "queue", push, lambda _: rig.must("queue", "delete", "jobs", "--yes"), "queue push jobs a".split())
+
+    fill(rig, put)
+    rig.must("backup", "create", "--to", rig.folder / "backup", "--keyspace", "map")
+    demand_named(rig, "restore", "--from", rig.folder / "backup", "--keyspace", "map", "--as", "trial")
+    rig.start_node("small", CAP_BYTES // 2)
+    rig.must("node", "join", rig.address("small"), "--no-wait")
+    group = rig.ask("keyspace", "show", "map")["groups"][0]["group"]
+    within(60, "the node has joined", lambda: "joining" not in rig.must("node", "list"))
+    demand_named(rig, "group", "move", group, "--from", rig.address("n1"), "--to", rig.address("small"))
+    print(f"a restore and a move are refused; peaks {[rig.peak_mib(it) for it in [*rig.nodes, 'small']]} MiB")
+
+    for name in rig.nodes:
+        rig.kill(name)
+    for name in rig.nodes:
+        rig.start_node(name, CAP_BYTES // 2)
+    within(60, "health names the state", lambda: "M256" in rig.run("health")[1])
+    rig.must("keyspace", "delete", "map", "--yes")
+    seconds = within(60, "all is well", lambda: rig.run("health")[0] == 0 and push(0) and put_at_door(0))
+    print(f"half the cap: well {seconds:.0f} s after the deletion; peaks {[rig.peak_mib(it) for it in rig.nodes]} MiB")

@@ -1,0 +1,35 @@
+#!/usr/bin/env python3
+"""Real processes under caps, at their real sizes. See README.md beside this file."""
+
+import argparse
+import shutil
+import tempfile
+from pathlib import Path
+
+from crowding import crowding
+from filling import filling
+from growing import growing
+from rig import Rig
+
+SCENES = {it.__name__: it for it in (filling, growing, crowding)}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("scene", choices=SCENES)
+    parser.add_argument("--margay", type=Path, required=True, metavar="PATH", help="the binary to test")
+    parser.add_argument("--cap", choices=["ulimit", "group"], default="ulimit", help="how memory is capped")
+    asked = parser.parse_args()
+    rig = Rig(asked.margay.resolve(), Path(tempfile.mkdtemp(prefix="margay-pressure-")), asked.cap)
+    print(f"the logs are in {rig.folder}, and stay if anything is wrong", flush=True)
+    try:
+        SCENES[asked.scene](rig)
+        rig.demand_alive()
+    finally:
+        rig.end()
+    shutil.rmtree(rig.folder)
+    print("right")
+
+
+if __name__ == "__main__":
+    main()

@@ -69,8 +69,10 @@ impl Filler {
 
     /// Returns the number of keys, when `health` says that the memory is full.
     fn fill(&mut self, cluster: &Cluster) -> u32 {
-        let is_full =
-            || String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).contains("M255");
+        let is_full = || {
+            assert!(cluster.nodes.iter().all(|it| it.is_running()));
+            String::from_utf8_lossy(&cluster.operator(&["health"]).stdout).contains("M255")
+        };
         (0..1_000)
             .find(|key| !self.put(*key, Duration::from_secs(3)) && is_full())
             .expect("the cap holds no 500 MB")

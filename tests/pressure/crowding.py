@@ -15,7 +15,8 @@ CALLERS = 100
 # The default for a process with 1 GiB.
 BUDGET_MIB = 512
 HOLD_SECONDS = 7
-UPGRADE = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: " + b64(bytes(16))
+UPGRADE = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+UPGRADE += "Sec-WebSocket-Key: " + b64(bytes(16))
 
 # The neighbour is a process of its own, so that the crowd does not hold it up.
 NEIGHBOUR = r"""
@@ -64,7 +65,7 @@ def caller(port: int, sent: bytes, manner: str) -> Caller:
 
     async def call() -> str:
         reader, writer = await asyncio.open_connection("127.0.0.1", port, limit=1024)
-        with contextlib.suppress(OSError, TimeoutError), contextlib.closing(writer):
+        with contextlib.suppress(OSError, TimeoutError, EOFError), contextlib.closing(writer):
             async with asyncio.timeout(HOLD_SECONDS if manner == "holds" else 40):
                 head, blank, rest = sent.partition(b"\r\n\r\n")
                 writer.write(head + blank)

@@ -1,6 +1,7 @@
 """Nodes whose memory is filled in every way."""
 
 import itertools
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
@@ -40,6 +41,26 @@ def fill_and_free(rig: Rig, machine: str, write: Write, delete: Callable[[int], 
     print(f"{machine}: full after {count * len(VALUE) // MIB} MiB; goes on after {seconds:.0f} s; peaks {peaks} MiB")
 
 
+def small_keys(rig: Rig) -> None:
+    """A deleted key takes more memory than a living one, until it is compacted."""
+
+    def put_many(number: int) -> bool:
+        keys = (b"s%04d-%d-%d" % (number // 50, number % 50, it) for it in range(128))
+        puts = [{"request_put": {"key": b64(key)}} for key in keys]
+        return rig.door("kv/txn", {"success": puts})[0] == 200
+
+    def delete(prefix: int) -> None:
+        keys = {"key": b64(b"s%04d-" % prefix), "range_end": b64(b"s%04d." % prefix)}
+        within(300, "a deletion is taken", lambda: rig.door("kv/deleterange", keys)[0] == 200)
+
+    count, began = fill(rig, put_many), time.monotonic()
+    with ThreadPoolExecutor(WRITERS) as pool:
+        list(pool.map(delete, range(count // 50 + 1)))
+    within(60, "small keys are taken again", lambda: all(put_many(it) for it in range(50)))
+    seconds, peaks = time.monotonic() - began, [rig.peak_mib(it) for it in rig.nodes]
+    print(f"kv: full with {count * 128} small keys; all deleted and going on after {seconds:.0f} s; peaks {peaks} MiB")
+
+
 def filling(rig: Rig) -> None:
     rig.form(CAP_BYTES)
     for name, machine in ("map", "map"), ("queues", "queue"):
@@ -62,7 +83,9 @@ def filling(rig: Rig) -> None:
     fill_and_free(rig, "map", put, delete_keys, ["kv", "put", "map", "a", "b"])
     everything = {"key": b64(b"k"), "range_end": b64(b"l")}
     fill_and_free(rig, "kv", put_at_door, lambda _: rig.door("kv/deleterange", everything), "kv put etcd a b".split())
-    fill_and_free(rig, "queue", push, lambda _: rig.must("queue", "delete", "jobs", "--yes"), "queue push jobs a".split())
+    small_keys(rig)
+    delete_queue = ["queue", "delete", "jobs", "--yes"]
+    fill_and_free(rig, "queue", push, lambda _: rig.must(*delete_queue), ["queue", "push", "jobs", "a"])
 
     fill(rig, put)
     rig.must("backup", "create", "--to", rig.folder / "backup", "--keyspace", "map")

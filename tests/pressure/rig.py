@@ -112,7 +112,7 @@ class Rig:
         self.nodes = names
         self.must("bootstrap", "--name", "pressure", "--nodes", ",".join(map(self.address, names)))
         for verb in "etcd", "gateway":
-            self._start(verb, 1024 * MIB, verb, "--listen", self.address(verb), "-e", ",".join(map(self.address, names)))
+            self._start(verb, 1024 * MIB, verb, "--listen", self.address(verb), "-e", self.address("n1"))
 
     def door(self, path: str, body: Json) -> tuple[int, Json]:
         return post(self.port("etcd"), f"/v3/{path}", body)
@@ -127,7 +127,7 @@ class Rig:
 
     def demand_alive(self) -> None:
         for name, process in self.processes.items():
-            demand(process.poll() is None, f"{name} has ended: {(self.folder / f'{name}.log').read_text()[-600:]}")
+            demand(process.poll() is None, f"{name} has ended with {process.returncode}")
 
     def peak_mib(self, name: str) -> int:
         self.demand_alive()

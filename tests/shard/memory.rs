@@ -213,6 +213,69 @@ fn a_short_peak_costs_no_state() {
     );
 }
 
+#[test]
+fn a_leader_that_is_about_to_be_killed_drops_its_state() {
+    let mut stage = Stage::new();
+    let leader = stage.leader;
+    stage.set_all(96);
+    stage.world.steps(ticks(2 * UNLOAD_TICKS));
+    assert!(state(&mut stage.world, leader).is_some());
+    set_percent(&mut stage.world, leader, 98);
+    stage.world.until("the state is dropped", |world| {
+        state(world, leader).is_none().then_some(())
+    });
+    stage.set_all(50);
+    stage.relieve_follower();
+}
+
+/// What the followers have dropped gives them room, but not for this state.
+#[test]
+fn a_large_state_that_only_its_leader_holds_does_not_grow() {
+    let mut stage = Stage::new();
+    let (leader, followers) = (stage.leader, [stage.follower, (stage.follower + 1) % 3]);
+    let hoard = stage.client.open_many(&mut stage.world, 2)[1];
+    for sequence in 1..=30 {
+        let request = stage
+            .client
+            .count(&mut stage.world, hoard, (sequence, 1), 60_000);
+        stage.client.wait(&mut stage.world, request);
+    }
+    stage.write(60, 200 << 10);
+    stage.world.steps(100);
+    for (place, limit_bytes) in [
+        (leader, 20 << 20),
+        (followers[0], 1 << 20),
+        (followers[1], 1 << 20),
+    ] {
+        if place != leader {
+            stage.world.crash(place);
+        }
+        stage.world.nodes[place]
+            .disk
+            .set_memory(Some(MemoryUse::new(0, limit_bytes)));
+        if place != leader {
+            stage.world.start(place);
+        }
+        stage.world.steps(50);
+    }
+    let pass = |stage: &mut Stage| {
+        for _ in 0..10 {
+            for session in [stage.session, hoard] {
+                stage.client.keep_alive(&mut stage.world, session);
+            }
+            stage.world.steps(100);
+        }
+    };
+    pass(&mut stage);
+    assert!(matches!(
+        stage.try_to_write(10),
+        Told::Refused(Refusal::NoSpace { .. })
+    ));
+    set_percent(&mut stage.world, followers[0], 10);
+    pass(&mut stage);
+    stage.write(1, 10);
+}
+
 /// Meanwhile its log fills up, and the others release what it lacks.
 #[test]
 fn an_unloaded_follower_returns_after_a_long_time() {

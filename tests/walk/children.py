@@ -26,9 +26,11 @@ class Children:
         self._has_ended = False
         self._claims: list[socket.socket] = []
 
-    def start(self, binary: Path, words: list[str], log: Path | None = None) -> Process:
+    def start(self, binary: Path, words: list[str], log: Path | None = None, cap_bytes: int = 0) -> Process:
         """Starts a `margay`. Its output goes to the end of the log, or else into pipes."""
         line = [str(binary), "--parent", str(os.getpid()), *words]
+        if cap_bytes:
+            line = ["prlimit", f"--data={cap_bytes}", *line]
         if log is None:
             return self._starter.submit(self._start, line, subprocess.PIPE).result()
         with log.open("a") as file:

@@ -2,7 +2,6 @@
 
 import itertools
 import json
-import resource
 import shutil
 import signal
 import subprocess
@@ -128,8 +127,7 @@ class Hosts:
             settings += [f"security.cert={folder}/node.crt", f"security.key={folder}/node.key"]
         words = ["run", "--data", str(node.data), "--profile", "laptop", "--cores", f"anywhere:{node.shards}"]
         words += [word for setting in settings for word in ("--set", setting)]
-        node.process = self.children.start(node.binary, words, node.log)
-        resource.prlimit(node.process.pid, resource.RLIMIT_DATA, (CAP_BYTES, CAP_BYTES))
+        node.process = self.children.start(node.binary, words, node.log, CAP_BYTES)
         if cut_from:
             # It must not get a word through before the cut is there.
             node.send(signal.SIGSTOP)

@@ -31,6 +31,7 @@ pub(crate) fn name_full_nodes(failure: Failure, globals: &Globals) -> Failure {
             status.health.iter().find(|it| codes.contains(&it.code))?,
         ))
     });
+    let failure = failure.remedy("a `kv` holds deleted keys until: margay kv compact KEYSPACE");
     reasons.fold(failure, |all, (node, it)| {
         all.with(
             "full",

@@ -1,7 +1,7 @@
 //! The keyspace behind a door: its sessions, and whether it answers.
 
 use super::failure::Result;
-use super::limits::{HISTORY_SHARE, LEADERLESS, ROOM_SHARE, SCANS_MAX};
+use super::limits::{HISTORY_BYTES_KEPT, LEADERLESS, ROOM_SHARE, SCANS_MAX};
 use super::protocol::messages::ResponseHeader;
 use crate::Budget;
 use crate::room::Room;
@@ -118,6 +118,9 @@ pub(super) struct Store {
     pub(super) scans: Semaphore,
     /// The session has one place for the first piece of a large write.
     pub(super) staging: Mutex<()>,
+    /// Ranges are deleted one at a time. Each can take megabytes until it is compacted, and a leader judges a command by
+    /// the memory that it has now.
+    pub(super) deleting: Mutex<()>,
     sessions: watch::Sender<Arc<Sessions>>,
     /// The last answer; `None` while the store has no leader.
     standing: watch::Sender<Option<Standing>>,
@@ -136,6 +139,7 @@ impl Store {
             settings,
             scans: Semaphore::new(SCANS_MAX),
             staging: Mutex::new(()),
+            deleting: Mutex::new(()),
             lacks_space: AtomicBool::new(false),
             sessions: watch::Sender::new(Arc::new(sessions)),
             standing: watch::Sender::new(Some(standing)),
@@ -189,9 +193,7 @@ impl Store {
     /// The store compacts by itself near its own limit, but cannot know that the disks or the memory of its nodes are
     /// full. Deleted values would stay in its history.
     async fn free_history(&self, standing: Standing) {
-        if standing.history_bytes > standing.bytes / HISTORY_SHARE
-            && standing.compacted < standing.revision
-        {
+        if standing.history_bytes > HISTORY_BYTES_KEPT && standing.compacted < standing.revision {
             tracing::warn!(
                 standing.revision,
                 "writes are refused for lack of space, so the door compacts"

@@ -276,7 +276,12 @@ impl Conversation {
             Ok(event) => match self.socket.found.description.event_json(&event.0) {
                 Ok(json) => {
                     let text = format!(r#"{{"type":"event","event":{json}}}"#);
-                    return self.feed(Message::text(text)).await;
+                    let is_large = text.len() > SMALL_BYTES_MAX;
+                    self.feed(Message::text(text)).await?;
+                    if is_large {
+                        tokio::task::yield_now().await;
+                    }
+                    return Ok(());
                 }
                 Err(mistake) => lost(mistake.to_string()),
             },

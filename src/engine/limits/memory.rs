@@ -5,9 +5,15 @@ pub const MEMORY_LOW_PERCENT: u64 = 80;
 /// From here on the node counts as full, and commands that grow the state are refused with `NoSpace`.
 /// Test: `the_marks_warn_refuse_and_let_deletions_through`.
 pub const MEMORY_FULL_PERCENT: u64 = 90;
+/// From here on machines are told that memory is tight: deletions and takes may need some before they free any.
+/// Test: `a_store_frees_its_history_before_it_deletes_more_while_memory_is_tight`.
+pub const MEMORY_TIGHT_PERCENT: u64 = 92;
 /// From here on followers apply nothing, and no state is read in. The gap lets all replicas apply what a leader has
 /// admitted below the last mark, and the deletions behind it. Test: `an_exhausted_follower_unloads_and_returns`.
 pub const MEMORY_EXHAUSTED_PERCENT: u64 = 94;
+/// From here on leaders apply nothing either. What they have admitted was more than anybody could know.
+/// Test: `a_leader_that_is_about_to_be_killed_drops_its_state`.
+pub const MEMORY_CRITICAL_PERCENT: u64 = 97;
 /// While memory stays exhausted, a shard unloads one state in so many ticks. What it frees takes a moment to show.
 pub const UNLOAD_TICKS: u64 = 150;
 /// A state of this size is dropped before that of the leader takes its place, however much room there is.

@@ -166,7 +166,10 @@ impl Leader<'_> {
     /// others are a quorum.
     #[inline(always)]
     pub(crate) fn has_space_for_commands<S: Seams>(&self, context: &ShardContext<S>) -> bool {
-        if !takes_commands(&context.log) || context.memory.is_full() {
+        if !takes_commands(&context.log)
+            || context.memory.is_full()
+            || self.state.holders.are_too_few()
+        {
             return false;
         }
         // If no log is full, only the reachability of a quorum would remain to be checked, and that is not done here.

@@ -48,12 +48,26 @@ impl Fullness {
 pub struct Shortage {
     /// There is still room for a residual of about this size. Beyond it, no checkpoint could free any space.
     pub residual_bytes_max: u64,
+    /// The memory is so short that even a deletion must not need more of it first, if the machine can free some otherwise.
+    pub is_memory_tight: bool,
 }
 
 impl Shortage {
     /// A shortage that leaves room for such a residual.
     #[must_use]
     pub const fn new(residual_bytes_max: u64) -> Self {
-        Self { residual_bytes_max }
+        Self {
+            residual_bytes_max,
+            is_memory_tight: false,
+        }
+    }
+
+    /// The same, with memory that is tight or not.
+    #[must_use]
+    pub const fn with_tight_memory(self, is_memory_tight: bool) -> Self {
+        Self {
+            is_memory_tight,
+            ..self
+        }
     }
 }

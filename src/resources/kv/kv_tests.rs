@@ -380,6 +380,22 @@ fn a_nearly_full_store_compacts_before_it_refuses() {
     }
 }
 
+#[test]
+fn a_store_frees_its_history_before_it_deletes_more_while_memory_is_tight() {
+    let mut store = Store::new();
+    let waits = |store: &Store, is_tight| {
+        let shortage = margay_machine::Shortage::new(0).with_tight_memory(is_tight);
+        margay_machine::Apply::needs_room(store.host.machine(), &Txn::delete(ALL), shortage)
+    };
+    store.fill(5_000, 0);
+    assert!(!waits(&store, true));
+    let revision = store.call(&Txn::delete(ALL)).unwrap().revision;
+    assert!(waits(&store, true) && !waits(&store, false));
+    store.call(&Compact(revision)).unwrap();
+    store.host.pass(GRACE + SECOND);
+    assert!(!waits(&store, true));
+}
+
 /// Nodes that are full take no put, so no later revision can come.
 #[test]
 fn a_compaction_frees_a_large_deletion_of_its_own_revision() {

@@ -37,6 +37,9 @@ const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 const NEARLY_FULL_SHARE: u64 = 10;
 /// History up to this share of the limit stays until a put is refused.
 const SLIVER_SHARE: u64 = 100;
+/// While memory is tight, deletions wait when the history has more versions than this, and could free this much.
+const TIGHT_VERSIONS_MAX: usize = 4_096;
+const TIGHT_HISTORY_BYTES_MAX: u64 = 512 << 10;
 /// A compaction keeps the changes of its own revision for watchers, unless they hold more than this. After the deletion
 /// of everything, no later revision may come while the nodes are full.
 const FLOOR_BYTES_MAX: u64 = 4 << 20;
@@ -165,6 +168,14 @@ impl Kv {
             versions.on_floor_moved(history.floor());
             set_timer(context, RECLAIM, Duration::ZERO);
         }
+    }
+
+    /// A deleted key takes more memory than a living one, until it is compacted.
+    fn must_compact_first(&self, shortage: Shortage) -> bool {
+        let versions = &self.state.versions;
+        shortage.is_memory_tight
+            && versions.past_count() > TIGHT_VERSIONS_MAX
+            && versions.history_bytes() > TIGHT_HISTORY_BYTES_MAX
     }
 
     /// With more history than this, half of it goes. It must not take more than the room that is left, or puts would
@@ -362,8 +373,11 @@ impl Apply<Txn<'_>> for Kv {
     type Output = Result<Committed, Refused>;
     const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
 
-    fn needs_room(&self, txn: &Txn<'_>, _: Shortage) -> bool {
-        txn.steps.iter().any(|step| matches!(step, Step::Put(_)))
+    fn needs_room(&self, txn: &Txn<'_>, shortage: Shortage) -> bool {
+        txn.steps.iter().any(|step| {
+            matches!(step, Step::Put(_))
+                || (matches!(step, Step::Delete(_)) && self.must_compact_first(shortage))
+        })
     }
 
     fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
@@ -422,6 +436,10 @@ impl Apply<Revoke> for Kv {
     type Output = Result<u64, Refused>;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
     const GROWS_STATE: bool = false;
+
+    fn needs_room(&self, revoke: &Revoke, shortage: Shortage) -> bool {
+        self.state.leases.key_count(revoke.0) > Some(1) && self.must_compact_first(shortage)
+    }
 
     fn apply(&mut self, commit: Commit<Revoke>, context: &mut Context<Self>) -> Self::Output {
         self.around(context, |kv, _| {

@@ -83,6 +83,10 @@ impl Versions {
         self.past_bytes
     }
 
+    pub(super) fn past_count(&self) -> usize {
+        self.past.len()
+    }
+
     /// Must be called when the floor has moved, before anything is reclaimed.
     pub(super) fn on_floor_moved(&mut self, floor: u64) {
         let changes = self

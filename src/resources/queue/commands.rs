@@ -24,6 +24,8 @@ const FRAMING_BYTES: usize = 20;
 
 /// About what a leased, returned or dead item adds to a checkpoint.
 const RESIDUAL_BYTES_PER_ITEM: u64 = 40;
+/// While memory is tight, no more items are leased than this: each lease takes some.
+const TIGHT_LEASES_MAX: usize = 1_024;
 /// The room for items in the output of a take.
 const ROOM_BYTES: usize = OUTPUT_BYTES_CEILING - FRAMING_BYTES;
 
@@ -249,7 +251,8 @@ impl Apply<Take<'_>> for Queues {
     /// A fresh item that is taken enters the residual, and stays there if its worker fails. Dead ones are in it.
     fn needs_room(&self, take: &Take<'_>, shortage: Shortage) -> bool {
         let items = self.state.piled.len() + self.state.leased.len() + batch_size(take.count);
-        !take.dead && items as u64 * RESIDUAL_BYTES_PER_ITEM > shortage.residual_bytes_max
+        (!take.dead && items as u64 * RESIDUAL_BYTES_PER_ITEM > shortage.residual_bytes_max)
+            || (shortage.is_memory_tight && self.state.leased.len() >= TIGHT_LEASES_MAX)
     }
 
     fn apply(&mut self, commit: Commit<Take<'_>>, context: &mut Context<Self>) -> Self::Output {

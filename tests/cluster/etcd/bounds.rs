@@ -51,7 +51,10 @@ fn a_request_of_too_many_parts_is_refused_in_both_dialects() {
     door.post("kv/txn", "", &compares)
         .demand_refusal(400, 3, "etcdserver: too many operations");
     let status = Grpc::connect(&door)
-        .call("KV/Txn", &Message::of([10, 0].repeat(900_000)))
+        .call(
+            "KV/Txn",
+            &(0..10_000).fold(Message::default(), |all, _| all.with(1, [])),
+        )
         .unwrap_err();
     assert!(
         format!("{status:?}").contains("too many operations"),

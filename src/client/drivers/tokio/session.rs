@@ -273,8 +273,18 @@ struct OpenCall<'a> {
 
 impl Drop for OpenCall<'_> {
     fn drop(&mut self) {
-        if self.is_open {
-            let _ = self.session.give_up(&self.call);
+        if self.is_open
+            && self.session.give_up(&self.call).is_err()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            // The queue is full, and the command must still be cancelled.
+            let (client, session, call) = (
+                self.session.client.clone(),
+                self.session.hold.key,
+                self.call.ticket(),
+            );
+            runtime
+                .spawn(async move { client.post_in_turn(Request::GiveUp { session, call }).await });
         }
     }
 }

@@ -159,7 +159,7 @@ impl Create {
         } else if !is_spread && self.spread && self.groups > 1 {
             "all keys in its first group (no --spread)".to_owned()
         } else {
-            "other --options".to_owned()
+            "other --options at its creation".to_owned()
         })
     }
 

@@ -75,7 +75,8 @@ impl Leader<'_> {
             segment_bytes / 4
         } else {
             on_disk
-        });
+        })
+        .with_tight_memory(context.memory.is_tight());
         // Members do not say whether it is their memory that is full, from which group 0 is exempt.
         let is_exempt = self.id() == GroupId::SYSTEM && log.room() == Room::Free;
         is_exempt

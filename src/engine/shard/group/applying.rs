@@ -52,7 +52,10 @@ impl Group {
 
     /// Applies committed entries, as far as this turn allows, and answers the queries that waited for them.
     pub(crate) fn apply_committed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        if context.memory.is_exhausted() && self.can_apply() && self.must_wait_for_memory() {
+        if context.memory.is_exhausted()
+            && self.can_apply()
+            && self.must_wait_for_memory(&context.memory)
+        {
             self.loading = Loading::Paused;
         }
         if self.can_apply() {

@@ -25,6 +25,7 @@ use crate::shard::group::renewals::Renewals;
 use crate::shard::group::{Group, LogTail};
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::{Identity, PeerStamps, Reconfiguration};
+use crate::shard::memory::Holders;
 use crate::shard::repair::AppendedSkips;
 use crate::shard::requests::door::Door;
 use crate::shard::requests::requester::Requester;
@@ -86,6 +87,7 @@ pub(crate) struct LeaderState {
     /// The term in which this replica leads.
     pub(super) term: Term,
     pub(crate) hold: Hold,
+    pub(crate) holders: Holders,
     /// Provides the log time of new entries.
     pub(super) clock: LogClock,
     /// Requests that wait for outputs.
@@ -403,6 +405,7 @@ impl LeaderState {
         Self {
             term,
             hold: Hold::default(),
+            holders: Holders::default(),
             clock: LogClock::new(inherited, observed),
             sequencing,
             waiters: Waiters::default(),

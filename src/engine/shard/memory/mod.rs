@@ -4,6 +4,7 @@
 //!   80 %  low         `health` has a reason
 //!   90 %  full        as on a full disk: leaders hand over, or refuse what grows the state (`space`, `admission`)
 //!   94 %  exhausted   followers apply nothing; if that lasts, the largest state is dropped (`unloading`)
+//!   97 %  critical    so do leaders
 //! ```
 //!
 //! No mark changes what an entry comes to: it is refused before it is appended, or applied later. Group 0 is exempt,
@@ -13,8 +14,8 @@ mod unloading;
 
 use crate::codes::Code;
 use crate::limits::{
-    COMMAND_BYTES_MAX, MEMORY_EXHAUSTED_PERCENT, MEMORY_FULL_PERCENT, MemoryMark, MemoryUse,
-    PROPOSAL_BYTES_MAX, SHRINK_TICKS, UNLOAD_TICKS,
+    COMMAND_BYTES_MAX, MEMORY_CRITICAL_PERCENT, MEMORY_EXHAUSTED_PERCENT, MEMORY_FULL_PERCENT,
+    MEMORY_TIGHT_PERCENT, MemoryMark, MemoryUse, PROPOSAL_BYTES_MAX, SHRINK_TICKS, UNLOAD_TICKS,
 };
 use crate::shard::context::ShardContext;
 use crate::shard::group::{Group, Groups};
@@ -32,6 +33,8 @@ const UNDER_WAY_SHARE: u64 = 8;
 const CALM_SHARE: u64 = 200;
 /// A state that has lost this share of the node's limit is worth a checkpoint.
 const SHRUNK_SHARE: u64 = 20;
+/// To drop a state with less than this share of the largest one would not help.
+const NEGLIGIBLE_SHARE: u64 = 100;
 
 /// What a shard knows of the memory of its process.
 #[derive(Debug)]
@@ -61,6 +64,14 @@ impl Memory {
 
     pub(crate) fn is_exhausted(&self) -> bool {
         self.mark == MemoryMark::Exhausted
+    }
+
+    pub(crate) fn is_tight(&self) -> bool {
+        self.is_above(MEMORY_TIGHT_PERCENT)
+    }
+
+    fn is_above(&self, percent: u64) -> bool {
+        self.usage.is_some_and(|it| it.room_bytes(percent) == 0)
     }
 
     /// The most bytes that the commands under way in one group may have.
@@ -124,6 +135,27 @@ impl Memory {
     }
 }
 
+/// What a leader knows of whether a quorum has the state of its group in memory.
+#[derive(Debug, Default)]
+pub(crate) struct Holders {
+    /// The looks in a row that have found too few. One alone may have met a restart.
+    misses: u8,
+}
+
+impl Holders {
+    pub(crate) const fn are_too_few(&self) -> bool {
+        self.misses > 1
+    }
+
+    const fn on_look(&mut self, is_alone: bool) {
+        self.misses = if is_alone {
+            self.misses.saturating_add(1)
+        } else {
+            0
+        };
+    }
+}
+
 /// Each tick: looks at the memory, and acts on its marks.
 pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let Some(usage) = context.log.disk().memory() else {
@@ -165,10 +197,20 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
 
 /// Returns false if the largest state cannot be dropped at this moment.
 fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) -> bool {
-    let loaded = groups.values_mut().filter(|it| {
-        it.must_wait_for_memory() && it.machine.stopped.is_none() && !it.is_set_aside()
+    let is_loaded = |it: &Group| {
+        it.id() != GroupId::SYSTEM && it.machine.stopped.is_none() && !it.is_set_aside()
+    };
+    let sizes = groups
+        .values()
+        .filter(|it| is_loaded(it))
+        .map(|it| it.memory_bytes());
+    let least_bytes = sizes.max().unwrap_or(0) / NEGLIGIBLE_SHARE;
+    let waiting = groups.values_mut().filter(|it| {
+        is_loaded(it)
+            && it.must_wait_for_memory(&context.memory)
+            && it.memory_bytes() >= least_bytes
     });
-    loaded
+    waiting
         .max_by_key(|it| it.memory_bytes())
         .is_none_or(|largest| largest.unload(context))
 }
@@ -176,6 +218,12 @@ fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) 
 /// The checkpoint of a state that has shrunk is renewed. Otherwise a restart would need the memory of the old state,
 /// and a member that has no room for that would never be offered the new one.
 fn note_size<S: Seams>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
+    // Members that have dropped a large state have room again, but not for this group.
+    let is_alone =
+        group.applies_alone() && group.memory_bytes() >= usage.limit_bytes / SHRUNK_SHARE;
+    if let Some(leader) = group.as_leader() {
+        leader.state.holders.on_look(is_alone);
+    }
     let is_awaited = group.is_leading()
         && group
             .replica
@@ -201,8 +249,22 @@ fn note_size<S: Seams>(group: &mut Group, context: &mut ShardContext<S>, usage: 
 impl Group {
     /// Does exhausted memory hold up this replica? A leader that serves has admitted nothing that grows since the node
     /// was full, and must go on applying deletions.
-    pub(crate) fn must_wait_for_memory(&self) -> bool {
-        self.id() != GroupId::SYSTEM && !self.has_applied_own_term()
+    pub(crate) fn must_wait_for_memory(&self, memory: &Memory) -> bool {
+        self.id() != GroupId::SYSTEM
+            && (!self.has_applied_own_term() || memory.is_above(MEMORY_CRITICAL_PERCENT))
+    }
+
+    /// Does it lead, while too many members for a quorum have said that they have no machine?
+    fn applies_alone(&self) -> bool {
+        let is_stopped = |number| {
+            self.replica
+                .progress()
+                .any(|it| it.number == number && !it.applies && it.honoured.is_some())
+        };
+        self.is_leading()
+            && !self
+                .replica
+                .is_true_of_quorum(|number| number == self.replica.number() || !is_stopped(number))
     }
 
     /// About the memory of its state. A machine that is being rebuilt has only a part of that yet.

@@ -23,13 +23,16 @@ use margay_machine::Host;
 use margay_raft::Configuration;
 use margay_types::Index;
 
-/// It has something only from when the state is dropped, until the replica has caught up again.
+/// How a replica gets back a state that it has dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Unloading(Option<Box<Attempts>>);
+pub(crate) struct Unloading {
+    /// Only from when the state is dropped, until it has caught up again.
+    attempts: Option<Box<Attempts>>,
+}
 
 impl Unloading {
     pub(crate) fn has_begun(&self) -> bool {
-        self.0.is_some()
+        self.attempts.is_some()
     }
 }
 
@@ -72,11 +75,11 @@ impl Task for Unloading {
     const PREVENTS_QUIESCENCE: bool = false;
 
     fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
-        group.unloading.0.is_some()
+        group.unloading.attempts.is_some()
     }
 
     fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
-        if group.unloading.0.is_none() || group.is_being_refilled() {
+        if group.unloading.attempts.is_none() || group.is_being_refilled() {
             return;
         }
         if group.is_unloaded() {
@@ -91,7 +94,7 @@ impl Task for Unloading {
             && !group.is_rebuilding()
             && !context.memory.is_exhausted()
         {
-            group.unloading.0 = None;
+            group.unloading.attempts = None;
         }
     }
 }
@@ -124,7 +127,7 @@ impl Group {
 
     /// The replica has no machine for lack of memory.
     pub(crate) fn on_unloaded<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        self.unloading.0.get_or_insert_default().again_ns = context.now_ns + RELOAD_PAUSE_NS;
+        self.unloading.attempts.get_or_insert_default().again_ns = context.now_ns + RELOAD_PAUSE_NS;
         self.arrange_visit(context);
     }
 
@@ -135,7 +138,7 @@ impl Group {
         state_bytes: u64,
     ) -> bool {
         self.attempt(context, state_bytes)
-            .is_promising(self.unloading.0.as_ref().and_then(|it| it.offered))
+            .is_promising(self.unloading.attempts.as_ref().and_then(|it| it.offered))
     }
 
     /// It has arrived, and is read in now.
@@ -146,13 +149,13 @@ impl Group {
     ) {
         let attempt = self.attempt(context, state_bytes);
         if attempt.room_bytes < u64::MAX {
-            self.unloading.0.get_or_insert_default().offered = Some(attempt);
+            self.unloading.attempts.get_or_insert_default().offered = Some(attempt);
         }
     }
 
     /// Puts off reading the own checkpoint, which would be in the way of a state that the replica cannot do without.
     pub(crate) fn delay_reload<S: Seams>(&mut self, context: &ShardContext<S>) {
-        if let Some(unloading) = &mut self.unloading.0 {
+        if let Some(unloading) = &mut self.unloading.attempts {
             unloading.again_ns = context.now_ns + RELOAD_PAUSE_NS;
         }
     }
@@ -168,7 +171,7 @@ impl Group {
     fn reload<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let attempt = self.attempt(context, self.state_bytes_at_checkpoint());
         let is_writing = self.is_writing_checkpoint();
-        let unloading = self.unloading.0.get_or_insert_default();
+        let unloading = self.unloading.attempts.get_or_insert_default();
         if is_writing
             || unloading.is_reading
             || context.now_ns < unloading.again_ns
@@ -201,7 +204,7 @@ impl Group {
         context: &mut ShardContext<S>,
         result: Result<Box<DecodedState>, NotRead>,
     ) {
-        if let Some(unloading) = &mut self.unloading.0 {
+        if let Some(unloading) = &mut self.unloading.attempts {
             unloading.is_reading = false;
         }
         self.delay_reload(context);
@@ -261,7 +264,7 @@ impl Group {
             ),
         };
         let is_meant = self.is_unloaded()
-            || (self.unloading.0.is_some()
+            || (self.unloading.attempts.is_some()
                 && self
                     .machine
                     .stopped

@@ -1,5 +1,6 @@
 //! The allocator for servers, which counts what it has handed out, and the thread that gives its free memory back.
 
+use super::root::Root;
 use libmimalloc_sys as allocator;
 use mimalloc::MiMalloc;
 use nix::sys::signal::{SigSet, SigmaskHow};
@@ -71,6 +72,12 @@ const PURGE_DELAY: allocator::mi_option_t = 15;
 /// Longer than it ever takes until [`give_back`] comes by.
 const PURGE_DELAY_MS: std::ffi::c_long = 600_000;
 const PAUSE: Duration = Duration::from_secs(1);
+/// `mi_option_arena_reserve`: the size of the next range of addresses that the allocator takes for itself.
+const ARENA_RESERVE: allocator::mi_option_t = 23;
+/// Their sizes are multiples of this.
+const ARENA_BYTES_MIN: u64 = 32 << 20;
+/// The largest such range. Beside a larger limit, the usual ones are small enough.
+const ARENA_BYTES_MAX: u64 = 8 << 30;
 
 /// Gives free memory back to the system on a thread of its own. The allocator would have it done by whoever asks for
 /// memory next. After a large checkpoint that is a shard, and all of its core would wait for tens of milliseconds.
@@ -100,6 +107,38 @@ fn is_in_use() -> bool {
     unsafe { allocator::mi_is_in_heap_region((&raw const *sample).cast()) }
 }
 
+/// Resource limits count addresses, and the allocator takes 128 MiB or more at a time. That may be all that is left,
+/// and the next thread or table would end the process. So it takes most of the limit now, and later only what it needs.
+fn reserve_within_limits() {
+    let root = Root::real();
+    let left = |(resource, title): (Resource, &str)| {
+        let taken_kib: u64 = root
+            .row("/proc/self/status", title)
+            .ok()?
+            .first()?
+            .parse()
+            .ok()?;
+        Some((getrlimit(resource).current? / 3 * 2).saturating_sub(taken_kib << 10))
+    };
+    let least = [(Resource::Data, "VmData:"), (Resource::As, "VmSize:")]
+        .into_iter()
+        .filter_map(left)
+        .min();
+    if let Some(bytes) = least.filter(|it| *it <= ARENA_BYTES_MAX) {
+        // SAFETY: no other thread runs yet. If the range is too small or refused, nothing is reserved.
+        unsafe {
+            allocator::mi_option_set(ARENA_RESERVE, 0);
+            allocator::mi_reserve_os_memory_ex(
+                usize::try_from(bytes - bytes % ARENA_BYTES_MIN).unwrap_or(0),
+                true,
+                false,
+                false,
+                std::ptr::null_mut(),
+            );
+        }
+    }
+}
+
 /// Takes giving back memory off the shards, if the program has this allocator.
 pub fn tune() {
     // The C library reserves 64 MiB of addresses for each thread, and such a limit counts them.
@@ -108,7 +147,11 @@ pub fn tune() {
         // SAFETY: it only sets a number, and no other thread runs yet.
         unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
     }
-    if is_in_use() && begin_to_give_back() {
+    if !is_in_use() {
+        return;
+    }
+    reserve_within_limits();
+    if begin_to_give_back() {
         // SAFETY: options are set here alone, at the start of the program. The new thread sleeps meanwhile.
         unsafe { allocator::mi_option_set(PURGE_DELAY, PURGE_DELAY_MS) };
     }

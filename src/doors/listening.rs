@@ -3,6 +3,7 @@
 use margay_client::clock::now_ns;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use std::{io, thread};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,6 +17,10 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
 /// The pause between two warnings that connections are not taken.
 const WARNING_PAUSE_NS: u64 = 10_000_000_000;
+/// A connection that has begun no call for this long makes way when all places are taken.
+const IDLE_NS: u64 = 5_000_000_000;
+/// The pause between two searches for such connections.
+const SEARCH_PAUSE_NS: u64 = 1_000_000_000;
 
 pub(crate) fn new_runtime() -> io::Result<Runtime> {
     let mut builder = runtime::Builder::new_current_thread();
@@ -31,6 +36,42 @@ pub(crate) fn new_thread(name: &str) -> io::Result<(Handle, oneshot::Sender<()>)
     Ok((handle, running))
 }
 
+/// Whether a connection is in use.
+#[derive(Debug)]
+pub(crate) struct Activity {
+    calls: Arc<()>,
+    last_call_ns: AtomicU64,
+}
+
+/// A call that is under way.
+#[derive(Debug)]
+pub(crate) struct Busy {
+    _calls: Arc<()>,
+}
+
+impl Default for Activity {
+    fn default() -> Self {
+        Self {
+            calls: Arc::default(),
+            last_call_ns: AtomicU64::new(now_ns()),
+        }
+    }
+}
+
+impl Activity {
+    pub(crate) fn begin_call(&self) -> Busy {
+        self.last_call_ns.store(now_ns(), Relaxed);
+        Busy {
+            _calls: Arc::clone(&self.calls),
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        Arc::strong_count(&self.calls) == 1
+            && now_ns().saturating_sub(self.last_call_ns.load(Relaxed)) > IDLE_NS
+    }
+}
+
 /// The places for connections.
 #[derive(Debug)]
 pub(crate) struct Places {
@@ -39,6 +80,9 @@ pub(crate) struct Places {
     /// The connections that have not sent a byte yet. The oldest makes way for a new one.
     silent: watch::Sender<()>,
     crowded: Notify,
+    /// Wakes all connections, so that the idle ones end.
+    search: Notify,
+    searched_ns: AtomicU64,
 }
 
 impl Places {
@@ -48,6 +92,8 @@ impl Places {
             free: Arc::new(Semaphore::new(count)),
             silent: watch::Sender::new(()),
             crowded: Notify::new(),
+            search: Notify::new(),
+            searched_ns: AtomicU64::new(0),
         })
     }
 
@@ -76,16 +122,28 @@ impl Places {
             .await;
     }
 
+    /// Waits until this connection is idle while a new one lacks a place.
+    pub(crate) async fn displace(&self, activity: &Activity) {
+        self.search.notified().await;
+        while !activity.is_idle() {
+            self.search.notified().await;
+        }
+    }
+
     async fn take(&self) -> Option<OwnedSemaphorePermit> {
         if let Ok(place) = Arc::clone(&self.free).try_acquire_owned() {
             return Some(place);
         }
         // Those that were accepted just before may have their first bytes by now.
         yield_now().await;
-        if self.silent.receiver_count() == 0 {
+        if self.silent.receiver_count() > 0 {
+            self.crowded.notify_one();
+        } else if now_ns() - self.searched_ns.load(Relaxed) > SEARCH_PAUSE_NS {
+            self.searched_ns.store(now_ns(), Relaxed);
+            self.search.notify_waiters();
+        } else {
             return Arc::clone(&self.free).try_acquire_owned().ok();
         }
-        self.crowded.notify_one();
         timeout(PAUSE, Arc::clone(&self.free).acquire_owned())
             .await
             .ok()?

@@ -39,7 +39,8 @@ fn refusal(cluster: &Cluster, arguments: &[&str]) -> String {
 }
 
 fn json(cluster: &Cluster, arguments: &[&str]) -> Value {
-    serde_json::from_str(&cluster.succeeds(&[arguments, &["-o", "json"]].concat())).unwrap()
+    serde_json::from_str(&cluster.succeeds(&[arguments, &["-o", "json"]].concat()))
+        .expect("the cluster does it")
 }
 
 struct Filler {
@@ -53,8 +54,9 @@ impl Filler {
             session_timeout_ms: 300_000,
             ..Options::default()
         };
-        let mut client = Client::connect(&cluster.endpoints(), options, PATIENCE).unwrap();
-        let session = Session::open(&mut client, keyspace).unwrap();
+        let mut client =
+            Client::connect(&cluster.endpoints(), options, PATIENCE).expect("the cluster does it");
+        let session = Session::open(&mut client, keyspace).expect("the cluster does it");
         Self { client, session }
     }
 
@@ -63,7 +65,10 @@ impl Filler {
             key: &key.to_be_bytes(),
             value: &[7; 500_000],
         };
-        let mut call = self.session.submit(&mut self.client, &put).unwrap();
+        let mut call = self
+            .session
+            .submit(&mut self.client, &put)
+            .expect("the cluster does it");
         call.wait(time).into_result().is_ok_and(|it| it.is_ok())
     }
 
@@ -84,10 +89,10 @@ impl Filler {
         };
         self.session
             .submit(&mut self.client, &delete)
-            .unwrap()
+            .expect("the cluster does it")
             .wait(PATIENCE)
             .into_result()
-            .unwrap();
+            .expect("the cluster does it");
     }
 }
 
@@ -103,6 +108,21 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
     assert!(
         said.contains("node ") && said.contains("MiB of memory"),
         "{said}"
+    );
+    assert!(
+        refusal(
+            &cluster,
+            &[
+                "keyspace",
+                "create",
+                "many",
+                "--machine",
+                "map",
+                "--groups",
+                "1000"
+            ]
+        )
+        .contains("M373")
     );
     let shown = json(&cluster, &["keyspace", "show", "kv"]);
     assert!(

@@ -43,6 +43,7 @@ def fill_and_free(rig: Rig, machine: str, write: Write, delete: Callable[[int], 
 
 def small_keys(rig: Rig) -> None:
     """A deleted key takes more memory than a living one, until it is compacted."""
+    rig.form(CAP_BYTES)
 
     def put_many(number: int) -> bool:
         keys = (b"s%04d-%d-%d" % (number // 50, number % 50, it) for it in range(128))
@@ -83,7 +84,6 @@ def filling(rig: Rig) -> None:
     fill_and_free(rig, "map", put, delete_keys, ["kv", "put", "map", "a", "b"])
     everything = {"key": b64(b"k"), "range_end": b64(b"l")}
     fill_and_free(rig, "kv", put_at_door, lambda _: rig.door("kv/deleterange", everything), "kv put etcd a b".split())
-    small_keys(rig)
     delete_queue = ["queue", "delete", "jobs", "--yes"]
     fill_and_free(rig, "queue", push, lambda _: rig.must(*delete_queue), ["queue", "push", "jobs", "a"])
 

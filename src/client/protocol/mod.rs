@@ -410,7 +410,7 @@ impl Protocol {
     /// Cancels a command by skipping its number. The command still completes, and its outcome says whether the command
     /// or the skip was applied. `Skipped` means that the command never will be.
     pub fn give_up(&mut self, key: SessionKey, sequence: SequenceNumber) {
-        self.skip(key, sequence, Refusal::Skipped);
+        self.cancel(key, sequence);
     }
 
     /// Resends everything in flight, on another connection if there are several to the shard. Test programs use it to

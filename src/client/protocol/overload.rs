@@ -7,6 +7,10 @@ use crate::protocol::state::waiting_room::{TOP_UP_NS, WaitingRoom};
 use margay_types::{GroupId, OperationId, SequenceNumber};
 use margay_wire::{Code, Refusal};
 
+/// The most that a session sends again because one command is given up.
+const RESENT_COMMANDS_MAX: usize = 16;
+const RESENT_BYTES_MAX: usize = 64 << 10;
+
 impl Protocol {
     /// Gives a command up if the disks of its group are full and no leader can have it. It is then never applied, so
     /// the refusal that is returned is its outcome. Its number is skipped when the session next sends.
@@ -43,6 +47,24 @@ impl Protocol {
         if let Some((refusal, (sequence, _))) = refusal.zip(waiting) {
             session.paused_until_ns = None;
             self.skip(key, sequence, refusal);
+        }
+    }
+
+    /// A skip makes the session send all later commands again. With many of those, each of which may be given up next, the
+    /// command only becomes a skip: its first sending is answered, or else repeated as one.
+    pub(super) fn cancel(&mut self, key: SessionKey, sequence: SequenceNumber) {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let is_busy = session.sequencer.len() > RESENT_COMMANDS_MAX
+            || session.sequencer.bytes() > RESENT_BYTES_MAX;
+        match session.identity.filter(|_| is_busy) {
+            Some(identity) => {
+                _ = session
+                    .sequencer
+                    .replace_by_skip(identity.session, sequence, Refusal::Skipped)
+            }
+            None => self.skip(key, sequence, Refusal::Skipped),
         }
     }
 

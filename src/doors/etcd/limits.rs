@@ -28,6 +28,8 @@ pub(super) const ITEMS_HERE_MAX: usize = 512;
 pub(super) const ROOM_SHARE: usize = 2;
 /// The same for events on their way to watchers. Without room, a watcher waits.
 pub(super) const WATCH_ROOM_SHARE: usize = 4;
+/// When small answers that nobody reads take this part, their connections get `too many requests`.
+pub(super) const UNREAD_SHARE: usize = 16;
 /// The events that are fetched for all watchers have this part.
 pub(super) const PULL_SHARE: usize = 8;
 /// The newest events have this part at most, and so have the keys of watchers.

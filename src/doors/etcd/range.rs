@@ -153,9 +153,12 @@ impl<'a> Scan<'a> {
         for pair in page.pairs.iter().filter(|it| passes(request, it)) {
             self.passed += 1;
             if self.is_sorted() || self.passed <= self.limit() {
-                let pair = whole(&sessions.reads, pair).await?;
-                share.grow(size_bytes(&pair))?;
-                self.pairs.push(pair);
+                share.grow(
+                    size_of::<KeyValue>()
+                        + pair.key.len()
+                        + usize::try_from(pair.value_bytes).unwrap_or(0),
+                )?;
+                self.pairs.push(whole(&sessions.reads, pair).await?);
             }
         }
         if self.pairs.len() as u64 / 2 > self.limit() {

@@ -3,9 +3,11 @@
 use super::election::Candidate;
 use super::failure::{Failure, GONE, NO_LEADER, NO_SPACE, REPLACED, Result, TIMED_OUT, TOO_MANY};
 use super::lease::{self, Renewal};
+use super::limits::UNREAD_SHARE;
 use super::limits::{CALLS_MAX, CONNECTIONS_MAX, SMALL_BYTES_MAX, STALL};
 use super::maintenance::{self, SERVING};
 use super::metrics::{self, Metrics};
+use super::protocol::Unread;
 use super::protocol::messages::{CampaignResponse, Empty, LockResponse};
 use super::protocol::{self, Body, Dialect, Inlet, Message, Outlet};
 use super::store::Store;
@@ -48,6 +50,7 @@ pub(super) struct Routes {
     metrics: Metrics,
     decoder: Decoder,
     pub(super) places: Arc<Places>,
+    pub(super) unread: Unread,
     calls_max: usize,
     requests: Arc<Semaphore>,
     watch_streams: Arc<Semaphore>,
@@ -60,6 +63,7 @@ pub(super) struct Connection {
     pub(super) own_address: SocketAddr,
     /// Closes it.
     pub(super) hang_up: Arc<Notify>,
+    pub(super) unread: Unread,
 }
 
 /// A call that has just come.
@@ -88,6 +92,7 @@ impl Routes {
             calls_max,
             places: Places::new(budget.connections(CONNECTIONS_MAX)),
             hub: Hub::new(budget),
+            unread: Unread::default(),
             watching,
             renewals,
             metrics: Metrics::new(),
@@ -149,7 +154,8 @@ impl Routes {
 
     fn metrics_text(&self) -> String {
         let used = |calls: &Semaphore| self.calls_max - calls.available_permits();
-        let buffered = self.store.room.used_bytes() + self.hub.room.used_bytes();
+        let buffered =
+            self.store.room.used_bytes() + self.hub.room.used_bytes() + self.unread.all_bytes();
         let counts = [
             (
                 "requests",
@@ -268,6 +274,13 @@ impl Call {
     ) -> Result<Response<Body>> {
         let (routes, began_ns) = (Arc::clone(&self.routes), now_ns());
         let _place = routes.requests.try_acquire().map_err(|_| TOO_MANY)?;
+        if !self
+            .connection
+            .unread
+            .allows_call(routes.store.settings.budget.bytes() / UNREAD_SHARE)
+        {
+            return Err(TOO_MANY);
+        }
         let mut share = routes.store.room.share_of_copies(self.dialect.copies());
         let answer = serve(&routes.store, self.request().await?, &mut share).await;
         if answer.as_ref().is_err_and(|it| *it == NO_SPACE) {

@@ -6,6 +6,7 @@ use super::protocol::Lenient;
 use super::routes::{Connection, Routes};
 use super::store::{Settings, Store};
 use crate::decoding::Decoder;
+use crate::listening::Activity;
 use crate::listening::{self, PAUSE, new_runtime, new_thread};
 use crate::tls::{HANDSHAKE_TIME, Handshakes};
 use hyper::service::service_fn;
@@ -163,13 +164,22 @@ async fn converse(
     let connection = Connection {
         own_address,
         hang_up: Arc::default(),
+        unread: routes.unread.sibling(),
     };
     let hang_up = Arc::clone(&connection.hang_up);
+    let (places, activity) = (Arc::clone(&routes.places), Arc::new(Activity::default()));
+    let calls = Arc::clone(&activity);
     let service = service_fn(move |request| {
+        let (busy, unread) = (calls.begin_call(), connection.unread.clone());
         let response = Arc::clone(&routes).respond(request, connection.clone());
-        async move { Ok::<_, Infallible>(response.await) }
+        async move {
+            let mut response = response.await;
+            response.body_mut().belong_to(busy, &unread);
+            Ok::<_, Infallible>(response)
+        }
     });
     tokio::select! {
+        () = places.displace(&activity) => {}
         _ = builder.serve_connection(TokioIo::new(Lenient::new(socket)), service) => {}
         () = hang_up.notified() => {}
     }

@@ -4,6 +4,7 @@ use super::allowance::Allowance;
 use super::limits::{IDLE, LINGER, SMALL_BYTES_MAX, STALL};
 use super::routes::{Routes, Upgrade};
 use super::settings::Settings;
+use crate::listening::Activity;
 use crate::listening::{PAUSE, accept, new_runtime, new_thread};
 use crate::tls::{HANDSHAKE_TIME, Handshakes};
 use hyper::server::conn::http1;
@@ -148,9 +149,10 @@ async fn converse(
     routes: &Routes,
     stopping: watch::Receiver<bool>,
 ) -> Option<()> {
-    let upgrade = Upgrade::default();
+    let (upgrade, activity) = (Upgrade::default(), Activity::default());
     {
         let service = service_fn(|request| async {
+            let _busy = activity.begin_call();
             Ok::<_, Infallible>(routes.respond(request, &upgrade).await)
         });
         let connection = http1::Builder::new()
@@ -162,6 +164,7 @@ async fn converse(
         tokio::select! {
             biased;
             ended = &mut connection => ended.ok()?,
+            () = routes.allowance.places.displace(&activity) => return None,
             _ = stopping.changed() => {
                 connection.as_mut().graceful_shutdown();
                 connection.await.ok()?;

@@ -5,7 +5,7 @@ use super::grpc::{Grpc, Message};
 use crate::harness::{eventually, take_turn_alone};
 use crate::memory::cap;
 use serde_json::json;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 
 const SMALLEST: [&str; 4] = ["--memory-budget", "64MiB", "--timeout", "30s"];
@@ -74,6 +74,22 @@ fn silent_connections_make_way_for_callers() {
     door.put("a", "b");
     door.http
         .measures("margay_etcd_connections", |it| it <= 512.0);
+}
+
+#[test]
+fn idle_connections_make_way_but_not_one_with_a_watch() {
+    let cluster = cluster(1);
+    let door = Door::start_with(&cluster, &cluster.endpoints(), &SMALLEST);
+    let mut watch = door.watch(&json!({"key": base64("a")}));
+    let probe = || {
+        let mut socket = TcpStream::connect(&door.http.address)?;
+        socket.write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\n\r\n")?;
+        socket.read_exact(&mut [0]).map(|()| socket)
+    };
+    let _idle: Vec<TcpStream> = (0..600).map_while(|_| probe().ok()).collect();
+    let _new = eventually("a new connection is taken", probe);
+    let revision = door.put("a", "b");
+    assert_eq!(watch.events_through(revision).len(), 1);
 }
 
 /// The nodes are killed before the write, so that none has a copy.

@@ -342,13 +342,25 @@ impl Sequencer {
 
     /// The group will never accept this command. Replaces it by a skip, and resends everything after it.
     pub(crate) fn skip(&mut self, session: SessionId, sequence: SequenceNumber, why: Refusal) {
-        let below = self.acknowledged_below();
-        let Some(command) = self.find(sequence) else {
-            return;
-        };
-        if !matches!(command.fate, Fate::Waiting) {
-            return;
+        if self.replace_by_skip(session, sequence, why) {
+            self.rewind(sequence);
         }
+    }
+
+    /// Whenever the command is sent from now on, a skip goes in its place. Returns false if it waits for no answer.
+    pub(crate) fn replace_by_skip(
+        &mut self,
+        session: SessionId,
+        sequence: SequenceNumber,
+        why: Refusal,
+    ) -> bool {
+        let below = self.acknowledged_below();
+        let Some(command) = self
+            .find(sequence)
+            .filter(|it| matches!(it.fate, Fate::Waiting))
+        else {
+            return false;
+        };
         let before = command.payload.len();
         command.payload.clear();
         command
@@ -357,7 +369,7 @@ impl Sequencer {
         let after = command.payload.len();
         command.fate = Fate::Skipping(why);
         self.in_flight_bytes = self.in_flight_bytes - before + after;
-        self.rewind(sequence);
+        true
     }
 
     /// Completes the oldest command if it is answered. Returns whether it did.

@@ -62,6 +62,21 @@ fn a_command_that_is_refused_for_space_for_long_makes_way_for_the_next() {
     );
 }
 
+#[test]
+fn many_commands_are_given_up_without_sending_each_many_times() {
+    let (mut world, key) = World::with_session();
+    let all: Vec<u64> = (0..100).map(|_| world.submit(key, b"a")).collect();
+    let asked = world.asked("n1:1");
+    all.into_iter()
+        .for_each(|it| world.protocol.give_up(key, SequenceNumber::new(it)));
+    assert!(world.asked("n1:1").is_empty());
+    world.apply("n1:1", &asked[0]);
+    assert_eq!(world.news(), ["1 done a"]);
+    world.protocol.repeat_in_flight(key);
+    let again = world.asked("n1:1");
+    assert!(!again.is_empty() && again.iter().all(|it| it.command().2 == SKIP));
+}
+
 /// A leader was replaced, and its machine has an older version. It refuses for good a command that the new leader has
 /// applied. A skip has no output, so an output under this number belongs to the command, which was applied after all.
 #[test]

@@ -3,16 +3,24 @@
 use super::options;
 use super::report::ReportKeyspace;
 use crate::cluster::{MachineOffers, Named, operator_failure, read_map};
+use crate::cluster::{Needs, Usage};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_client::operator;
 use margay_engine::codes::{Exit, Failure, program};
 use margay_engine::limits::GROUPS_PER_KEYSPACE_MAX;
+use margay_engine::limits::REPLICAS_DEFAULT;
 use margay_json::Catalog;
 use margay_types::Rules;
+use margay_wire::admin::Map;
 use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, SpreadCreated};
 use serde::Serialize;
 use std::ffi::OsString;
+
+/// About the memory of a replica without data.
+const EMPTY_GROUP_BYTES: u64 = 12 << 10;
+/// Fewer groups fit between any two marks.
+const GROUPS_UNCHECKED_MAX: u32 = 32;
 
 /// Create a keyspace; safe to repeat
 #[derive(Args, Debug)]
@@ -91,6 +99,7 @@ impl Create {
             replicas: self.replicas.unwrap_or(0),
         };
         options.check(console, request.machine_version)?;
+        self.demand_room(&map)?;
         let answer = self.ask(&request, globals)?;
         let (keyspace, existed) = match answer {
             KeyspaceCreated::Created(keyspace) => (keyspace, false),
@@ -127,6 +136,18 @@ impl Create {
         };
         console.result(&report, text);
         Ok(Exit::Done)
+    }
+
+    /// Group 0 is exempt from the marks of memory, so the nodes themselves would take any number of groups.
+    fn demand_room(&self, map: &Map) -> Result<(), Failure> {
+        if self.groups < GROUPS_UNCHECKED_MAX || map.keyspaces.iter().any(|it| it.name == self.name)
+        {
+            return Ok(());
+        }
+        let (usage, mut needs) = (Usage::of_map(map), Needs::default());
+        let replicas = self.replicas.unwrap_or(REPLICAS_DEFAULT).into();
+        (0..self.groups).for_each(|_| needs.add_group(&usage, map, EMPTY_GROUP_BYTES, replicas));
+        needs.demand_room(&usage, map)
     }
 
     fn ask(&self, request: &KeyspaceCreate, globals: &Globals) -> Result<KeyspaceCreated, Failure> {

@@ -147,6 +147,13 @@ impl Delete {
         };
         match done {
             Ok(()) => Ok(progress.deleted_count),
+            Err(failure) if progress.has_sent && failure.code() == Code::LittleSpace => {
+                Err(Failure::new(Code::LittleSpace)
+                    .with("deleted", format!("at least {}", progress.deleted_count))
+                    .remedy(
+                        "repeat the command when there is room: it deletes the keys that are left",
+                    ))
+            }
             // Its own text may say that nothing was changed.
             Err(failure) if progress.has_sent => Err(Failure::new(Code::OutcomeUnknown)
                 .with("reason", failure.summary())

@@ -6,11 +6,13 @@ mod json;
 pub(super) mod messages;
 mod outgoing;
 mod transaction;
+mod unread;
 
 pub(super) use authority::Lenient;
 pub(super) use incoming::Inlet;
 pub(super) use json::Json;
 pub(super) use outgoing::{Body, Outlet, answer, plain, refusal, stream};
+pub(super) use unread::Unread;
 
 /// A request or a response.
 pub(super) trait Message: prost::Message + Json + 'static {}

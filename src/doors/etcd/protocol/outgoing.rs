@@ -3,9 +3,10 @@
 //! A large message is handed to the connection in small copies. So its memory can be taken back from a client that
 //! stops reading. That of a JSON stream must go whole, and is taken back by closing the connection.
 
-use super::{Dialect, Message, PREFIX_BYTES};
+use super::{Dialect, Message, PREFIX_BYTES, Unread};
 use crate::etcd::failure::{Failure, GONE, Result};
 use crate::etcd::limits::{CROWDED_STALL, SMALL_BYTES_MAX, STALL};
+use crate::listening::Busy;
 use crate::room::{Room, Share};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
@@ -37,6 +38,15 @@ pub(in crate::etcd) struct Body {
     trailers: Option<HeaderMap>,
     /// `None` ends it. If the sender goes without that, the client must not take what it has for whole.
     rest: Option<Receiver<Option<Frame<Bytes>>>>,
+    busy: Option<Busy>,
+}
+
+impl Body {
+    /// Ties it to its connection, which is busy until its end.
+    pub(in crate::etcd) fn belong_to(&mut self, busy: Busy, unread: &Unread) {
+        self.data = self.data.take().map(|it| unread.count(it));
+        self.busy = Some(busy);
+    }
 }
 
 impl hyper::body::Body for Body {

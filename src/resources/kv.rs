@@ -35,6 +35,7 @@ mod leases;
 mod machine;
 mod queries;
 mod reading;
+mod room;
 mod transaction;
 mod versions;
 

@@ -5,6 +5,7 @@ use margay_client::Options;
 use margay_client::blocking::Client;
 use margay_client::typed::Session;
 use margay_resources::map::{Delete, Map, Put};
+use margay_types::GroupId;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -138,7 +139,7 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
     (0..count / 2).for_each(|key| filler.delete(key));
     assert!(filler.put(0, PATIENCE));
     assert!(cluster.nodes.iter().all(|it| it.is_running()));
-    cluster.finish();
+    cluster.demand_agreement(GroupId::new(1));
 }
 
 #[test]

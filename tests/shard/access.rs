@@ -18,6 +18,7 @@ use margay_wire::admin::{
     KeyspaceDetailsRequest, OperatorRequest, Order, Raise, Request, SessionExpire,
     SessionListRequest, SettingsRequest, UpgradeRequest, write_request,
 };
+use margay_wire::admin::{GroupOptions, OptionsChange, OptionsRequest};
 use margay_wire::client::{
     Attach, Attached, ClientRequest, Close, Command, Identify, Listen, LooseCommand, Open,
     QueryLevel, Receipt, RecentQuery, Renew,
@@ -106,7 +107,7 @@ fn blank_requests() -> Vec<(Rank, Vec<u8>)> {
         let seen = [
             Kind::Status, Kind::Security, Kind::Timing, Kind::Logs, Kind::Kept, Kind::Chain,
             Kind::KnownNodes, Kind::ChangeList, Kind::KeyspaceList, Kind::Upgrade, Kind::Settings,
-            Kind::Quorums,
+            Kind::Quorums, Kind::Usage,
         ];
         let rank = match (open.contains(kind), seen.contains(kind)) {
             (true, _) => Rank::Nobody,
@@ -140,6 +141,7 @@ fn operators_requests() -> Vec<(Rank, Vec<u8>)> {
         callback: (Index::ZERO, 0),
         intent: Intent::Plan,
     };
+    let change = OptionsChange::new(GroupOptions::new(9, Vec::new()), Vec::new(), true);
     let another = KeyspaceCreate {
         name: "others".to_owned(),
         ..keyspace(0)
@@ -174,6 +176,11 @@ fn operators_requests() -> Vec<(Rank, Vec<u8>)> {
             of_operator(&GroupTransfer::new(GROUP, node(0), Intent::Plan)),
         ),
         (Rank::Admin, of_operator(&skip)),
+        (Rank::Reader, of_operator(&OptionsRequest::new(GROUP, None))),
+        (
+            Rank::Admin,
+            of_operator(&OptionsRequest::new(GROUP, Some(change))),
+        ),
         (Rank::ClusterAdmin, of_operator(&another)),
         (
             Rank::ClusterAdmin,

@@ -153,7 +153,11 @@ fn a_full_follower_applies_what_the_others_apply() {
     set_percent(&mut stage.world, stage.follower, 91);
     stage.world.steps(10);
     stage.write(5, 10);
-    until_equal(&mut stage.world);
+    stage.world.steps(10);
+    assert_eq!(
+        state(&mut stage.world, stage.follower),
+        state(&mut stage.world, stage.leader)
+    );
 }
 
 #[test]

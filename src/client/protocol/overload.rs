@@ -50,8 +50,8 @@ impl Protocol {
         }
     }
 
-    /// A skip makes the session send all later commands again. With many of those, each of which may be given up next, the
-    /// command only becomes a skip: its first sending is answered, or else repeated as one.
+    /// A skip makes the session send all later commands again. With many of those, each of which may be given up next,
+    /// the command only becomes a skip: its first sending is answered, or else repeated as one.
     pub(super) fn cancel(&mut self, key: SessionKey, sequence: SequenceNumber) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;

@@ -118,8 +118,8 @@ pub(super) struct Store {
     pub(super) scans: Semaphore,
     /// The session has one place for the first piece of a large write.
     pub(super) staging: Mutex<()>,
-    /// Ranges are deleted one at a time. Each can take megabytes until it is compacted, and a leader judges a command by
-    /// the memory that it has now.
+    /// Ranges are deleted one at a time. Each can take megabytes until it is compacted, and a leader judges a command
+    /// by the memory that it has now.
     pub(super) deleting: Mutex<()>,
     sessions: watch::Sender<Arc<Sessions>>,
     /// The last answer; `None` while the store has no leader.

@@ -70,14 +70,17 @@ fn parse(text: &[u8]) -> Result<Value, Failure> {
     Ok(margay_json::parse(text)?)
 }
 
+/// Text that is nested too deeply counts only up to there, which is where the parser refuses it.
 fn containers(text: &[u8]) -> usize {
-    let (mut count, mut is_in_string, mut is_escaped) = (0, false, false);
+    let (mut count, mut depth, mut is_in_string, mut is_escaped) = (0, 0_u8, false, false);
     for byte in text {
         match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' => is_escaped = true,
             b'"' => is_in_string = !is_in_string,
-            b'{' | b'[' if !is_in_string => count += 1,
+            b'{' | b'[' if !is_in_string && depth == u8::MAX => break,
+            b'{' | b'[' if !is_in_string => (count, depth) = (count + 1, depth + 1),
+            b'}' | b']' if !is_in_string => depth = depth.saturating_sub(1),
             _ => {}
         }
     }

@@ -6,8 +6,8 @@
 //!                      └── openapi               outcome: applied, refused or unknown
 //! ```
 //!
-//! One thread does everything but the handshakes of TLS, the work on large bodies, and the traffic with the cluster.
-//! Several gateways can serve one cluster.
+//! One thread does everything but the handshakes of TLS and the work on large bodies and events. Several gateways can
+//! serve one cluster.
 
 mod allowance;
 mod input;

@@ -5,7 +5,7 @@ use super::limits::{IDLE, LINGER, SMALL_BYTES_MAX, STALL};
 use super::routes::{Routes, Upgrade};
 use super::settings::Settings;
 use crate::listening::Activity;
-use crate::listening::{PAUSE, accept, new_runtime, new_thread};
+use crate::listening::{PAUSE, accept, new_runtime};
 use crate::tls::{HANDSHAKE_TIME, Handshakes};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -18,15 +18,13 @@ use std::{fmt, io};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// A gateway that is connected to its cluster.
 pub struct Gateway {
     routes: Arc<Routes>,
     runtime: Runtime,
-    /// Keeps the thread of the client.
-    driving: oneshot::Sender<()>,
 }
 
 impl fmt::Debug for Gateway {
@@ -51,19 +49,14 @@ impl Gateway {
             new_runtime().map_err(failed)?,
             Allowance::new(settings.budget).map_err(failed)?,
         );
-        // The client has a thread of its own, so that it renews sessions however many events wait to become JSON.
-        let (driver, driving) = new_thread("cluster").map_err(failed)?;
+
         let options = Options::default();
         let client = match &settings.cluster {
-            Some(name) => driver.block_on(Client::connect_to(name, addresses, options, limit)),
-            None => driver.block_on(Client::connect_with(addresses, options, limit)),
+            Some(name) => runtime.block_on(Client::connect_to(name, addresses, options, limit)),
+            None => runtime.block_on(Client::connect_with(addresses, options, limit)),
         };
         let routes = Arc::new(Routes::new(client?, settings, allowance));
-        Ok(Self {
-            routes,
-            runtime,
-            driving,
-        })
+        Ok(Self { routes, runtime })
     }
 
     /// Serves on this thread until `should_stop` says so. Then it answers the requests that are under way, and closes
@@ -80,11 +73,7 @@ impl Gateway {
         // The system ends a connection whose client takes nothing of an answer. Accepted sockets inherit this.
         let stall_ms = u32::try_from(STALL.as_millis()).expect("it is short");
         rustix::net::sockopt::set_tcp_user_timeout(&listener, stall_ms)?;
-        let Self {
-            routes,
-            runtime,
-            driving: _driving,
-        } = self;
+        let Self { routes, runtime } = self;
         let handshakes = Handshakes::start(routes.settings.tls.clone(), &["http/1.1"])?;
         let (stop, stopping) = watch::channel(false);
         let (places, patience) = (

@@ -273,18 +273,23 @@ impl Conversation {
     async fn tell_event(&mut self, event: Result<Event, EventError>) -> Result<(), End> {
         let lost = |reason: String| json!({"type": "lost", "reason": reason});
         let news = match event {
-            Ok(event) => match self.socket.found.description.event_json(&event.0) {
-                Ok(json) => {
-                    let text = format!(r#"{{"type":"event","event":{json}}}"#);
-                    let is_large = text.len() > SMALL_BYTES_MAX;
-                    self.feed(Message::text(text)).await?;
-                    if is_large {
-                        tokio::task::yield_now().await;
-                    }
-                    return Ok(());
+            Ok(event) => {
+                // A hundred sockets that get the same large event would hold up the renewals of all sessions.
+                let (description, is_large) = (
+                    Arc::clone(&self.socket.found.description),
+                    event.0.len() > SMALL_BYTES_MAX,
+                );
+                let write = move || {
+                    description
+                        .event_json(&event.0)
+                        .map(|json| format!(r#"{{"type":"event","event":{json}}}"#))
+                };
+                match self.allowance.decoder.run(is_large, write).await {
+                    Some(Ok(text)) => return self.feed(Message::text(text)).await,
+                    Some(Err(mistake)) => lost(mistake.to_string()),
+                    None => lost("the event cannot be written".to_owned()),
                 }
-                Err(mistake) => lost(mistake.to_string()),
-            },
+            }
             Err(EventError::Suspended) => json!({"type": "suspended"}),
             Err(EventError::Resumed) => json!({"type": "resumed"}),
             Err(error) => lost(error.to_string()),

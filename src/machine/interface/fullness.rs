@@ -48,7 +48,7 @@ impl Fullness {
 pub struct Shortage {
     /// There is still room for a residual of about this size. Beyond it, no checkpoint could free any space.
     pub residual_bytes_max: u64,
-    /// The memory is so short that even a deletion must not need more of it first, if the machine can free some otherwise.
+    /// Memory is so short that even a deletion must not take any, if the machine can free some in another way.
     pub is_memory_tight: bool,
 }
 

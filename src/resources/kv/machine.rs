@@ -11,6 +11,7 @@ use super::commands::{
 use super::history::{GRACE, History};
 use super::keys::Position;
 use super::leases::{LEASE_BYTES, LeaseTable};
+use super::room::FLOOR_BYTES_MAX;
 use super::versions::Versions;
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
@@ -33,16 +34,6 @@ const RECLAIMED_AT_ONCE: usize = 1_000;
 /// A call of the timer ends no further lease once it has ended this many leases and keys.
 const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 
-/// A store with less room than this share of its limit is nearly full.
-const NEARLY_FULL_SHARE: u64 = 10;
-/// History up to this share of the limit stays until a put is refused.
-const SLIVER_SHARE: u64 = 100;
-/// While memory is tight, deletions wait when the history has more versions than this, and could free this much.
-const TIGHT_VERSIONS_MAX: usize = 4_096;
-const TIGHT_HISTORY_BYTES_MAX: u64 = 512 << 10;
-/// A compaction keeps the changes of its own revision for watchers, unless they hold more than this. After the deletion
-/// of everything, no later revision may come while the nodes are full.
-const FLOOR_BYTES_MAX: u64 = 4 << 20;
 /// The largest output of a transaction: most of its steps need one byte.
 const COMMITTED_BYTES_MAX: usize = 2_048;
 
@@ -71,7 +62,7 @@ fn first_revision<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::
 }
 
 impl Limits {
-    const fn history_bytes(&self) -> u64 {
+    pub(super) const fn history_bytes(&self) -> u64 {
         match self.history_bytes_max {
             0 => self.bytes_max / 4,
             bytes => bytes,
@@ -167,25 +158,6 @@ impl Kv {
             );
             versions.on_floor_moved(history.floor());
             set_timer(context, RECLAIM, Duration::ZERO);
-        }
-    }
-
-    /// A deleted key takes more memory than a living one, until it is compacted.
-    fn must_compact_first(&self, shortage: Shortage) -> bool {
-        let versions = &self.state.versions;
-        shortage.is_memory_tight
-            && versions.past_count() > TIGHT_VERSIONS_MAX
-            && versions.history_bytes() > TIGHT_HISTORY_BYTES_MAX
-    }
-
-    /// With more history than this, half of it goes. It must not take more than the room that is left, or puts would
-    /// be refused before its grace is over. A sliver of it is not worth the watchers that a compaction ends.
-    fn history_bytes_max(&self, context: &Context<Self>) -> u64 {
-        let (usual, bytes_max) = (self.limits.history_bytes(), self.limits.bytes_max);
-        let room = bytes_max.saturating_sub(self.bytes());
-        match context.version() >= 2 && room < bytes_max / NEARLY_FULL_SHARE {
-            true => usual.min(room.max(bytes_max / SLIVER_SHARE)),
-            false => usual,
         }
     }
 

@@ -63,15 +63,15 @@ fn a_command_that_is_refused_for_space_for_long_makes_way_for_the_next() {
 }
 
 #[test]
-fn many_commands_are_given_up_without_sending_each_many_times() {
+fn large_commands_are_given_up_without_sending_each_many_times() {
     let (mut world, key) = World::with_session();
-    let all: Vec<u64> = (0..100).map(|_| world.submit(key, b"a")).collect();
+    let all: Vec<u64> = (0..3).map(|_| world.submit(key, &[7; 40_000])).collect();
     let asked = world.asked("n1:1");
     all.into_iter()
         .for_each(|it| world.protocol.give_up(key, SequenceNumber::new(it)));
     assert!(world.asked("n1:1").is_empty());
     world.apply("n1:1", &asked[0]);
-    assert_eq!(world.news(), ["1 done a"]);
+    assert!(world.news()[0].starts_with("1 done"));
     world.protocol.repeat_in_flight(key);
     let again = world.asked("n1:1");
     assert!(!again.is_empty() && again.iter().all(|it| it.command().2 == SKIP));

@@ -108,7 +108,6 @@ impl Group {
         match &mut self.checkpoints.incoming {
             Some(incoming) if incoming.is_of(at, &offer) => incoming.ask_again(now_ns),
             Some(incoming) if !incoming.is_replaceable(now_ns) => return,
-
             Some(_) | None => {
                 self.drop_incoming(context);
                 if self.is_writing_checkpoint() {
@@ -132,6 +131,15 @@ impl Group {
         bytes: u64,
     ) -> bool {
         let is_short = room_for_states(context.log.disk(), self.id()) / 2 <= bytes;
+        // Only a machine can take the checkpoint that frees the log for the chunks.
+        if context.log.room() > Room::Free {
+            if self.machine.stopped.is_none() {
+                return !is_short;
+            }
+            if self.is_unloaded() && self.may_own_state_fit(context) {
+                return false;
+            }
+        }
         let is_large =
             self.memory_bytes() >= UNLOADED_FOR_REFILL_BYTES && self.id() != GroupId::SYSTEM;
         if (is_short || is_large) && self.machine.stopped.is_none() && !self.unload(context) {

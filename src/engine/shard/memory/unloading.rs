@@ -141,6 +141,15 @@ impl Group {
             .is_promising(self.unloading.attempts.as_ref().and_then(|it| it.offered))
     }
 
+    /// Is the own checkpoint worth reading, or is it being read?
+    pub(crate) fn may_own_state_fit<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        let (attempt, before) = (
+            self.attempt(context, self.state_bytes_at_checkpoint()),
+            self.unloading.attempts.as_ref(),
+        );
+        before.is_some_and(|it| it.is_reading) || attempt.is_promising(before.and_then(|it| it.own))
+    }
+
     /// It has arrived, and is read in now.
     pub(crate) fn on_reading_offered_state<S: Seams>(
         &mut self,

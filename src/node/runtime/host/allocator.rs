@@ -72,7 +72,7 @@ const PURGE_DELAY: allocator::mi_option_t = 15;
 /// Longer than it ever takes until [`give_back`] comes by.
 const PURGE_DELAY_MS: std::ffi::c_long = 600_000;
 const PAUSE: Duration = Duration::from_secs(1);
-/// `mi_option_arena_reserve`: the size of the next range of addresses that the allocator takes for itself.
+/// The number of the option for the size of the next range of addresses that the allocator takes for itself.
 const ARENA_RESERVE: allocator::mi_option_t = 23;
 /// Their sizes are multiples of this.
 const ARENA_BYTES_MIN: u64 = 32 << 20;

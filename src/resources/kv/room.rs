@@ -1,0 +1,36 @@
+//! How much history a store keeps when it, or its node, is short of room.
+
+use super::machine::Kv;
+use margay_machine::{Context, Shortage};
+
+/// A store with less room than this share of its limit is nearly full.
+const NEARLY_FULL_SHARE: u64 = 10;
+/// History up to this share of the limit stays until a put is refused.
+const SLIVER_SHARE: u64 = 100;
+/// While memory is tight, deletions wait when the history has more versions than this, and could free this much.
+const TIGHT_VERSIONS_MAX: usize = 4_096;
+const TIGHT_HISTORY_BYTES_MAX: u64 = 512 << 10;
+/// A compaction keeps the changes of its own revision for watchers, unless they hold more than this. After the deletion
+/// of everything, no later revision may come while the nodes are full.
+pub(super) const FLOOR_BYTES_MAX: u64 = 4 << 20;
+
+impl Kv {
+    /// A deleted key takes more memory than a living one, until it is compacted.
+    pub(super) fn must_compact_first(&self, shortage: Shortage) -> bool {
+        let versions = &self.state.versions;
+        shortage.is_memory_tight
+            && versions.past_count() > TIGHT_VERSIONS_MAX
+            && versions.history_bytes() > TIGHT_HISTORY_BYTES_MAX
+    }
+
+    /// With more history than this, half of it goes. It must not take more than the room that is left, or puts would
+    /// be refused before its grace is over. A sliver of it is not worth the watchers that a compaction ends.
+    pub(super) fn history_bytes_max(&self, context: &Context<Self>) -> u64 {
+        let (usual, bytes_max) = (self.limits.history_bytes(), self.limits.bytes_max);
+        let room = bytes_max.saturating_sub(self.bytes());
+        match context.version() >= 2 && room < bytes_max / NEARLY_FULL_SHARE {
+            true => usual.min(room.max(bytes_max / SLIVER_SHARE)),
+            false => usual,
+        }
+    }
+}

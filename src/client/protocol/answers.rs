@@ -186,7 +186,7 @@ impl Protocol {
         }
         let is_in_the_way = lacks_space
             && session.shortage.is_lasting(self.now_ns)
-            && sequence.next() < session.sequencer.next();
+            && session.sequencer.is_in_the_way(sequence);
         match Reaction::to(&refusal) {
             Reaction::Wait if is_in_the_way => self.skip(key, sequence, refusal),
             Reaction::Wait => {

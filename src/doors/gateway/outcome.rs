@@ -1,5 +1,7 @@
 //! What the gateway says about a request. Its status is what is known: applied or answered, refused, or unknown.
 
+use super::limits::SMALL_BYTES_MAX;
+use crate::decoding::Decoder;
 use crate::room::{Lack, Share};
 use hyper::StatusCode;
 use margay_client::{
@@ -8,6 +10,7 @@ use margay_client::{
 use margay_json::{Description, Kind, Mistake, Operation};
 use serde_json::json;
 use std::fmt::{Display, Write};
+use std::sync::Arc;
 
 pub(super) type Outcome = Result<Done, Failure>;
 
@@ -22,6 +25,8 @@ pub(super) struct Done {
     pub(super) token: Option<Token>,
     /// Pays for a large output.
     pub(super) share: Option<Share>,
+    /// A large output that has yet to become `json`.
+    unwritten: Option<Box<(Arc<Description>, String, Reply)>>,
 }
 
 /// A request without an output.
@@ -168,6 +173,7 @@ pub(super) fn of_command(
     };
     let json = description.output_json(operation, &delivered.output.bytes);
     Ok(Done {
+        unwritten: None,
         kind: Kind::Command,
         index: delivered.output.index.number(),
         json: json.map_err(|it| Cause::NoOutput.of(it))?,
@@ -178,7 +184,7 @@ pub(super) fn of_command(
 }
 
 /// `share` pays for the answer.
-pub(super) fn of_query(
+fn of_query(
     description: &Description,
     operation: &Operation,
     reply: &Reply,
@@ -190,12 +196,71 @@ pub(super) fn of_query(
         .map_err(|it| Cause::Refused.of(it))?;
     share.resize(json.len())?;
     Ok(Done {
+        unwritten: None,
         kind: Kind::Query,
         index: reply.index.number(),
         json,
         is_received: None,
         token: None,
         share: Some(share),
+    })
+}
+
+/// The same, but a large output becomes JSON only in [`written`]. So its answer has its place among the others at once.
+pub(super) fn of_query_later(
+    description: Arc<Description>,
+    name: String,
+    reply: Reply,
+    mut share: Share,
+) -> Outcome {
+    if reply.bytes.len() <= SMALL_BYTES_MAX {
+        return of_named_query(&description, &name, &reply, share);
+    }
+    share.resize(reply.bytes.len())?;
+    Ok(Done {
+        kind: Kind::Query,
+        index: reply.index.number(),
+        json: String::new(),
+        is_received: None,
+        token: None,
+        share: Some(share),
+        unwritten: Some(Box::new((description, name, reply))),
+    })
+}
+
+pub(super) fn of_named_query(
+    description: &Description,
+    name: &str,
+    reply: &Reply,
+    share: Share,
+) -> Outcome {
+    of_query(
+        description,
+        description
+            .operation(Kind::Query, name)
+            .expect("it was found"),
+        reply,
+        share,
+    )
+}
+
+/// Has another thread write an output that is not JSON yet.
+pub(super) async fn written(mut done: Done, decoder: &Decoder) -> Outcome {
+    let Some((unwritten, share)) = done
+        .unwritten
+        .take()
+        .and_then(|it| Some((it, done.share.take()?)))
+    else {
+        return Ok(done);
+    };
+    let write = move || of_named_query(&unwritten.0, &unwritten.1, &unwritten.2, share);
+    let outcome = decoder
+        .run(true, write)
+        .await
+        .ok_or_else(|| Cause::Refused.because("the output cannot be written"))?;
+    Ok(Done {
+        token: done.token,
+        ..outcome?
     })
 }
 

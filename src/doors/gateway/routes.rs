@@ -227,14 +227,7 @@ impl Routes {
                 leave.map_err(|_| Cause::Unavailable.because("too many queries are under way"))?;
             let reply = Box::pin(parameters.ask(client, &session, operation.id(), bytes)).await?;
             let (is_large, share) = (reply.bytes.len() > SMALL_BYTES_MAX, self.allowance.share());
-            let convert = move || {
-                outcome::of_query(
-                    &own.0,
-                    own.0.operation(kind, &own.1).expect("it was found"),
-                    &reply,
-                    share,
-                )
-            };
+            let convert = move || outcome::of_named_query(&own.0, &own.1, &reply, share);
             decoder.run(is_large, convert).await.ok_or_else(unread)??
         } else {
             let until = parameters.level(&COMMAND_LEVELS)?;

@@ -221,7 +221,7 @@ impl Conversation {
             (
                 id,
                 size,
-                reply.and_then(|it| outcome::of_query(&description, operation, &it, share)),
+                reply.and_then(|it| outcome::of_query_later(description, asked.name, it, share)),
             )
         }));
         Ok(())
@@ -325,6 +325,10 @@ impl Conversation {
     }
 
     async fn answer(&mut self, (id, size, outcome): Answer) -> Result<(), End> {
+        let outcome = match outcome {
+            Ok(done) => outcome::written(done, &self.allowance.decoder).await,
+            failed => failed,
+        };
         self.requests.force(self.requests.bytes() - size);
         self.metrics.note(&outcome);
         let before = format!(r#""type":"answer","id":{id},"#);

@@ -1,5 +1,7 @@
 //! These limits decide what an entry comes to, so changing one needs a new version of the machine.
 
+use serde::{Deserialize, Deserializer, de};
+
 /// The longest key that can be put. Test: `each_limit_of_a_transaction_refuses_it_whole`.
 pub const KEY_BYTES_MAX: usize = 8 << 10;
 
@@ -24,3 +26,11 @@ pub const FIRST_REVISION_MAX: u64 = 1_000_000_000_000_000;
 
 /// Sessions that have a [`Stage`](super::Stage) waiting. Test: `a_large_transaction_comes_in_two_pieces`.
 pub const STAGED_MAX: usize = 64;
+
+/// Reads the option of this name.
+pub(super) fn first_revision<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    match u64::deserialize(deserializer)? {
+        revision @ 1..=FIRST_REVISION_MAX => Ok(revision),
+        _ => Err(de::Error::custom("first_revision is out of range")),
+    }
+}

@@ -1,9 +1,6 @@
 //! The machine: its state, its commands and its timers.
 
-use super::bounds::{
-    FIRST_REVISION_MAX, KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, TTL_SECONDS_MAX,
-    TTL_SECONDS_MIN,
-};
+use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
 use super::commands::{
     Committed, Compact, Grant, Lease, Listen, Moved, Refused, Remaining, Renew, Renewed, Revoke,
     Stage, Staged, Step, Txn,
@@ -11,17 +8,17 @@ use super::commands::{
 use super::history::{GRACE, History};
 use super::keys::Position;
 use super::leases::{LEASE_BYTES, LeaseTable};
-use super::room::FLOOR_BYTES_MAX;
+use super::room::{self, FLOOR_BYTES_MAX, must_compact_first};
 use super::versions::Versions;
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
 use core::time::Duration;
-use margay_machine::Shortage;
+
 use margay_machine::{
     Apply, Commit, Context, Decode, Fullness, Machine, Residual, SessionChange, SessionId,
-    TimerKey, Upcoming, era_of, serial_at, shared,
+    Shortage, TimerKey, Upcoming, era_of, serial_at, shared,
 };
-use serde::{Deserialize, Deserializer, Serialize, de};
+use serde::{Deserialize, Serialize};
 
 /// One timer serves all leases, so that their number has no limit of its own and one entry ends a bounded number.
 const EXPIRY: TimerKey = (0, 0);
@@ -49,20 +46,13 @@ pub struct Limits {
     pub bytes_max: u64,
     /// With more history than this, the store compacts half of it by itself. 0 means a quarter of `bytes_max`.
     pub history_bytes_max: u64,
-    /// The revision of the new store, for clients that remember those of another one. At most [`FIRST_REVISION_MAX`].
-    #[serde(deserialize_with = "first_revision")]
+    /// The revision of the new store, for clients that remember those of another one. At most 10^15.
+    #[serde(deserialize_with = "super::bounds::first_revision")]
     pub first_revision: u64,
 }
 
-fn first_revision<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    match u64::deserialize(deserializer)? {
-        revision @ 1..=FIRST_REVISION_MAX => Ok(revision),
-        _ => Err(de::Error::custom("first_revision is out of range")),
-    }
-}
-
 impl Limits {
-    pub(super) const fn history_bytes(&self) -> u64 {
+    const fn history_bytes(&self) -> u64 {
         match self.history_bytes_max {
             0 => self.bytes_max / 4,
             bytes => bytes,
@@ -162,7 +152,11 @@ impl Kv {
     }
 
     fn tend_history(&mut self, context: &mut Context<Self>) {
-        let history_bytes_max = self.history_bytes_max(context);
+        let usual = self.limits.history_bytes();
+        let history_bytes_max = match context.version() {
+            1 => usual,
+            _ => room::history_bytes_max(usual, self.bytes(), self.limits.bytes_max),
+        };
         let State {
             history, versions, ..
         } = &mut self.state;
@@ -184,11 +178,7 @@ impl Kv {
 
     /// Writers help, so that reclaiming keeps up with any number of them.
     fn commit(&mut self, txn: &Txn<'_>, version: u32) -> Result<Committed, Refused> {
-        let spared_bytes = if version >= 2 {
-            0
-        } else {
-            self.limits.history_bytes()
-        };
+        let spared_bytes = self.limits.history_bytes() * u64::from(version == 1);
         let committed = self.transact(txn);
         let State {
             history, versions, ..
@@ -348,7 +338,8 @@ impl Apply<Txn<'_>> for Kv {
     fn needs_room(&self, txn: &Txn<'_>, shortage: Shortage) -> bool {
         txn.steps.iter().any(|step| {
             matches!(step, Step::Put(_))
-                || (matches!(step, Step::Delete(_)) && self.must_compact_first(shortage))
+                || (matches!(step, Step::Delete(_))
+                    && must_compact_first(&self.state.versions, shortage))
         })
     }
 
@@ -410,7 +401,8 @@ impl Apply<Revoke> for Kv {
     const GROWS_STATE: bool = false;
 
     fn needs_room(&self, revoke: &Revoke, shortage: Shortage) -> bool {
-        self.state.leases.key_count(revoke.0) > Some(1) && self.must_compact_first(shortage)
+        self.state.leases.key_count(revoke.0) > Some(1)
+            && must_compact_first(&self.state.versions, shortage)
     }
 
     fn apply(&mut self, commit: Commit<Revoke>, context: &mut Context<Self>) -> Self::Output {

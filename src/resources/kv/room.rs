@@ -1,7 +1,7 @@
 //! How much history a store keeps when it, or its node, is short of room.
 
-use super::machine::Kv;
-use margay_machine::{Context, Shortage};
+use super::versions::Versions;
+use margay_machine::Shortage;
 
 /// A store with less room than this share of its limit is nearly full.
 const NEARLY_FULL_SHARE: u64 = 10;
@@ -14,23 +14,19 @@ const TIGHT_HISTORY_BYTES_MAX: u64 = 512 << 10;
 /// of everything, no later revision may come while the nodes are full.
 pub(super) const FLOOR_BYTES_MAX: u64 = 4 << 20;
 
-impl Kv {
-    /// A deleted key takes more memory than a living one, until it is compacted.
-    pub(super) fn must_compact_first(&self, shortage: Shortage) -> bool {
-        let versions = &self.state.versions;
-        shortage.is_memory_tight
-            && versions.past_count() > TIGHT_VERSIONS_MAX
-            && versions.history_bytes() > TIGHT_HISTORY_BYTES_MAX
-    }
+/// A deleted key takes more memory than a living one, until it is compacted.
+pub(super) fn must_compact_first(versions: &Versions, shortage: Shortage) -> bool {
+    shortage.is_memory_tight
+        && versions.past_count() > TIGHT_VERSIONS_MAX
+        && versions.history_bytes() > TIGHT_HISTORY_BYTES_MAX
+}
 
-    /// With more history than this, half of it goes. It must not take more than the room that is left, or puts would
-    /// be refused before its grace is over. A sliver of it is not worth the watchers that a compaction ends.
-    pub(super) fn history_bytes_max(&self, context: &Context<Self>) -> u64 {
-        let (usual, bytes_max) = (self.limits.history_bytes(), self.limits.bytes_max);
-        let room = bytes_max.saturating_sub(self.bytes());
-        match context.version() >= 2 && room < bytes_max / NEARLY_FULL_SHARE {
-            true => usual.min(room.max(bytes_max / SLIVER_SHARE)),
-            false => usual,
-        }
+/// With more history than this, half of it goes. It must not take more than the room that is left, or puts would
+/// be refused before its grace is over. A sliver of it is not worth the watchers that a compaction ends.
+pub(super) fn history_bytes_max(usual: u64, used_bytes: u64, bytes_max: u64) -> u64 {
+    let room = bytes_max.saturating_sub(used_bytes);
+    match room < bytes_max / NEARLY_FULL_SHARE {
+        true => usual.min(room.max(bytes_max / SLIVER_SHARE)),
+        false => usual,
     }
 }

@@ -181,6 +181,24 @@ impl Sequencer {
         self.send_from <= sequence.number()
     }
 
+    /// Does a command that is refused for space hold up one that may free some? One that may wait for ever keeps its
+    /// place before others of its own operation, so a steady stream of writes outlasts a full disk.
+    pub(crate) fn is_in_the_way(&self, sequence: SequenceNumber) -> bool {
+        let operation =
+            |it: &InFlight| CommandView::decode(&it.payload).ok().map(|it| it.operation);
+        let distance = sequence.number().saturating_sub(self.acknowledged_below);
+        let mut from = self
+            .in_flight
+            .iter()
+            .skip(usize::try_from(distance).unwrap_or(usize::MAX));
+        from.next().is_some_and(|own| {
+            from.any(|it| {
+                matches!(it.fate, Fate::Waiting)
+                    && (own.deadline_ns < u64::MAX || operation(it) != operation(own))
+            })
+        })
+    }
+
     /// The command that is sent next, with its operation, unless that is a skip already.
     pub(crate) fn first_unsent(&self) -> Option<(SequenceNumber, OperationId)> {
         let command = self

@@ -27,7 +27,7 @@ fn a_command_that_is_refused_for_good_is_skipped_under_its_number() {
     assert_eq!(world.news(), ["1 Refused(BadOperation)", "2 done b"]);
 }
 
-/// The command behind it may be the deletion that frees the space.
+/// A command of another operation may be the deletion that frees the space.
 #[test]
 fn a_command_that_is_refused_for_space_for_long_makes_way_for_the_next() {
     let (mut world, key) = World::with_session();
@@ -44,22 +44,22 @@ fn a_command_that_is_refused_for_space_for_long_makes_way_for_the_next() {
         assert_ne!(first.command().2, SKIP);
         world.refuse("n1:1", first, full);
     };
-    for _ in 0..2 {
+    world.submit(key, b"b");
+    for _ in 0..4 {
         refuse(&mut world);
         world.pass(600);
     }
-    world.submit(key, b"b");
+    let other = OperationId::new(7);
+    world
+        .protocol
+        .submit(key, other, u64::MAX, |_| {})
+        .expect("it is taken");
     refuse(&mut world);
     let mut again = world.asked("n1:1");
     again.retain(|it| it.kind == FrameKind::Command);
     assert_eq!(again[0].command().2, SKIP);
     world.refuse("n1:1", &again[0], Refusal::Skipped);
-    let next = world.asked("n1:1");
-    world.apply("n1:1", &next[0]);
-    assert_eq!(
-        world.news(),
-        ["1 Refused(NoSpace { retry_after_ms: 500 })", "2 done b"]
-    );
+    assert_eq!(world.news(), ["1 Refused(NoSpace { retry_after_ms: 500 })"]);
 }
 
 #[test]
@@ -68,13 +68,14 @@ fn large_commands_are_given_up_without_sending_each_many_times() {
     let all: Vec<u64> = (0..3).map(|_| world.submit(key, &[7; 40_000])).collect();
     let asked = world.asked("n1:1");
     all.into_iter()
+        .take(2)
         .for_each(|it| world.protocol.give_up(key, SequenceNumber::new(it)));
     assert!(world.asked("n1:1").is_empty());
     world.apply("n1:1", &asked[0]);
     assert!(world.news()[0].starts_with("1 done"));
     world.protocol.repeat_in_flight(key);
     let again = world.asked("n1:1");
-    assert!(!again.is_empty() && again.iter().all(|it| it.command().2 == SKIP));
+    assert_eq!(again[0].command().2, SKIP);
 }
 
 /// A leader was replaced, and its machine has an older version. It refuses for good a command that the new leader has

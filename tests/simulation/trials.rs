@@ -146,3 +146,21 @@ fn options_change_under_all_faults() {
     let reports = demand_kept(&[Trial::Options], 2_000, 1..=8);
     assert!(reports.iter().map(|it| it.alterations).sum::<u64>() >= 10);
 }
+
+/// The node starts without its state, has no entry above the checkpoint, and is elected.
+#[test]
+fn a_leader_without_its_state_goes_on_in_log_time() {
+    demand_kept(&[], 5_000, [7_500_891]);
+}
+
+/// The first state was read, but the others had released its kept entries.
+#[test]
+fn a_refill_that_ends_for_another_reason_than_memory_is_tried_again() {
+    demand_kept(&[], 5_000, [7_501_237]);
+}
+
+/// The log is full of entries whose commit the replica has missed, and the leader has only a state for it.
+#[test]
+fn a_small_state_frees_a_full_log() {
+    demand_kept(&[], 5_000, [7_501_807]);
+}

@@ -20,8 +20,11 @@ pub const UNLOAD_TICKS: u64 = 150;
 pub const UNLOADED_FOR_REFILL_BYTES: u64 = 16 << 20;
 /// An unloaded state is not read in again for this long.
 pub const RELOAD_PAUSE_NS: u64 = 5_000_000_000;
-/// After this long, a state that did not fit is tried again although there is no more room.
-pub const MISFIT_NS: u64 = 600_000_000_000;
+/// After this long, a state that did not fit is tried again although there is no more room: something else may have
+/// taken the memory just then. The time doubles with each attempt, up to the second value.
+pub const MISFIT_NS_MIN: u64 = 10_000_000_000;
+/// See [`MISFIT_NS_MIN`].
+pub const MISFIT_NS_MAX: u64 = 600_000_000_000;
 /// The ticks between two looks at which states have shrunk.
 pub const SHRINK_TICKS: u64 = 300;
 /// What a pin of a backup is taken to need.

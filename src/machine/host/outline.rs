@@ -5,12 +5,12 @@ use crate::encoding::trial;
 use crate::entries::limits::LimitsLayout;
 use crate::entries::serials::era_of;
 use crate::entries::settings::Settings;
-use crate::host::checkpoint::{FORMAT_1, FORMAT_5, InForce, MAGIC, put_bytes};
+use crate::host::checkpoint::{FORMAT_1, FORMAT_5, InForce, MAGIC, Position, put_bytes};
 use crate::host::thawed::{Parts, read_format};
 use crate::kept::live_set::{self, LiveEntry};
 use alloc::string::String;
 use alloc::vec::Vec;
-use margay_types::{Index, Rules, Term};
+use margay_types::{Index, LogTime, Rules, Term};
 
 /// The size of index, term and log time in a checkpoint.
 const POSITION_BYTES: usize = 8 + 4 + 8;
@@ -69,6 +69,17 @@ impl Outline {
             era: era_of(parts.serial_base),
             sessions: parts.session_count,
         })
+    }
+
+    /// Reads only the log time of a checkpoint. Its settings are all that comes before.
+    ///
+    /// # Errors
+    /// If it is damaged, or of a newer format.
+    pub fn read_log_time(bytes: &mut Stream) -> Result<LogTime, DecodeError> {
+        let format = read_format(bytes)?;
+        bytes.bytes()?;
+        InForce::read(format, bytes)?;
+        Ok(Position::read(bytes)?.time)
     }
 
     /// Copies a checkpoint up to the end of its live set. The rest stays in `bytes`. Each kept entry gets the checksum

@@ -93,6 +93,16 @@ impl LiveSet {
     }
 }
 
+impl Position {
+    pub(super) fn read(bytes: &mut Stream) -> Result<Self, DecodeError> {
+        Ok(Self {
+            index: Index::new(bytes.u64()?),
+            term: Term::new(bytes.u32()?),
+            time: LogTime::new(bytes.u64()?),
+        })
+    }
+}
+
 impl ThawedHost {
     /// Reads a checkpoint. This takes as long as the state is large, and any thread may do it.
     ///
@@ -305,11 +315,7 @@ pub(super) fn read_format(bytes: &mut Stream) -> Result<u16, DecodeError> {
 
 /// Reads the position, and the entries that are kept there.
 fn read_position(format: u16, bytes: &mut Stream) -> Result<(Position, LiveSet), DecodeError> {
-    let position = Position {
-        index: Index::new(bytes.u64()?),
-        term: Term::new(bytes.u32()?),
-        time: LogTime::new(bytes.u64()?),
-    };
+    let position = Position::read(bytes)?;
     let live = match format >= FORMAT_5 {
         true => LiveSet::read(bytes, position.index)?,
         false => LiveSet::default(),

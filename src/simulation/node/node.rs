@@ -99,7 +99,7 @@ pub struct Node {
     pub is_disk_faulty: bool,
     /// Bits of its disk have flipped, so its replicas may be damaged.
     pub is_flipped: bool,
-    /// Whether it has got an older copy of its disk back.
+    /// Whether its disk lacks what was promised in its name: it is an older copy, or a twin has acted.
     pub is_put_back: bool,
     /// Whether its disk is full now.
     pub is_disk_full: bool,

@@ -55,6 +55,7 @@ impl World {
         self.nodes[place].disk.end();
         self.nodes[place].disk = copy.crash(&Loss::All(Fate::Lost));
         self.nodes[place].disk.set_plan(FaultPlan::none());
+        self.nodes[place].disk.set_memory(None);
         self.nodes[place].is_put_back = true;
         self.give_room(place);
         self.nodes[place].start(self.now_ns);

@@ -76,6 +76,7 @@ impl World {
             .crash(self.now_ns, &Loss::All(Fate::Lost), &mut self.network);
         twin.node.disk.end();
         self.drop_unread_bytes(place);
+        self.nodes[place].is_put_back = true;
         let fenced = self.demand_fences(place, promised)?;
         if self.run_until(Self::are_all_well)? {
             self.schedule = faults;

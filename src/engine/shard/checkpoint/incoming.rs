@@ -68,6 +68,8 @@ pub(super) struct Incoming {
     asked_ns: u64,
     /// Since when there is no space for the next chunk.
     pub(super) without_space_ns: Option<u64>,
+    /// The memory that was free for the state when its reading began.
+    pub(super) room_bytes: u64,
 }
 
 impl Incoming {
@@ -87,6 +89,7 @@ impl Incoming {
             stored_ns: now_ns,
             asked_ns: now_ns,
             without_space_ns: None,
+            room_bytes: u64::MAX,
         }
     }
 

@@ -39,6 +39,8 @@ impl Group {
         if incoming.sender != Sender::Leader {
             incoming.offer.effect_chain = host.chain();
         }
+        self.unloading
+            .on_offer_tried(incoming.offer.bytes, incoming.room_bytes, context.now_ns);
         self.note_state_replaced(context);
         self.switch(context, &incoming, &configuration);
         self.on_live_set_written(context, host.live().cloned().unwrap_or_default(), 0);

@@ -157,12 +157,15 @@ impl Group {
     }
 
     /// May a state of this size use the reserve of a full log? Such a log takes no entries, so only a state can tell it
-    /// that its kept entries were released. And a replica without a machine has no other way to release any.
+    /// that its kept entries were released. Nor can a replica release entries that it cannot apply: it has no machine,
+    /// or has not heard that they are committed.
     pub(super) fn may_shrink_by<S: Seams>(&self, context: &ShardContext<S>, bytes: u64) -> bool {
         let segment_bytes = context.log.segment_bytes();
         let kept_bytes = self.kept.live_at_checkpoint().bytes();
-        let is_small = kept_bytes > segment_bytes + bytes
-            || (self.is_unloaded() && bytes <= segment_bytes / 2);
+        let cannot_apply =
+            self.is_unloaded() || self.replica.last_index() > self.replica.commit_index();
+        let is_small =
+            kept_bytes > segment_bytes + bytes || (cannot_apply && bytes <= segment_bytes / 2);
         is_small && context.log.room() >= Room::Hard
     }
 
@@ -231,7 +234,7 @@ impl Group {
 
     /// Goes on with a stream: asks again for what was lost, reads the whole back, installs it.
     pub(super) fn run_incoming<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        let now_ns = context.now_ns;
+        let (group, now_ns) = (self.id(), context.now_ns);
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
@@ -273,10 +276,10 @@ impl Group {
             }
             Stage::Stored(batch) if batch <= context.log.durable() => {
                 incoming.stage = Stage::Reading;
-                let (stream, bytes) = (incoming.number, incoming.offer.bytes);
-                self.on_reading_offered_state(context, bytes);
-                let chunks = context.log.read_unfinished(self.id());
-                let (group, replica) = (self.id(), self.replica.number());
+                let stream = incoming.number;
+                incoming.room_bytes = room_for_states(context.log.disk(), group);
+                let chunks = context.log.read_unfinished(group);
+                let replica = self.replica.number();
                 context.decode_checkpoint(group, chunks, move |result| ColdDone::Arrived {
                     group,
                     replica,
@@ -319,12 +322,13 @@ impl Group {
 
     /// The memory has run out while the state was read.
     fn on_state_too_large<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        if self
-            .checkpoints
-            .incoming
-            .as_ref()
-            .is_some_and(|it| it.sender != Sender::Leader)
-        {
+        let Some(incoming) = &self.checkpoints.incoming else {
+            return;
+        };
+        let sender = incoming.sender;
+        self.unloading
+            .on_offer_tried(incoming.offer.bytes, incoming.room_bytes, context.now_ns);
+        if sender != Sender::Leader {
             self.checkpoints.useless =
                 Some("the state does not fit into the memory of the node".into());
         } else if self.machine.stopped.is_none() {

@@ -7,12 +7,13 @@ use crate::storage::payload::Created;
 use crate::storage::recovery::{FoundCheckpoint, GroupStatus, Peers, RecoveredGroup, Wound};
 use crate::storage::room_for_states;
 use crate::storage::{Disk, Log, StorageError, record};
+use margay_machine::Outline;
 use margay_raft::{Configuration, Position, Standing, TermRun};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Stamp};
 use std::collections::VecDeque;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The creation and the members of a group are within the first chunks of its checkpoint.
+/// The creation, the members and the log time of a group are within the first chunks of its checkpoint.
 const OPENING_CHUNKS: usize = 2;
 
 /// Why a replica cannot start although storage found it intact.
@@ -230,6 +231,10 @@ pub(crate) fn read_group<D: Disk>(
     async move {
         let base = base.await?;
         let configurations = configurations_from(group, base.configuration, &changes)?;
+        let log_time_max = match last_entry.await? {
+            LogTime::ZERO => base_log_time(base.host.as_ref()),
+            time => time,
+        };
         Ok(RecoveredReplica {
             group,
             created: base.created,
@@ -241,7 +246,7 @@ pub(crate) fn read_group<D: Disk>(
             host: base.host,
             is_cut: base.is_cut,
             checkpoint_bytes: base.checkpoint_bytes,
-            log_time_max: last_entry.await?,
+            log_time_max,
         })
     }
 }
@@ -395,6 +400,19 @@ fn last_log_time<D: Disk>(
             .and_then(|record| record.log_time())
             .unwrap_or(LogTime::ZERO))
     }
+}
+
+/// The log time of a checkpoint. A replica may lead although it cannot make a machine of that state, and its first
+/// entry must not go back in time.
+fn base_log_time(host: Option<&VecDeque<Vec<u8>>>) -> LogTime {
+    let opening: Vec<Vec<u8>> = host
+        .into_iter()
+        .flatten()
+        .take(OPENING_CHUNKS)
+        .cloned()
+        .collect();
+    Outline::read_log_time(&mut margay_machine::Stream::new(opening.into_iter()))
+        .unwrap_or(LogTime::ZERO)
 }
 
 #[cfg(test)]

@@ -7,10 +7,10 @@
 //! ```
 //!
 //! Only reading a state tells what it needs: small keys take many times their encoded size. So a replica tries, gives
-//! up at the mark, and tries again only with clearly more room for each byte.
+//! up at the mark, and tries again only with clearly more room for each byte, or after a pause that grows.
 
 use crate::codes::Code;
-use crate::limits::{MISFIT_NS, RELOAD_PAUSE_NS};
+use crate::limits::{MISFIT_NS_MAX, MISFIT_NS_MIN, RELOAD_PAUSE_NS};
 use crate::shard::checkpoint::{DecodedState, NotRead};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
@@ -34,6 +34,15 @@ impl Unloading {
     pub(crate) fn has_begun(&self) -> bool {
         self.attempts.is_some()
     }
+
+    /// An offered state was too large, or is installed and may yet turn out to be. A stream that ends for another
+    /// reason says nothing about the memory.
+    pub(crate) fn on_offer_tried(&mut self, state_bytes: u64, room_bytes: u64, at_ns: u64) {
+        if room_bytes < u64::MAX {
+            Attempt::new(state_bytes, room_bytes, at_ns)
+                .follow(&mut self.attempts.get_or_insert_default().offered);
+        }
+    }
 }
 
 /// What a replica has tried in order to get a machine again.
@@ -53,16 +62,33 @@ struct Attempt {
     state_bytes: u64,
     room_bytes: u64,
     at_ns: u64,
+    /// How long its failure is believed.
+    pause_ns: u64,
 }
 
 impl Attempt {
+    fn new(state_bytes: u64, room_bytes: u64, at_ns: u64) -> Self {
+        Self {
+            state_bytes,
+            room_bytes,
+            at_ns,
+            pause_ns: MISFIT_NS_MIN,
+        }
+    }
+
+    /// Takes the place of the attempt before.
+    fn follow(self, before: &mut Option<Self>) {
+        let pause_ns = before.map_or(self.pause_ns, |it| MISFIT_NS_MAX.min(2 * it.pause_ns));
+        *before = Some(Self { pause_ns, ..self });
+    }
+
     /// Is it worth making, after the one before has failed? It needs an eighth more room for each byte.
     fn is_promising(self, before: Option<Self>) -> bool {
         let is_better = |before: Self| {
             let weigh = |room: u64, state: u64| u128::from(room) * u128::from(state.max(1));
             let room_before = before.room_bytes.saturating_add(before.room_bytes / 8);
             weigh(self.room_bytes, before.state_bytes) > weigh(room_before, self.state_bytes)
-                || self.at_ns - before.at_ns > MISFIT_NS
+                || self.at_ns - before.at_ns > before.pause_ns
         };
         // Without a limit, no attempt has failed for lack of memory.
         self.room_bytes == u64::MAX
@@ -150,18 +176,6 @@ impl Group {
         before.is_some_and(|it| it.is_reading) || attempt.is_promising(before.and_then(|it| it.own))
     }
 
-    /// It has arrived, and is read in now.
-    pub(crate) fn on_reading_offered_state<S: Seams>(
-        &mut self,
-        context: &ShardContext<S>,
-        state_bytes: u64,
-    ) {
-        let attempt = self.attempt(context, state_bytes);
-        if attempt.room_bytes < u64::MAX {
-            self.unloading.attempts.get_or_insert_default().offered = Some(attempt);
-        }
-    }
-
     /// Puts off reading the own checkpoint, which would be in the way of a state that the replica cannot do without.
     pub(crate) fn delay_reload<S: Seams>(&mut self, context: &ShardContext<S>) {
         if let Some(unloading) = &mut self.unloading.attempts {
@@ -170,11 +184,11 @@ impl Group {
     }
 
     fn attempt<S: Seams>(&self, context: &ShardContext<S>, state_bytes: u64) -> Attempt {
-        Attempt {
+        Attempt::new(
             state_bytes,
-            room_bytes: room_for_states(context.log.disk(), self.id()),
-            at_ns: context.now_ns,
-        }
+            room_for_states(context.log.disk(), self.id()),
+            context.now_ns,
+        )
     }
 
     fn reload<S: Seams>(&mut self, context: &mut ShardContext<S>) {
@@ -190,7 +204,7 @@ impl Group {
         }
         let (group, replica) = (self.identity.group(), self.replica.number());
         if self.checkpoints.index() == Index::ZERO {
-            unloading.own = Some(attempt);
+            attempt.follow(&mut unloading.own);
             let description = self.identity.description();
             let host = description
                 .host_of(&context.registry, self.identity.created())
@@ -198,7 +212,8 @@ impl Group {
             let members = description.configuration().map(|it| (Index::ZERO, it));
             self.load_host(context, host.zip(members));
         } else if let Some(chunks) = context.log.read_newest_checkpoint(group) {
-            (unloading.own, unloading.is_reading) = (Some(attempt), true);
+            attempt.follow(&mut unloading.own);
+            unloading.is_reading = true;
             context.decode_checkpoint(group, chunks, move |result| ColdDone::Reloaded {
                 group,
                 replica,
@@ -222,7 +237,10 @@ impl Group {
                 .restore(&context.registry)
                 .map_err(|it| it.to_string()),
             Err(NotRead::Bad(reason)) => Err(reason),
-            Ok(_) | Err(NotRead::GivenUp | NotRead::NoMemory) => return,
+            Err(NotRead::NoMemory) => return,
+            Ok(_) | Err(NotRead::GivenUp) => {
+                return self.unloading.attempts.get_or_insert_default().own = None;
+            }
         };
         match base {
             Ok(base) if self.is_unloaded() && !self.is_set_aside() => {
@@ -293,12 +311,8 @@ mod tests {
 
     #[test]
     fn a_state_is_tried_again_with_more_room_for_each_byte_or_much_later() {
-        let attempt = |state_bytes, room_bytes, at_ns| Attempt {
-            state_bytes,
-            room_bytes,
-            at_ns,
-        };
-        let failed = Some(attempt(100, 400, 0));
+        let attempt = Attempt::new;
+        let mut failed = Some(attempt(100, 400, 0));
         assert!(
             attempt(100, 400, 0).is_promising(None) && !attempt(100, 100, 0).is_promising(None)
         );
@@ -308,6 +322,14 @@ mod tests {
         assert!(
             attempt(100, 460, 1).is_promising(failed) && attempt(80, 400, 1).is_promising(failed)
         );
-        assert!(attempt(100, 400, MISFIT_NS + 1).is_promising(failed));
+        let mut now_ns = 0;
+        for pause_s in [10, 20, 40, 80, 160, 320, 600, 600] {
+            now_ns += pause_s * 1_000_000_000 + 1;
+            assert!(
+                !attempt(100, 400, now_ns - 1).is_promising(failed)
+                    && attempt(100, 400, now_ns).is_promising(failed)
+            );
+            attempt(100, 400, now_ns).follow(&mut failed);
+        }
     }
 }

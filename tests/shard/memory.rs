@@ -7,6 +7,7 @@ use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::MemoryUse;
 use margay_engine::limits::{RELOAD_PAUSE_NS, TICK_NS, UNLOAD_TICKS};
+use margay_machine::TIMERS_PER_ENTRY_MAX;
 use margay_types::Index;
 use margay_wire::admin::StatusRequest;
 use margay_wire::refusal::Refusal;
@@ -334,4 +335,22 @@ fn nodes_that_all_dropped_a_state_serve_it_again() {
     let session = client.open_many(&mut stage.world, 1)[0];
     let request = client.count(&mut stage.world, session, (1, 1), 0);
     assert!(matches!(client.wait(&mut stage.world, request), Told::Done(it) if it[0] == 41));
+}
+
+/// Machines finish a large deletion in timers. But timers that never end must not use up the rest of the log.
+#[test]
+fn a_command_that_frees_room_earns_some_ticks_on_full_nodes() {
+    for (timers, do_all_fire) in [(5 * TIMERS_PER_ENTRY_MAX as u64, true), (100_000, false)] {
+        let mut stage = Stage::new();
+        stage.set_all(91);
+        let (world, client) = (&mut stage.world, &mut stage.client);
+        let request = client.swarm(world, stage.session, timers);
+        assert!(matches!(client.wait(world, request), Told::Done(_)));
+        world.steps(if do_all_fire { 30 } else { 600 });
+        let replica = world
+            .shard(stage.leader)
+            .replicas()
+            .find(|it| it.group == GROUP);
+        assert_eq!(replica.unwrap().host.tick_due().is_none(), do_all_fire);
+    }
 }

@@ -45,10 +45,13 @@ impl Leader<'_> {
         command: &CommandView<'_>,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
-        if !self.has_space_for_commands(context) && !self.may_pass_soft_mark(context, command) {
-            return Err(Refusal::NoSpace {
-                retry_after_ms: NO_SPACE_RETRY_MS,
-            });
+        if !self.has_space_for_commands(context) {
+            if !self.may_pass_soft_mark(context, command) {
+                return Err(Refusal::NoSpace {
+                    retry_after_ms: NO_SPACE_RETRY_MS,
+                });
+            }
+            self.state.spare_ticks.earn(context.log.segment_bytes());
         }
         let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
         let sizes = (payload_bytes, context.memory.under_way_bytes_max());

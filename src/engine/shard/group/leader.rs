@@ -22,6 +22,7 @@ use crate::shard::group::lease::RoundStarts;
 use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::members::{Members, Routing};
 use crate::shard::group::renewals::Renewals;
+use crate::shard::group::timers::SpareTicks;
 use crate::shard::group::{Group, LogTail};
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::{Identity, PeerStamps, Reconfiguration};
@@ -121,6 +122,7 @@ pub(crate) struct LeaderState {
     pub(crate) skips: AppendedSkips,
     pub(crate) reconfiguration: Reconfiguration,
     pub(super) round_starts: RoundStarts,
+    pub(super) spare_ticks: SpareTicks,
 }
 
 impl Group {
@@ -413,6 +415,7 @@ impl LeaderState {
             keep_alives: KeepAlives::new(),
             housekeeping: Index::ZERO,
             tick: Index::ZERO,
+            spare_ticks: SpareTicks::default(),
             refresh: Index::ZERO,
             hears_since: None,
             expires_from: inherited,

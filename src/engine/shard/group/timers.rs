@@ -22,8 +22,8 @@ const TICK_PAUSE_NS_MAX: u64 = 60_000_000_000;
 /// A tick that is alone in its batch takes this much of the log.
 const TICK_BYTES_MAX: u64 = 4096;
 
-/// The ticks that a leader may append although it refuses commands for lack of room. Machines finish a large deletion in
-/// timers, so a command that frees room earns some. Timers could also go on for ever, so that is once in a shortage.
+/// The ticks that a leader may append although it refuses commands for lack of room. Machines finish a large deletion
+/// in timers, so a command that frees room earns some. Timers could also go on for ever, so that is once in a shortage.
 #[derive(Debug, Default)]
 pub(super) struct SpareTicks {
     /// `None` until they are earned.
@@ -83,7 +83,7 @@ impl Group {
         let refresh_due = self.leader_state().and_then(|it| it.keep_alives.due_at());
         let is_for_time = self.time_due() <= now && refresh_due.is_none_or(|due| Some(due) > now);
         if let Some(mut leader) = self.as_leader()
-            && (is_for_time || leader.may_tick_for_timer(context))
+            && (is_for_time || leader.take_tick_for_timer(context))
         {
             leader.append_tick(context);
         }
@@ -103,7 +103,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    fn may_tick_for_timer<S: Seams>(&mut self, context: &ShardContext<S>) -> bool {
+    fn take_tick_for_timer<S: Seams>(&mut self, context: &ShardContext<S>) -> bool {
         let has_space = self.has_space_for_commands(context);
         context.log.room() < Room::Hard && self.state.spare_ticks.take(has_space)
     }

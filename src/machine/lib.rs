@@ -64,7 +64,7 @@ pub use host::registry::{Registry, UnknownMachine};
 pub use host::revoking::ListedSession;
 pub use host::thawed::ThawedHost;
 pub use interface::context::{Commit, Context, Place, SessionChange, View};
-pub use interface::fullness::{Fullness, Shortage};
+pub use interface::fullness::{Cleanup, Fullness, Shortage};
 pub use interface::machine::{
     Answer, Apply, ApplyKept, Machine, Never, OUTPUT_BYTES_CEILING, Residual,
 };

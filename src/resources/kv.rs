@@ -32,6 +32,7 @@ mod commands;
 mod history;
 mod keys;
 mod leases;
+mod leasing;
 mod machine;
 mod queries;
 mod reading;
@@ -44,8 +45,8 @@ pub use bounds::{
     TTL_SECONDS_MAX, TTL_SECONDS_MIN,
 };
 pub use commands::{
-    Committed, Compact, Compare, Field, Grant, Lease, Listen, Moved, Put, Refused, Relation,
-    Remaining, Renew, Renewed, Revoke, Stage, Staged, Step, Txn,
+    Committed, Compact, Compare, Field, FreeRoom, Grant, Lease, Listen, Moved, Put, Refused,
+    Relation, Remaining, Renew, Renewed, Revoke, Stage, Staged, Step, Txn,
 };
 pub use keys::{Keys, Position};
 pub use machine::{Kv, Limits, State};
@@ -58,3 +59,5 @@ pub use queries::{
 mod kv_tests;
 #[cfg(test)]
 mod model_tests;
+#[cfg(test)]
+mod room_tests;

@@ -50,22 +50,16 @@ def small_keys(rig: Rig) -> None:
         puts = [{"request_put": {"key": b64(key)}} for key in keys]
         return rig.door("kv/txn", {"success": puts})[0] == 200
 
-    def delete(prefix: int) -> bool:
+    def delete(prefix: int) -> None:
         keys = {"key": b64(b"s%04d-" % prefix), "range_end": b64(b"s%04d." % prefix)}
-        while time.monotonic() < until:
-            if rig.door("kv/deleterange", keys)[0] == 200:
-                return True
-            time.sleep(0.2)
-        return False
+        within(300, "a deletion is taken", lambda: rig.door("kv/deleterange", keys)[0] == 200)
 
-    count, until = fill(rig, put_many), time.monotonic() + 180
+    count, began = fill(rig, put_many), time.monotonic()
     with ThreadPoolExecutor(WRITERS) as pool:
-        deleted = sum(pool.map(delete, range(count // 50 + 1))) * 50 * 128
-    demand(deleted > 0, "no deletion is taken")
-    peaks = [rig.peak_mib(it) for it in rig.nodes]
-    rig.must("keyspace", "delete", "etcd", "--yes")
-    within(60, "all is well", lambda: rig.run("health")[0] == 0)
-    print(f"kv: full with {count * 128} small keys; {deleted} deleted in 180 s; peaks {peaks} MiB")
+        list(pool.map(delete, range(count // 50 + 1)))
+    within(60, "small keys are taken again", lambda: all(put_many(it) for it in range(50)))
+    seconds, peaks = time.monotonic() - began, [rig.peak_mib(it) for it in rig.nodes]
+    print(f"kv: full with {count * 128} small keys; all deleted and going on after {seconds:.0f} s; peaks {peaks} MiB")
 
 
 def filling(rig: Rig) -> None:

@@ -48,10 +48,12 @@ pub(crate) trait AnyMachine: core::any::Any {
     fn freeze(&self, version: u32) -> Box<dyn Frozen>;
     fn digest(&self, digest: &mut Digest);
     fn fullness(&self) -> Option<Fullness>;
+    fn cleanup(&self) -> Option<(OperationId, Vec<u8>)>;
     fn look_ahead(&self, next: NextCommand<'_>);
     fn raise(self: Box<Self>, version: u32, options: &[u8]) -> Made;
     fn alter(self: Box<Self>, version: u32, options: &[u8]) -> Made;
     fn needs_room(&self, operation: OperationId, bytes: &[u8], shortage: Shortage) -> bool;
+    fn growth_bytes(&self, operation: OperationId, bytes: &[u8]) -> Result<usize, Unfit>;
 }
 
 impl<M: Operations> AnyMachine for M {
@@ -116,6 +118,10 @@ impl<M: Operations> AnyMachine for M {
         Machine::fullness(self)
     }
 
+    fn cleanup(&self) -> Option<(OperationId, Vec<u8>)> {
+        Machine::cleanup(self).map(|it| (it.operation, it.bytes))
+    }
+
     fn raise(self: Box<Self>, version: u32, options_bytes: &[u8]) -> Made {
         let options = options::<M>(version, options_bytes)?;
         Ok(Box::new(self.raise_state(options)))
@@ -129,6 +135,10 @@ impl<M: Operations> AnyMachine for M {
 
     fn needs_room(&self, operation: OperationId, bytes: &[u8], shortage: Shortage) -> bool {
         self.operation_needs_room(operation, bytes, shortage)
+    }
+
+    fn growth_bytes(&self, operation: OperationId, bytes: &[u8]) -> Result<usize, Unfit> {
+        self.operation_growth_bytes(operation, bytes)
     }
 }
 

@@ -133,6 +133,8 @@ pub struct Host {
     pub(crate) skips: Option<Box<Skips>>,
     /// What [`Context::serial`](crate::Context::serial) adds to an index.
     pub(crate) serial_base: u64,
+    /// The last entry that has changed rules or version since this host was made.
+    pub(crate) raised_at: Index,
     /// A restored group is closed while the base is below this.
     pub(crate) opens_at: u64,
     pub(crate) sessions: SessionTable,
@@ -276,6 +278,7 @@ impl Host {
             timers: None,
             skips: None,
             serial_base: 0,
+            raised_at: Index::ZERO,
             opens_at: 0,
             sessions: SessionTable::default(),
             expiry: ExpiryQueue::default(),

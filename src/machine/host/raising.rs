@@ -20,7 +20,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{OperationId, Rules};
+use margay_types::{Index, OperationId, Rules};
 
 impl Host {
     /// The host of a group that has applied nothing yet, with the settings that it was born with.
@@ -72,6 +72,12 @@ impl Host {
     #[must_use]
     pub fn rules(&self) -> Rules {
         self.rules
+    }
+
+    /// Has the entry at this index, which was applied last, put other rules or another version in force?
+    #[must_use]
+    pub fn was_raised_at(&self, index: Index) -> bool {
+        self.raised_at == index
     }
 
     /// The settings of this group with these rules and this version of its machine, as an entry that raises them says
@@ -175,6 +181,9 @@ impl Host {
                     return Err(self.refuse(entry, message));
                 }
             }
+        }
+        if is_raised || settings.rules != self.rules {
+            self.raised_at = entry.index;
         }
         let base_before = self.serial_base;
         let options_before = Arc::clone(&self.options);

@@ -2,7 +2,7 @@
 //! leader, and results of commands.
 
 use crate::encoding::digest::Digest;
-use crate::entries::command_header::{CommandView, HeaderError, Level};
+use crate::entries::command_header::{CommandHeader, CommandView, HeaderError, Level};
 use crate::entries::limits::{Limits, OUTPUT_OVERHEAD_BYTES};
 use crate::host::host::{Host, Stopped};
 use crate::interface::context::View;
@@ -132,20 +132,33 @@ impl Host {
     /// As for [`Self::check_command`].
     #[inline(always)]
     pub fn check_decoded(&self, command: &CommandView<'_>) -> Result<CheckedCommand, Refusal> {
+        self.check_with_growth(command).map(|(checked, _)| checked)
+    }
+
+    /// The same, with the [memory that the command would take](crate::Apply::growth_bytes).
+    ///
+    /// # Errors
+    /// As for [`Self::check_command`].
+    #[inline(always)]
+    pub fn check_with_growth(
+        &self,
+        command: &CommandView<'_>,
+    ) -> Result<(CheckedCommand, usize), Refusal> {
         if self.is_ahead(command.operation) && command.operation != SKIP {
             return Err(Refusal::UnknownOperation(command.operation));
         }
-        self.check_operation(command)?;
+        let growth_bytes = self.check_operation(command)?;
         let largest = self.largest_output(command.operation);
         let output_bytes = largest.min(self.limits.output_bytes_max as usize);
-        Ok(CheckedCommand {
+        let checked = CheckedCommand {
             session: command.session,
             sequence: command.sequence,
             acknowledged_below: command.acknowledged_below,
             operation: command.operation,
             level: command.level,
             cached_bytes_max: OUTPUT_OVERHEAD_BYTES + output_bytes as u64,
-        })
+        };
+        Ok((checked, growth_bytes))
     }
 
     /// The name that the type of the machine gives itself.
@@ -172,25 +185,41 @@ impl Host {
         needs_room
     }
 
+    /// The payload of the machine's [cleanup](crate::Machine::cleanup), if the version in force has that command.
+    #[must_use]
+    pub fn cleanup(&self) -> Option<Vec<u8>> {
+        let (machine, mut cleanup) = (self.machine.as_ref()?, None);
+        // A panic here stops nothing.
+        let _ = (self.guard)(&mut || cleanup = machine.cleanup());
+        let (operation, bytes) = cleanup.filter(|_| self.rules >= Rules::TRUST)?;
+        let payload = [CommandHeader::without_session(operation).bytes(), &bytes].concat();
+        (!self.keeps(operation) && self.check_command(&payload).is_ok()).then_some(payload)
+    }
+
     /// May clients send commands of level `None`?
     #[must_use]
     pub fn takes_loose_commands(&self) -> bool {
         self.kind.takes_loose_commands && self.rules >= Rules::EVENTS
     }
 
-    fn check_operation(&self, command: &CommandView<'_>) -> Result<(), Refusal> {
+    fn check_operation(&self, command: &CommandView<'_>) -> Result<usize, Refusal> {
         let operation = command.operation;
         if operation == SKIP {
             let fits = command.bytes.is_empty() && command.session.is_some();
             return if fits {
-                Ok(())
+                Ok(0)
             } else {
                 Err(Refusal::Undecodable(operation))
             };
         }
         let mut checked = Err(Unfit::Undecodable);
         // A decoder that panics has not decoded, and there is no state that it could have hurt.
-        let check = &mut || checked = (self.kind.check)(operation, command.bytes).map(|_| ());
+        let check = &mut || {
+            checked = match &self.machine {
+                Some(machine) => machine.growth_bytes(operation, command.bytes),
+                None => (self.kind.check)(operation, command.bytes).map(|_| 0),
+            }
+        };
         let _ = (self.guard)(check);
         checked.map_err(|unfit| match unfit {
             Unfit::Unknown => Refusal::UnknownOperation(operation),

@@ -68,6 +68,15 @@ where
     Ok(output_bytes_max::<M, C>())
 }
 
+#[inline]
+pub fn growth_bytes<'a, M, C>(machine: &M, bytes: &'a [u8]) -> Result<usize, Unfit>
+where
+    M: Apply<C>,
+    C: Decode<'a>,
+{
+    Ok(machine.growth_bytes(&C::decode(bytes)?))
+}
+
 /// A command that does not decode is refused later, by its own code.
 pub fn needs_room<'a, M, C>(machine: &M, bytes: &'a [u8], shortage: Shortage) -> bool
 where

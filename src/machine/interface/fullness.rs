@@ -1,5 +1,9 @@
 //! What a machine tells about the size of its state, and what it is told when room is short.
 
+use alloc::vec::Vec;
+use core::marker::PhantomData;
+use margay_types::OperationId;
+
 /// The size of a state, and how near it is to a limit: see [`Machine::fullness`](crate::Machine::fullness).
 ///
 /// ```
@@ -70,4 +74,12 @@ impl Shortage {
             ..self
         }
     }
+}
+
+/// A command of the machine `M` that frees room: see [`Machine::cleanup`](crate::Machine::cleanup).
+#[derive(Debug)]
+pub struct Cleanup<M> {
+    pub(crate) operation: OperationId,
+    pub(crate) bytes: Vec<u8>,
+    pub(super) machine: PhantomData<fn() -> M>,
 }

@@ -122,6 +122,15 @@ macro_rules! operations {
                 true
             }
 
+            fn operation_growth_bytes(
+                &self,
+                operation: $crate::OperationId,
+                bytes: &[u8],
+            ) -> ::core::result::Result<usize, $crate::Unfit> {
+                $( $crate::operations!(@growth $kind $id $operation, self, operation, bytes); )*
+                <Self as $crate::Operations>::check_operation(operation, bytes).map(|_| 0)
+            }
+
             fn operation_needs_room(
                 &self,
                 operation: $crate::OperationId,
@@ -249,6 +258,12 @@ macro_rules! operations {
         }
     };
     (@check query $id:literal $operation:ty, $called:ident, $bytes:ident) => {};
+    (@growth command $id:literal $operation:ty, $self:ident, $called:ident, $bytes:ident) => {
+        if $called.number() == $id {
+            return $crate::macros::expansion::growth_bytes::<Self, $operation>($self, $bytes);
+        }
+    };
+    (@growth $($other:tt)*) => {};
     (@bound command $id:literal $operation:ty, $called:ident) => {
         if $called.number() == $id {
             return Some($crate::macros::expansion::output_bytes_max::<Self, $operation>());

@@ -4,7 +4,7 @@ use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::digest::Digest;
 use crate::encoding::pieces::{DecodeError, Sink};
 use crate::interface::context::{Commit, Context, SessionChange, View};
-use crate::interface::fullness::{Fullness, Shortage};
+use crate::interface::fullness::{Cleanup, Fullness, Shortage};
 use crate::interface::surroundings::PublishError;
 use crate::interface::timers::TimerKey;
 use crate::interface::upcoming::Upcoming;
@@ -179,6 +179,13 @@ pub trait Machine: Sized + 'static {
     fn fullness(&self) -> Option<Fullness> {
         None
     }
+
+    /// A command that frees room, while the machine holds something that it can do without, such as a history. When
+    /// disks or memory stay full, the leader submits it once a second, with no [`Commit::session`], and lets timers
+    /// fire. Return `None` when nothing is left to free. A change needs no new version.
+    fn cleanup(&self) -> Option<Cleanup<Self>> {
+        None
+    }
 }
 
 impl<M: Machine> Context<'_, M> {
@@ -231,6 +238,14 @@ pub trait Apply<C>: Machine {
     fn needs_room(&self, command: &C, shortage: Shortage) -> bool {
         let _ = (command, shortage);
         Self::GROWS_STATE
+    }
+
+    /// About the memory that this command would take, if that is far more than its own size, as for a deletion of many
+    /// keys that a history keeps. Leaders then admit no more such commands at once than they have room for. It is asked
+    /// for each command, so it must be quick. A change needs no new version.
+    fn growth_bytes(&self, command: &C) -> usize {
+        let _ = command;
+        0
     }
 
     /// Changes the state. The result must be the same on every replica.

@@ -3,7 +3,7 @@
 use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::interface::context::{Context, Place, View};
-use crate::interface::fullness::Shortage;
+use crate::interface::fullness::{Cleanup, Shortage};
 use crate::interface::machine::Machine;
 use crate::interface::upcoming::Upcoming;
 use crate::kept::entry::Live;
@@ -11,6 +11,7 @@ use crate::kept::handle::Keep;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::any::Any;
+use core::marker::PhantomData;
 use margay_types::OperationId;
 
 /// Ids from here up are the host's own.
@@ -26,6 +27,20 @@ pub trait Command<M: Machine>: Encode {
     const OPERATION: OperationId;
     /// The result of the call.
     type Output: DecodeOwned;
+}
+
+impl<M: Machine> Cleanup<M> {
+    /// This command, which must not be a kept one.
+    #[must_use]
+    pub fn new<C: Command<M>>(command: &C) -> Self {
+        let mut bytes = Vec::new();
+        command.encode(&mut bytes);
+        Self {
+            operation: C::OPERATION,
+            bytes,
+            machine: PhantomData,
+        }
+    }
 }
 
 impl<'a, M: Machine> Upcoming<'a, M> {
@@ -142,6 +157,14 @@ pub trait Operations: Machine {
     /// # Errors
     /// There is no such command.
     fn check_operation(operation: OperationId, bytes: &[u8]) -> Result<usize, Unfit>;
+
+    /// The same check, which says [what the command would take](crate::Apply::growth_bytes).
+    ///
+    /// # Errors
+    /// There is no such command.
+    fn operation_growth_bytes(&self, operation: OperationId, bytes: &[u8]) -> Result<usize, Unfit> {
+        Self::check_operation(operation, bytes).map(|_| 0)
+    }
 
     /// The largest output of a command.
     fn output_bytes_max(operation: OperationId) -> Option<usize>;

@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 
 /// The least time between a compaction and the loss of its history.
 pub(super) const GRACE: Duration = Duration::from_secs(10);
+/// The same when the nodes are full. It is enough for watchers that are current, and ends before the leader's next
+/// cleanup would begin it anew.
+pub(super) const SHORT_GRACE: Duration = Duration::from_millis(500);
 
 /// The three revisions of the picture.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -83,6 +86,15 @@ impl History {
         }
         self.compacted = revision;
         Ok(())
+    }
+
+    /// Gives up all history, also that of a grace that runs. Returns whether a new grace has begun.
+    pub(super) const fn compact_all(&mut self) -> bool {
+        self.compacted = self.revision;
+        if self.floor < self.compacted {
+            self.next_floor = Some(self.compacted);
+        }
+        self.floor < self.compacted
     }
 
     /// Gives up the older half of the history, unless an earlier compaction has yet to take effect.

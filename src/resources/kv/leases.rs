@@ -30,6 +30,11 @@ impl LeaseTable {
         self.leases.len() as u64
     }
 
+    /// The number of all keys that have a lease.
+    pub(super) fn attached_count(&self) -> usize {
+        self.attached.len()
+    }
+
     /// The number of a lease's keys, if there is such a lease.
     pub(super) fn key_count(&self, id: i64) -> Option<usize> {
         self.leases.get(&id).map(|it| it.key_count)

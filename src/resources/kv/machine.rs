@@ -1,41 +1,37 @@
 //! The machine: its state, its commands and its timers.
 
-use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
+use super::bounds::{KEYS_AT_ONCE_MAX, STAGED_MAX};
 use super::commands::{
-    Committed, Compact, Grant, Lease, Listen, Moved, Refused, Remaining, Renew, Renewed, Revoke,
-    Stage, Staged, Step, Txn,
+    Committed, Compact, FreeRoom, Listen, Moved, Refused, Stage, Staged, Step, Txn,
 };
-use super::history::{GRACE, History};
-use super::keys::Position;
+use super::history::{GRACE, History, SHORT_GRACE};
+use super::keys::{Keys, Position};
 use super::leases::{LEASE_BYTES, LeaseTable};
-use super::room::{self, FLOOR_BYTES_MAX, must_compact_first};
+use super::room::{self, DELETION_BYTES, FLOOR_BYTES_MAX, must_compact_first};
 use super::versions::Versions;
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
 use core::time::Duration;
 
 use margay_machine::{
-    Apply, Commit, Context, Decode, Fullness, Machine, Residual, SessionChange, SessionId,
+    Apply, Cleanup, Commit, Context, Decode, Fullness, Machine, Residual, SessionChange, SessionId,
     Shortage, TimerKey, Upcoming, era_of, serial_at, shared,
 };
 use serde::{Deserialize, Serialize};
 
 /// One timer serves all leases, so that their number has no limit of its own and one entry ends a bounded number.
-const EXPIRY: TimerKey = (0, 0);
+pub(super) const EXPIRY: TimerKey = (0, 0);
 const GRACE_END: TimerKey = (1, 0);
 const RECLAIM: TimerKey = (2, 0);
 
 /// Changes that one call of a timer reclaims.
 const RECLAIMED_AT_ONCE: usize = 1_000;
 
-/// A call of the timer ends no further lease once it has ended this many leases and keys.
-const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
-
 /// The largest output of a transaction: most of its steps need one byte.
 const COMMITTED_BYTES_MAX: usize = 2_048;
 
 /// The largest output of the other commands, but for `Renew`.
-const OUTPUT_BYTES: usize = 48;
+pub(super) const OUTPUT_BYTES: usize = 48;
 
 /// The options of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,8 +101,12 @@ impl Kv {
         }
     }
 
+    pub(super) fn has_history_to_free(&self) -> bool {
+        room::is_worth_cleaning(&self.state.versions, self.state.history.floor())
+    }
+
     /// Every callback runs inside of this.
-    fn around<T>(
+    pub(super) fn around<T>(
         &mut self,
         context: &mut Context<Self>,
         change: impl FnOnce(&mut Self, &mut Context<Self>) -> T,
@@ -202,55 +202,9 @@ impl Kv {
             set_timer(context, RECLAIM, Duration::ZERO);
         }
     }
-
-    fn expire(&mut self, context: &mut Context<Self>) {
-        let mut ended = 0;
-        while ended < EXPIRED_AT_ONCE
-            && let Some((deadline_ns, id)) = self.state.leases.first()
-            && deadline_ns <= context.time().number()
-        {
-            ended += 1 + self.end_lease(id);
-        }
-        self.time_first_lease(context);
-    }
-
-    /// Renewals leave the timer alone: if it comes too early, it is set again.
-    fn time_first_lease(&self, context: &mut Context<Self>) {
-        if let Some((deadline_ns, _)) = self.state.leases.first() {
-            let left_ns = deadline_ns.saturating_sub(context.time().number());
-            set_timer(context, EXPIRY, Duration::from_nanos(left_ns));
-        }
-    }
-
-    fn grant(&mut self, grant: Grant, context: &mut Context<Self>) -> Result<Lease, Refused> {
-        if grant.ttl_seconds > TTL_SECONDS_MAX {
-            return Err(Refused::TtlTooLong);
-        }
-        self.check_room(LEASE_BYTES)?;
-        let mut id = grant.id;
-        while id == 0 || (grant.id == 0 && self.state.leases.key_count(id).is_some()) {
-            id = (context.random() >> 1).cast_signed();
-        }
-        let ttl_seconds = grant.ttl_seconds.max(TTL_SECONDS_MIN);
-        self.state
-            .leases
-            .grant(id, ttl_seconds, context.time().number())?;
-        self.time_first_lease(context);
-        Ok(self.lease(id, context))
-    }
-
-    fn lease(&self, id: i64, context: &Context<Self>) -> Lease {
-        let remaining = self.state.leases.remaining(id, context.time().number());
-        Lease {
-            revision: self.state.history.revision(),
-            id,
-            ttl_seconds: remaining.map_or(0, |(ttl_seconds, _)| ttl_seconds),
-            remaining_seconds: remaining.map(|(_, seconds)| seconds),
-        }
-    }
 }
 
-fn set_timer(context: &mut Context<Kv>, key: TimerKey, after: Duration) {
+pub(super) fn set_timer(context: &mut Context<Kv>, key: TimerKey, after: Duration) {
     // There are three timers, and none is too far ahead. `around` makes up for a group that has none yet.
     let _ = context.schedule(key, after, None);
 }
@@ -264,10 +218,11 @@ impl Machine for Kv {
     type Options = Limits;
     type Event = Moved;
     const NAME: Option<&'static str> = Some("kv");
-    /// Version 2 compacts when the store is nearly full, and frees a large deletion without a later revision.
+    /// Version 2 compacts when the store or its nodes are nearly full, and frees a large deletion without a later
+    /// revision.
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
-    const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
+
     /// `Remaining` and `Listen`.
     const COMMANDS_FOR_READERS: &'static [u16] = &[7, 9];
 
@@ -329,6 +284,10 @@ impl Machine for Kv {
     fn fullness(&self) -> Option<Fullness> {
         Some(Fullness::new(self.bytes()).limited(self.bytes(), self.limits.bytes_max))
     }
+
+    fn cleanup(&self) -> Option<Cleanup<Self>> {
+        (self.has_history_to_free() || self.has_many_leased_keys()).then(|| Cleanup::new(&FreeRoom))
+    }
 }
 
 impl Apply<Txn<'_>> for Kv {
@@ -341,6 +300,23 @@ impl Apply<Txn<'_>> for Kv {
                 || (matches!(step, Step::Delete(_))
                     && must_compact_first(&self.state.versions, shortage))
         })
+    }
+
+    fn growth_bytes(&self, txn: &Txn<'_>) -> usize {
+        let mut count = 0;
+        for step in &txn.steps {
+            if let Step::Delete(keys) = step
+                && !matches!(keys, Keys::One(_))
+            {
+                count += self
+                    .state
+                    .versions
+                    .living(*keys, &[])
+                    .take(KEYS_AT_ONCE_MAX - count)
+                    .count();
+            }
+        }
+        count * DELETION_BYTES
     }
 
     fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
@@ -386,69 +362,6 @@ impl Apply<Staged<'_>> for Kv {
     }
 }
 
-impl Apply<Grant> for Kv {
-    type Output = Result<Lease, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
-
-    fn apply(&mut self, commit: Commit<Grant>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| kv.grant(commit.command, context))
-    }
-}
-
-impl Apply<Revoke> for Kv {
-    type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
-    const GROWS_STATE: bool = false;
-
-    fn needs_room(&self, revoke: &Revoke, shortage: Shortage) -> bool {
-        self.state.leases.key_count(revoke.0) > Some(1)
-            && must_compact_first(&self.state.versions, shortage)
-    }
-
-    fn apply(&mut self, commit: Commit<Revoke>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, _| {
-            let Revoke(id) = commit.command;
-            kv.state.leases.key_count(id).ok_or(Refused::NoLease)?;
-            kv.end_lease(id);
-            Ok(kv.state.history.revision())
-        })
-    }
-}
-
-impl Apply<Renew> for Kv {
-    type Output = Result<Renewed, Refused>;
-    const GROWS_STATE: bool = false;
-
-    fn apply(&mut self, commit: Commit<Renew>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, _| {
-            let Renew(ids) = &commit.command;
-            if ids.len() > RENEWALS_MAX {
-                return Err(Refused::TooLarge);
-            }
-            let renew = |id: &i64| {
-                kv.state
-                    .leases
-                    .renew(*id, commit.time.number())
-                    .unwrap_or(0)
-            };
-            Ok(Renewed {
-                ttl_seconds: ids.iter().map(renew).collect(),
-                revision: kv.state.history.revision(),
-            })
-        })
-    }
-}
-
-impl Apply<Remaining> for Kv {
-    type Output = Lease;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
-    const GROWS_STATE: bool = false;
-
-    fn apply(&mut self, commit: Commit<Remaining>, context: &mut Context<Self>) -> Lease {
-        self.around(context, |kv, context| kv.lease(commit.command.0, context))
-    }
-}
-
 impl Apply<Compact> for Kv {
     type Output = Result<u64, Refused>;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
@@ -458,6 +371,26 @@ impl Apply<Compact> for Kv {
         self.around(context, |kv, _| {
             kv.state.history.compact(commit.command.0)?;
             Ok(kv.state.history.revision())
+        })
+    }
+}
+
+impl Apply<FreeRoom> for Kv {
+    type Output = u64;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 2;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, _: Commit<FreeRoom>, context: &mut Context<Self>) -> u64 {
+        self.around(context, |kv, context| {
+            if kv.has_many_leased_keys() {
+                kv.pace_expiry(context);
+            }
+            if kv.has_history_to_free() && kv.state.history.compact_all() {
+                set_timer(context, GRACE_END, SHORT_GRACE);
+            }
+            kv.reclaim(context);
+            kv.state.history.revision()
         })
     }
 }

@@ -78,6 +78,13 @@ impl Workload for Kv {
     }
 
     fn draw(random: &mut Random) -> Drawn<Self> {
+        match random.chance(1, 30) {
+            true => Drawn::command(&FreeRoom),
+            false => Self::draw_old(1, random),
+        }
+    }
+
+    fn draw_old(_: u32, random: &mut Random) -> Drawn<Self> {
         let id = *random.pick(&[i64::MIN, 0, 1, 1, 2]);
         let number = *random.pick(&[0, 1, 2, 3, 5, 9, 20, TTL_SECONDS_MAX, u64::MAX]);
         match random.below(16) {
@@ -88,6 +95,7 @@ impl Workload for Kv {
             2 => Drawn::command(&Revoke(id)),
             3 => Drawn::command(&Renew(vec![id, 2])),
             4 => Drawn::command(&Remaining(id)),
+
             5 => Drawn::command(&Compact(number)),
             6 => Drawn::command(&Listen(random.chance(3, 4))),
             7 => Drawn::command(&Stage(random.pick::<&[u8]>(&WORDS))),

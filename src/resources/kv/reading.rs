@@ -1,7 +1,8 @@
 //! The answers to queries, and the ids of all operations. No answer takes long, or is too large for a frame.
 
 use super::commands::{
-    Committed, Compact, Grant, Listen, Refused, Remaining, Renew, Revoke, Stage, Staged, Txn,
+    Committed, Compact, FreeRoom, Grant, Listen, Refused, Remaining, Renew, Revoke, Stage, Staged,
+    Txn,
 };
 use super::keys::Position;
 use super::machine::Kv;
@@ -26,6 +27,7 @@ operations! { Kv {
     command 7 Remaining;
     command 8 Compact;
     command 9 Listen;
+    command 10 FreeRoom;
     query 1 Range<'_>;
     query 2 Changes<'_>;
     query 3 Value<'_>;

@@ -7,18 +7,27 @@ use margay_machine::Shortage;
 const NEARLY_FULL_SHARE: u64 = 10;
 /// History up to this share of the limit stays until a put is refused.
 const SLIVER_SHARE: u64 = 100;
-/// While memory is tight, deletions wait when the history has more versions than this, and could free this much.
-const TIGHT_VERSIONS_MAX: usize = 4_096;
-const TIGHT_HISTORY_BYTES_MAX: u64 = 512 << 10;
+/// A history up to this size stays when the nodes are full.
+const KEPT_HISTORY_BYTES_MAX: u64 = 512 << 10;
+/// While memory is tight, deletions wait for the cleanup of a larger history that has more versions than this.
+pub(super) const TIGHT_VERSIONS_MAX: usize = 4_096;
 /// A compaction keeps the changes of its own revision for watchers, unless they hold more than this. After the deletion
 /// of everything, no later revision may come while the nodes are full.
 pub(super) const FLOOR_BYTES_MAX: u64 = 4 << 20;
+
+/// About what the history adds to the memory of a key that is deleted.
+pub(super) const DELETION_BYTES: usize = 256;
 
 /// A deleted key takes more memory than a living one, until it is compacted.
 pub(super) fn must_compact_first(versions: &Versions, shortage: Shortage) -> bool {
     shortage.is_memory_tight
         && versions.past_count() > TIGHT_VERSIONS_MAX
-        && versions.history_bytes() > TIGHT_HISTORY_BYTES_MAX
+        && versions.history_bytes() > KEPT_HISTORY_BYTES_MAX
+}
+
+/// Can full nodes gain anything here? The list of changes takes memory, too, and is reclaimed in its order.
+pub(super) fn is_worth_cleaning(versions: &Versions, floor: u64) -> bool {
+    versions.history_bytes() > KEPT_HISTORY_BYTES_MAX || versions.has_changes_before(floor)
 }
 
 /// With more history than this, half of it goes. It must not take more than the room that is left, or puts would

@@ -1,0 +1,148 @@
+//! The commands about leases, and their expiry.
+
+use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
+use super::commands::{Grant, Lease, Refused, Remaining, Renew, Renewed, Revoke};
+use super::leases::LEASE_BYTES;
+use super::machine::{EXPIRY, Kv, OUTPUT_BYTES, set_timer};
+use super::room::{DELETION_BYTES, TIGHT_VERSIONS_MAX, must_compact_first};
+use core::time::Duration;
+use margay_machine::{Apply, Commit, Context, Shortage};
+
+/// A call of the timer ends no further lease once it has ended this many leases and keys.
+const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
+
+/// Longer than the time between two cleanups.
+const EXPIRY_PAUSE: Duration = Duration::from_secs(2);
+
+impl Kv {
+    pub(super) fn expire(&mut self, context: &mut Context<Self>) {
+        self.expire_up_to(EXPIRED_AT_ONCE, context);
+    }
+
+    /// Could the expiry of all leases take more memory than full nodes have left?
+    pub(super) fn has_many_leased_keys(&self) -> bool {
+        self.state.leases.attached_count() > TIGHT_VERSIONS_MAX
+    }
+
+    /// An expired key takes more memory than a living one, until it is reclaimed. So on full nodes, each batch waits
+    /// until the history of the last one is gone.
+    pub(super) fn pace_expiry(&mut self, context: &mut Context<Self>) {
+        if !self.has_history_to_free() {
+            self.expire_up_to(KEYS_AT_ONCE_MAX / 2, context);
+        }
+        set_timer(context, EXPIRY, EXPIRY_PAUSE);
+    }
+
+    fn expire_up_to(&mut self, count: usize, context: &mut Context<Self>) {
+        let mut ended = 0;
+        while ended < count
+            && let Some((deadline_ns, id)) = self.state.leases.first()
+            && deadline_ns <= context.time().number()
+        {
+            ended += 1 + self.end_lease(id);
+        }
+        self.time_first_lease(context);
+    }
+
+    /// Renewals leave the timer alone: if it comes too early, it is set again.
+    fn time_first_lease(&self, context: &mut Context<Self>) {
+        if let Some((deadline_ns, _)) = self.state.leases.first() {
+            let left_ns = deadline_ns.saturating_sub(context.time().number());
+            set_timer(context, EXPIRY, Duration::from_nanos(left_ns));
+        }
+    }
+
+    fn grant(&mut self, grant: Grant, context: &mut Context<Self>) -> Result<Lease, Refused> {
+        if grant.ttl_seconds > TTL_SECONDS_MAX {
+            return Err(Refused::TtlTooLong);
+        }
+        self.check_room(LEASE_BYTES)?;
+        let mut id = grant.id;
+        while id == 0 || (grant.id == 0 && self.state.leases.key_count(id).is_some()) {
+            id = (context.random() >> 1).cast_signed();
+        }
+        let ttl_seconds = grant.ttl_seconds.max(TTL_SECONDS_MIN);
+        self.state
+            .leases
+            .grant(id, ttl_seconds, context.time().number())?;
+        self.time_first_lease(context);
+        Ok(self.lease(id, context))
+    }
+
+    fn lease(&self, id: i64, context: &Context<Self>) -> Lease {
+        let remaining = self.state.leases.remaining(id, context.time().number());
+        Lease {
+            revision: self.state.history.revision(),
+            id,
+            ttl_seconds: remaining.map_or(0, |(ttl_seconds, _)| ttl_seconds),
+            remaining_seconds: remaining.map(|(_, seconds)| seconds),
+        }
+    }
+}
+
+impl Apply<Grant> for Kv {
+    type Output = Result<Lease, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+
+    fn apply(&mut self, commit: Commit<Grant>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, context| kv.grant(commit.command, context))
+    }
+}
+
+impl Apply<Revoke> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const GROWS_STATE: bool = false;
+
+    fn needs_room(&self, revoke: &Revoke, shortage: Shortage) -> bool {
+        self.state.leases.key_count(revoke.0) > Some(1)
+            && must_compact_first(&self.state.versions, shortage)
+    }
+
+    fn growth_bytes(&self, revoke: &Revoke) -> usize {
+        self.state.leases.key_count(revoke.0).unwrap_or(0) * DELETION_BYTES
+    }
+
+    fn apply(&mut self, commit: Commit<Revoke>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, _| {
+            let Revoke(id) = commit.command;
+            kv.state.leases.key_count(id).ok_or(Refused::NoLease)?;
+            kv.end_lease(id);
+            Ok(kv.state.history.revision())
+        })
+    }
+}
+
+impl Apply<Renew> for Kv {
+    type Output = Result<Renewed, Refused>;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Renew>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, _| {
+            let Renew(ids) = &commit.command;
+            if ids.len() > RENEWALS_MAX {
+                return Err(Refused::TooLarge);
+            }
+            let renew = |id: &i64| {
+                kv.state
+                    .leases
+                    .renew(*id, commit.time.number())
+                    .unwrap_or(0)
+            };
+            Ok(Renewed {
+                ttl_seconds: ids.iter().map(renew).collect(),
+                revision: kv.state.history.revision(),
+            })
+        })
+    }
+}
+
+impl Apply<Remaining> for Kv {
+    type Output = Lease;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Remaining>, context: &mut Context<Self>) -> Lease {
+        self.around(context, |kv, context| kv.lease(commit.command.0, context))
+    }
+}

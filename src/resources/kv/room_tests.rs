@@ -1,0 +1,93 @@
+//! What a store does while its nodes are full.
+
+use super::kv_tests::{ALL, Store, put};
+use super::room::DELETION_BYTES;
+use super::*;
+use core::time::Duration;
+use margay_machine::Apply;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn has_cleanup(store: &Store) -> bool {
+    store.host.host().cleanup().is_some()
+}
+
+/// Puts 128 new keys.
+fn put_many(store: &mut Store, batch: u32, lease: i64) {
+    let keys: [_; 128] =
+        core::array::from_fn(|at| (batch * 128 + u32::try_from(at).unwrap()).to_be_bytes());
+    let puts = keys.iter().map(|key| put(key, Some(b""), Some(lease)));
+    store.call(&puts.fold(Txn::default(), Txn::and)).unwrap();
+}
+
+/// The changes of the puts are reclaimed first, although they are no history.
+#[test]
+fn a_cleanup_frees_all_history_within_a_second_and_is_then_over() {
+    let mut store = Store::new();
+    (0..40).for_each(|batch| put_many(&mut store, batch, 0));
+    assert!(!has_cleanup(&store));
+    let revision = store.call(&Txn::delete(ALL)).unwrap().revision;
+    store.call(&Txn::put(b"a", b"b")).unwrap();
+    store.call(&Compact(revision - 1)).unwrap();
+    assert!(has_cleanup(&store));
+
+    store.call(&FreeRoom);
+    let past_count = |store: &Store| store.host.machine().state.versions.past_count();
+    store.host.pass(SECOND / 4);
+    assert_eq!(
+        past_count(&store),
+        2 * 40 * 128,
+        "reads that are under way go on"
+    );
+    store.host.pass(SECOND / 2);
+    assert!(past_count(&store) == 0 && !has_cleanup(&store));
+}
+
+#[test]
+fn on_full_nodes_leases_expire_no_faster_than_their_history_is_freed() {
+    let mut store = Store::new();
+    for batch in 0..400 {
+        let lease = store
+            .call(&Grant {
+                id: 0,
+                ttl_seconds: 5,
+            })
+            .unwrap()
+            .id;
+        put_many(&mut store, batch, lease);
+    }
+    let (mut seconds, mut past_count_max) = (0, 0);
+    while has_cleanup(&store) && seconds < 20 {
+        store.call(&FreeRoom);
+        for _ in 0..4 {
+            past_count_max = past_count_max.max(store.host.machine().state.versions.past_count());
+            store.host.pass(SECOND / 4);
+        }
+        seconds += 1;
+    }
+    assert!(
+        (1..2 * KEYS_AT_ONCE_MAX).contains(&past_count_max),
+        "{past_count_max}"
+    );
+    assert!(seconds < 20, "all but a few leases have ended");
+    store.host.pass(2 * SECOND);
+    assert_eq!(store.host.machine().state.leases.count(), 0);
+}
+
+#[test]
+fn a_deletion_weighs_as_much_as_the_keys_that_it_finds() {
+    let mut store = Store::new();
+    let lease = store
+        .call(&Grant {
+            id: 0,
+            ttl_seconds: 5,
+        })
+        .unwrap()
+        .id;
+    put_many(&mut store, 0, 0);
+    put_many(&mut store, 1, lease);
+    let kv = store.host.machine();
+    assert_eq!(kv.growth_bytes(&Txn::delete(ALL)), 256 * DELETION_BYTES);
+    assert_eq!(kv.growth_bytes(&Revoke(lease)), 128 * DELETION_BYTES);
+    assert_eq!(kv.growth_bytes(&Txn::delete(Keys::Prefix(b"none"))), 0);
+}

@@ -27,13 +27,18 @@ def fill(rig: Rig, write: Write) -> int:
     return next(keys)
 
 
+def is_named(said: str) -> bool:
+    return "node " in said and "MiB" in said and "memory" in said
+
+
 def demand_named(rig: Rig, *words: object) -> None:
     code, said = rig.run(*words, timeout=5)
-    demand(code != 0 and "node " in said and "MiB" in said and "memory" in said, f"{words} says {said}")
+    demand(code != 0 and is_named(said), f"{words} says {said}")
 
 
 def fill_and_free(rig: Rig, machine: str, write: Write, delete: Callable[[int], object], refused: list[str]) -> None:
     count = fill(rig, write)
+    demand(is_named(rig.last_refusal), f"a door or gateway says {rig.last_refusal}")
     demand_named(rig, *refused)
     delete(count)
     seconds = within(60, f"{machine} takes writes again", lambda: all(write(key) for key in range(50)))
@@ -60,6 +65,27 @@ def small_keys(rig: Rig) -> None:
     within(60, "small keys are taken again", lambda: all(put_many(it) for it in range(50)))
     seconds, peaks = time.monotonic() - began, [rig.peak_mib(it) for it in rig.nodes]
     print(f"kv: full with {count * 128} small keys; all deleted and going on after {seconds:.0f} s; peaks {peaks} MiB")
+
+
+def expiring(rig: Rig) -> None:
+    """Leases end by themselves, so nobody can be refused for what their keys take then."""
+    rig.form(CAP_BYTES)
+
+    def put_many(number: int) -> bool:
+        status, lease = rig.door("lease/grant", {"TTL": 60})
+        keys = (b64(b"e%d-%d" % (number, it)) for it in range(128))
+        puts = [{"request_put": {"key": key, "lease": lease.get("ID")}} for key in keys]
+        return status == 200 and rig.door("kv/txn", {"success": puts})[0] == 200
+
+    def are_all_gone() -> bool:
+        status, found = rig.door("kv/range", {"key": b64(b"e"), "range_end": b64(b"f"), "limit": 1})
+        return status == 200 and not found.get("kvs")
+
+    count = fill(rig, put_many)
+    seconds = within(240, "all keys have expired", are_all_gone)
+    within(60, "all is well", lambda: put_many(0) and rig.run("health")[0] == 0)
+    peaks = [rig.peak_mib(it) for it in rig.nodes]
+    print(f"kv: full with {count * 128} leased keys; all gone after {seconds:.0f} s; peaks {peaks} MiB")
 
 
 def filling(rig: Rig) -> None:

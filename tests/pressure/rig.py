@@ -33,16 +33,6 @@ def b64(data: bytes) -> str:
     return base64.b64encode(data).decode()
 
 
-def post(port: int, path: str, body: object) -> tuple[int, Json]:
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
-    try:
-        connection.request("POST", path, json.dumps(body))
-        response = connection.getresponse()
-        return response.status, json.loads(response.read())
-    finally:
-        connection.close()
-
-
 def is_open(port: int) -> bool:
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
@@ -55,6 +45,7 @@ class Rig:
         self.margay, self.folder, self.cap = margay, folder, cap
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.nodes: list[str] = []
+        self.last_refusal = ""
         self._ports: dict[str, int] = {}
         self._groups: set[Path] = set()
 
@@ -114,11 +105,23 @@ class Rig:
         for verb in "etcd", "gateway":
             self._start(verb, 1024 * MIB, verb, "--listen", self.address(verb), "-e", self.address("n1"))
 
+    def _post(self, name: str, path: str, body: Json) -> tuple[int, Json]:
+        connection = http.client.HTTPConnection("127.0.0.1", self.port(name), timeout=60)
+        try:
+            connection.request("POST", path, json.dumps(body))
+            response = connection.getresponse()
+            text = response.read()
+            if response.status != 200:
+                self.last_refusal = response.getheader("margay-full") or text.decode()
+            return response.status, json.loads(text)
+        finally:
+            connection.close()
+
     def door(self, path: str, body: Json) -> tuple[int, Json]:
-        return post(self.port("etcd"), f"/v3/{path}", body)
+        return self._post("etcd", f"/v3/{path}", body)
 
     def gateway(self, path: str, body: Json) -> tuple[int, Json]:
-        return post(self.port("gateway"), f"/v1/{path}", body)
+        return self._post("gateway", f"/v1/{path}", body)
 
     def kill(self, name: str) -> None:
         process = self.processes.pop(name)

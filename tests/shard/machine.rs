@@ -3,8 +3,8 @@
 use crate::stranger::Stranger;
 use margay_engine::admin::system::System;
 use margay_machine::{
-    Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Limits, Machine, Registry,
-    Residual, TimerKey, View, operations,
+    Answer, Apply, Cleanup, Commit, Context, Decode, DecodeError, Encode, Limits, Machine,
+    Registry, Residual, TimerKey, View, operations,
 };
 use margay_wire::admin::system;
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,8 @@ thread_local! {
     static THREAD: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
     /// How often `Lengthy` was answered.
     pub(crate) static LENGTHY: Cell<u64> = const { Cell::new(0) };
+/// A machine has a cleanup, which counts, until it has counted this far.
+pub(crate) static CLEANS_UP_TO: Cell<u64> = const { Cell::new(0) };
     /// How many bytes of outputs a group may keep. Applies to groups that are created after it is set.
     pub(crate) static CACHES: Cell<Option<u64>> = const { Cell::new(None) };
 }
@@ -106,6 +108,10 @@ impl Apply<Swarm> for Counter {
     type Output = ();
     const GROWS_STATE: bool = false;
 
+    fn growth_bytes(&self, swarm: &Swarm) -> usize {
+        usize::try_from(swarm.0).unwrap() * 64
+    }
+
     fn apply(&mut self, commit: Commit<Swarm>, context: &mut Context<Self>) {
         for number in 0..commit.command.0 {
             let (key, after) = ((u64::MAX - number, 0), std::time::Duration::ZERO);
@@ -178,6 +184,14 @@ impl Machine for Counter {
 
     fn on_timer(&mut self, (_, count): TimerKey, context: &mut Context<Self>) {
         (0..count).for_each(|_| context.publish_all(&self.counted).unwrap());
+    }
+
+    fn cleanup(&self) -> Option<Cleanup<Self>> {
+        let count = Count {
+            answer_bytes: 0,
+            filler: String::new(),
+        };
+        (self.counted < CLEANS_UP_TO.get()).then(|| Cleanup::new(&count))
     }
 
     fn new(_: Filler) -> Self {

@@ -3,13 +3,15 @@
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::deletions::delete;
 use crate::histories::ask;
+use crate::machine::CLEANS_UP_TO;
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::MemoryUse;
-use margay_engine::limits::{RELOAD_PAUSE_NS, TICK_NS, UNLOAD_TICKS};
+use margay_engine::limits::{CLEANUP_TICKS, RELOAD_PAUSE_NS, TICK_NS, UNLOAD_TICKS};
 use margay_machine::TIMERS_PER_ENTRY_MAX;
 use margay_types::Index;
 use margay_wire::admin::StatusRequest;
+use margay_wire::client::QueryLevel;
 use margay_wire::refusal::Refusal;
 
 fn set_percent(world: &mut World, place: usize, percent: u64) {
@@ -233,6 +235,23 @@ fn a_leader_that_is_about_to_be_killed_drops_its_state() {
     stage.relieve_follower();
 }
 
+#[test]
+fn a_leader_deletes_again_below_its_own_mark() {
+    let mut stage = Stage::new();
+    stage.set_all(91);
+    set_percent(&mut stage.world, stage.leader, 98);
+    stage.world.steps(2);
+    let request = stage.client.swarm(&mut stage.world, stage.session, 0);
+    stage.world.steps(20);
+    assert!(stage.client.answer(&stage.world, request).is_none());
+    set_percent(&mut stage.world, stage.leader, 95);
+    stage.world.steps(20);
+    assert!(matches!(
+        stage.client.answer(&stage.world, request),
+        Some(Told::Done(_))
+    ));
+}
+
 /// What the followers have dropped gives them room, but not for this state.
 #[test]
 fn a_large_state_that_only_its_leader_holds_does_not_grow() {
@@ -352,5 +371,112 @@ fn a_command_that_frees_room_earns_some_ticks_on_full_nodes() {
             .replicas()
             .find(|it| it.group == GROUP);
         assert_eq!(replica.unwrap().host.tick_due().is_none(), do_all_fire);
+    }
+}
+
+#[test]
+fn a_machine_cleans_up_when_its_nodes_stay_full() {
+    let mut stage = Stage::new();
+    let count_after = |stage: &mut Stage, percent, seconds| {
+        stage.set_all(percent);
+        for _ in 0..seconds {
+            stage.client.keep_alive(&mut stage.world, stage.session);
+            stage.world.steps(ticks(CLEANUP_TICKS));
+        }
+        let request = stage
+            .client
+            .query(&mut stage.world, QueryLevel::Linearizable);
+        match stage.client.wait(&mut stage.world, request) {
+            Told::Done(output) => output[0],
+            Told::Refused(refusal) => panic!("{refusal:?}"),
+        }
+    };
+    CLEANS_UP_TO.set(5);
+    for percent in [89, 91, 89, 91, 89] {
+        assert_eq!(
+            count_after(&mut stage, percent, 1),
+            0,
+            "a moment is no reason"
+        );
+    }
+    assert!(
+        (1..5).contains(&count_after(&mut stage, 91, 5)),
+        "one in a second"
+    );
+    assert_eq!(
+        count_after(&mut stage, 91, 10),
+        5,
+        "the machine says when it is over"
+    );
+    until_equal(&mut stage.world);
+}
+
+#[test]
+fn a_cleanup_earns_the_ticks_that_a_deletion_lacks() {
+    for cleans_up in [false, true] {
+        let mut stage = Stage::new();
+        stage.set_all(93);
+        CLEANS_UP_TO.set(u64::from(cleans_up) * 100);
+        let request = stage.client.swarm(
+            &mut stage.world,
+            stage.session,
+            200 * TIMERS_PER_ENTRY_MAX as u64,
+        );
+        stage.client.wait(&mut stage.world, request);
+        stage.world.steps(ticks(6 * CLEANUP_TICKS));
+        let replica = stage
+            .world
+            .shard(stage.leader)
+            .replicas()
+            .find(|it| it.group == GROUP);
+        assert_eq!(replica.unwrap().host.tick_due().is_none(), cleans_up);
+    }
+}
+
+#[test]
+fn a_state_that_makes_way_for_a_refill_is_no_misfit() {
+    let mut stage = Stage::new();
+    let (follower, hoard) = (
+        stage.follower,
+        stage.client.open_many(&mut stage.world, 2)[1],
+    );
+    stage.world.crash(follower);
+    for sequence in 1..=30 {
+        let request = stage
+            .client
+            .count(&mut stage.world, hoard, (sequence, 1), 60_000);
+        stage.client.wait(&mut stage.world, request);
+    }
+    stage.write(160, 200 << 10);
+    stage.world.nodes[follower]
+        .disk
+        .set_memory(Some(MemoryUse::new(0, 3 << 20)));
+    stage.world.start(follower);
+    until_equal(&mut stage.world);
+    let told = stage.world.shard(follower).take_news();
+    assert!(
+        told.iter().any(|it| it.text.contains("drops its state")),
+        "{told:?}"
+    );
+    assert!(
+        told.iter().all(|it| it.code != Code::StateDoesNotFit),
+        "{told:?}"
+    );
+}
+
+#[test]
+fn commands_that_take_far_more_than_their_size_come_one_at_a_time_when_memory_is_short() {
+    for (percent, is_refused) in [(10, false), (85, true)] {
+        let mut stage = Stage::new();
+        stage.set_all(percent);
+        let other = stage.client.open_many(&mut stage.world, 2)[1];
+        stage.client.swarm(&mut stage.world, stage.session, 50_000);
+        let second = stage.client.swarm(&mut stage.world, other, 1);
+        let told = stage.client.wait(&mut stage.world, second);
+        assert_eq!(
+            matches!(told, Told::Refused(Refusal::Overloaded { .. })),
+            is_refused,
+            "{told:?}"
+        );
     }
 }

@@ -4,6 +4,7 @@ use crate::client::{Client, GROUP, Session, Told, formed, formed_by, keyspace, l
 use crate::histories::ask;
 use crate::memory::until_equal;
 use crate::world::World;
+use margay_engine::codes::Code;
 use margay_engine::limits::OPTIONS_BYTES_MAX;
 use margay_resources::map::{Full, Limits, Put, Written};
 use margay_types::{GroupId, Rules};
@@ -95,6 +96,23 @@ fn altered_options_outlive_a_checkpoint() {
     alter(&mut world, leader, limit(1 << 20)).unwrap();
     put(&mut world, (&mut client, session), 42, b"b").unwrap();
     until_equal(&mut world);
+}
+
+#[test]
+fn new_options_are_not_told_as_an_upgrade() {
+    let mut world = formed(1, 0);
+    create_map(&mut world);
+    world.steps(120);
+    world.shard(0).take_news();
+    alter(&mut world, 0, limit(6)).unwrap();
+    world.steps(120);
+    let codes: Vec<Code> = world
+        .shard(0)
+        .take_news()
+        .iter()
+        .map(|it| it.code)
+        .collect();
+    assert_eq!(codes, [Code::OperatorCommand]);
 }
 
 #[test]

@@ -27,6 +27,11 @@ pub const MISFIT_NS_MIN: u64 = 10_000_000_000;
 pub const MISFIT_NS_MAX: u64 = 600_000_000_000;
 /// The ticks between two looks at which states have shrunk.
 pub const SHRINK_TICKS: u64 = 300;
+/// The ticks between two cleanups of a machine that lacks disk space or memory.
+pub const CLEANUP_TICKS: u64 = 100;
+/// The first one comes when room has been lacking for so many ticks, or when memory is tight.
+/// Test: `a_machine_cleans_up_when_its_nodes_stay_full`.
+pub const CLEANUP_PATIENCE_TICKS: u64 = 300;
 /// What a pin of a backup is taken to need.
 pub const PIN_BYTES: u64 = 64 << 10;
 

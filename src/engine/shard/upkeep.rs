@@ -17,6 +17,7 @@ use crate::shard::control::SystemGroup;
 use crate::shard::divergence::OwnChain;
 use crate::shard::group::Group;
 use crate::shard::group::events::listeners::Listeners;
+use crate::shard::group::freeing;
 use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::reads::Reads;
 use crate::shard::journal::Moment;
@@ -113,6 +114,7 @@ impl<S: Seams> Shard<S> {
             ..
         } = self;
         self.space.check(groups, context, repairs);
+        freeing::clean_up_full_groups(groups, context);
         self.health.watch(groups, context, repairs);
         let have_all_started = self.siblings.ready_count() == context.siblings().count();
         older_disk::tend(groups, context, have_all_started);

@@ -142,13 +142,20 @@ impl Group {
         }
         let is_large =
             self.memory_bytes() >= UNLOADED_FOR_REFILL_BYTES && self.id() != GroupId::SYSTEM;
-        if (is_short || is_large) && self.machine.stopped.is_none() && !self.unload(context) {
+        let must_unload = (is_short || is_large) && self.machine.stopped.is_none();
+        if must_unload && !self.unload(context) {
             return false;
         }
         if self.replica.refill_at(at) == Some(Refill::Replaces) {
             self.delay_reload(context);
         }
         let may_fit = self.may_offered_state_fit(context, bytes);
+        if must_unload {
+            context.news.tell(match may_fit {
+                true => News::of_refill(self.id()),
+                false => News::of_misfit(self.id()),
+            });
+        }
         if !may_fit && !self.unloading.has_begun() {
             // A new replica has nothing to drop, and its reason must say what it waits for.
             self.on_unloaded(context);
@@ -331,8 +338,11 @@ impl Group {
         if sender != Sender::Leader {
             self.checkpoints.useless =
                 Some("the state does not fit into the memory of the node".into());
-        } else if self.machine.stopped.is_none() {
-            self.unload(context);
+        } else {
+            if self.machine.stopped.is_none() {
+                self.unload(context);
+            }
+            context.news.tell(News::of_misfit(self.id()));
         }
         self.drop_incoming(context);
     }

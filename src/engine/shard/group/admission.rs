@@ -51,7 +51,7 @@ impl Leader<'_> {
                     retry_after_ms: NO_SPACE_RETRY_MS,
                 });
             }
-            self.state.spare_ticks.earn(context.log.segment_bytes());
+            self.state.freeing.on_deletion(context.log.segment_bytes());
         }
         let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
         let sizes = (payload_bytes, context.memory.under_way_bytes_max());

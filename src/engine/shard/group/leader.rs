@@ -18,11 +18,11 @@ use crate::shard::divergence::ChainReports;
 use crate::shard::group::agenda::OnAgenda;
 use crate::shard::group::applying::Loading;
 use crate::shard::group::events::listeners::{Listeners, Way};
+use crate::shard::group::freeing::Freeing;
 use crate::shard::group::lease::RoundStarts;
 use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::members::{Members, Routing};
 use crate::shard::group::renewals::Renewals;
-use crate::shard::group::timers::SpareTicks;
 use crate::shard::group::{Group, LogTail};
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::{Identity, PeerStamps, Reconfiguration};
@@ -122,7 +122,7 @@ pub(crate) struct LeaderState {
     pub(crate) skips: AppendedSkips,
     pub(crate) reconfiguration: Reconfiguration,
     pub(super) round_starts: RoundStarts,
-    pub(super) spare_ticks: SpareTicks,
+    pub(super) freeing: Freeing,
 }
 
 impl Group {
@@ -415,7 +415,7 @@ impl LeaderState {
             keep_alives: KeepAlives::new(),
             housekeeping: Index::ZERO,
             tick: Index::ZERO,
-            spare_ticks: SpareTicks::default(),
+            freeing: Freeing::default(),
             refresh: Index::ZERO,
             hears_since: None,
             expires_from: inherited,

@@ -119,11 +119,20 @@ impl Group {
     /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
     /// on other replicas; the next leader of the group knows the outcome.
     pub(crate) fn on_stopped<S: Seams>(&mut self, context: &mut ShardContext<S>, stopped: Stopped) {
-        if stopped.lacks_memory() {
-            self.on_unloaded(context);
-        }
         if !stopped.awaits_state() {
             context.news.tell(News::of_stopped(self.id(), &stopped));
+        }
+        self.stop_serving(context, stopped);
+    }
+
+    /// The same, without a line in the log.
+    pub(crate) fn stop_serving<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        stopped: Stopped,
+    ) {
+        if stopped.lacks_memory() {
+            self.on_unloaded(context);
         }
         if stopped.reason == StopReason::SkipCameLate {
             self.give_up_checkpoint(context);

@@ -17,6 +17,7 @@ pub(crate) mod applying;
 pub(crate) mod budget;
 pub(crate) mod driver;
 pub(crate) mod events;
+pub(crate) mod freeing;
 pub(crate) mod invariants;
 pub(crate) mod leader;
 mod lease;

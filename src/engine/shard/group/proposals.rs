@@ -8,7 +8,7 @@
 //!
 //! A refusal uses no sequence number and leaves no state behind. The client sends the command again, in order.
 
-use crate::limits::{COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, WAITERS_MAX};
+use crate::limits::{COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX, WAITERS_MAX};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
@@ -78,12 +78,11 @@ impl Leader<'_> {
             return Err(Refusal::BadRequest);
         }
         self.admit(context, &header, payload.len())?;
-        if !self.machine.host.takes_loose_commands()
-            || self.machine.host.check_decoded(&header).is_err()
-        {
-            return Err(Refusal::BadOperation);
-        }
-        self.append_for(context, to, self.kind_of(&header)?, payload)?;
+        let checked = self.machine.host.check_with_growth(&header).ok();
+        let (_, growth_bytes) = checked
+            .filter(|_| self.machine.host.takes_loose_commands())
+            .ok_or(Refusal::BadOperation)?;
+        self.append_growing(context, to, self.kind_of(&header)?, (payload, growth_bytes))?;
         self.state.door.on_taken();
 
         Ok(())
@@ -126,17 +125,17 @@ impl Leader<'_> {
         } else {
             self.admit(context, header, payload.len())?;
         }
-        let command = self
+        let (command, growth_bytes) = self
             .machine
             .host
-            .check_decoded(header)
+            .check_with_growth(header)
             .map_err(|_| Refusal::BadOperation)?;
         let limits = self.machine.host.limits();
         if !limits.is_in_window(command.sequence, command.acknowledged_below) {
             return Err(Refusal::WindowFull);
         }
         self.admit_output(session, &command, context.now_ns)?;
-        self.append_for(context, to, self.kind_of(header)?, payload)?;
+        self.append_growing(context, to, self.kind_of(header)?, (payload, growth_bytes))?;
         let output_bytes_max = command.cached_bytes_max;
         self.state
             .sequencing
@@ -165,10 +164,21 @@ impl Leader<'_> {
         kind: EntryKind,
         payload: &[u8],
     ) -> Result<(), Refusal> {
+        self.append_growing(context, to, kind, (payload, 0))
+    }
+
+    /// The same for a command that counts as so much larger while it is under way.
+    #[inline(always)]
+    fn append_growing<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        kind: EntryKind,
+        (payload, growth_bytes): (&[u8], usize),
+    ) -> Result<(), Refusal> {
         let index = self.append(context, kind, payload)?;
-        self.state
-            .waiters
-            .push(index, to, payload.len(), context.now_ns);
+        let bytes = payload.len() + growth_bytes.min(PROPOSAL_BYTES_MAX);
+        self.state.waiters.push(index, to, bytes, context.now_ns);
         Ok(())
     }
 

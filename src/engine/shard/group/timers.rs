@@ -8,7 +8,7 @@ use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
-use crate::storage::Room;
+
 use margay_raft::EntryKind;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{LogTime, Rules};
@@ -18,34 +18,6 @@ const TICK_PAUSE_NS_MIN: u64 = 1_000_000_000;
 
 /// The last of them.
 const TICK_PAUSE_NS_MAX: u64 = 60_000_000_000;
-
-/// A tick that is alone in its batch takes this much of the log.
-const TICK_BYTES_MAX: u64 = 4096;
-
-/// The ticks that a leader may append although it refuses commands for lack of room. Machines finish a large deletion
-/// in timers, so a command that frees room earns some. Timers could also go on for ever, so that is once in a shortage.
-#[derive(Debug, Default)]
-pub(super) struct SpareTicks {
-    /// `None` until they are earned.
-    left: Option<u64>,
-}
-
-impl SpareTicks {
-    /// All of them fit into a quarter of a segment.
-    pub(super) fn earn(&mut self, segment_bytes: u64) {
-        self.left.get_or_insert(segment_bytes / 4 / TICK_BYTES_MAX);
-    }
-
-    /// Returns whether a timer gets its tick.
-    fn take(&mut self, has_space: bool) -> bool {
-        let is_allowed = has_space || self.left > Some(0);
-        self.left = self
-            .left
-            .filter(|_| !has_space)
-            .map(|it| it.saturating_sub(1));
-        is_allowed
-    }
-}
 
 impl Group {
     /// When this replica must append a tick. `None` while its last one is not applied.
@@ -71,8 +43,8 @@ impl Group {
             .then(|| last.plus_ns(led_ns.clamp(TICK_PAUSE_NS_MIN, TICK_PAUSE_NS_MAX)))
     }
 
-    /// Appends a tick if one is due. Without room, timers wait like commands, but for the [`SpareTicks`]. The few ticks
-    /// that write the time down do not.
+    /// Appends a tick if one is due. Without room, timers wait like commands, unless they free some: see `freeing`. The
+    /// few ticks that write the time down do not.
     pub(super) fn append_due_tick<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let now = self.leader_state().map(|it| it.clock.now(context.observed));
         if self.tick_due().is_none_or(|due| Some(due) > now) {
@@ -103,11 +75,6 @@ impl Group {
 }
 
 impl Leader<'_> {
-    fn take_tick_for_timer<S: Seams>(&mut self, context: &ShardContext<S>) -> bool {
-        let has_space = self.has_space_for_commands(context);
-        context.log.room() < Room::Hard && self.state.spare_ticks.take(has_space)
-    }
-
     fn append_tick<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if self.admit_upkeep(context, 0).is_ok()
             && let Ok(index) = self.append(context, EntryKind::Tick, &[])

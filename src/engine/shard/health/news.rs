@@ -51,6 +51,25 @@ impl News {
         of_groups.contains(&self.code) || others.contains(&self.code)
     }
 
+    /// A replica has no memory for its state.
+    pub(crate) fn of_misfit(group: GroupId) -> Self {
+        Self {
+            code: Code::StateDoesNotFit,
+            group: Some(group),
+            text: "its state is left on disk until there is memory for it, or for a newer one"
+                .to_owned(),
+        }
+    }
+
+    /// A replica has dropped its state to take that of the leader.
+    pub(crate) fn of_refill(group: GroupId) -> Self {
+        Self {
+            code: Code::MemberBehind,
+            group: Some(group),
+            text: "it drops its state, and receives that of its leader".to_owned(),
+        }
+    }
+
     /// The machine of a group stopped applying.
     pub(crate) fn of_stopped(group: GroupId, stopped: &Stopped) -> Self {
         if stopped.awaits_state() {
@@ -59,10 +78,7 @@ impl News {
             return Self { code, group, text };
         }
         if stopped.lacks_memory() {
-            let (code, group) = (Code::StateDoesNotFit, Some(group));
-            let text = "its state is left on disk until there is memory for it, or for a newer one"
-                .to_owned();
-            return Self { code, group, text };
+            return Self::of_misfit(group);
         }
         if stopped.reason == StopReason::Unreadable && stopped.message.starts_with(LOST) {
             let text = format!(

@@ -142,9 +142,9 @@ impl Group {
         context.journal.add(Code::MembersChanged, text, self);
     }
 
-    /// The entry at `index` has put versions in force.
+    /// The entry at `index` has put settings in force. New options have the line of the operator who asked for them.
     pub(crate) fn note_versions<S: Seams>(&self, context: &mut ShardContext<S>, index: Index) {
-        if self.is_to_tell(index) {
+        if self.is_to_tell(index) && self.machine.host.was_raised_at(index) {
             let (rules, (machine, version)) =
                 (self.machine.host.rules(), self.machine.host.machine());
             let text =

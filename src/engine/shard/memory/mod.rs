@@ -44,6 +44,8 @@ pub(crate) struct Memory {
     usage: Option<MemoryUse>,
     /// While memory is exhausted: the tick at which the next state is unloaded.
     unload_tick: Option<u64>,
+    /// Does a group that is led here have a state which too few members hold?
+    has_lone_holder: bool,
 }
 
 impl Default for Memory {
@@ -53,6 +55,7 @@ impl Default for Memory {
             under_way_bytes_max: PROPOSAL_BYTES_MAX,
             usage: None,
             unload_tick: None,
+            has_lone_holder: false,
         }
     }
 }
@@ -60,6 +63,11 @@ impl Default for Memory {
 impl Memory {
     pub(crate) fn is_full(&self) -> bool {
         self.mark >= MemoryMark::Full
+    }
+
+    /// May a group that is led here refuse commands for lack of memory, though no peer says that it is full?
+    pub(crate) fn holds_up_a_group(&self) -> bool {
+        self.is_full() || self.has_lone_holder
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {
@@ -96,6 +104,9 @@ impl Memory {
                 Code::MemoryFull,
                 "commands that grow the state are refused, unless a quorum has room".to_owned(),
             ),
+            MemoryMark::Exhausted if self.is_above(MEMORY_CRITICAL_PERCENT) => {
+                (Code::MemoryFull, "its replicas apply nothing".to_owned())
+            }
             MemoryMark::Exhausted => (Code::MemoryFull, "its followers apply nothing".to_owned()),
         };
         let text = format!("{}; {effect}", self.figures());
@@ -162,6 +173,7 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
         return;
     };
     let (tick, shard) = (context.alarms.tick(), context.facts.shard);
+    let was_critical = context.memory.is_above(MEMORY_CRITICAL_PERCENT);
     if context.memory.measure(usage) {
         let text = format!("there is enough memory again: {}", context.memory.figures());
         let relief = (shard == ShardId::FIRST).then_some(News {
@@ -173,22 +185,25 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
             context.news.tell(news);
         }
     }
-    if context.memory.is_exhausted() {
-        if *context
+    if context.memory.is_exhausted()
+        && *context
             .memory
             .unload_tick
             .get_or_insert(tick + UNLOAD_TICKS)
             <= tick
-            && unload_largest(groups, context)
-        {
-            context.memory.unload_tick = Some(tick + UNLOAD_TICKS);
-        }
-    } else if context.memory.unload_tick.take().is_some() {
+        && unload_largest(groups, context)
+    {
+        context.memory.unload_tick = Some(tick + UNLOAD_TICKS);
+    }
+    let is_relieved = !context.memory.is_exhausted() && context.memory.unload_tick.take().is_some();
+    // Leaders go on below their own mark. Followers that must still wait pause again.
+    if is_relieved || (was_critical && !context.memory.is_above(MEMORY_CRITICAL_PERCENT)) {
         groups
             .values_mut()
             .for_each(|group| group.resume_applying(context));
     }
     if tick.is_multiple_of(SHRINK_TICKS) {
+        context.memory.has_lone_holder = false;
         groups
             .values_mut()
             .for_each(|group| note_size(group, context, usage));
@@ -212,7 +227,13 @@ fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) 
     });
     waiting
         .max_by_key(|it| it.memory_bytes())
-        .is_none_or(|largest| largest.unload(context))
+        .is_none_or(|largest| {
+            let is_unloaded = largest.unload(context);
+            if is_unloaded {
+                context.news.tell(News::of_misfit(largest.id()));
+            }
+            is_unloaded
+        })
 }
 
 /// The checkpoint of a state that has shrunk is renewed. Otherwise a restart would need the memory of the old state,
@@ -223,6 +244,7 @@ fn note_size<S: Seams>(group: &mut Group, context: &mut ShardContext<S>, usage: 
         group.applies_alone() && group.memory_bytes() >= usage.limit_bytes / SHRUNK_SHARE;
     if let Some(leader) = group.as_leader() {
         leader.state.holders.on_look(is_alone);
+        context.memory.has_lone_holder |= leader.state.holders.are_too_few();
     }
     let is_awaited = group.is_leading()
         && group

@@ -133,7 +133,7 @@ impl Group {
             .is_some_and(|it| it.lacks_memory())
     }
 
-    /// Drops the machine. Returns false while entries are read for it.
+    /// Drops the machine, without a line in the log. Returns false while entries are read for it.
     pub(crate) fn unload<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
         if self.is_loading() {
             return false;
@@ -147,7 +147,7 @@ impl Group {
         self.give_up_checkpoint(context);
         self.end_reads(context);
         self.replace_host(context, host, self.machine.applied_configuration.clone());
-        self.on_stopped(context, stopped);
+        self.stop_serving(context, stopped);
         true
     }
 

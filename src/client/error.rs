@@ -43,8 +43,9 @@ pub enum ClientError {
     /// cluster is waiting for.
     #[error("timed out; nothing was changed")]
     TimedOut,
-    /// The cluster refused the request, and nothing was changed.
-    #[error("refused: {0}")]
+    /// The cluster refused the request, and nothing was changed. After `NoSpace`,
+    /// [`full_nodes`](crate::operator::full_nodes) tells which nodes lack what.
+    #[error(fmt = refused)]
     Refused(Refusal),
     /// There is no keyspace with this name. Or it runs another machine, or it is spread over several groups and the
     /// call needs all keys in one: then the text after the name says so.
@@ -98,6 +99,16 @@ pub(crate) fn no_replica(node: NodeId, group: GroupId) -> ClientError {
     ClientError::NotReached {
         addresses: format!("group {group} at node {node}"),
         reason: "that node has no replica of it".to_owned(),
+    }
+}
+
+fn refused(refusal: &Refusal, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+    write!(formatter, "refused: {refusal}")?;
+    match matches!(refusal, Refusal::NoSpace { .. }) {
+        true => {
+            formatter.write_str("; `margay health` names the nodes that lack disk space or memory")
+        }
+        false => Ok(()),
     }
 }
 

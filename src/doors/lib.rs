@@ -4,6 +4,7 @@ mod budget;
 mod decoding;
 #[cfg(feature = "etcd")]
 pub mod etcd;
+mod full_nodes;
 pub mod gateway;
 mod listening;
 mod room;

@@ -1,6 +1,6 @@
 //! Nodes under a cap on their memory, and limits that an operator changes.
 
-use crate::harness::{Cluster, PATIENCE, eventually, take_turn_alone, text};
+use crate::harness::{Cluster, Http, PATIENCE, Verb, eventually, take_turn_alone, text};
 use margay_client::Options;
 use margay_client::blocking::Client;
 use margay_client::typed::Session;
@@ -42,6 +42,34 @@ fn refusal(cluster: &Cluster, arguments: &[&str]) -> String {
 fn json(cluster: &Cluster, arguments: &[&str]) -> Value {
     serde_json::from_str(&cluster.succeeds(&[arguments, &["-o", "json"]].concat()))
         .expect("the cluster does it")
+}
+
+/// What a gateway answers to a put into the keyspace `kv`.
+fn put_at_gateway(cluster: &Cluster) -> String {
+    let (http, body) = (Http::draw(), r#"{"key":"a","value":"b"}"#);
+    let (parent, endpoints) = (
+        std::process::id().to_string(),
+        cluster.endpoints().join(","),
+    );
+    let words = [
+        "--parent",
+        &parent,
+        "gateway",
+        "--listen",
+        &http.address,
+        "--timeout",
+        "3s",
+        "-e",
+        &endpoints,
+    ];
+    let _gateway = Verb::of(cluster, crate::harness::margay(&words));
+    http.says("/health", 200, "");
+    let head = format!(
+        "POST /v1/kv/commands/Put HTTP/1.0\r\nContent-Length: {}",
+        body.len()
+    );
+    http.send(&format!("{head}\r\n\r\n{body}"))
+        .expect("it answers")
 }
 
 struct Filler {
@@ -105,11 +133,18 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
     cap(&mut cluster, 280);
     let mut filler = Filler::open(&cluster, "kv");
     let count = filler.fill(&cluster);
-    let said = refusal(&cluster, &["kv", "put", "kv", "a", "b"]);
-    assert!(
-        said.contains("node ") && said.contains("MiB of memory"),
-        "{said}"
-    );
+    let full =
+        margay_client::operator::full_nodes(&cluster.endpoints(), PATIENCE).expect("they answer");
+    for said in [
+        refusal(&cluster, &["kv", "put", "kv", "a", "b"]),
+        put_at_gateway(&cluster),
+        full[0].to_string(),
+    ] {
+        assert!(
+            said.contains("node ") && said.contains("MiB of memory"),
+            "{said}"
+        );
+    }
     assert!(
         refusal(
             &cluster,

@@ -1,11 +1,8 @@
 //! Which nodes are full, when a command was refused for lack of space.
 
-use super::named_node::node_name;
-use super::survey::Survey;
 use crate::terminal::Globals;
-use margay_client::operator::Deadline;
+use margay_client::operator::full_nodes;
 use margay_engine::codes::{Code, Failure};
-use margay_types::GroupId;
 use std::time::Duration;
 
 /// The time to find out why a command was refused.
@@ -13,29 +10,25 @@ const EXPLAINING_TIME: Duration = Duration::from_secs(2);
 
 /// Adds to a refusal for lack of space which nodes are full, and of what.
 pub(crate) fn name_full_nodes(failure: Failure, globals: &Globals) -> Failure {
-    let is_refusal = failure.code() == Code::LittleSpace;
-    let survey = is_refusal.then(|| {
-        Survey::of_group(
-            &globals.addresses(),
-            GroupId::SYSTEM,
-            Deadline::after(EXPLAINING_TIME),
-        )
-    });
-    let Some(Ok(survey)) = survey else {
+    if failure.code() != Code::LittleSpace {
         return failure;
-    };
-    let codes = [Code::LittleSpace, Code::MemoryFull].map(Code::number);
-    let reasons = survey.up().filter_map(|(node, status)| {
-        Some((
-            node.node,
-            status.health.iter().find(|it| codes.contains(&it.code))?,
-        ))
-    });
-    let failure = failure.remedy("a `kv` holds deleted keys until: margay kv compact KEYSPACE");
-    reasons.fold(failure, |all, (node, it)| {
-        all.with(
-            "full",
-            format!("{}: {}", node_name(&survey.map, node), it.text),
-        )
-    })
+    }
+    let nodes = full_nodes(&globals.addresses(), EXPLAINING_TIME).unwrap_or_default();
+    nodes
+        .iter()
+        .fold(failure, |all, node| all.with("full", node))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_client_knows_the_codes_of_full_nodes() {
+        let codes = [Code::LittleSpace, Code::MemoryFull, Code::StateDoesNotFit];
+        assert_eq!(
+            codes.map(Code::number),
+            margay_client::operator::FullNode::CODES
+        );
+    }
 }

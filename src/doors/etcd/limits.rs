@@ -74,7 +74,3 @@ pub(super) const CATCH_UPS_MAX: usize = 2;
 
 /// A store that has not answered for this long counts as having no leader.
 pub(super) const LEADERLESS: Duration = Duration::from_secs(3);
-
-/// When nodes refuse a write for lack of space, the door compacts a history above this size. It is no more than that at
-/// which the store refuses deletions.
-pub(super) const HISTORY_BYTES_KEPT: u64 = 512 << 10;

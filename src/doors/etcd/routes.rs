@@ -146,10 +146,23 @@ impl Routes {
             true => Err(NO_LEADER),
             false => call.route(head.uri.path()).await,
         };
-        response.unwrap_or_else(|failure| {
-            self.metrics.note_failure(failure.code);
-            protocol::refusal(dialect, &failure)
-        })
+        match response {
+            Ok(response) => response,
+            Err(failure) => Box::pin(self.refuse(dialect, &failure)).await,
+        }
+    }
+
+    /// Clients match the words of a failure, so the cause of a lack of space has a header of its own.
+    async fn refuse(&self, dialect: Dialect, failure: &Failure) -> Response<Body> {
+        self.metrics.note_failure(failure.code);
+        let mut response = protocol::refusal(dialect, failure);
+        if *failure == NO_SPACE
+            && let Some(text) = self.store.describe_lack_of_space().await
+            && let Ok(value) = text.parse()
+        {
+            response.headers_mut().insert("margay-full", value);
+        }
+        response
     }
 
     fn metrics_text(&self) -> String {
@@ -283,9 +296,7 @@ impl Call {
         }
         let mut share = routes.store.room.share_of_copies(self.dialect.copies());
         let answer = serve(&routes.store, self.request().await?, &mut share).await;
-        if answer.as_ref().is_err_and(|it| *it == NO_SPACE) {
-            routes.store.on_no_space();
-        }
+
         routes
             .metrics
             .note_request(method, Duration::from_nanos(now_ns() - began_ns));

@@ -1,15 +1,16 @@
 //! The keyspace behind a door: its sessions, and whether it answers.
 
 use super::failure::Result;
-use super::limits::{HISTORY_BYTES_KEPT, LEADERLESS, ROOM_SHARE, SCANS_MAX};
+use super::limits::{LEADERLESS, ROOM_SHARE, SCANS_MAX};
 use super::protocol::messages::ResponseHeader;
 use crate::Budget;
+use crate::full_nodes::FullNodes;
 use crate::room::Room;
 use margay_client::{Client, ClientError, Conclusion, Options, QueryLevel, Session};
-use margay_resources::kv::{Compact, Kv, Standing, Status};
+use margay_resources::kv::{Kv, Standing, Status};
 use margay_types::ClusterId;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::{sleep, timeout};
@@ -118,15 +119,12 @@ pub(super) struct Store {
     pub(super) scans: Semaphore,
     /// The session has one place for the first piece of a large write.
     pub(super) staging: Mutex<()>,
-    /// Ranges are deleted one at a time. Each can take megabytes until it is compacted, and a leader judges a command
-    /// by the memory that it has now.
-    pub(super) deleting: Mutex<()>,
+
     sessions: watch::Sender<Arc<Sessions>>,
     /// The last answer; `None` while the store has no leader.
     standing: watch::Sender<Option<Standing>>,
     pub(super) member_id: u64,
-    /// Was a write refused for lack of space since the last look?
-    lacks_space: AtomicBool,
+    full_nodes: FullNodes,
 }
 
 impl Store {
@@ -139,8 +137,8 @@ impl Store {
             settings,
             scans: Semaphore::new(SCANS_MAX),
             staging: Mutex::new(()),
-            deleting: Mutex::new(()),
-            lacks_space: AtomicBool::new(false),
+
+            full_nodes: FullNodes::default(),
             sessions: watch::Sender::new(Arc::new(sessions)),
             standing: watch::Sender::new(Some(standing)),
         })
@@ -186,25 +184,16 @@ impl Store {
         let _ = self.standing.subscribe().wait_for(Option::is_none).await;
     }
 
-    pub(super) fn on_no_space(&self) {
-        self.lacks_space.store(true, Relaxed);
-    }
-
-    /// The store compacts by itself near its own limit, but cannot know that the disks or the memory of its nodes are
-    /// full. Deleted values would stay in its history.
-    async fn free_history(&self, standing: Standing) {
-        if standing.history_bytes > HISTORY_BYTES_KEPT && standing.compacted < standing.revision {
-            tracing::warn!(
-                standing.revision,
-                "writes are refused for lack of space, so the door compacts"
-            );
-            let _ = self
-                .sessions()
-                .writes
-                .within(LEADERLESS)
-                .call(&Compact(standing.revision))
-                .await;
-        }
+    /// What is full, with its figures: nodes, or else the store itself.
+    pub(super) async fn describe_lack_of_space(&self) -> Option<String> {
+        let nodes = self.full_nodes.describe(&self.sessions().clients[2]).await;
+        nodes.or_else(|| {
+            let (standing, keyspace) = (self.standing()?, &self.settings.keyspace);
+            Some(format!(
+                "keyspace {keyspace} holds {} of {} bytes",
+                standing.bytes, standing.bytes_max
+            ))
+        })
     }
 
     /// Looks at the store for ever. It asks beside the renewals, so that a queue of reads is not taken for an outage.
@@ -221,9 +210,7 @@ impl Store {
             match standing {
                 Ok(standing) => {
                     (revision, told) = (standing.revision, None);
-                    if self.lacks_space.swap(false, Relaxed) {
-                        self.free_history(standing).await;
-                    }
+
                     if !had_leader {
                         tracing::info!("the keyspace answers again");
                     }

@@ -1,6 +1,6 @@
 //! Writes. Each is one transaction of the machine. What it has read or replaced is fetched afterwards.
 
-use super::failure::{COMPACTED, Code, Failure, Result, TIMED_OUT, TOO_LARGE, TOO_MANY};
+use super::failure::{COMPACTED, Code, Failure, Result, TIMED_OUT, TOO_LARGE};
 use super::limits::WRITE_BYTES_MAX;
 use super::protocol::messages::{
     self, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, HeaderResponse, KeyValue,
@@ -15,12 +15,10 @@ use bytes::Bytes;
 use margay_client::QueryLevel;
 use margay_machine::Encode;
 use margay_resources::kv::{
-    Check, Committed, Compact, Compare, Field, Keys, Position, Put, Relation, Stage, Staged, Step,
-    Txn,
+    Check, Committed, Compact, Compare, Field, Position, Put, Relation, Stage, Staged, Step, Txn,
 };
 use prost::Message;
 use std::pin::Pin;
-use tokio::time::timeout;
 
 /// A larger request may not fit into one command.
 const PIECE_BYTES_MAX: usize = 900 << 10;
@@ -97,18 +95,7 @@ async fn run<'a>(
         return Err(TOO_LARGE);
     }
     let (txn, sessions) = (translate(operation)?, store.sessions());
-    let _turn = match txn
-        .steps
-        .iter()
-        .any(|it| matches!(it, Step::Delete(keys) if !matches!(keys, Keys::One(_))))
-    {
-        true => Some(
-            Box::pin(timeout(store.settings.timeout, store.deleting.lock()))
-                .await
-                .map_err(|_| TOO_MANY)?,
-        ),
-        false => None,
-    };
+
     let committed = if bytes > PIECE_BYTES_MAX {
         Box::pin(run_in_pieces(store, &txn)).await?
     } else if txn

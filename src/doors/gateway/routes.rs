@@ -232,7 +232,15 @@ impl Routes {
         } else {
             let until = parameters.level(&COMMAND_LEVELS)?;
             let fate = self.command(&session, operation, &bytes, until).await?;
-            outcome::of_command(description, operation, fate, until == Until::Received)?
+            let asker = (&self.allowance.full_nodes, client);
+            outcome::of_command(
+                description,
+                operation,
+                fate,
+                until == Until::Received,
+                asker,
+            )
+            .await?
         };
         done.token = session.token().await.ok();
         Ok(done)

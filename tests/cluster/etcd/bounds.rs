@@ -134,6 +134,13 @@ fn writes_go_on_when_what_filled_the_memory_is_deleted() {
         .find(|it| it.status == 429)
         .expect("the cap holds no 450 MB");
     refused.demand_refusal(429, 8, "etcdserver: mvcc: database space exceeded");
+    let again = json!({"key": base64("a"), "value": value}).to_string();
+    let head = std::io::read_to_string(door.send("kv/put", "", &again)).expect("it answers");
+    assert!(
+        head.contains("margay-full: node 1 (") && head.contains("MiB of memory"),
+        "{head}"
+    );
+    door.process.says("MiB of memory");
     door.call(
         "kv/deleterange",
         &json!({"key": base64([0]), "range_end": base64([0])}),

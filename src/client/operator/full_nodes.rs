@@ -1,0 +1,79 @@
+//! Which nodes are full, when a command was refused for lack of space.
+
+use super::asking::{ask, ask_cluster};
+use super::deadline::Deadline;
+use super::detours::locate;
+use super::error::OperatorError;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{MapNode, MapRequest, StatusRequest};
+use std::time::Duration;
+use std::{fmt, thread};
+
+/// A node that lacks disk space or memory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FullNode {
+    /// Its number.
+    pub node: NodeId,
+    /// Its address in the cluster.
+    pub address: String,
+    /// The number of the message code: 212 for its disk, 255 for its memory, 256 for a state that does not fit.
+    pub code: u16,
+    /// What it lacks, with the figures.
+    pub reason: String,
+}
+
+impl FullNode {
+    /// The codes that make a node count as full.
+    pub const CODES: [u16; 3] = [212, 255, 256];
+}
+
+impl fmt::Display for FullNode {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "node {} ({}): {}",
+            self.node, self.address, self.reason
+        )
+    }
+}
+
+/// The nodes that are the reason of [`Refusal::NoSpace`](crate::Refusal::NoSpace), but for those that do not answer.
+/// It asks all nodes, so call it once for many refusals.
+///
+/// # Errors
+/// No endpoint knows the cluster. Nothing is changed.
+pub fn full_nodes(endpoints: &[String], timeout: Duration) -> Result<Vec<FullNode>, OperatorError> {
+    let deadline = Deadline::after(timeout);
+    let map = ask_cluster(endpoints, &MapRequest, deadline)?;
+    let addresses = locate(endpoints, &map.nodes, deadline);
+    let request = StatusRequest {
+        from_group: GroupId::SYSTEM,
+        groups_max: 1,
+    };
+    let look = |node: &MapNode| {
+        let health = ask(&addresses[&node.node], &request, deadline).ok()?.health;
+        let reason = health
+            .into_iter()
+            .find(|it| FullNode::CODES.contains(&it.code))?;
+        Some(FullNode {
+            node: node.node,
+            address: node.address.clone(),
+            code: reason.code,
+            reason: reason.text,
+        })
+    };
+    Ok(thread::scope(|scope| {
+        // A process that is short of memory itself may get no thread.
+        let spawn = |node| {
+            thread::Builder::new()
+                .spawn_scoped(scope, move || look(node))
+                .ok()
+        };
+        let asked: Vec<_> = map.nodes.iter().filter_map(spawn).collect();
+        asked
+            .into_iter()
+            .filter_map(|it| it.join().ok().flatten())
+            .collect()
+    }))
+}

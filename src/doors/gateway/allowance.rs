@@ -11,7 +11,6 @@ use super::limits::{CONNECTIONS_MAX, OUTPUT_BYTES_MAX, SOCKETS_MAX, UNREAD_BYTES
 use super::outcome::{Cause, Failure};
 use crate::Budget;
 use crate::decoding::Decoder;
-use crate::full_nodes::FullNodes;
 use crate::listening::Places;
 use crate::room::{Room, Share};
 use std::io;
@@ -26,7 +25,6 @@ pub(super) struct Allowance {
     budget: Budget,
     pub(super) places: Arc<Places>,
     pub(super) decoder: Decoder,
-    pub(super) full_nodes: FullNodes,
     pub(super) room: Room,
     /// A POST waits for its leave to ask. Its answer is taken at once, so no slow reader can keep one.
     pub(super) posted_queries: Semaphore,
@@ -45,7 +43,6 @@ impl Allowance {
             budget,
             places: Places::new(budget.connections(CONNECTIONS_MAX)),
             decoder: Decoder::start()?,
-            full_nodes: FullNodes::default(),
             room: Room::new(budget.bytes() / 8 * 3),
             posted_queries: Semaphore::new(queries),
             socket_queries: Arc::new(Semaphore::new(queries)),

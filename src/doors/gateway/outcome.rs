@@ -2,12 +2,10 @@
 
 use super::limits::SMALL_BYTES_MAX;
 use crate::decoding::Decoder;
-use crate::full_nodes::FullNodes;
 use crate::room::{Lack, Share};
 use hyper::StatusCode;
 use margay_client::{
-    Client, ClientError, Conclusion, Delivered, Fate, Refusal, Reply, SubmitError, Token,
-    TokenError,
+    ClientError, Conclusion, Delivered, Fate, Refusal, Reply, SubmitError, Token, TokenError,
 };
 use margay_json::{Description, Kind, Mistake, Operation};
 use serde_json::json;
@@ -161,20 +159,13 @@ impl From<TokenError> for Failure {
     }
 }
 
-pub(super) async fn of_command(
+pub(super) fn of_command(
     description: &Description,
     operation: &Operation,
     fate: Fate<Delivered<Reply>>,
     wants_receipt: bool,
-    (full_nodes, client): (&FullNodes, &Client),
 ) -> Outcome {
     let delivered = match fate {
-        Fate::Refused(error @ ClientError::Refused(Refusal::NoSpace { .. })) => {
-            let nodes = Box::pin(full_nodes.describe(client)).await;
-            let named =
-                nodes.map(|it| Cause::Unavailable.because(format!("refused: no space: {it}")));
-            return Err(named.unwrap_or_else(|| error.into()));
-        }
         Fate::Done(delivered) => delivered,
         Fate::NotSent(error) | Fate::Refused(error) => return Err(error.into()),
         Fate::OutputGone(error) => return Err(Cause::NoOutput.because(error)),

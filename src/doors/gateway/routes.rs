@@ -232,15 +232,7 @@ impl Routes {
         } else {
             let until = parameters.level(&COMMAND_LEVELS)?;
             let fate = self.command(&session, operation, &bytes, until).await?;
-            let asker = (&self.allowance.full_nodes, client);
-            outcome::of_command(
-                description,
-                operation,
-                fate,
-                until == Until::Received,
-                asker,
-            )
-            .await?
+            outcome::of_command(description, operation, fate, until == Until::Received)?
         };
         done.token = session.token().await.ok();
         Ok(done)

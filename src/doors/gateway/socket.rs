@@ -247,16 +247,14 @@ impl Conversation {
         let until = parameters.level(&COMMAND_LEVELS)?;
         let session = self.socket.session.within(FOR_EVER);
         let fate = session.submit_encoded(operation_id, bytes, until).await;
-        let (allowance, client) = (Arc::clone(&self.allowance), self.client.clone());
         self.unanswered.add_command(Box::pin(async move {
             let fate = fate.await;
             let operation = description.operation(kind, &name).expect("it was found");
             let wants_receipt = until == Until::Received;
-            let asker = (&allowance.full_nodes, &client);
             (
                 id,
                 size,
-                outcome::of_command(&description, operation, fate, wants_receipt, asker).await,
+                outcome::of_command(&description, operation, fate, wants_receipt),
             )
         }));
         Ok(())

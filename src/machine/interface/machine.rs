@@ -181,8 +181,8 @@ pub trait Machine: Sized + 'static {
     }
 
     /// A command that frees room, while the machine holds something that it can do without, such as a history. When
-    /// disks or memory stay full, the leader submits it once a second, with no [`Commit::session`], and lets timers
-    /// fire. Return `None` when nothing is left to free. A change needs no new version.
+    /// disks or memory stay full, the leader submits it every two seconds, with no [`Commit::session`], and lets
+    /// timers fire. Return `None` when nothing is left to free. A change needs no new version.
     fn cleanup(&self) -> Option<Cleanup<Self>> {
         None
     }

@@ -319,10 +319,10 @@ pub struct Remaining(pub i64);
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Compact(pub u64);
 
-/// What leaders submit each second while disks or memory stay full. Returns the revision of the store.
+/// What leaders submit every two seconds while disks or memory stay full. Returns the revision of the store.
 ///
-/// It gives up all but a small history, and leaves reads that are under way only half a second. If leases have many
-/// keys, they expire only here for the next two seconds, as fast as their history is freed.
+/// It gives up all but a small history, and leaves reads that are under way only 1.5 seconds. If leases have many
+/// keys, they expire only here for the next three seconds, as fast as their history is freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct FreeRoom;

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const GRACE: Duration = Duration::from_secs(10);
 /// The same when the nodes are full. It is enough for watchers that are current, and ends before the leader's next
 /// cleanup would begin it anew.
-pub(super) const SHORT_GRACE: Duration = Duration::from_millis(500);
+pub(super) const SHORT_GRACE: Duration = Duration::from_millis(1_500);
 
 /// The three revisions of the picture.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -88,13 +88,15 @@ impl History {
         Ok(())
     }
 
-    /// Gives up all history, also that of a grace that runs. Returns whether a new grace has begun.
-    pub(super) const fn compact_all(&mut self) -> bool {
+    /// Gives up all history, and begins a grace in the place of any that runs. The floor may stay where it is, and yet
+    /// have changes that came after [`Self::pass_floor`].
+    pub(super) const fn compact_all(&mut self) {
         self.compacted = self.revision;
-        if self.floor < self.compacted {
-            self.next_floor = Some(self.compacted);
-        }
-        self.floor < self.compacted
+        self.next_floor = Some(self.compacted);
+    }
+
+    pub(super) const fn is_in_grace(&self) -> bool {
+        self.next_floor.is_some()
     }
 
     /// Gives up the older half of the history, unless an earlier compaction has yet to take effect.

@@ -3,7 +3,7 @@
 use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
 use super::commands::{Grant, Lease, Refused, Remaining, Renew, Renewed, Revoke};
 use super::leases::LEASE_BYTES;
-use super::machine::{EXPIRY, Kv, OUTPUT_BYTES, set_timer};
+use super::machine::{EXPIRY, Kv, OUTPUT_BYTES, State, set_timer};
 use super::room::{DELETION_BYTES, TIGHT_VERSIONS_MAX, must_compact_first};
 use core::time::Duration;
 use margay_machine::{Apply, Commit, Context, Shortage};
@@ -12,7 +12,7 @@ use margay_machine::{Apply, Commit, Context, Shortage};
 const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 
 /// Longer than the time between two cleanups.
-const EXPIRY_PAUSE: Duration = Duration::from_secs(2);
+const EXPIRY_PAUSE: Duration = Duration::from_secs(3);
 
 impl Kv {
     pub(super) fn expire(&mut self, context: &mut Context<Self>) {
@@ -27,7 +27,11 @@ impl Kv {
     /// An expired key takes more memory than a living one, until it is reclaimed. So on full nodes, each batch waits
     /// until the history of the last one is gone.
     pub(super) fn pace_expiry(&mut self, context: &mut Context<Self>) {
-        if !self.has_history_to_free() {
+        let State {
+            history, versions, ..
+        } = &self.state;
+        let is_being_freed = history.is_in_grace() || versions.has_changes_before(history.floor());
+        if !(is_being_freed && self.has_history_to_free()) {
             self.expire_up_to(KEYS_AT_ONCE_MAX / 2, context);
         }
         set_timer(context, EXPIRY, EXPIRY_PAUSE);

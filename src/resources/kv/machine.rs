@@ -303,20 +303,26 @@ impl Apply<Txn<'_>> for Kv {
     }
 
     fn growth_bytes(&self, txn: &Txn<'_>) -> usize {
-        let mut count = 0;
+        let (mut deleted, mut visited) = (0, 0);
         for step in &txn.steps {
             if let Step::Delete(keys) = step
                 && !matches!(keys, Keys::One(_))
             {
-                count += self
+                if visited > KEYS_AT_ONCE_MAX {
+                    return KEYS_AT_ONCE_MAX * DELETION_BYTES;
+                }
+                let count = self
                     .state
                     .versions
                     .living(*keys, &[])
-                    .take(KEYS_AT_ONCE_MAX - count)
+                    .take(KEYS_AT_ONCE_MAX + 1)
                     .count();
+                visited += count;
+                // A deletion of more keys is refused.
+                deleted += if count > KEYS_AT_ONCE_MAX { 0 } else { count };
             }
         }
-        count * DELETION_BYTES
+        deleted * DELETION_BYTES
     }
 
     fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
@@ -386,7 +392,8 @@ impl Apply<FreeRoom> for Kv {
             if kv.has_many_leased_keys() {
                 kv.pace_expiry(context);
             }
-            if kv.has_history_to_free() && kv.state.history.compact_all() {
+            if kv.has_history_to_free() {
+                kv.state.history.compact_all();
                 set_timer(context, GRACE_END, SHORT_GRACE);
             }
             kv.reclaim(context);

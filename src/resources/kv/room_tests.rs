@@ -22,7 +22,7 @@ fn put_many(store: &mut Store, batch: u32, lease: i64) {
 
 /// The changes of the puts are reclaimed first, although they are no history.
 #[test]
-fn a_cleanup_frees_all_history_within_a_second_and_is_then_over() {
+fn a_cleanup_frees_all_history_within_two_seconds_and_is_then_over() {
     let mut store = Store::new();
     (0..40).for_each(|batch| put_many(&mut store, batch, 0));
     assert!(!has_cleanup(&store));
@@ -33,13 +33,13 @@ fn a_cleanup_frees_all_history_within_a_second_and_is_then_over() {
 
     store.call(&FreeRoom);
     let past_count = |store: &Store| store.host.machine().state.versions.past_count();
-    store.host.pass(SECOND / 4);
+    store.host.pass(SECOND);
     assert_eq!(
         past_count(&store),
         2 * 40 * 128,
         "reads that are under way go on"
     );
-    store.host.pass(SECOND / 2);
+    store.host.pass(SECOND);
     assert!(past_count(&store) == 0 && !has_cleanup(&store));
 }
 
@@ -56,21 +56,21 @@ fn on_full_nodes_leases_expire_no_faster_than_their_history_is_freed() {
             .id;
         put_many(&mut store, batch, lease);
     }
-    let (mut seconds, mut past_count_max) = (0, 0);
-    while has_cleanup(&store) && seconds < 20 {
+    let (mut rounds, mut past_count_max) = (0, 0);
+    while has_cleanup(&store) && rounds < 20 {
         store.call(&FreeRoom);
         for _ in 0..4 {
             past_count_max = past_count_max.max(store.host.machine().state.versions.past_count());
-            store.host.pass(SECOND / 4);
+            store.host.pass(SECOND / 2);
         }
-        seconds += 1;
+        rounds += 1;
     }
     assert!(
         (1..2 * KEYS_AT_ONCE_MAX).contains(&past_count_max),
         "{past_count_max}"
     );
-    assert!(seconds < 20, "all but a few leases have ended");
-    store.host.pass(2 * SECOND);
+    assert!(rounds < 20, "all but a few leases have ended");
+    store.host.pass(3 * SECOND);
     assert_eq!(store.host.machine().state.leases.count(), 0);
 }
 
@@ -90,4 +90,19 @@ fn a_deletion_weighs_as_much_as_the_keys_that_it_finds() {
     assert_eq!(kv.growth_bytes(&Txn::delete(ALL)), 256 * DELETION_BYTES);
     assert_eq!(kv.growth_bytes(&Revoke(lease)), 128 * DELETION_BYTES);
     assert_eq!(kv.growth_bytes(&Txn::delete(Keys::Prefix(b"none"))), 0);
+}
+
+/// After a large deletion the floor is ahead of the revision, so the next deletion is at the floor.
+#[test]
+fn each_cleanup_frees_a_deletion_whatever_the_size_of_the_one_before() {
+    let (mut store, mut first) = (Store::new(), 0_u32);
+    (0..350).for_each(|batch| put_many(&mut store, batch, 0));
+    for count in [10_000, 3_000, 10_000, 10_000, 3_000, 3_000] {
+        let (from, to) = (first.to_be_bytes(), (first + count).to_be_bytes());
+        store.call(&Txn::delete(Keys::Between(&from, &to))).unwrap();
+        first += count;
+        store.call(&FreeRoom);
+        store.host.pass(3 * SECOND);
+        assert!(!has_cleanup(&store), "after {first} keys");
+    }
 }

@@ -18,46 +18,65 @@ const TOLD_NS: u64 = 60_000_000_000;
 const NAMED_MAX: usize = 5;
 
 /// The last answers of the nodes.
-#[derive(Debug, Default)]
-pub(crate) struct FullNodes(Arc<Mutex<Known>>);
+#[derive(Debug)]
+pub(crate) struct FullNodes {
+    /// Behind forwarded ports, nodes answer only here.
+    endpoints: String,
+    known: Arc<Mutex<Known>>,
+}
 
 #[derive(Debug, Default)]
 struct Known {
-    text: Option<String>,
+    /// The addresses in the last map that came in time.
+    mapped: Vec<String>,
+    text: String,
     fresh_until_ns: u64,
     quiet_until_ns: u64,
 }
 
 impl FullNodes {
-    /// Each full node with its figures. `None` if none says that it is full.
-    pub(crate) async fn describe(&self, client: &Client) -> Option<String> {
-        let mut known = Arc::clone(&self.0).lock_owned().await;
+    /// `endpoints` are addresses of nodes, with commas between them.
+    pub(crate) fn new(endpoints: &str) -> Self {
+        Self {
+            endpoints: endpoints.to_owned(),
+            known: Arc::default(),
+        }
+    }
+
+    /// Each full node with its figures. Other callers wait for this one, so poll it to its end or drop it.
+    pub(crate) async fn describe(&self, client: &Client) -> String {
+        let mut known = Arc::clone(&self.known).lock_owned().await;
         if now_ns() < known.fresh_until_ns {
             return known.text.clone();
         }
         let map = client.within(PATIENCE).driver().refresh_map().await;
-        let addresses: Vec<String> = map
-            .into_iter()
-            .flat_map(|it| it.nodes)
-            .map(|it| it.address)
+        if let Ok(map) = map {
+            known.mapped = map.nodes.into_iter().map(|it| it.address).collect();
+        }
+        let mapped = known.mapped.iter().cloned();
+        let addresses: Vec<String> = mapped
+            .chain(self.endpoints.split(',').map(|it| it.trim().to_owned()))
             .collect();
         // The lock goes along, so that callers who give up cannot start one survey each.
-        spawn_blocking(move || known.ask(&addresses)).await.ok()?
+        spawn_blocking(move || known.ask(&addresses))
+            .await
+            .unwrap_or_default()
     }
 }
 
 impl Known {
-    fn ask(&mut self, addresses: &[String]) -> Option<String> {
+    fn ask(&mut self, addresses: &[String]) -> String {
         let nodes = full_nodes(addresses, PATIENCE).unwrap_or_default();
         let named = nodes.iter().take(NAMED_MAX).map(ToString::to_string);
         let more =
             (nodes.len() > NAMED_MAX).then(|| format!("{} more nodes", nodes.len() - NAMED_MAX));
-        self.text = named.chain(more).reduce(|all, it| format!("{all}. {it}"));
+        let text = named.chain(more).reduce(|all, it| format!("{all}. {it}"));
+        self.text = text.unwrap_or_else(|| {
+            "no node has said in time that it is full; see `margay health`".to_owned()
+        });
         self.fresh_until_ns = now_ns() + FRESH_NS;
-        if let Some(full) = &self.text
-            && now_ns() >= self.quiet_until_ns
-        {
-            tracing::warn!(full, "writes are refused for lack of space");
+        if now_ns() >= self.quiet_until_ns {
+            tracing::warn!(full = self.text, "writes are refused for lack of space");
             self.quiet_until_ns = now_ns() + TOLD_NS;
         }
         self.text.clone()

@@ -24,8 +24,8 @@ pub struct FullNode {
 }
 
 impl FullNode {
-    /// The codes that make a node count as full.
-    pub const CODES: [u16; 3] = [212, 255, 256];
+    /// The codes that make a node count as full. Of several reasons, that with the first code is given.
+    pub const CODES: [u16; 3] = [255, 212, 256];
 }
 
 impl fmt::Display for FullNode {
@@ -53,14 +53,14 @@ pub fn full_nodes(endpoints: &[String], timeout: Duration) -> Result<Vec<FullNod
     };
     let look = |node: &MapNode| {
         let health = ask(&addresses[&node.node], &request, deadline).ok()?.health;
-        let reason = health
-            .into_iter()
-            .find(|it| FullNode::CODES.contains(&it.code))?;
+        let reason = FullNode::CODES
+            .iter()
+            .find_map(|code| health.iter().find(|it| it.code == *code))?;
         Some(FullNode {
             node: node.node,
             address: node.address.clone(),
             code: reason.code,
-            reason: reason.text,
+            reason: reason.text.clone(),
         })
     };
     Ok(thread::scope(|scope| {

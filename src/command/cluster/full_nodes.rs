@@ -14,6 +14,8 @@ pub(crate) fn name_full_nodes(failure: Failure, globals: &Globals) -> Failure {
         return failure;
     }
     let nodes = full_nodes(&globals.addresses(), EXPLAINING_TIME).unwrap_or_default();
+    let failure =
+        failure.remedy("a `kv` of version 1 holds deleted keys until: margay kv compact KEYSPACE");
     nodes
         .iter()
         .fold(failure, |all, node| all.with("full", node))
@@ -25,7 +27,7 @@ mod tests {
 
     #[test]
     fn the_client_knows_the_codes_of_full_nodes() {
-        let codes = [Code::LittleSpace, Code::MemoryFull, Code::StateDoesNotFit];
+        let codes = [Code::MemoryFull, Code::LittleSpace, Code::StateDoesNotFit];
         assert_eq!(
             codes.map(Code::number),
             margay_client::operator::FullNode::CODES

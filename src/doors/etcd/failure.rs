@@ -44,6 +44,8 @@ impl Code {
 pub(super) struct Failure {
     pub(super) code: Code,
     pub(super) message: Cow<'static, str>,
+    /// Whether it is the nodes that lack space, and not the store.
+    pub(super) are_nodes_full: bool,
 }
 
 macro_rules! known {
@@ -51,6 +53,7 @@ macro_rules! known {
         $(pub(super) const $name: Failure = Failure {
             code: Code::$code,
             message: Cow::Borrowed(concat!("etcdserver: ", $text)),
+            are_nodes_full: false,
         };)*
     };
 }
@@ -84,6 +87,7 @@ impl Failure {
         Self {
             code,
             message: message.into(),
+            are_nodes_full: false,
         }
     }
 }
@@ -122,7 +126,10 @@ impl From<ClientError> for Failure {
         } else if error == ClientError::Refused(Refusal::DENIED) {
             DENIED
         } else if let ClientError::Refused(Refusal::NoSpace { .. }) = error {
-            NO_SPACE
+            Self {
+                are_nodes_full: true,
+                ..NO_SPACE
+            }
         } else if let ClientError::Submit(SubmitError::TooLarge { .. })
         | ClientError::Refused(Refusal::CommandTooLarge { .. }) = error
         {

@@ -1,7 +1,7 @@
 //! Which path leads to which call, and how many calls there may be.
 
 use super::election::Candidate;
-use super::failure::{Failure, GONE, NO_LEADER, NO_SPACE, REPLACED, Result, TIMED_OUT, TOO_MANY};
+use super::failure::{Failure, GONE, NO_LEADER, REPLACED, Result, TIMED_OUT, TOO_MANY};
 use super::lease::{self, Renewal};
 use super::limits::UNREAD_SHARE;
 use super::limits::{CALLS_MAX, CONNECTIONS_MAX, SMALL_BYTES_MAX, STALL};
@@ -156,8 +156,7 @@ impl Routes {
     async fn refuse(&self, dialect: Dialect, failure: &Failure) -> Response<Body> {
         self.metrics.note_failure(failure.code);
         let mut response = protocol::refusal(dialect, failure);
-        if *failure == NO_SPACE
-            && let Some(text) = self.store.describe_lack_of_space().await
+        if let Some(text) = self.store.describe_lack_of_space(failure).await
             && let Ok(value) = text.parse()
         {
             response.headers_mut().insert("margay-full", value);

@@ -1,6 +1,6 @@
 //! The keyspace behind a door: its sessions, and whether it answers.
 
-use super::failure::Result;
+use super::failure::{Failure, NO_SPACE, Result};
 use super::limits::{LEADERLESS, ROOM_SHARE, SCANS_MAX};
 use super::protocol::messages::ResponseHeader;
 use crate::Budget;
@@ -134,11 +134,11 @@ impl Store {
         Ok(Self {
             member_id: member_id(settings.advertise.first().unwrap_or(&settings.keyspace)),
             room: Room::new(settings.budget.bytes() / ROOM_SHARE),
+            full_nodes: FullNodes::new(&settings.addresses),
             settings,
             scans: Semaphore::new(SCANS_MAX),
             staging: Mutex::new(()),
 
-            full_nodes: FullNodes::default(),
             sessions: watch::Sender::new(Arc::new(sessions)),
             standing: watch::Sender::new(Some(standing)),
         })
@@ -184,16 +184,19 @@ impl Store {
         let _ = self.standing.subscribe().wait_for(Option::is_none).await;
     }
 
-    /// What is full, with its figures: nodes, or else the store itself.
-    pub(super) async fn describe_lack_of_space(&self) -> Option<String> {
-        let nodes = self.full_nodes.describe(&self.sessions().clients[2]).await;
-        nodes.or_else(|| {
-            let (standing, keyspace) = (self.standing()?, &self.settings.keyspace);
-            Some(format!(
-                "keyspace {keyspace} holds {} of {} bytes",
-                standing.bytes, standing.bytes_max
-            ))
-        })
+    /// What is full, with its figures, if that is the reason of this failure.
+    pub(super) async fn describe_lack_of_space(&self, failure: &Failure) -> Option<String> {
+        if failure.are_nodes_full {
+            return Some(self.full_nodes.describe(&self.sessions().clients[2]).await);
+        }
+        let (standing, keyspace) = (
+            self.standing().filter(|_| *failure == NO_SPACE)?,
+            &self.settings.keyspace,
+        );
+        Some(format!(
+            "keyspace {keyspace} holds {} of {} bytes",
+            standing.bytes, standing.bytes_max
+        ))
     }
 
     /// Looks at the store for ever. It asks beside the renewals, so that a queue of reads is not taken for an outage.

@@ -11,6 +11,7 @@ use super::limits::{CONNECTIONS_MAX, OUTPUT_BYTES_MAX, SOCKETS_MAX, UNREAD_BYTES
 use super::outcome::{Cause, Failure};
 use crate::Budget;
 use crate::decoding::Decoder;
+use crate::full_nodes::FullNodes;
 use crate::listening::Places;
 use crate::room::{Room, Share};
 use std::io;
@@ -25,6 +26,7 @@ pub(super) struct Allowance {
     budget: Budget,
     pub(super) places: Arc<Places>,
     pub(super) decoder: Decoder,
+    pub(super) full_nodes: FullNodes,
     pub(super) room: Room,
     /// A POST waits for its leave to ask. Its answer is taken at once, so no slow reader can keep one.
     pub(super) posted_queries: Semaphore,
@@ -36,13 +38,14 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
-    pub(super) fn new(budget: Budget) -> io::Result<Self> {
+    pub(super) fn new(budget: Budget, endpoints: &str) -> io::Result<Self> {
         let queries = budget.bytes() / 16 / OUTPUT_BYTES_MAX;
         let sockets_max = SOCKETS_MAX.min(budget.bytes() / 2 / OUTPUT_BYTES_MAX);
         Ok(Self {
             budget,
             places: Places::new(budget.connections(CONNECTIONS_MAX)),
             decoder: Decoder::start()?,
+            full_nodes: FullNodes::new(endpoints),
             room: Room::new(budget.bytes() / 8 * 3),
             posted_queries: Semaphore::new(queries),
             socket_queries: Arc::new(Semaphore::new(queries)),

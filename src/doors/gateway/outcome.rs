@@ -2,10 +2,12 @@
 
 use super::limits::SMALL_BYTES_MAX;
 use crate::decoding::Decoder;
+use crate::full_nodes::FullNodes;
 use crate::room::{Lack, Share};
 use hyper::StatusCode;
 use margay_client::{
-    ClientError, Conclusion, Delivered, Fate, Refusal, Reply, SubmitError, Token, TokenError,
+    Client, ClientError, Conclusion, Delivered, Fate, Refusal, Reply, SubmitError, Token,
+    TokenError,
 };
 use margay_json::{Description, Kind, Mistake, Operation};
 use serde_json::json;
@@ -34,6 +36,8 @@ pub(super) struct Done {
 pub(super) struct Failure {
     pub(super) cause: Cause,
     mistake: Mistake,
+    /// Its message has yet to name the full nodes.
+    lacks_space: bool,
 }
 
 /// Why there is no output.
@@ -99,6 +103,7 @@ impl Cause {
         Failure {
             cause: self,
             mistake,
+            lacks_space: false,
         }
     }
 }
@@ -139,6 +144,10 @@ impl From<ClientError> for Failure {
             ClientError::Refused(_) if error.conclusion() == Conclusion::Refused => {
                 Cause::Refused.because(error)
             }
+            ClientError::Refused(Refusal::NoSpace { .. }) => Self {
+                lacks_space: true,
+                ..Cause::Unavailable.because(error)
+            },
             ClientError::NoOutput(why) => Cause::Refused.because(why),
             ClientError::BadAnswer(_) => Cause::Refused.because(error),
             ClientError::Refused(_)
@@ -264,6 +273,18 @@ pub(super) async fn written(mut done: Done, decoder: &Decoder) -> Outcome {
     })
 }
 
+/// Puts the full nodes into a refusal for lack of space.
+pub(super) async fn name_full_nodes(
+    outcome: &mut Outcome,
+    full_nodes: &FullNodes,
+    client: &Client,
+) {
+    if outcome.as_ref().is_err_and(|it| it.lacks_space) {
+        let nodes = Box::pin(full_nodes.describe(client)).await;
+        *outcome = Err(Cause::Unavailable.because(format!("refused: no space: {nodes}")));
+    }
+}
+
 /// The status of a request that has its output.
 pub(super) fn status_of(kind: Kind) -> &'static str {
     match kind == Kind::Command {
@@ -283,7 +304,7 @@ pub(super) fn status_code(outcome: &Outcome) -> StatusCode {
 pub(super) fn text(before: &str, outcome: &Outcome) -> String {
     let done = match outcome {
         Ok(done) => done,
-        Err(Failure { cause, mistake }) => {
+        Err(Failure { cause, mistake, .. }) => {
             let mut error = json!({"code": cause.facts().1, "message": mistake.to_string()});
             if !mistake.field.is_empty() {
                 error["field"] = mistake.field.as_str().into();

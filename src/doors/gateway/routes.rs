@@ -232,7 +232,10 @@ impl Routes {
         } else {
             let until = parameters.level(&COMMAND_LEVELS)?;
             let fate = self.command(&session, operation, &bytes, until).await?;
-            outcome::of_command(description, operation, fate, until == Until::Received)?
+            let mut outcome =
+                outcome::of_command(description, operation, fate, until == Until::Received);
+            outcome::name_full_nodes(&mut outcome, &self.allowance.full_nodes, client).await;
+            outcome?
         };
         done.token = session.token().await.ok();
         Ok(done)

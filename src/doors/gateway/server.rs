@@ -47,7 +47,7 @@ impl Gateway {
         };
         let (runtime, allowance) = (
             new_runtime().map_err(failed)?,
-            Allowance::new(settings.budget).map_err(failed)?,
+            Allowance::new(settings.budget, &settings.addresses).map_err(failed)?,
         );
 
         let options = Options::default();

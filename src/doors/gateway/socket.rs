@@ -311,6 +311,8 @@ impl Conversation {
     async fn answer_in_order(&mut self, answers: Vec<(Place, Answer)>) -> Result<(), End> {
         let token = self.socket.session.token().await.ok();
         for (place, (id, size, mut outcome)) in answers {
+            // Here nothing can overtake it meanwhile.
+            outcome::name_full_nodes(&mut outcome, &self.allowance.full_nodes, &self.client).await;
             while (self.socket.events.unread_index()).is_some_and(|it| place.reflects(it.number()))
                 && let Some(event) = self.socket.events.next().await
             {

@@ -283,3 +283,26 @@ fn a_limit_is_raised_and_outlives_a_restart_and_a_backup() {
     }
     assert_eq!(taken(&mut Filler::open(&cluster, "larger")), 6);
 }
+
+#[test]
+fn a_restore_refuses_an_option_that_cannot_change_before_it_restores() {
+    let cluster = formed(1);
+    cluster.succeeds(&["keyspace", "create", "store", "--machine", "kv"]);
+    let backup = cluster.directory().join("backup");
+    cluster.succeeds(&["backup", "create", "--to", text(&backup)]);
+    let restore = [
+        "restore",
+        "--from",
+        text(&backup),
+        "--keyspace",
+        "store",
+        "--as",
+        "trial",
+    ];
+    let said = refusal(
+        &cluster,
+        &[&restore[..], &["--options", "first_revision=7"]].concat(),
+    );
+    assert!(said.contains("first_revision cannot change"), "{said}");
+    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("trial"));
+}

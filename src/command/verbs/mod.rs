@@ -133,7 +133,7 @@ impl Verb {
             Self::Session(session) => session.execute(console, globals),
             Self::Change(change) => change.execute(console, globals),
             Self::Backup(backup) => backup.execute(console, globals, program.machines),
-            Self::Restore(restore) => restore.execute(console, globals, catalog),
+            Self::Restore(restore) => restore.execute(console, globals, catalog, program.machines),
             Self::Recover(recover) => recover.execute(console, globals),
             Self::Certs(certs) => certs.execute(console, globals),
             Self::Access(access) => access.execute(console, globals),

@@ -357,6 +357,20 @@ impl Registry {
         Ok(outcome.is_ok() && taken)
     }
 
+    /// Why a group of this version could not change its options so. `None` if it could, or only another binary knows.
+    #[must_use]
+    pub fn against_altering(
+        &self,
+        name: &str,
+        version: u32,
+        old: &[u8],
+        new: &[u8],
+    ) -> Option<&'static str> {
+        let (machine, mut verdict) = (self.lookup(name).ok().filter(|it| it.has(version))?, Ok(()));
+        let _ = (self.guard)(&mut || verdict = (machine.may_alter)(version, old, new));
+        verdict.err()
+    }
+
     pub(crate) fn lookup(&self, name: &str) -> Result<&'static MachineType, UnknownMachine> {
         let found = self.machines.iter().find(|(known, _)| *known == name);
         found

@@ -11,6 +11,7 @@ use super::manifest::Keys;
 use super::nodes::{Nodes, is_deleted};
 use super::pace::{self, Pace};
 use super::plan::{self, Found, Source};
+use margay_machine::Registry;
 
 use crate::cluster::{MachineOffers, Named, Needs, Usage, node_names, operator_failure};
 
@@ -109,6 +110,7 @@ impl Restore {
         console: &Console,
         globals: &Globals,
         catalog: &Catalog,
+        machines: &Registry,
     ) -> Outcome {
         if self.keyspace.len() > 1 && (self.new_name.is_some() || !self.options.is_empty()) {
             let flag = if self.new_name.is_some() {
@@ -134,8 +136,7 @@ impl Restore {
         let mut known = Vec::new();
         for job in &jobs {
             job.demand_machine(&offers, &nodes)?;
-            let asked = &job.request.asked;
-            check_options(catalog, &asked.machine, &asked.options, &self.options)?;
+            check_options(catalog, machines, &job.request.asked, &self.options)?;
             known.push(job.ask(&nodes.globals, Intent::Plan)?);
         }
         let is_foreign = |job: &&Job| job.found.cluster != nodes.map.cluster.to_string();

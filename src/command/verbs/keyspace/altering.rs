@@ -7,8 +7,11 @@ use crate::terminal::{Console, Globals, refused};
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use margay_json::Catalog;
+use margay_machine::Registry;
 use margay_types::{GroupId, Rules};
-use margay_wire::admin::{GroupOptions, Keyspace, Map, OptionsChange, OptionsRequest};
+use margay_wire::admin::{
+    GroupOptions, Keyspace, KeyspaceCreate, Map, OptionsChange, OptionsRequest,
+};
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -76,14 +79,20 @@ impl Altering<'_> {
 /// Checks options before there is a keyspace that could get them.
 ///
 /// # Errors
-/// If they are not those of the machine.
+/// If they are not those of the machine, or it would not change to them.
 pub(crate) fn check_options(
     catalog: &Catalog,
-    machine: &str,
-    base: &[u8],
+    machines: &Registry,
+    asked: &KeyspaceCreate,
     typed: &[OsString],
 ) -> Result<(), Failure> {
-    options::read(catalog, machine, base, typed).map(drop)
+    let (machine, old) = (&asked.machine, &asked.options);
+    let new = options::read(catalog, machine, old, typed)?.bytes;
+    if typed.is_empty() || new == *old {
+        return Ok(());
+    }
+    let reason = machines.against_altering(machine, asked.machine_version, old, &new);
+    reason.map_or(Ok(()), |it| Err(refused::because(it)))
 }
 
 /// Gives a restored keyspace other options. Its states have brought those of their backup.

@@ -4,10 +4,12 @@ use crate::client::{Client, GROUP, Session, Told, formed, formed_by, leader_of};
 use crate::deletions::delete;
 use crate::histories::ask;
 use crate::machine::break_at;
+use crate::options::create_map;
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::{HOMING_TICKS, LATELY_FULL_NS, TICK_NS};
 use margay_engine::storage::Room;
+use margay_resources::map::{Delete, Put};
 use margay_types::Rules;
 use margay_wire::admin::{LogsRequest, StatusRequest};
 use margay_wire::refusal::Refusal;
@@ -240,4 +242,74 @@ fn a_log_that_has_room_again_counts_as_full_for_a_while() {
     assert!(is_full(&mut world));
     world.steps(usize::try_from(LATELY_FULL_NS / TICK_NS).unwrap() + 100);
     assert!(!is_full(&mut world));
+}
+
+/// A `map` on one node, with its session and the number of its last command.
+struct Store(World, Client, Session, u64);
+
+impl Store {
+    /// Puts new keys until the disk is full. Returns their number, and the least room that the log has had.
+    fn filled(capacity_mib: u64) -> (Self, u8, Room) {
+        let mut world = formed(1, 0);
+        create_map(&mut world);
+        world.nodes[0].disk.set_capacity_bytes(capacity_mib << 20);
+        let mut client = Client::connect(&mut world, 0, 1);
+        let session = client.open(&mut world);
+        let (mut store, mut count, mut worst) = (Self(world, client, session, 0), 0, Room::Free);
+        let mut refusals = 0;
+        while refusals < 100 {
+            let is_done = store.put(count);
+            (count, refusals) = if is_done {
+                (count + 1, 0)
+            } else {
+                (count, refusals + 1)
+            };
+            store.0.steps(1);
+            worst = worst.max(store.0.shard(0).room());
+        }
+        (store, count, worst)
+    }
+
+    fn put(&mut self, key: u8) -> bool {
+        self.send(
+            1,
+            &Put {
+                key: &[key],
+                value: &[7; LARGE_BYTES],
+            },
+        )
+    }
+
+    fn send(&mut self, operation: u16, command: &impl serde::Serialize) -> bool {
+        let Self(world, client, session, last) = self;
+        let payload = postcard::to_allocvec(command).unwrap();
+        let request = client.command(
+            world,
+            *session,
+            (*last + 1, *last + 1),
+            (operation, &payload),
+        );
+        let is_done = matches!(client.wait(world, request), Told::Done(_));
+        *last += u64::from(is_done);
+        is_done
+    }
+}
+
+/// The last checkpoint is larger than all the room that is left, and the next one cannot be finished.
+#[test]
+fn a_large_state_that_fills_the_disk_leaves_the_reserve_and_can_be_deleted() {
+    for capacity_mib in (30..=60).step_by(6) {
+        let (mut store, count, worst) = Store::filled(capacity_mib);
+        assert_eq!(worst, Room::Soft, "{capacity_mib} MiB");
+        for key in 0..count {
+            // The checkpoint that frees the disk may need the reserve for a moment.
+            let is_done = (0..50).any(|_| {
+                store.0.steps(1);
+                store.send(2, &Delete { key: &[key] })
+            });
+            assert!(is_done, "{capacity_mib} MiB, key {key} of {count}");
+        }
+        store.0.steps(300);
+        assert!((0..20).all(|key| store.put(key)), "{capacity_mib} MiB");
+    }
 }

@@ -7,7 +7,9 @@ use crate::machine::CLEANS_UP_TO;
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::MemoryUse;
-use margay_engine::limits::{CLEANUP_TICKS, RELOAD_PAUSE_NS, TICK_NS, UNLOAD_TICKS};
+use margay_engine::limits::{
+    CLEANUP_TICKS, GROWTH_UNSEEN_TICKS, RELOAD_PAUSE_NS, TICK_NS, UNLOAD_TICKS,
+};
 use margay_machine::TIMERS_PER_ENTRY_MAX;
 use margay_types::Index;
 use margay_wire::admin::StatusRequest;
@@ -381,7 +383,7 @@ fn a_machine_cleans_up_when_its_nodes_stay_full() {
         stage.set_all(percent);
         for _ in 0..seconds {
             stage.client.keep_alive(&mut stage.world, stage.session);
-            stage.world.steps(ticks(CLEANUP_TICKS));
+            stage.world.steps(100);
         }
         let request = stage
             .client
@@ -401,7 +403,7 @@ fn a_machine_cleans_up_when_its_nodes_stay_full() {
     }
     assert!(
         (1..5).contains(&count_after(&mut stage, 91, 5)),
-        "one in a second"
+        "one in two seconds"
     );
     assert_eq!(
         count_after(&mut stage, 91, 10),
@@ -478,5 +480,34 @@ fn commands_that_take_far_more_than_their_size_come_one_at_a_time_when_memory_is
             is_refused,
             "{told:?}"
         );
+    }
+}
+
+#[test]
+fn near_the_marks_a_heavy_command_is_measured_before_the_next_one() {
+    for (percent, is_refused) in [(10, false), (89, true)] {
+        let mut stage = Stage::new();
+        stage.set_all(percent);
+        let request = stage.client.swarm(&mut stage.world, stage.session, 20_000);
+        stage.client.wait(&mut stage.world, request);
+        stage.sequence += 1;
+        let told = stage.try_to_write(10);
+        assert_eq!(
+            matches!(told, Told::Refused(Refusal::Overloaded { .. })),
+            is_refused,
+            "{told:?}"
+        );
+        stage.world.steps(ticks(GROWTH_UNSEEN_TICKS));
+        stage.write(1, 10);
+    }
+}
+
+#[test]
+fn a_leader_stays_while_its_memory_wavers_at_the_mark() {
+    let mut stage = Stage::new();
+    for percent in [91, 88, 91, 88, 91] {
+        set_percent(&mut stage.world, stage.leader, percent);
+        stage.world.steps(100);
+        assert_eq!(leader_of(&mut stage.world, GROUP), Some(stage.leader));
     }
 }

@@ -14,7 +14,7 @@ use margay_wire::admin::{
 };
 
 /// Returns the leader.
-fn create_map(world: &mut World) -> usize {
+pub(crate) fn create_map(world: &mut World) -> usize {
     let system = leader_of(world, GroupId::SYSTEM).unwrap();
     ask(
         world,

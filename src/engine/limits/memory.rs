@@ -5,6 +5,9 @@ pub const MEMORY_LOW_PERCENT: u64 = 80;
 /// From here on the node counts as full, and commands that grow the state are refused with `NoSpace`.
 /// Test: `the_marks_warn_refuse_and_let_deletions_through`.
 pub const MEMORY_FULL_PERCENT: u64 = 90;
+/// A node hands its leaderships over when its memory has been full for this long.
+/// Test: `a_leader_stays_while_its_memory_wavers_at_the_mark`.
+pub const FULL_MEMORY_HAND_OVER_NS: u64 = 2_000_000_000;
 /// From here on machines are told that memory is tight: deletions and takes may need some before they free any.
 /// Test: `a_store_frees_its_history_before_it_deletes_more_while_memory_is_tight`.
 pub const MEMORY_TIGHT_PERCENT: u64 = 92;
@@ -28,10 +31,15 @@ pub const MISFIT_NS_MAX: u64 = 600_000_000_000;
 /// The ticks between two looks at which states have shrunk.
 pub const SHRINK_TICKS: u64 = 300;
 /// The ticks between two cleanups of a machine that lacks disk space or memory.
-pub const CLEANUP_TICKS: u64 = 100;
+pub const CLEANUP_TICKS: u64 = 200;
 /// The first one comes when room has been lacking for so many ticks, or when memory is tight.
 /// Test: `a_machine_cleans_up_when_its_nodes_stay_full`.
 pub const CLEANUP_PATIENCE_TICKS: u64 = 300;
+/// Near the marks, the commands behind a heavy one wait for so many ticks, until what it took can be measured.
+/// Test: `near_the_marks_a_heavy_command_is_measured_before_the_next_one`.
+pub const GROWTH_UNSEEN_TICKS: u64 = 15;
+/// For so many ticks after that, memory is tight if it has no room for another such command.
+pub const GROWTH_REMEMBERED_TICKS: u64 = 1_000;
 /// What a pin of a backup is taken to need.
 pub const PIN_BYTES: u64 = 64 << 10;
 

@@ -8,7 +8,7 @@
 //! Before rules 2, nodes do not exchange these reports, and a leader considers only its own log.
 
 use crate::codes::Code;
-use crate::limits::LATELY_FULL_NS;
+use crate::limits::{FULL_MEMORY_HAND_OVER_NS, LATELY_FULL_NS};
 use crate::shard::context::ShardContext;
 use crate::shard::group::leader::Leader;
 use crate::shard::group::{Group, Groups};
@@ -78,7 +78,11 @@ impl Space {
                 },
             });
         }
-        if !self.takes_commands() && context.peers.is_any_free() {
+        // Replicas have the same state, so memory fills on all of them at about the same time.
+        let is_lasting = self
+            .changed_ns
+            .is_none_or(|it| context.now_ns - it >= FULL_MEMORY_HAND_OVER_NS);
+        if (!self.is_free || (!self.has_memory && is_lasting)) && context.peers.is_any_free() {
             for group in groups.values_mut() {
                 if group.is_leading() {
                     group.hand_over_if_full(context);

@@ -19,10 +19,14 @@ pub(super) const MEMORY_FULL: Explanation = Explanation {
     danger: "A group without a quorum that has room refuses commands that grow its state. Reads and deletions go \
              on. At 94 % the followers here apply nothing, and the largest state is dropped from memory.",
     done: "The node hands its leaderships to nodes with room, and gets no new replicas. No data is lost.",
-    remedy: "Delete keys, items or a keyspace. Or move groups, or give the node more memory. Writes \
-             then go on by themselves.",
+    remedy: "Delete keys, items or a keyspace. Or move groups, or give the node more memory. Writes then go on by \
+             themselves. A `kv` of version 1 also needs `margay kv compact`.",
     avoid: "Do not set `memory.limit` above what the kernel grants: the lower one counts.",
-    concerns: &["margay status", "margay keyspace delete"],
+    concerns: &[
+        "margay status",
+        "margay kv compact",
+        "margay keyspace delete",
+    ],
 };
 
 pub(super) const STATE_DOES_NOT_FIT: Explanation = Explanation {

@@ -70,6 +70,8 @@ pub(crate) struct Checkpoints {
     newest_bytes: u64,
     /// The size at which a checkpoint was given up for lack of space. The next one needs more than this.
     outgrew_bytes: u64,
+    /// The size that the machine told then.
+    outgrown_state_bytes: Option<u64>,
     /// Does the checkpoint or `created` record that a restart would load contain the versions that are in force? Under
     /// the first rules it records none.
     is_versioned: bool,

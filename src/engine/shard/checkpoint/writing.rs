@@ -52,6 +52,8 @@ pub(super) struct Writing {
     pub(super) stream_hash: Xxh3,
     pub(super) stream_bytes: u64,
     chunks_written: u32,
+    /// The size that the machine told when it was frozen, without its kept entries; 0 if it tells none.
+    state_bytes: u64,
     /// The entries that live at the checkpoint, and the bytes that were released up to there.
     kept: (LiveSet, u64),
     /// The time since which there is no space for the next piece.
@@ -73,7 +75,19 @@ impl Group {
         let bytes = self.checkpoints.bytes();
         let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
         let is_busy = is_writing_much || self.is_being_refilled() || self.is_rebuilding();
-        self.machine.stopped.is_none() && bytes <= bytes_max && !is_busy
+        self.machine.stopped.is_none()
+            && !is_busy
+            && (bytes <= bytes_max || self.has_shrunk_to(bytes_max))
+    }
+
+    /// Does the machine tell that its state fits twice into so many bytes? If its size has misled before, it must have
+    /// halved since.
+    fn has_shrunk_to(&self, bytes_max: u64) -> bool {
+        let (host, before) = (&self.machine.host, self.checkpoints.outgrown_state_bytes);
+        host.fullness().is_some_and(|it| {
+            it.state_bytes.saturating_add(host.cached_bytes()) <= bytes_max / 2
+                && before.is_none_or(|before| it.state_bytes < before / 2)
+        })
     }
 
     /// Would a restart begin with other versions than those in force: older ones, or those of the binary that runs
@@ -181,6 +195,11 @@ impl Group {
             stream_hash: Xxh3::new(),
             stream_bytes: 0,
             chunks_written: 0,
+            state_bytes: self
+                .machine
+                .triggers
+                .peak_bytes
+                .saturating_sub(self.machine.host.live().map_or(0, LiveSet::bytes)),
             kept: (
                 self.machine.host.live().cloned().unwrap_or_default(),
                 self.machine.host.released_bytes(),
@@ -254,9 +273,28 @@ impl Group {
         let since_ns = *writing.without_space_ns.get_or_insert(context.now_ns);
         let is_hopeless = context.now_ns.saturating_sub(since_ns) > WITHOUT_SPACE_NS_MAX;
         if is_hopeless && context.log.room() > Room::Free {
-            self.checkpoints.outgrew_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
-            self.give_up_checkpoint(context);
+            self.give_up_for_space(context);
         }
+    }
+
+    /// Is the checkpoint that is being written large, and far from its end, while only the last segments are left? It
+    /// would use them up in vain, and no group of the shard could renew a session meanwhile.
+    fn would_waste_reserve<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        let left_bytes = context.log.upkeep_bytes_left();
+        self.checkpoints.writing.as_ref().is_some_and(|it| {
+            let is_short = it.stream_bytes > left_bytes && context.log.room() > Room::Free;
+            is_short
+                && !matches!(it.pieces.back(), Some(Piece::End(_)))
+                && it.state_bytes > it.stream_bytes + left_bytes
+        })
+    }
+
+    fn give_up_for_space<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if let Some(writing) = &self.checkpoints.writing {
+            self.checkpoints.outgrew_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
+            self.checkpoints.outgrown_state_bytes = Some(writing.state_bytes);
+        }
+        self.give_up_checkpoint(context);
     }
 
     /// The checkpoint that is being written is not needed. It ends when its encoder has ended.
@@ -275,6 +313,9 @@ impl Group {
     /// Writes the next piece of the current checkpoint, if there is one and the log has space for it.
     pub(crate) fn write_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
+        if self.would_waste_reserve(context) {
+            return self.give_up_for_space(context);
+        }
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
@@ -353,6 +394,7 @@ impl Group {
         self.checkpoints.newest = writing.at.index;
         self.checkpoints.newest_bytes = writing.stream_bytes;
         self.checkpoints.outgrew_bytes = 0;
+        self.checkpoints.outgrown_state_bytes = None;
         self.checkpoints.is_versioned = writing.is_versioned;
         self.on_live_set_written(context, writing.kept.0, writing.kept.1);
         if let Some(digest) = writing.digest {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   a command that frees room is admitted ─────────────────────────┬──> timers get some ticks
-//!   no room for three seconds ──> the machine's cleanup, each second ┘
+//!   no room for three seconds ──> the machine's cleanup, every 2 s ┘
 //! ```
 //!
 //! Machines finish a large deletion in timers. But timers could also go on for ever, so their ticks are counted.

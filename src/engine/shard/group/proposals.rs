@@ -177,7 +177,11 @@ impl Leader<'_> {
         (payload, growth_bytes): (&[u8], usize),
     ) -> Result<(), Refusal> {
         let index = self.append(context, kind, payload)?;
-        let bytes = payload.len() + growth_bytes.min(PROPOSAL_BYTES_MAX);
+        let growth_bytes = growth_bytes.min(PROPOSAL_BYTES_MAX);
+        if growth_bytes > 0 {
+            context.memory.on_growth(growth_bytes as u64);
+        }
+        let bytes = payload.len() + growth_bytes;
         self.state.waiters.push(index, to, bytes, context.now_ns);
         Ok(())
     }

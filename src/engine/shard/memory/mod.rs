@@ -14,8 +14,9 @@ mod unloading;
 
 use crate::codes::Code;
 use crate::limits::{
-    COMMAND_BYTES_MAX, MEMORY_CRITICAL_PERCENT, MEMORY_EXHAUSTED_PERCENT, MEMORY_FULL_PERCENT,
-    MEMORY_TIGHT_PERCENT, MemoryMark, MemoryUse, PROPOSAL_BYTES_MAX, SHRINK_TICKS, UNLOAD_TICKS,
+    COMMAND_BYTES_MAX, GROWTH_REMEMBERED_TICKS, GROWTH_UNSEEN_TICKS, MEMORY_CRITICAL_PERCENT,
+    MEMORY_EXHAUSTED_PERCENT, MEMORY_FULL_PERCENT, MEMORY_TIGHT_PERCENT, MemoryMark, MemoryUse,
+    PROPOSAL_BYTES_MAX, SHRINK_TICKS, UNLOAD_TICKS,
 };
 use crate::shard::context::ShardContext;
 use crate::shard::group::{Group, Groups};
@@ -31,6 +32,8 @@ pub(crate) use unloading::Unloading;
 const UNDER_WAY_SHARE: u64 = 8;
 /// A mark is left only when this share of the limit is free below it, so that the log has no line for each byte.
 const CALM_SHARE: u64 = 200;
+/// A command is heavy if it takes this share of the limit.
+const HEAVY_SHARE: u64 = 1_000;
 /// A state that has lost this share of the node's limit is worth a checkpoint.
 const SHRUNK_SHARE: u64 = 20;
 /// To drop a state with less than this share of the largest one would not help.
@@ -46,6 +49,8 @@ pub(crate) struct Memory {
     unload_tick: Option<u64>,
     /// Does a group that is led here have a state which too few members hold?
     has_lone_holder: bool,
+    /// What the last heavy command would take, and the ticks since it was admitted.
+    heavy: Option<(u64, u64)>,
 }
 
 impl Default for Memory {
@@ -56,6 +61,7 @@ impl Default for Memory {
             usage: None,
             unload_tick: None,
             has_lone_holder: false,
+            heavy: None,
         }
     }
 }
@@ -75,7 +81,33 @@ impl Memory {
     }
 
     pub(crate) fn is_tight(&self) -> bool {
-        self.is_above(MEMORY_TIGHT_PERCENT)
+        let heavy_bytes = self.heavy.map_or(0, |(bytes, _)| bytes);
+        self.usage
+            .is_some_and(|it| it.room_bytes(MEMORY_TIGHT_PERCENT) <= heavy_bytes)
+    }
+
+    /// A command was admitted that takes so much more than its own size.
+    #[cold]
+    pub(crate) fn on_growth(&mut self, bytes: u64) {
+        if let Some(usage) = self
+            .usage
+            .filter(|it| bytes >= it.limit_bytes / HEAVY_SHARE)
+        {
+            self.heavy = Some((bytes, 0));
+            self.limit_under_way(usage);
+        }
+    }
+
+    fn limit_under_way(&mut self, usage: MemoryUse) {
+        let is_unseen = |(bytes, ticks)| {
+            ticks < GROWTH_UNSEEN_TICKS && usage.room_bytes(MEMORY_FULL_PERCENT) < 2 * bytes
+        };
+        let share = usize::try_from(usage.room_bytes(MEMORY_EXHAUSTED_PERCENT) / UNDER_WAY_SHARE)
+            .unwrap_or(usize::MAX);
+        self.under_way_bytes_max = match self.heavy.is_some_and(is_unseen) {
+            true => 0,
+            false => share.clamp(2 * COMMAND_BYTES_MAX, PROPOSAL_BYTES_MAX),
+        };
     }
 
     fn is_above(&self, percent: u64) -> bool {
@@ -138,9 +170,11 @@ impl Memory {
             usage.limit_bytes,
         );
         let mark = self.mark.clamp(usage.mark(), calm.mark());
-        let share = usize::try_from(usage.room_bytes(MEMORY_EXHAUSTED_PERCENT) / UNDER_WAY_SHARE)
-            .unwrap_or(usize::MAX);
-        self.under_way_bytes_max = share.clamp(2 * COMMAND_BYTES_MAX, PROPOSAL_BYTES_MAX);
+        self.heavy = self
+            .heavy
+            .map(|(bytes, ticks)| (bytes, ticks + 1))
+            .filter(|(_, ticks)| *ticks < GROWTH_REMEMBERED_TICKS);
+        self.limit_under_way(usage);
         self.usage = Some(usage);
         std::mem::replace(&mut self.mark, mark) != mark
     }

@@ -313,3 +313,35 @@ fn a_large_state_that_fills_the_disk_leaves_the_reserve_and_can_be_deleted() {
         assert!((0..20).all(|key| store.put(key)), "{capacity_mib} MiB");
     }
 }
+
+/// Small values count three times their bytes in the size that a `map` tells.
+#[test]
+fn a_checkpoint_of_small_values_may_use_the_reserve_that_it_fits_into() {
+    let mut world = formed(1, 0);
+    create_map(&mut world);
+    let mut client = Client::connect(&mut world, 0, 1);
+    let session = client.open(&mut world);
+    let mut store = Store(world, client, session, 0);
+    for batch in 0..160_u32 {
+        let Store(world, client, session, last) = &mut store;
+        let (acknowledged, mut request) = (*last + 1, 0);
+        for key in batch * 100..(batch + 1) * 100 {
+            *last += 1;
+            let payload = postcard::to_allocvec(&Put {
+                key: &key.to_be_bytes(),
+                value: &[7; 80],
+            })
+            .unwrap();
+            request = client.command(world, *session, (*last, acknowledged), (1, &payload));
+        }
+        assert!(matches!(client.wait(world, request), Told::Done(_)));
+    }
+    store.0.nodes[0].disk.set_capacity_bytes(0);
+    for round in 0..30 {
+        let is_done = (0..300).any(|_| {
+            store.0.steps(1);
+            store.put(0)
+        });
+        assert!(is_done, "round {round}");
+    }
+}

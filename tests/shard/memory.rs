@@ -488,17 +488,16 @@ fn near_the_marks_a_heavy_command_is_measured_before_the_next_one() {
     for (percent, is_refused) in [(10, false), (89, true)] {
         let mut stage = Stage::new();
         stage.set_all(percent);
-        let request = stage.client.swarm(&mut stage.world, stage.session, 20_000);
-        stage.client.wait(&mut stage.world, request);
-        stage.sequence += 1;
-        let told = stage.try_to_write(10);
-        assert_eq!(
-            matches!(told, Told::Refused(Refusal::Overloaded { .. })),
-            is_refused,
-            "{told:?}"
-        );
-        stage.world.steps(ticks(GROWTH_UNSEEN_TICKS));
+        let others = stage.client.open_many(&mut stage.world, 3);
+        let is_done = |stage: &mut Stage, session| {
+            let request = stage.client.swarm(&mut stage.world, session, 20_000);
+            matches!(stage.client.wait(&mut stage.world, request), Told::Done(_))
+        };
+        assert!(is_done(&mut stage, others[1]));
         stage.write(1, 10);
+        assert_eq!(is_done(&mut stage, others[2]), !is_refused);
+        stage.world.steps(ticks(GROWTH_UNSEEN_TICKS));
+        assert!(is_done(&mut stage, others[2]));
     }
 }
 

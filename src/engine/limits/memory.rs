@@ -35,7 +35,7 @@ pub const CLEANUP_TICKS: u64 = 200;
 /// The first one comes when room has been lacking for so many ticks, or when memory is tight.
 /// Test: `a_machine_cleans_up_when_its_nodes_stay_full`.
 pub const CLEANUP_PATIENCE_TICKS: u64 = 300;
-/// Near the marks, the commands behind a heavy one wait for so many ticks, until what it took can be measured.
+/// Near the marks, a heavy command waits for so many ticks after the last one, until that can be measured.
 /// Test: `near_the_marks_a_heavy_command_is_measured_before_the_next_one`.
 pub const GROWTH_UNSEEN_TICKS: u64 = 15;
 /// For so many ticks after that, memory is tight if it has no room for another such command.

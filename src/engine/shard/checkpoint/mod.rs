@@ -70,8 +70,10 @@ pub(crate) struct Checkpoints {
     newest_bytes: u64,
     /// The size at which a checkpoint was given up for lack of space. The next one needs more than this.
     outgrew_bytes: u64,
-    /// The size that the machine told then.
+    /// The size that the machine told then, if that was too low.
     outgrown_state_bytes: Option<u64>,
+    /// The size that it told for the newest checkpoint, if that was written here.
+    newest_state_bytes: Option<u64>,
     /// Does the checkpoint or `created` record that a restart would load contain the versions that are in force? Under
     /// the first rules it records none.
     is_versioned: bool,
@@ -212,6 +214,7 @@ impl Checkpoints {
     pub(crate) fn on_restored(&mut self, newest: Index, bytes: u64) {
         self.newest = newest;
         self.newest_bytes = bytes;
+        self.newest_state_bytes = None;
     }
 
     /// The replica ends, so the encoder of its checkpoint need not go on.

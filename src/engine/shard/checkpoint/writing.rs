@@ -83,11 +83,18 @@ impl Group {
     /// Does the machine tell that its state fits twice into so many bytes? If its size has misled before, it must have
     /// halved since.
     fn has_shrunk_to(&self, bytes_max: u64) -> bool {
-        let (host, before) = (&self.machine.host, self.checkpoints.outgrown_state_bytes);
-        host.fullness().is_some_and(|it| {
-            it.state_bytes.saturating_add(host.cached_bytes()) <= bytes_max / 2
-                && before.is_none_or(|before| it.state_bytes < before / 2)
+        let before = self.checkpoints.outgrown_state_bytes;
+        self.told_residual_bytes().is_some_and(|told| {
+            told.saturating_add(self.machine.host.cached_bytes()) <= bytes_max / 2
+                && before.is_none_or(|before| told < before / 2)
         })
+    }
+
+    /// The size that the machine tells, without its kept entries.
+    fn told_residual_bytes(&self) -> Option<u64> {
+        let host = &self.machine.host;
+        let kept_bytes = host.live().map_or(0, LiveSet::bytes);
+        Some(host.fullness()?.state_bytes.saturating_sub(kept_bytes))
     }
 
     /// Would a restart begin with other versions than those in force: older ones, or those of the binary that runs
@@ -195,11 +202,7 @@ impl Group {
             stream_hash: Xxh3::new(),
             stream_bytes: 0,
             chunks_written: 0,
-            state_bytes: self
-                .machine
-                .triggers
-                .peak_bytes
-                .saturating_sub(self.machine.host.live().map_or(0, LiveSet::bytes)),
+            state_bytes: self.told_residual_bytes().unwrap_or(0),
             kept: (
                 self.machine.host.live().cloned().unwrap_or_default(),
                 self.machine.host.released_bytes(),
@@ -280,19 +283,28 @@ impl Group {
     /// Is the checkpoint that is being written large, and far from its end, while only the last segments are left? It
     /// would use them up in vain, and no group of the shard could renew a session meanwhile.
     fn would_waste_reserve<S: Seams>(&self, context: &ShardContext<S>) -> bool {
-        let left_bytes = context.log.upkeep_bytes_left();
-        self.checkpoints.writing.as_ref().is_some_and(|it| {
-            let is_short = it.stream_bytes > left_bytes && context.log.room() > Room::Free;
-            is_short
-                && !matches!(it.pieces.back(), Some(Piece::End(_)))
-                && it.state_bytes > it.stream_bytes + left_bytes
-        })
+        let (left_bytes, known) = (context.log.upkeep_bytes_left(), &self.checkpoints);
+        // Only an earlier large checkpoint shows what the size of the machine means in bytes.
+        let told_before = known
+            .newest_state_bytes
+            .filter(|it| *it > 0 && known.newest_bytes > left_bytes);
+        let (Some(writing), Some(told_before)) = (&known.writing, told_before) else {
+            return false;
+        };
+        let expected_bytes = u128::from(known.newest_bytes) * u128::from(writing.state_bytes)
+            / u128::from(told_before);
+        context.log.room() > Room::Free
+            && writing.stream_bytes > left_bytes
+            && !matches!(writing.pieces.back(), Some(Piece::End(_)))
+            && expected_bytes > u128::from(writing.stream_bytes + left_bytes)
     }
 
     fn give_up_for_space<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if let Some(writing) = &self.checkpoints.writing {
             self.checkpoints.outgrew_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
-            self.checkpoints.outgrown_state_bytes = Some(writing.state_bytes);
+            if writing.stream_bytes > writing.state_bytes {
+                self.checkpoints.outgrown_state_bytes = Some(writing.state_bytes);
+            }
         }
         self.give_up_checkpoint(context);
     }
@@ -395,6 +407,7 @@ impl Group {
         self.checkpoints.newest_bytes = writing.stream_bytes;
         self.checkpoints.outgrew_bytes = 0;
         self.checkpoints.outgrown_state_bytes = None;
+        self.checkpoints.newest_state_bytes = Some(writing.state_bytes);
         self.checkpoints.is_versioned = writing.is_versioned;
         self.on_live_set_written(context, writing.kept.0, writing.kept.1);
         if let Some(digest) = writing.digest {

@@ -172,7 +172,7 @@ impl Leader<'_> {
     }
 
     /// The refusal of an overloaded leader, with the delay after which the client should retry.
-    fn overloaded(&mut self, now_ns: u64) -> Refusal {
+    pub(super) fn overloaded(&mut self, now_ns: u64) -> Refusal {
         let retry_after_ms = self.state.door.on_refused(now_ns);
         Refusal::Overloaded { retry_after_ms }
     }

@@ -176,11 +176,12 @@ impl Leader<'_> {
         kind: EntryKind,
         (payload, growth_bytes): (&[u8], usize),
     ) -> Result<(), Refusal> {
-        let index = self.append(context, kind, payload)?;
         let growth_bytes = growth_bytes.min(PROPOSAL_BYTES_MAX);
-        if growth_bytes > 0 {
-            context.memory.on_growth(growth_bytes as u64);
+        if growth_bytes > 0 && !context.memory.take_growth(growth_bytes as u64) {
+            return Err(self.overloaded(context.now_ns));
         }
+        let index = self.append(context, kind, payload)?;
+
         let bytes = payload.len() + growth_bytes;
         self.state.waiters.push(index, to, bytes, context.now_ns);
         Ok(())

@@ -86,28 +86,24 @@ impl Memory {
             .is_some_and(|it| it.room_bytes(MEMORY_TIGHT_PERCENT) <= heavy_bytes)
     }
 
-    /// A command was admitted that takes so much more than its own size.
+    /// Returns whether a command may take so much more than its own size now. Near the marks, a heavy one waits until
+    /// the last one shows in the measure.
     #[cold]
-    pub(crate) fn on_growth(&mut self, bytes: u64) {
-        if let Some(usage) = self
+    pub(crate) fn take_growth(&mut self, bytes: u64) -> bool {
+        let Some(usage) = self
             .usage
             .filter(|it| bytes >= it.limit_bytes / HEAVY_SHARE)
-        {
+        else {
+            return true;
+        };
+        let must_wait = self.heavy.is_some_and(|(unseen_bytes, ticks)| {
+            ticks < GROWTH_UNSEEN_TICKS
+                && usage.room_bytes(MEMORY_FULL_PERCENT) < unseen_bytes + bytes
+        });
+        if !must_wait {
             self.heavy = Some((bytes, 0));
-            self.limit_under_way(usage);
         }
-    }
-
-    fn limit_under_way(&mut self, usage: MemoryUse) {
-        let is_unseen = |(bytes, ticks)| {
-            ticks < GROWTH_UNSEEN_TICKS && usage.room_bytes(MEMORY_FULL_PERCENT) < 2 * bytes
-        };
-        let share = usize::try_from(usage.room_bytes(MEMORY_EXHAUSTED_PERCENT) / UNDER_WAY_SHARE)
-            .unwrap_or(usize::MAX);
-        self.under_way_bytes_max = match self.heavy.is_some_and(is_unseen) {
-            true => 0,
-            false => share.clamp(2 * COMMAND_BYTES_MAX, PROPOSAL_BYTES_MAX),
-        };
+        !must_wait
     }
 
     fn is_above(&self, percent: u64) -> bool {
@@ -174,7 +170,9 @@ impl Memory {
             .heavy
             .map(|(bytes, ticks)| (bytes, ticks + 1))
             .filter(|(_, ticks)| *ticks < GROWTH_REMEMBERED_TICKS);
-        self.limit_under_way(usage);
+        let share = usize::try_from(usage.room_bytes(MEMORY_EXHAUSTED_PERCENT) / UNDER_WAY_SHARE)
+            .unwrap_or(usize::MAX);
+        self.under_way_bytes_max = share.clamp(2 * COMMAND_BYTES_MAX, PROPOSAL_BYTES_MAX);
         self.usage = Some(usage);
         std::mem::replace(&mut self.mark, mark) != mark
     }

@@ -294,7 +294,6 @@ impl Group {
         let expected_bytes = u128::from(known.newest_bytes) * u128::from(writing.state_bytes)
             / u128::from(told_before);
         context.log.room() > Room::Free
-            && writing.stream_bytes > left_bytes
             && !matches!(writing.pieces.back(), Some(Piece::End(_)))
             && expected_bytes > u128::from(writing.stream_bytes + left_bytes)
     }

@@ -50,7 +50,8 @@ def growing(rig: Rig) -> None:
     for writer in writers:
         writer.result()
     within(300, "all is well but for the full store", lambda: "1 reason" in rig.run("health")[1])
-    demand("receives that of its leader" in (rig.folder / f"{leader}.log").read_text(), "the killed node was not refilled")
+    logged = (rig.folder / f"{leader}.log").read_text()
+    demand("receives that of its leader" in logged and "M256" not in logged, "the log tells of no plain refill")
     within(60, "all replicas agree", lambda: "3 of 3 replicas agree" in rig.must("group", "show", group["group"]))
     _, listed = rig.door("kv/range", {"key": b64(b"0"), "range_end": b64(b"1"), "keys_only": True})
     demand({b64(b"%09d" % it) for it in written} <= {it["key"] for it in listed["kvs"]}, "a key is lost")

@@ -164,3 +164,9 @@ fn a_refill_that_ends_for_another_reason_than_memory_is_tried_again() {
 fn a_small_state_frees_a_full_log() {
     demand_kept(&[], 5_000, [7_501_807]);
 }
+
+/// One follower is silent, and the other answers that it is fenced. That brings the loss of the quorum nearer.
+#[test]
+fn a_leader_sets_its_alarm_anew_when_a_member_is_fenced() {
+    demand_kept(&[], 5_000, [7_600_929]);
+}

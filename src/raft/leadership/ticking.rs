@@ -76,7 +76,8 @@ impl Replica {
     #[must_use]
     pub fn is_due_later_by_inputs(&self) -> bool {
         match &self.role {
-            RoleState::Leader(_) => true,
+            // A member that says that it is fenced stops counting for the quorum at once.
+            RoleState::Leader(leader) => leader.members.iter().all(|(_, it)| !it.is_fenced()),
             RoleState::Follower(follower) => follower.leader.is_some() && !self.alone,
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => false,
         }

@@ -5,9 +5,11 @@ use super::deadline::Deadline;
 use super::detours::locate;
 use super::error::OperatorError;
 use margay_types::{GroupId, NodeId};
-use margay_wire::admin::{MapNode, MapRequest, StatusRequest};
+use margay_wire::admin::{MapNode, MapRequest, SpaceMark, StatusRequest};
 use std::time::Duration;
 use std::{fmt, thread};
+
+const DISK_CODE: u16 = 212;
 
 /// A node that lacks disk space or memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +27,7 @@ pub struct FullNode {
 
 impl FullNode {
     /// The codes that make a node count as full. Of several reasons, that with the first code is given.
-    pub const CODES: [u16; 3] = [255, 212, 256];
+    pub const CODES: [u16; 3] = [255, DISK_CODE, 256];
 }
 
 impl fmt::Display for FullNode {
@@ -52,10 +54,13 @@ pub fn full_nodes(endpoints: &[String], timeout: Duration) -> Result<Vec<FullNod
         groups_max: 1,
     };
     let look = |node: &MapNode| {
-        let health = ask(&addresses[&node.node], &request, deadline).ok()?.health;
+        let status = ask(&addresses[&node.node], &request, deadline).ok()?;
+        // The code of the disk also stands for a forecast.
+        let has_disk_space = status.shards.iter().all(|it| it.space == SpaceMark::Free);
         let reason = FullNode::CODES
             .iter()
-            .find_map(|code| health.iter().find(|it| it.code == *code))?;
+            .filter(|code| !(has_disk_space && **code == DISK_CODE))
+            .find_map(|code| status.health.iter().find(|it| it.code == *code))?;
         Some(FullNode {
             node: node.node,
             address: node.address.clone(),

@@ -130,6 +130,8 @@ impl From<ClientError> for Failure {
                 are_nodes_full: true,
                 ..NO_SPACE
             }
+        } else if let ClientError::Refused(Refusal::Overloaded { .. }) = error {
+            TOO_MANY
         } else if let ClientError::Submit(SubmitError::TooLarge { .. })
         | ClientError::Refused(Refusal::CommandTooLarge { .. }) = error
         {

@@ -55,11 +55,28 @@ impl Leader<'_> {
         }
         let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
         let sizes = (payload_bytes, context.memory.under_way_bytes_max());
-        if is_behind(&self.state.waiters, sizes, context.now_ns, age_ns_max) {
-            return Err(self.overloaded(context.now_ns));
+        if is_behind(&self.state.waiters, sizes, context.now_ns, age_ns_max)
+            || self.admit_upkeep(context, payload_bytes).is_err()
+        {
+            return Err(self
+                .lack_of_space(context)
+                .unwrap_or_else(|| self.overloaded(context.now_ns)));
         }
-        self.admit_upkeep(context, payload_bytes)
-            .map_err(|_| self.overloaded(context.now_ns))
+        Ok(())
+    }
+
+    /// The refusal of a leader that is not busy, but waits for space: in its own log, or in those of members that have
+    /// stored nothing for a while.
+    #[cold]
+    fn lack_of_space<S: Seams>(&self, context: &ShardContext<S>) -> Option<Refusal> {
+        let is_old =
+            |at_ns: u64| context.now_ns.saturating_sub(at_ns) > PROPOSAL_MS_MAX * 1_000_000;
+        let waits_for_members = self.state.waiters.oldest_ns().is_some_and(is_old)
+            && self.replica.commit_index() == self.machine.host.applied_index()
+            && !self.has_space_for_commands(context);
+        (waits_for_members || context.log.room() >= Room::Hard).then_some(Refusal::NoSpace {
+            retry_after_ms: NO_SPACE_RETRY_MS,
+        })
     }
 
     /// Commands that do not grow the state are accepted up to the hard mark. Without them nobody could give up a lock,
@@ -98,7 +115,7 @@ impl Leader<'_> {
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
         let has_room = context.log.make_room(record::record_bytes(payload_bytes));
-        self.admit_if(has_room)
+        self.admit_if(context, has_room)
     }
 
     /// Is there room for one more entry that will free space? It may use the reserve of the log.
@@ -109,17 +126,17 @@ impl Leader<'_> {
     ) -> Result<(), Refusal> {
         let bytes = record::record_bytes(payload_bytes);
         let has_room = context.log.make_room(bytes) || context.log.make_room_for_upkeep(bytes);
-        self.admit_if(has_room)
+        self.admit_if(context, has_room)
     }
 
-    fn admit_if(&self, has_room: bool) -> Result<(), Refusal> {
+    fn admit_if<S: Seams>(&self, context: &ShardContext<S>, has_room: bool) -> Result<(), Refusal> {
         let unapplied = self.tail.last.since(self.machine.host.applied_index());
         if has_room && unapplied < PROPOSALS_MAX as u64 {
             return Ok(());
         }
-        Err(Refusal::Overloaded {
+        Err(self.lack_of_space(context).unwrap_or(Refusal::Overloaded {
             retry_after_ms: OVERLOADED_RETRY_MS,
-        })
+        }))
     }
 
     /// Does the command's output fit into the caches of its session and of the group, whatever the commands under way

@@ -362,6 +362,7 @@ fn log_options(config: &Config) -> LogOptions {
         segment_bytes: config.log.segment_bytes,
         writes_in_flight: count(config.log.in_flight_writes),
         spares: count(config.log.spares),
+        reserves_checkpoints: config.log.reserves_checkpoints,
         ..LogOptions::default()
     }
 }

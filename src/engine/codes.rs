@@ -277,6 +277,8 @@ codes! {
     GroupForked = 225, Done, "a group was recovered twice";
     /// A replica on a disk that went back in time could not be fenced.
     OlderDiskInUse = 226, Done, "a group goes on with an older disk";
+    /// The states of a shard are almost as large as the free space of its disk.
+    LittleHeadroom = 227, Done, "the next checkpoints may not fit on the disk";
     /// Groups go on without their replicas on this node, and these are gone.
     ReplicasLeft = 235, Done, "replicas have left their groups";
 

@@ -200,6 +200,9 @@ pub const SEGMENTS_BEFORE_CHECKPOINT: usize = 3;
 /// `a_follower_that_starts_on_a_full_disk_makes_room_once_nobody_needs_what_it_holds`.
 pub const SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT: usize = 1;
 
+/// A quiet shard compares its states with its free space this often.
+pub const HEADROOM_LOOK_TICKS: u64 = 100;
+
 // Groups.
 
 /// Most replicas of one node. A keyspace that needs more is refused: `BadGroupCount`.

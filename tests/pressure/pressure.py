@@ -7,11 +7,12 @@ import tempfile
 from pathlib import Path
 
 from crowding import crowding
+from disks import disks
 from filling import expiring, filling, small_keys
 from growing import growing
 from rig import Rig
 
-SCENES = {it.__name__: it for it in (expiring, filling, small_keys, growing, crowding)}
+SCENES = {it.__name__: it for it in (expiring, filling, small_keys, growing, crowding, disks)}
 
 
 def main() -> None:

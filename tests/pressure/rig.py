@@ -48,6 +48,7 @@ class Rig:
         self.last_refusal = ""
         self._ports: dict[str, int] = {}
         self._groups: set[Path] = set()
+        self._disks: list[Path] = []
 
     def port(self, name: str) -> int:
         if name not in self._ports:
@@ -88,6 +89,13 @@ class Rig:
         with (self.folder / f"{name}.log").open("a") as log:
             self.processes[name] = subprocess.Popen(line, stdout=log, stderr=log)
         within(60, f"{name} listens", lambda: is_open(self.port(name)))
+
+    def format_on_small_disk(self, name: str, size_bytes: int) -> None:
+        data = self.folder / name
+        data.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size_bytes}", "tmpfs", data], check=True)
+        self._disks.append(data)
+        self.must("format", "--data", data)
 
     def start_node(self, name: str, cap_bytes: int) -> None:
         data = self.folder / name
@@ -142,3 +150,5 @@ class Rig:
             self.kill(name)
         for group in self._groups:
             group.rmdir()
+        for disk in self._disks:
+            subprocess.run(["umount", "--lazy", disk], check=True)

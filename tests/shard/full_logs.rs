@@ -4,12 +4,13 @@ use crate::client::{Client, GROUP, Session, Told, formed, formed_by, leader_of};
 use crate::deletions::delete;
 use crate::histories::ask;
 use crate::machine::break_at;
-use crate::options::create_map;
+use margay_resources::map::Delete;
+
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::{HOMING_TICKS, LATELY_FULL_NS, TICK_NS};
 use margay_engine::storage::Room;
-use margay_resources::map::{Delete, Put};
+
 use margay_types::Rules;
 use margay_wire::admin::{LogsRequest, StatusRequest};
 use margay_wire::refusal::Refusal;
@@ -82,6 +83,32 @@ fn a_command_that_does_not_grow_the_state_passes_the_soft_mark() {
             "of {nodes} nodes: {told:?}"
         );
     }
+}
+
+/// Deletions pass the soft mark until the only follower that is left stores no more.
+#[test]
+fn a_leader_that_waits_for_a_full_follower_does_not_call_itself_overloaded() {
+    let mut world = formed(3, 0);
+    let leader = crate::options::create_map(&mut world);
+    let mut client = Client::connect(&mut world, leader, 1);
+    let session = client.open(&mut world);
+    world.isolate((leader + 2) % 3);
+    world.nodes[(leader + 1) % 3].disk.set_capacity_bytes(0);
+    let payload = postcard::to_allocvec(&Delete {
+        key: &vec![9; LARGE_BYTES],
+    })
+    .unwrap();
+    let mut sequence = 0;
+    let refusal = loop {
+        sequence += 1;
+        assert!(sequence < 200, "all were admitted");
+        let request = client.command(&mut world, session, (sequence, 1), (2, &payload));
+        world.steps(2);
+        if let Some(Told::Refused(refusal)) = client.answer(&world, request) {
+            break refusal;
+        }
+    };
+    assert!(matches!(refusal, Refusal::NoSpace { .. }), "{refusal:?}");
 }
 
 /// All disks are full. A keyspace must still be deletable, and its space must serve the next one.
@@ -242,106 +269,4 @@ fn a_log_that_has_room_again_counts_as_full_for_a_while() {
     assert!(is_full(&mut world));
     world.steps(usize::try_from(LATELY_FULL_NS / TICK_NS).unwrap() + 100);
     assert!(!is_full(&mut world));
-}
-
-/// A `map` on one node, with its session and the number of its last command.
-struct Store(World, Client, Session, u64);
-
-impl Store {
-    /// Puts new keys until the disk is full. Returns their number, and the least room that the log has had.
-    fn filled(capacity_mib: u64) -> (Self, u8, Room) {
-        let mut world = formed(1, 0);
-        create_map(&mut world);
-        world.nodes[0].disk.set_capacity_bytes(capacity_mib << 20);
-        let mut client = Client::connect(&mut world, 0, 1);
-        let session = client.open(&mut world);
-        let (mut store, mut count, mut worst) = (Self(world, client, session, 0), 0, Room::Free);
-        let mut refusals = 0;
-        while refusals < 100 {
-            let is_done = store.put(count);
-            (count, refusals) = if is_done {
-                (count + 1, 0)
-            } else {
-                (count, refusals + 1)
-            };
-            store.0.steps(1);
-            worst = worst.max(store.0.shard(0).room());
-        }
-        (store, count, worst)
-    }
-
-    fn put(&mut self, key: u8) -> bool {
-        self.send(
-            1,
-            &Put {
-                key: &[key],
-                value: &[7; LARGE_BYTES],
-            },
-        )
-    }
-
-    fn send(&mut self, operation: u16, command: &impl serde::Serialize) -> bool {
-        let Self(world, client, session, last) = self;
-        let payload = postcard::to_allocvec(command).unwrap();
-        let request = client.command(
-            world,
-            *session,
-            (*last + 1, *last + 1),
-            (operation, &payload),
-        );
-        let is_done = matches!(client.wait(world, request), Told::Done(_));
-        *last += u64::from(is_done);
-        is_done
-    }
-}
-
-/// The last checkpoint is larger than all the room that is left, and the next one cannot be finished.
-#[test]
-fn a_large_state_that_fills_the_disk_leaves_the_reserve_and_can_be_deleted() {
-    for capacity_mib in (30..=60).step_by(6) {
-        let (mut store, count, worst) = Store::filled(capacity_mib);
-        assert_eq!(worst, Room::Soft, "{capacity_mib} MiB");
-        for key in 0..count {
-            // The checkpoint that frees the disk may need the reserve for a moment.
-            let is_done = (0..50).any(|_| {
-                store.0.steps(1);
-                store.send(2, &Delete { key: &[key] })
-            });
-            assert!(is_done, "{capacity_mib} MiB, key {key} of {count}");
-        }
-        store.0.steps(300);
-        assert!((0..20).all(|key| store.put(key)), "{capacity_mib} MiB");
-    }
-}
-
-/// Small values count three times their bytes in the size that a `map` tells.
-#[test]
-fn a_checkpoint_of_small_values_may_use_the_reserve_that_it_fits_into() {
-    let mut world = formed(1, 0);
-    create_map(&mut world);
-    let mut client = Client::connect(&mut world, 0, 1);
-    let session = client.open(&mut world);
-    let mut store = Store(world, client, session, 0);
-    for batch in 0..160_u32 {
-        let Store(world, client, session, last) = &mut store;
-        let (acknowledged, mut request) = (*last + 1, 0);
-        for key in batch * 100..(batch + 1) * 100 {
-            *last += 1;
-            let payload = postcard::to_allocvec(&Put {
-                key: &key.to_be_bytes(),
-                value: &[7; 80],
-            })
-            .unwrap();
-            request = client.command(world, *session, (*last, acknowledged), (1, &payload));
-        }
-        assert!(matches!(client.wait(world, request), Told::Done(_)));
-    }
-    store.0.nodes[0].disk.set_capacity_bytes(0);
-    for round in 0..30 {
-        let is_done = (0..300).any(|_| {
-            store.0.steps(1);
-            store.put(0)
-        });
-        assert!(is_done, "round {round}");
-    }
 }

@@ -33,6 +33,7 @@ mod histories;
 mod holds;
 mod journal;
 mod keeping;
+mod large_states;
 mod leases;
 mod lineages;
 mod lost_entries;

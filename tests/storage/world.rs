@@ -29,6 +29,7 @@ pub(crate) fn options() -> LogOptions {
         retained_bytes: 64 << 10,
         writes_in_flight: limits::WRITES_IN_FLIGHT,
         spares: 2,
+        reserves_checkpoints: false,
         segments_max: 32,
         witness_idle: Duration::from_millis(5),
         fill_pause: Duration::ZERO,

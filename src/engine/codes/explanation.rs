@@ -151,6 +151,7 @@ impl Code {
             Self::DamagedReplica => &log::DAMAGED_REPLICA,
             Self::StoppedMachine => &log::STOPPED_MACHINE,
             Self::LittleSpace => &log::LITTLE_SPACE,
+            Self::LittleHeadroom => &log::LITTLE_HEADROOM,
             Self::LostReplica => &log::LOST_REPLICA,
             Self::UnfitBinary => &log::UNFIT_BINARY,
             Self::ShardSilent => &log::SHARD_SILENT,

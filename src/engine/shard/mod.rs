@@ -27,6 +27,7 @@
 //! | `quiescence` | when an idle group stops its heartbeats |
 //! | `leader_balance` | which member should lead |
 //! | `space` | what groups do when a log is full |
+//! | `headroom` | whether the next checkpoints of large states still fit on the disk |
 //! | `timing` | how long replicas wait for each other, and whether leaders use leases |
 //! | `versions` | which rules and machine versions are in force |
 //! | `stand_in` | when another shard tells the map in place of shard 0 |
@@ -54,6 +55,7 @@ mod error;
 mod facts;
 mod forced_recovery;
 mod group;
+mod headroom;
 mod health;
 mod input;
 mod inspection;

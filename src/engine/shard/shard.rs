@@ -241,7 +241,7 @@ impl<S: Seams> Shard<S> {
                 let question = self.health.on_disk_room(bytes);
                 self.survey_for(vec![to], question);
             }
-            ColdDone::Free(bytes) => self.health.on_free_bytes(bytes),
+            ColdDone::Free(bytes) => self.health.on_free_bytes(&mut context.log, bytes),
             ColdDone::CatchUpsDue => catch_up::on_catch_ups_due(groups, context),
             ColdDone::Recorded {
                 files,

@@ -113,6 +113,7 @@ impl<S: Seams> Shard<S> {
             manifest,
             ..
         } = self;
+
         self.space.check(groups, context, repairs);
         freeing::clean_up_full_groups(groups, context);
         self.health.watch(groups, context, repairs);
@@ -150,11 +151,12 @@ impl<S: Seams> Shard<S> {
         let holders = checkpoint::mark_holders(
             &mut self.groups,
             &mut self.context,
-            &self.space,
+            (&self.space, self.health.headroom()),
             &mut self.tombstones,
         );
         let mut ids = self.context.upkeep.take_all();
         ids.extend(holders);
+
         for id in &ids {
             if let Some(group) = self.groups.get_mut(id) {
                 group.next_visit = NextVisit::default();

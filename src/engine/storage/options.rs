@@ -29,6 +29,8 @@ pub struct LogOptions {
     pub writes_in_flight: usize,
     /// Number of spare segments to keep ready, without the reserve.
     pub spares: usize,
+    /// Whether the log also keeps spares for the next checkpoints, and refuses commands instead of using them up.
+    pub reserves_checkpoints: bool,
     /// The most segments that the log may have, including spares and the reserve.
     pub segments_max: usize,
     /// How long the shard must be idle before a batch with only a witness is written.
@@ -47,6 +49,7 @@ impl Default for LogOptions {
             retained_bytes: limits::BATCH_RETAINED_BYTES,
             writes_in_flight: limits::WRITES_IN_FLIGHT,
             spares: limits::SPARE_SEGMENTS,
+            reserves_checkpoints: false,
             segments_max: limits::SEGMENTS_MAX,
             witness_idle: Duration::from_millis(limits::WITNESS_IDLE_MS),
             fill_pause: Duration::from_millis(limits::FILL_PAUSE_MS),

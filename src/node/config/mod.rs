@@ -76,6 +76,8 @@ pub struct LogConfig {
     pub segment_bytes: u64,
     /// `log.spares`: segments that are kept ready for use.
     pub spares: u64,
+    /// `log.reserve_checkpoints`: whether disk space is kept for the next checkpoints.
+    pub reserves_checkpoints: bool,
 }
 
 impl Config {
@@ -110,6 +112,7 @@ impl Config {
         let in_flight_writes = layers.value(&setting::IN_FLIGHT_WRITES, value::number, problems);
         let segment_bytes = layers.value(&setting::SEGMENT_BYTES, value::blocks, problems);
         let spares = layers.value(&setting::SPARES, value::number, problems);
+        let reserves = layers.value(&setting::RESERVE_CHECKPOINTS, value::truth, problems);
         let memory_limit_bytes = layers.value(&setting::MEMORY_LIMIT, value::memory, problems);
         let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
         let security = SecurityConfig::read(layers, problems);
@@ -126,6 +129,7 @@ impl Config {
                 in_flight_writes: in_flight_writes?,
                 segment_bytes: segment_bytes?,
                 spares: spares?,
+                reserves_checkpoints: reserves?,
             },
         })
     }

@@ -182,6 +182,16 @@ pub(super) const SPARES: Setting = Setting {
     restart: Restart::Needed,
 };
 
+pub(super) const RESERVE_CHECKPOINTS: Setting = Setting {
+    key: "log.reserve_checkpoints",
+    default: Some("false"),
+    range: None,
+    unit: "true or false",
+    consequence: "whether each shard keeps disk space for a checkpoint of all its states, so that deleting always \
+                  frees space; states are then refused growth at about half of the disk",
+    restart: Restart::Needed,
+};
+
 pub(super) const MEMORY_LIMIT: Setting = Setting {
     key: "memory.limit",
     default: Some("auto"),
@@ -265,7 +275,7 @@ pub(super) const HTTP_TLS: Setting = Setting {
 };
 
 /// All settings, in the order of the reference.
-pub const SETTINGS: [&Setting; 15] = [
+pub const SETTINGS: [&Setting; 16] = [
     &DATA,
     &LISTEN,
     &HTTP_LISTEN,
@@ -273,6 +283,7 @@ pub const SETTINGS: [&Setting; 15] = [
     &IN_FLIGHT_WRITES,
     &SEGMENT_BYTES,
     &SPARES,
+    &RESERVE_CHECKPOINTS,
     &MEMORY_LIMIT,
     &ELECTION_TIMEOUT_MIN,
     &SECURITY_MODE,
@@ -284,7 +295,7 @@ pub const SETTINGS: [&Setting; 15] = [
 ];
 
 /// An operator should be able to know all settings.
-const SETTINGS_MAX: usize = 15;
+const SETTINGS_MAX: usize = 16;
 
 const _: () = assert!(SETTINGS.len() <= SETTINGS_MAX);
 

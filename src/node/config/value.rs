@@ -41,6 +41,12 @@ pub(super) fn number(setting: &Setting, text: &str) -> Result<u64, String> {
     within(setting, number)
 }
 
+pub(super) fn truth(_: &Setting, text: &str) -> Result<bool, String> {
+    text.trim()
+        .parse()
+        .map_err(|_| "it must be true or false".to_owned())
+}
+
 /// A size in bytes, within the setting's range and a multiple of the block size.
 pub(super) fn blocks(setting: &Setting, text: &str) -> Result<u64, String> {
     let bytes = within(setting, size(text)?)?;

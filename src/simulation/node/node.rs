@@ -130,6 +130,7 @@ pub fn log_options() -> LogOptions {
         retained_bytes: 512 << 10,
         writes_in_flight: 1,
         spares: 2,
+        reserves_checkpoints: false,
         segments_max: 64,
         witness_idle: Duration::from_millis(5),
         fill_pause: Duration::from_millis(1),

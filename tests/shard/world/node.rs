@@ -27,6 +27,7 @@ pub(crate) fn log_options() -> LogOptions {
         retained_bytes: 512 << 10,
         writes_in_flight: 1,
         spares: 2,
+        reserves_checkpoints: false,
         segments_max: 24,
         witness_idle: Duration::from_millis(5),
         fill_pause: Duration::ZERO,
@@ -46,6 +47,8 @@ pub(crate) struct Node {
     pub(crate) has_counter: bool,
     /// Whether it has version 2 of the machine `shelf`.
     pub(crate) has_next_shelf: bool,
+    /// The setting `log.reserve_checkpoints` at its next start.
+    pub(crate) reserves_checkpoints: bool,
     /// How far its clock is ahead of the world's, in nanoseconds.
     pub(crate) ahead_ns: u64,
     /// Its process was stopped just after it read the clock: its next turn begins at the time of its last one.
@@ -125,6 +128,7 @@ impl Node {
             is_paused: false,
             has_counter: true,
             has_next_shelf: false,
+            reserves_checkpoints: false,
             ahead_ns: 0,
             is_stopped_in_turn: false,
             watched: None,
@@ -178,7 +182,11 @@ impl Node {
                 shard: ShardId::FIRST,
             };
             let parts = (node.manifest, Some(node.files));
-            boot(&disk, place, parts, log_options()).await
+            let options = LogOptions {
+                reserves_checkpoints: self.reserves_checkpoints,
+                ..log_options()
+            };
+            boot(&disk, place, parts, options).await
         };
         let restored = self.disk.run(booted).unwrap();
         let damaged = restored.found.damaged.iter().map(|found| found.group);

@@ -121,6 +121,23 @@ pub(super) const KEPT_ENTRIES_LOST: Explanation = Explanation {
     concerns: &["margay group show", "margay recover plan", "M207"],
 };
 
+pub(super) const LITTLE_HEADROOM: Explanation = Explanation {
+    meaning: "The states of this shard are almost as large as the free space of its disk, or larger. Old entries are \
+              freed only after a checkpoint of the whole state has been written beside them.",
+    danger: "Once no checkpoint fits, the log only grows, and the disk fills (M212). Then nearly all of the state must \
+             be deleted, or the disk must grow. With `log.reserve_checkpoints`, growth is refused before that.",
+    done: "The node takes checkpoints early, while they fit.",
+    remedy: "Delete data, move groups to other nodes, or enlarge the disk, to five times the states if you can. Set \
+             `log.reserve_checkpoints = true`.",
+    avoid: "Do not wait for M212: deleting frees space only while a checkpoint of the rest fits.",
+    concerns: &[
+        "margay status",
+        "margay group move",
+        "log.reserve_checkpoints",
+        "M212",
+    ],
+};
+
 pub(super) const LITTLE_SPACE: Explanation = Explanation {
     meaning: "The log is running out of space. It cannot create new segments because the disk is full or the limit of \
               open files is reached, or it cannot free its oldest segment. The text says how bad it is, and which \

@@ -240,7 +240,12 @@ impl Group {
 
     /// How much the state has, or may have by now.
     pub(crate) fn state_bytes(&self) -> u64 {
-        self.state_bytes_at_checkpoint() + self.machine.triggers.appended_bytes
+        self.state_bytes_at_checkpoint() + self.bytes_since_checkpoint()
+    }
+
+    /// What was appended since the last checkpoint began.
+    pub(crate) fn bytes_since_checkpoint(&self) -> u64 {
+        self.machine.triggers.appended_bytes
     }
 
     /// The size of the newest checkpoint, with the entries that it keeps.

@@ -10,6 +10,7 @@ use crate::shard::cleaning::KeptEntries;
 use crate::shard::context::ShardContext;
 use crate::shard::group::leader::Leader;
 use crate::shard::group::{Group, Groups};
+use crate::shard::headroom::Headroom;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::Tombstones;
 use crate::shard::space::Space;
@@ -79,11 +80,12 @@ impl Group {
 pub(crate) fn mark_holders<S: Seams>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    space: &Space,
+    (space, headroom): (&Space, &Headroom),
     tombstones: &mut Tombstones,
 ) -> Vec<GroupId> {
     let mut holders = holders(groups, context, space, tombstones);
     holders.extend(cleaning::releasers(groups, context));
+    holders.extend(headroom.early_holders(groups, &context.log));
     for id in &holders {
         if let Some(group) = groups.get_mut(id) {
             group.checkpoints.holds_space = true;

@@ -52,6 +52,8 @@ pub(super) struct Writing {
     pub(super) stream_hash: Xxh3,
     pub(super) stream_bytes: u64,
     chunks_written: u32,
+    /// About the size that it will have.
+    expected_bytes: u64,
     /// The size that the machine told when it was frozen, without its kept entries; 0 if it tells none.
     state_bytes: u64,
     /// The entries that live at the checkpoint, and the bytes that were released up to there.
@@ -95,6 +97,21 @@ impl Group {
         let host = &self.machine.host;
         let kept_bytes = host.live().map_or(0, LiveSet::bytes);
         Some(host.fullness()?.state_bytes.saturating_sub(kept_bytes))
+    }
+
+    /// About the bytes that the next checkpoint needs, or the rest of the one that is being written.
+    pub(crate) fn next_checkpoint_bytes(&self) -> u64 {
+        if let Some(writing) = &self.checkpoints.writing {
+            // It frees as much as it takes, but the one after it also has what comes meanwhile.
+            return writing.expected_bytes.saturating_sub(writing.stream_bytes)
+                + self.bytes_since_checkpoint();
+        }
+        let known_bytes = self.checkpoints.bytes();
+        // A machine tells the memory that it takes, which is several times the bytes of small values.
+        self.told_residual_bytes().map_or(known_bytes, |told| {
+            told.saturating_add(self.machine.host.cached_bytes())
+                .min(known_bytes + self.bytes_since_checkpoint())
+        })
     }
 
     /// Would a restart begin with other versions than those in force: older ones, or those of the binary that runs
@@ -168,6 +185,7 @@ impl Group {
         if self.checkpoints.writing.is_some() || self.checkpoints.incoming.is_some() {
             return;
         }
+        let expected_bytes = self.next_checkpoint_bytes();
         self.machine.triggers.appended_bytes = 0;
         self.machine.triggers.has_skip = false;
         self.machine.triggers.has_shrunk = false;
@@ -202,6 +220,7 @@ impl Group {
             stream_hash: Xxh3::new(),
             stream_bytes: 0,
             chunks_written: 0,
+            expected_bytes,
             state_bytes: self.told_residual_bytes().unwrap_or(0),
             kept: (
                 self.machine.host.live().cloned().unwrap_or_default(),

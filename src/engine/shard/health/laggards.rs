@@ -90,6 +90,7 @@ impl Health {
         }
         let mut lasting: Vec<HealthReason> = self.forecast.reason(context).into_iter().collect();
         lasting.extend(self.disk_watch.reason(context));
+        lasting.extend(self.headroom.reason(context));
         if !self.laggards.lacking.is_empty() {
             lasting.extend(self.laggards.reasons(groups, context));
         }

@@ -30,12 +30,13 @@ use crate::codes::Code;
 use crate::limits::FULL_RATIO;
 use crate::shard::context::ShardContext;
 use crate::shard::group::{Group, Groups};
+use crate::shard::headroom::Headroom;
 use crate::shard::journal;
 use crate::shard::journal::Moment;
 use crate::shard::links::seams::Seams;
 use crate::shard::repair::Repairs;
 use crate::shard::shard::Shard;
-use crate::storage::Room;
+use crate::storage::{Disk, Log, Room};
 use hung_disk::DiskWatch;
 use laggards::Laggards;
 use margay_types::{GroupId, ReplicaNumber, ShardId};
@@ -60,6 +61,7 @@ pub(crate) struct Health {
     started_ns: u64,
     disk_watch: DiskWatch,
     forecast: SpaceForecast,
+    headroom: Headroom,
     laggards: Laggards,
     links: LinkWatch,
     surveys: Surveys,
@@ -76,6 +78,17 @@ impl Health {
         }
     }
 
+    pub(crate) fn headroom(&self) -> &Headroom {
+        &self.headroom
+    }
+
+    /// The log can grow by this many bytes.
+    pub(crate) fn on_free_bytes<D: Disk>(&mut self, log: &mut Log<D>, bytes: u64) {
+        log.on_free_bytes(bytes);
+        self.forecast.free_bytes = Some(bytes);
+        self.headroom.on_free_bytes(bytes);
+    }
+
     /// Periodic: takes the observations that are due.
     pub(crate) fn watch<S: Seams>(
         &mut self,
@@ -83,6 +96,7 @@ impl Health {
         context: &mut ShardContext<S>,
         repairs: &Repairs,
     ) {
+        self.headroom.look(groups, context);
         self.disk_watch.check(groups, context);
         self.forecast.update(groups, context, repairs);
         self.check_laggards(groups, context);
@@ -132,6 +146,7 @@ impl<S: Seams> Shard<S> {
             little_space(&self.groups, &self.context, &self.repairs)
                 .or_else(|| self.health.forecast.reason(&self.context)),
         );
+        reasons.extend(self.health.headroom.reason(&self.context));
         reasons.extend(self.health.laggards.reasons(&self.groups, &self.context));
         reasons.extend(self.twins.reasons(&self.context));
         reasons.extend(self.changes.stuck());
@@ -196,6 +211,10 @@ pub(crate) fn little_space<S: Seams>(
     let holding: Vec<String> = damaged.chain(holding).collect();
     let used = context.log.used_bytes() >> 20;
     let mut text = format!("{mark}; the log uses {used} MiB");
+    let reserved = context.log.checkpoint_reserve_bytes() >> 20;
+    if reserved > 0 {
+        text += &format!(", and keeps {reserved} MiB for the next checkpoints");
+    }
     if !holding.is_empty() {
         text += &format!(
             "; its oldest segment is still needed by {}",

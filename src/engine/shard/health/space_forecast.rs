@@ -5,12 +5,12 @@
 use crate::codes::Code;
 use crate::shard::context::ShardContext;
 use crate::shard::group::Groups;
-use crate::shard::health::Health;
+use crate::shard::headroom::ask_for_free_bytes;
+
 use crate::shard::health::reason::{HOLDERS_NAMED_MAX, reason, seconds_at_pace, spoken};
 use crate::shard::links::seams::Seams;
 use crate::shard::repair::Repairs;
-use crate::shard::schedule::cold::ColdDone;
-use crate::storage::Disk;
+
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::HealthReason;
 use std::collections::BTreeSet;
@@ -61,7 +61,7 @@ pub(super) struct SpaceForecast {
     since: Option<Reading>,
     /// When the log was last seen to have grown.
     grown: Option<Reading>,
-    free_bytes: Option<u64>,
+    pub(super) free_bytes: Option<u64>,
 }
 
 impl SpaceForecast {
@@ -83,7 +83,7 @@ impl SpaceForecast {
 
     /// How many seconds the free space lasts at the current pace. `None` if the log does not grow, was not watched long
     /// enough, or has space beyond the horizon.
-    fn seconds_left(&self, now: Reading) -> Option<u64> {
+    fn seconds_left(&self, now: Reading, free_bytes: u64) -> Option<u64> {
         let since = self.since?;
         let watched_ns = now.at_ns.saturating_sub(since.at_ns);
         if watched_ns < PAUSE_NS || now.at_ns.saturating_sub(self.grown?.at_ns) > CALM_NS {
@@ -92,7 +92,7 @@ impl SpaceForecast {
         // A few bytes may begin another segment, and a new log leaves its first one early.
         let grown_bytes = now.used_bytes.saturating_sub(since.used_bytes);
         let grown_bytes = grown_bytes.min(now.written_bytes - since.written_bytes);
-        let seconds = seconds_at_pace(self.free_bytes?, grown_bytes, watched_ns);
+        let seconds = seconds_at_pace(free_bytes, grown_bytes, watched_ns);
         seconds.filter(|seconds| *seconds <= HORIZON_SECONDS)
     }
 
@@ -126,17 +126,12 @@ impl SpaceForecast {
         }
         let now = log_reading(context);
         self.see(now);
-        let (free, inbox) = (context.log.free_bytes(), context.cold.clone());
-        context.log.disk().spawn(Box::pin(async move {
-            if let Ok(bytes) = free.await {
-                inbox.push(ColdDone::Free(bytes));
-            }
-        }));
+        ask_for_free_bytes(context);
     }
 
     /// How long there is space, if the log grows because entries must be kept.
     pub(super) fn reason<S: Seams>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
-        let seconds = self.seconds_left(log_reading(context))?;
+        let seconds = self.seconds_left(log_reading(context), self.free_bytes?)?;
         let named = self.keepers.iter().take(HOLDERS_NAMED_MAX);
         let named: Vec<String> = named.map(Keeper::to_string).collect();
         let text = format!(
@@ -145,13 +140,6 @@ impl SpaceForecast {
             spoken(seconds)
         );
         Some(reason(context.facts.shard, Code::LittleSpace, None, text))
-    }
-}
-
-impl Health {
-    /// The log can grow by this many bytes.
-    pub(crate) fn on_free_bytes(&mut self, bytes: u64) {
-        self.forecast.free_bytes = Some(bytes);
     }
 }
 
@@ -191,11 +179,9 @@ mod tests {
 
     #[test]
     fn the_time_left_follows_from_what_was_seen() {
-        let mut log = SpaceForecast {
-            free_bytes: Some(5_000),
-            ..SpaceForecast::default()
-        };
-        let left = |log: &SpaceForecast, at_ns, bytes| log.seconds_left(reading(at_ns, bytes));
+        let mut log = SpaceForecast::default();
+        let left =
+            |log: &SpaceForecast, at_ns, bytes| log.seconds_left(reading(at_ns, bytes), 5_000);
         log.see(reading(0, 100));
         assert_eq!(left(&log, PAUSE_NS - 1, 200), None, "too early");
         assert_eq!(left(&log, PAUSE_NS, 100), None, "it does not grow");
@@ -209,10 +195,7 @@ mod tests {
 
     #[test]
     fn an_idle_log_that_begins_another_segment_does_not_grow_by_all_of_it() {
-        let mut log = SpaceForecast {
-            free_bytes: Some(70 << 30),
-            ..SpaceForecast::default()
-        };
+        let mut log = SpaceForecast::default();
         let [before, after] = [(0, 8, 400), (PAUSE_NS, 16, 600)].map(|(at_ns, mib, kib)| Reading {
             at_ns,
             used_bytes: mib << 20,
@@ -220,6 +203,6 @@ mod tests {
         });
         log.see(before);
         log.see(after);
-        assert_eq!(log.seconds_left(after), None);
+        assert_eq!(log.seconds_left(after, 70 << 30), None);
     }
 }

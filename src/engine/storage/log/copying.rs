@@ -192,8 +192,11 @@ impl<D: Disk> Log<D> {
     pub(super) fn adjust_reserve(&mut self) {
         let for_checkpoint = self.largest_live_set_bytes() / self.segment_bytes;
         let for_copies = usize::from(self.keeping_groups().next().is_some());
-        let reserve = for_copies + usize::try_from(for_checkpoint).unwrap_or(0);
-        let before = std::mem::replace(&mut self.kept_reserve, reserve);
+        let reserve = for_copies
+            + usize::try_from(for_checkpoint)
+                .unwrap_or(0)
+                .max(self.checkpoint_reserve);
+        let before = std::mem::replace(&mut self.added_reserve, reserve);
         self.spares.state().borrow_mut().want_more(before, reserve);
     }
 

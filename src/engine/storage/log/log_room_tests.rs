@@ -29,6 +29,25 @@ fn a_full_index_passes_the_marks_as_a_full_disk_does() {
     assert!(log.make_room(100));
 }
 
+/// No spare is made meanwhile, so the log has not yet failed to make one.
+#[test]
+fn a_log_that_knows_its_free_space_reaches_the_soft_mark_before_its_last_spare() {
+    let disk = TestDisk::new();
+    let mut log = with_groups(&disk, options());
+    log.on_free_bytes(0);
+    assert_eq!(log.room(), Room::Free);
+    let ready_bytes = log.spare_bytes();
+    while log.spare_bytes() == ready_bytes {
+        append(&mut log, GROUP, &[7; 9000]);
+        log.submit().unwrap();
+        let write = disk.take_write().unwrap();
+        log.on_written(write.token, Ok(write.bytes.len())).unwrap();
+    }
+    assert_eq!(log.room(), Room::Soft);
+    log.on_free_bytes(log.segment_bytes());
+    assert_eq!(log.room(), Room::Free);
+}
+
 #[test]
 fn a_full_disk_passes_the_marks_one_by_one_and_hard_states_still_go() {
     let disk = TestDisk::new();

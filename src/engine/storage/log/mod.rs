@@ -98,8 +98,10 @@ pub struct Log<D: Disk> {
     pub(super) spares: Spares<D>,
     pub(super) ledger: Ledger,
     pub(super) kept: KeptEntries,
-    /// Spares that kept entries add to the reserve.
-    pub(super) kept_reserve: usize,
+    /// Spares that kept entries and large states add to the reserve.
+    pub(super) added_reserve: usize,
+    /// Those of them that the next checkpoints need.
+    pub(super) checkpoint_reserve: usize,
     /// Bytes that were copied to free segments, in this process life.
     pub(super) copied_bytes: u64,
     /// Recovery found damage, so segments are freed oldest first for the rest of this process life.

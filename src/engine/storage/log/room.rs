@@ -9,7 +9,8 @@
 //!   0           reserve   the reserve is in use for hard states, heads, checkpoints and restarts
 //! ```
 //!
-//! With kept entries the soft mark comes earlier, so that there is room to release them, and to copy the rest.
+//! With kept entries the soft mark comes earlier, so that there is room to release them, and to copy the rest. So it
+//! does in a log that reserves room for its next checkpoints.
 //!
 //! The index of entries has its own limit. While a member is away, the index grows with every batch, and it must fit
 //! into memory again at the next start. Near its limit, the log also reports the soft mark, and then the hard one.
@@ -75,12 +76,14 @@ impl<D: Disk> Log<D> {
     fn room_on_disk(&self) -> Room {
         let spares = self.spares.state().borrow();
         if spares.can_make() {
-            return Room::Free;
+            // A log that outruns the filling would find the disk full only when it has used all of it.
+            let is_short = spares.obtainable_count() < FREE_SPARES_MIN + self.added_reserve;
+            return if is_short { Room::Soft } else { Room::Free };
         }
         match spares.ready_count() {
             0 => Room::Reserve,
             1 => Room::Hard,
-            ready if ready < FREE_SPARES_MIN + self.kept_reserve => Room::Soft,
+            ready if ready < FREE_SPARES_MIN + self.added_reserve => Room::Soft,
             _ => Room::Free,
         }
     }
@@ -122,12 +125,43 @@ impl<D: Disk> Log<D> {
         tail + spares.ready_count() as u64 * self.segment_bytes
     }
 
+    /// The next checkpoints need this many bytes. If the options say so, the log keeps spares for them.
+    pub fn reserve_for_checkpoints(&mut self, bytes: u64) {
+        let is_wanted = self.options.reserves_checkpoints && bytes > self.segment_bytes / 2;
+        // The end of a segment stays empty if the next record does not fit.
+        let usable_bytes = self.segment_bytes - self.options.record_bytes_max as u64;
+        let segments = usize::try_from(bytes.div_ceil(usable_bytes)).unwrap_or(usize::MAX);
+        // Sessions and deletions fill some segments past the soft mark before a checkpoint is worth it.
+        let segments =
+            segments.min(self.options.segments_max) + limits::SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT;
+        self.checkpoint_reserve = if is_wanted { segments } else { 0 };
+        self.adjust_reserve();
+    }
+
+    /// The log can grow by this many bytes, as [`Self::free_bytes`] has just found. `u64::MAX` if nobody asks any more.
+    pub fn on_free_bytes(&mut self, bytes: u64) {
+        let segments = usize::try_from(bytes / self.segment_bytes).unwrap_or(usize::MAX);
+        self.spares.state().borrow_mut().on_room_for(segments);
+    }
+
+    /// The size of those spares.
+    #[must_use]
+    pub fn checkpoint_reserve_bytes(&self) -> u64 {
+        self.checkpoint_reserve as u64 * self.segment_bytes
+    }
+
+    /// The size of all spares that are ready.
+    #[must_use]
+    pub fn spare_bytes(&self) -> u64 {
+        self.spares.state().borrow().ready_count() as u64 * self.segment_bytes
+    }
+
     /// How many bytes fit before the soft mark: into the segments that the log has, and into those that it can make.
     pub fn bytes_before_soft_mark(&self) -> impl Future<Output = (u64, u64)> + use<D> {
         let (free, segment_bytes) = (self.free_bytes(), self.segment_bytes);
         let is_free = self.room() == Room::Free;
         let ready = self.spares.state().borrow().ready_count();
-        let needed = FREE_SPARES_MIN + self.kept_reserve;
+        let needed = FREE_SPARES_MIN + self.added_reserve;
         let tail = segment_bytes.saturating_sub(self.tail_offset);
         let own = tail + ready.saturating_sub(needed) as u64 * segment_bytes;
         let missing = needed.saturating_sub(ready) as u64;

@@ -37,6 +37,7 @@ fn place_of(group: GroupId) -> (usize, usize) {
     (number / PAGE_IDS, number % PAGE_IDS)
 }
 
+#[inline]
 fn group_at(page: usize, at: usize) -> GroupId {
     let number = u32::try_from(page * PAGE_IDS + at).expect("pages are made for ids");
     GroupId::new(number)

@@ -30,6 +30,8 @@ pub(crate) struct SpareState<F> {
     freed: VecDeque<FreedSegment<F>>,
     wanted: usize,
     segments_max: usize,
+    /// How many segments the disk had room for when it was last asked, with those that were listed then.
+    segments_possible: usize,
     /// Number of segments taken since the last review of the spares, and the smallest number of spares since then.
     taken: usize,
     fewest_ready: usize,
@@ -88,6 +90,7 @@ impl<F: Clone> SpareState<F> {
             freed: VecDeque::new(),
             wanted,
             segments_max,
+            segments_possible: usize::MAX,
             may_have_remains: true,
             is_running: false,
             is_disk_full: false,
@@ -127,6 +130,17 @@ impl<F: Clone> SpareState<F> {
     /// Number of segments that can be taken now.
     pub(crate) fn ready_count(&self) -> usize {
         self.ready.len()
+    }
+
+    /// The disk has room for so many segments more.
+    pub(crate) fn on_room_for(&mut self, segments: usize) {
+        self.segments_possible = self.entries.len().saturating_add(segments);
+    }
+
+    /// Number of segments that are ready, or that can probably be made ready.
+    pub(crate) fn obtainable_count(&self) -> usize {
+        (self.ready.len() + self.freed.len())
+            .saturating_add(self.segments_possible.saturating_sub(self.entries.len()))
     }
 
     /// Is there a filled spare in addition to the reserve?

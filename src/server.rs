@@ -24,6 +24,7 @@ use margay_resources::ready_machines;
 use margay_wire::admin::system;
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
 /// A server binary: the command line, and the machines that groups can run.
 #[derive(Clone, Default)]
@@ -48,7 +49,7 @@ impl Server {
     #[must_use]
     pub fn machine<M: Operations>(self, name: &'static str) -> Self {
         Self {
-            machines: self.machines.machine::<M>(name),
+            machines: self.machines.machine_to_inspect::<M>(name),
             catalog: self.catalog.own::<M>(name),
             ..self
         }
@@ -81,9 +82,10 @@ impl Server {
     /// Does what these arguments say; the first is the name of the program.
     pub(crate) fn execute(self, arguments: impl IntoIterator<Item = OsString>) -> Exit {
         let machines = self.machines.machine::<System>(system::MACHINE);
+        let inspected = LazyLock::new(|| machines.clone().inspect());
         let program = Program {
             serve: &|start| service::run(&machines, start),
-            judge: &|group, created, stream| trial_of(&machines, group, created, stream),
+            judge: &|group, created, stream| trial_of(&inspected, group, created, stream),
             machines: &machines,
             catalog: &self.catalog,
             version: self.version,

@@ -67,6 +67,8 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         lock,
         security,
     } = start;
+    let machines = &machines.clone().inspect();
+    warn_of_flaws(machines);
     security
         .as_deref()
         .map_or(Ok(()), |it| secure(it, &shards))?;
@@ -137,6 +139,19 @@ fn watch_memory(config: &Config, shards: &[ShardPlacement]) -> Result<(), Runtim
             source,
         }
     })
+}
+
+/// Groups that exist go on with a flawed type.
+fn warn_of_flaws(machines: &Registry) {
+    for machine in machines.names() {
+        for flaw in machines
+            .types(machine)
+            .into_iter()
+            .flat_map(|it| it.flaws())
+        {
+            tracing::warn!(code = %Code::TypeFlawed, machine, "{flaw}");
+        }
+    }
 }
 
 /// Starts the threads that TLS needs.

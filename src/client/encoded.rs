@@ -6,7 +6,9 @@
 use crate::calls::answer::Awaited;
 use crate::calls::fate::{Delivered, Fate, Reply};
 use crate::calls::request::Wish;
+use crate::error::ClientError;
 use margay_machine::{Decode, DecodeError, Encode, Machine};
+use margay_wire::Refusal;
 
 /// Stands for the machine of a keyspace, whichever that is.
 #[derive(Debug)]
@@ -76,4 +78,13 @@ pub(crate) fn delivered(fate: Fate, receipt: Option<Awaited<bool>>) -> Fate<Deli
             is_received_by_all: receipt.is_some() && Wish::granted(receipt),
         })
     })
+}
+
+/// The bytes of an operation. No node could tell that they are read as another one, so they are refused here.
+pub(crate) fn encoded(operation: &impl Encode) -> Result<Vec<u8>, ClientError> {
+    let mut bytes = Vec::new();
+    let written = operation.try_encode(&mut bytes);
+    written
+        .map(|()| bytes)
+        .map_err(|_| ClientError::Refused(Refusal::BadOperation))
 }

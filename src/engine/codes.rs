@@ -316,6 +316,12 @@ codes! {
     MemoryFull = 255, Done, "the memory is full";
     /// A replica has no machine, because its node lacks the memory.
     StateDoesNotFit = 256, Done, "a state does not fit into memory";
+    /// The encoding cannot carry a type of a machine.
+    TypeFlawed = 257, Refused, "a type of the machine cannot be encoded";
+    /// The types of a binary would read stored data as something else.
+    TypesChanged = 258, Refused, "the types of the machine have changed";
+    /// The code of a query has panicked.
+    QueryPanicked = 259, Done, "a query panicked";
 
     /// A door would be open to other machines, and nobody has agreed to that.
     DoorExposed = 260, Configuration, "the door would be open to the network";

@@ -100,7 +100,9 @@ pub fn schema<'a, T: Json<'a, By>, By>(generator: &mut SchemaGenerator) -> Schem
 #[doc(hidden)]
 pub fn encode<'a, T: Json<'a, By> + Encode, By>(tree: &'a Tree<'a>) -> Result<Vec<u8>, Mistake> {
     let mut bytes = Vec::new();
-    T::from_form(T::Form::deserialize(tree)?).encode(&mut bytes);
+    T::from_form(T::Form::deserialize(tree)?)
+        .try_encode(&mut bytes)
+        .map_err(Mistake::new)?;
     Ok(bytes)
 }
 

@@ -41,6 +41,7 @@ pub struct Operation {
     name: String,
     input: Type,
     output: Type,
+    holds_for_session: bool,
 }
 
 #[derive(Debug)]
@@ -77,6 +78,12 @@ impl Operation {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Whether it holds something until its session ends: see [`Machine::COMMANDS_THAT_HOLD`].
+    #[must_use]
+    pub const fn holds_for_session(&self) -> bool {
+        self.holds_for_session
     }
 
     /// The schema of its input.
@@ -289,6 +296,7 @@ impl Builder {
             name,
             input,
             output,
+            holds_for_session: false,
         });
         self
     }
@@ -299,6 +307,10 @@ impl Builder {
         M: Machine<Options: Encode>,
     {
         let (event, options) = (self.type_of(event), self.type_of(options));
+        for it in &mut self.operations {
+            it.holds_for_session =
+                it.kind == Kind::Command && M::COMMANDS_THAT_HOLD.contains(&it.id.number());
+        }
         let mut definitions = self.generator.take_definitions(false);
         for definition in definitions.values_mut() {
             adapt(definition);

@@ -10,7 +10,7 @@
 //!   │ Answer<Q>  Residual      │<─────────│   sessions   effect chain   log time           │
 //!   │ operations!              │ by id    │ entries in, results out; nothing else          │
 //!   └──────────────────────────┘          └────────────────────────────────────────────────┘
-//!   for both: sessions   results   entries   kept   shared   encoding
+//!   for both: sessions   results   entries   kept   shared   encoding   types
 //! ```
 //!
 //! All replicas must compute the same, so this crate is `no_std`: code that uses a clock, a thread, a socket or the
@@ -32,6 +32,7 @@ mod sessions;
 pub mod shared;
 #[cfg(feature = "std")]
 pub mod testing;
+mod types;
 
 pub use encoding::codec::{Decode, DecodeOwned, Encode};
 pub use encoding::digest::Digest;
@@ -84,6 +85,12 @@ pub use results::event::{Awaited, Event};
 pub use sessions::session_table::End;
 pub use shared::session_map::SessionMap;
 
+pub use interface::gauges::{GAUGES_MAX, Gauge, Gauges};
+pub use types::comparison::Comparison;
+pub use types::flaw::Flaw;
+pub use types::inspection::Types;
+pub use types::shape::Role;
+
 pub use margay_types::{
     ClientId, Index, LogTime, OperationId, Overflow, Rules, SequenceNumber, SessionId, Term,
 };
@@ -92,6 +99,8 @@ pub use margay_types::{
 #[doc(hidden)]
 pub mod macros {
     pub use crate::interface::{expansion, kept_expansion};
+    pub use crate::types::inspection::{AndWritten, Inspector, OnlyRead, Read};
+    pub use crate::types::typing::vet;
     pub use alloc::boxed::Box;
     pub use alloc::vec::Vec;
     pub use zerocopy;

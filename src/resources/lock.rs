@@ -15,6 +15,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::time::Duration;
+use margay_machine::Gauges;
 use margay_machine::{
     Answer, Apply, Commit, Context, Machine, Residual, Rules, SessionChange, SessionId, TimerKey,
     View, operations, shared,
@@ -270,9 +271,15 @@ impl Machine for Locks {
     type Options = ();
     type Event = Outcome;
     const NAME: Option<&'static str> = Some("lock");
+    /// `Acquire`.
+    const COMMANDS_THAT_HOLD: &'static [u16] = &[1];
 
     fn new((): ()) -> Self {
         Self::default()
+    }
+
+    fn gauges(&self, gauges: &mut Gauges) {
+        gauges.add("lock_requests", self.names.len() as f64);
     }
 
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {

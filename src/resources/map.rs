@@ -324,6 +324,8 @@ impl Machine for Map {
     type Options = Limits;
     type Event = Change;
     const NAME: Option<&'static str> = Some("map");
+    /// `Watch`.
+    const COMMANDS_THAT_HOLD: &'static [u16] = &[5];
     /// Version 2 added [`CompareAndDelete`], and version 3 [`Watch`]. Version 4 has [`KEY_WATCHES_MAX`], and remembers
     /// only the beginning of a very long key that is deleted.
     const VERSION: u32 = 4;

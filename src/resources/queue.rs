@@ -10,15 +10,20 @@
 //! Items are taken in the order in which they became due, and those that have returned come first. A taker may be
 //! stopped for longer than its lease, so an item can be in two hands. Only the newer fence can acknowledge it.
 //!
+//! When a lease ends without a word, nobody knows which of its items was at fault. So since version 2, a try is counted
+//! only for an item that was the last under its lease, and each of them is handed out alone next time.
+//!
 //! `store` has the items, which are kept entries. `state` is the residual: a cursor for each queue, and the items that
 //! are leased, have returned or are dead.
 
 mod commands;
+mod inquiries;
 mod machine;
 mod operations;
 mod state;
 mod store;
 
+pub use inquiries::{DeadItems, Identify, ItemKey, ListDead};
 pub use machine::Queues;
 pub use operations::{
     Acknowledge, BATCH_ITEMS_MAX, Content, Delete, Extend, GiveBack, Item, LEASED_MAX, Limits,

@@ -252,6 +252,8 @@ kinds! {
         Usage = 0x0447, Operator;
         /// The options of a group, or a change of them (`admin::OptionsRequest`). Since protocol 11.
         Options = 0x0448, Operator;
+        /// The types of the machines of a node (`admin::TypesRequest`). Since protocol 11.
+        Types = 0x0449, Operator;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -71,6 +71,7 @@ mod descriptors;
 mod dev;
 mod directories;
 #[cfg(feature = "etcd")]
+mod dropped_calls;
 mod etcd;
 mod events;
 mod executor_pauses;

@@ -5,9 +5,11 @@ use margay_client::QueueError;
 use margay_client::resources::queue::{Queues, Refused};
 use margay_client::sync::{Client, Queue};
 use rustix::process::Signal;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::Mutex;
 use std::time::Duration;
 
 const NOW: Duration = Duration::ZERO;
@@ -242,4 +244,93 @@ fn tasks_on_tokio_get_each_item_once_from_the_queues_of_several_groups() {
                 .eq(names.map(|name| (name, 0)))
         );
     });
+}
+
+/// Workers die of a bad job, are killed and are stopped. Halfway, the keyspace is replaced by its backup.
+#[test]
+fn of_many_jobs_exactly_the_poisoned_ones_die() {
+    const JOBS: u32 = 10_000;
+    let (cluster, done) = (start(&["tries_max=2"]), Mutex::new(BTreeMap::new()));
+    let all: Vec<[u8; 4]> = (0..JOBS).map(u32::to_le_bytes).collect();
+    let queue = jobs(&cluster);
+    all.chunks(1_000)
+        .for_each(|some| _ = queue.push_all(some.iter().map(|it| &it[..]), NOW).unwrap());
+    let job_of = |bytes: &[u8]| u32::from_le_bytes(bytes.try_into().unwrap());
+    let work = |queue: &Queue, takes_max: usize| {
+        let mut taker = queue.taker();
+        for take in 0..takes_max {
+            let Some(taken) = taker.take(16, PATIENCE, NOW).unwrap() else {
+                if counts(queue)[..2] == [0, 0] {
+                    return;
+                }
+                continue;
+            };
+            let is_killed = take % 50 == 7 && taken.items.len() > 1;
+            if is_killed || taken.items.iter().any(|it| job_of(&it.bytes) % 100 == 0) {
+                taker = queue.taker();
+            } else if take % 50 == 9 {
+                queue.put_back(taken.receipts()).unwrap();
+            } else {
+                let keyed = queue.keys(&taken).unwrap().into_iter().zip(&taken.items);
+                done.lock()
+                    .unwrap()
+                    .extend(keyed.map(|(key, item)| (key, job_of(&item.bytes))));
+                queue.acknowledge(taken.receipts()).unwrap();
+            }
+        }
+    };
+    let in_parallel = |queue: &Queue, takes_max| {
+        std::thread::scope(|scope| (0..4).for_each(|_| _ = scope.spawn(|| work(queue, takes_max))))
+    };
+    in_parallel(&queue, 200);
+    let backup = cluster.directory().join("backup");
+    cluster.succeeds(&["backup", "create", "--to", text(&backup)]);
+    queue.push(&JOBS.wrapping_add(1).to_le_bytes()).unwrap();
+    cluster.succeeds(&["keyspace", "delete", "queues", "--yes"]);
+    cluster.succeeds(&["restore", "--from", text(&backup), "--keyspace", "queues"]);
+    let queue = jobs(&cluster);
+    queue.push(&JOBS.wrapping_add(2).to_le_bytes()).unwrap();
+    in_parallel(&queue, usize::MAX);
+
+    let dead = queue.dead(u32::MAX).unwrap().unwrap();
+    let dead: BTreeSet<u32> = dead.iter().map(|it| job_of(&it.bytes)).collect();
+    assert!(dead.into_iter().eq((0..JOBS).step_by(100)));
+    let done = done.into_inner().unwrap();
+    assert!(
+        done.values()
+            .copied()
+            .eq((0..JOBS).filter(|it| it % 100 > 0).chain([JOBS + 2]))
+    );
+    assert!(done.keys().next().unwrap().era < done.keys().last().unwrap().era);
+    assert_eq!(shell(&cluster, "dead jobs --count 3", 0).lines().count(), 4);
+}
+
+#[test]
+fn workers_run_in_parallel_and_stop_as_they_are_told() {
+    let cluster = start(&["tries_max=1"]);
+    let (queue, folder) = (jobs(&cluster), text(cluster.directory()));
+    shell(&cluster, "push jobs a b c", 0);
+    // Each command waits until all three run.
+    let meet = format!(
+        "cd {folder}; touch key-$MARGAY_ITEM_KEY; until [ $(ls key-0-* | wc -l) = 3 ]; do sleep 0.1; done"
+    );
+    work(&cluster, &["--parallel", "3", "--count", "3"], &meet).demand_exit(0);
+    assert_eq!(counts(&queue), [0, 0, 0]);
+
+    let signalled = format!(
+        "trap 'touch {folder}/told' TERM; (echo ready; until [ -e {folder}/told ]; do sleep 0.1; done; echo child done) & wait; wait"
+    );
+    let finishing = format!(
+        "echo ready; until [ -e {folder}/go ]; do sleep 0.1; done; sleep 1; echo child done"
+    );
+    for (how, script) in [("signal-command", signalled), ("finish", finishing)] {
+        shell(&cluster, "push jobs a", 0);
+        let mut worker = work(&cluster, &["--on-stop", how], &script);
+        worker.says("ready");
+        worker.signal(Signal::TERM);
+        File::create(cluster.directory().join("go")).unwrap();
+        worker.demand_exit(0);
+        worker.says("child done");
+        assert_eq!(counts(&queue), [0, 0, 0]);
+    }
 }

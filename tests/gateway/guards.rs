@@ -156,3 +156,17 @@ fn large_bodies_that_never_end_leave_room_for_small_ones() {
     drop(stalled);
     until("room", || large().status == 200);
 }
+
+#[test]
+fn a_command_that_holds_for_its_session_is_marked_and_can_be_refused_by_post() {
+    let cluster = cluster(1, &["lock"]);
+    let gateway = Gateway::start(&cluster, &["--refuse-holding-posts"]);
+    let post = |name: &str, body| {
+        Answer::of(gateway.send(&format!("POST /v1/lock/commands/{name}"), "", body))
+    };
+    post("Acquire", r#"{"name": "a"}"#).is_refusal(409, "WebSocket");
+    assert_eq!(post("Release", r#"{"fence": 1}"#).status, 200);
+    let document = Answer::of(gateway.send("GET /openapi.json", "", "")).json;
+    let holds = |name: &str| &document["paths"][format!("/v1/lock/commands/{name}")]["post"]["x-holds-for-session"];
+    assert!(*holds("Acquire") == true && holds("Release").is_null());
+}

@@ -40,7 +40,7 @@ impl OwnSession<AnyMachine> {
             SessionState::Ended(why) => Call::refused(ClientError::Refused(why)),
             SessionState::Open | SessionState::Suspended => {
                 let (session, wish) = (&self.own.session, until.wish(&mut receipt));
-                let posted = session.post_in_turn(deadline_ns, operation, bytes, wish);
+                let posted = session.post_in_turn(deadline_ns, operation, bytes, wish, None);
                 posted.await.unwrap_or_else(Call::refused)
             }
         };

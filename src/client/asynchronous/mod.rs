@@ -35,6 +35,9 @@ mod sending;
 mod session;
 mod sessions;
 mod states;
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/taker.rs"]
+mod taker;
 mod waits;
 mod watcher;
 mod watching;
@@ -43,8 +46,9 @@ pub use client::Client;
 pub use keyspace::Keyspace;
 pub use lock_guard::{LockGuard, LockRequest};
 pub use own_session::OwnSession;
-pub use queue::{Queue, Taker};
+pub use queue::Queue;
 pub use session::Session;
+pub use taker::Taker;
 pub use watcher::Watcher;
 
 #[cfg(test)]

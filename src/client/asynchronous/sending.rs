@@ -55,7 +55,10 @@ impl<M: Machine> Session<M> {
     /// The session has ended. Fails unless another one may take its place.
     pub(super) async fn forget(&self, ended: &driver::Session) -> Result<(), ClientError> {
         self.end_of_own().map_or(Ok(()), Err)?;
-        self.client.sessions().forget(self.group, ended.key()).await;
+        self.client
+            .sessions()
+            .forget(self.group, ended.key(), self.client.driver().timeout())
+            .await;
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use margay_types::GroupId;
 use std::collections::BTreeMap;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// The place for a group's session, which is empty until the session is open. The task that opens the session holds the
@@ -38,11 +39,11 @@ impl Sessions {
         Ok(session)
     }
 
-    /// Forgets a session that has ended. The next call opens a new one.
-    pub(super) async fn forget(&self, group: GroupId, ended: SessionKey) {
-        let place = self.place(group);
-        let mut held = place.lock().await;
-        held.take_if(|session| session.key() == ended);
+    /// Forgets a session that has ended. The next call opens a new one. Whoever keeps the place for long does that.
+    pub(super) async fn forget(&self, group: GroupId, ended: SessionKey, patience: Duration) {
+        if let Ok(mut held) = timeout(patience, self.place(group).lock_owned()).await {
+            held.take_if(|session| session.key() == ended);
+        }
     }
 
     fn place(&self, group: GroupId) -> Place {

@@ -22,6 +22,13 @@ impl Watcher {
         poll_fn(|context| self.feed.poll_next(context)).await
     }
 
+    /// Whether the watch has caught up and is in touch at this moment, by the clock: it is right even in the first instant
+    /// after a pause of the process. A cache asks this before it answers. Updates may still wait to be taken.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.feed.is_current()
+    }
+
     /// The position after the updates that were returned so far. A later watch can go on from it.
     #[must_use]
     pub fn position(&self) -> Position {

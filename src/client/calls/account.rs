@@ -18,7 +18,7 @@
 
 use super::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
 use super::request::{Command, Hold, Release, Result};
-use crate::calls::answer::{Answer, Ticket, pair};
+use crate::calls::answer::{Answer, Room, Ticket, pair};
 use crate::calls::audience::Audience;
 use crate::calls::fate::{Fate, LOST};
 use crate::calls::request::Wish;
@@ -83,10 +83,11 @@ pub(super) struct Account {
     is_watched: bool,
     /// What it knows then, once the session is open.
     status: Option<SessionStatus>,
+    _room: Room,
 }
 
 impl Account {
-    pub(super) const fn opening(
+    pub(super) fn opening(
         group: GroupId,
         strategy: Strategy,
         deadline_ns: u64,
@@ -95,6 +96,7 @@ impl Account {
     ) -> Self {
         Self {
             group,
+            _room: release.room(),
             stage: Stage::Opening {
                 deadline_ns,
                 release,

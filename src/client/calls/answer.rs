@@ -4,6 +4,7 @@
 //! `None`. The sender may send interim answers before the last one; each replaces the one before it.
 
 use crate::clock::{nanoseconds, now_ns};
+use core::any::Any;
 use core::future::Future;
 use core::pin::Pin;
 use core::task::{Context, Poll, Waker};
@@ -27,7 +28,10 @@ enum Place<T> {
 
 /// The sending side.
 #[derive(Debug)]
-pub(crate) struct Answer<T>(Arc<Mutex<Place<T>>>);
+pub(crate) struct Answer<T>(Arc<Mutex<Place<T>>>, Room);
+
+/// The room that a request takes within a limit. It is free when its last share is dropped.
+pub(crate) type Room = Option<Arc<dyn Any + Send + Sync>>;
 
 /// The receiving side. Receives `None` when the sender was dropped without an answer.
 #[derive(Debug)]
@@ -40,7 +44,7 @@ pub(crate) struct Ticket<T>(Arc<Mutex<Place<T>>>);
 /// Creates both sides of an answer.
 pub(crate) fn pair<T>() -> (Answer<T>, Awaited<T>) {
     let place = Arc::new(Mutex::new(Place::Empty(None)));
-    (Answer(Arc::clone(&place)), Awaited(place))
+    (Answer(Arc::clone(&place), None), Awaited(place))
 }
 
 /// No code leaves the state half changed while it holds the lock, so a panic of the other side does no harm.
@@ -63,6 +67,16 @@ fn put<T>(place: &Mutex<Place<T>>, next: Place<T>) {
 }
 
 impl<T> Answer<T> {
+    /// Keeps this room taken until the last answer is sent, even if the caller has gone.
+    #[cfg_attr(
+        not(feature = "tokio"),
+        expect(dead_code, reason = "only tasks drop their calls")
+    )]
+    pub(crate) fn taking(mut self, room: Room) -> Self {
+        self.1 = room;
+        self
+    }
+
     /// Sends the last answer. Does nothing if the receiver is gone.
     pub(crate) fn send(self, answer: T) {
         let is_last = true;

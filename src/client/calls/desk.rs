@@ -190,7 +190,7 @@ impl Desk {
 
     /// The client is over. Commands that were not sent never will be, and requests that came too late are answered.
     pub(crate) fn finish(
-        mut self,
+        &mut self,
         protocol: &mut Protocol,
         late: impl IntoIterator<Item = Request>,
     ) {
@@ -199,10 +199,10 @@ impl Desk {
         for request in late {
             self.on_request(protocol, request);
         }
-        let Life::Ending { answers, .. } = self.life else {
+        let Life::Ending { answers, .. } = &mut self.life else {
             return;
         };
-        for answer in answers {
+        for answer in answers.drain(..) {
             answer.send(if is_settled {
                 Ok(())
             } else {

@@ -4,7 +4,8 @@
 /// Test: `a_full_queue_refuses_at_once_and_nothing_of_it_is_sent`.
 pub const REQUESTS_MAX: usize = 1_024;
 
-/// Sessions that are open, opening or closing.
+/// Sessions that are open, opening or closing. Each lock, taker and watched group has one. On Tokio, further ones wait
+/// for their turn until their deadline.
 /// Test: `a_client_with_many_sessions_opens_no_more_until_one_has_ended`.
 pub const SESSIONS_MAX: usize = 4_096;
 

@@ -43,7 +43,7 @@ pub(crate) struct Reader {
     last: u64,
     is_over: bool,
     /// Only if the reader is to be told of suspensions.
-    status: Option<SessionStatus>,
+    pub(crate) status: Option<SessionStatus>,
     /// What it was told last.
     is_suspended: bool,
 }

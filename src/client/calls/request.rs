@@ -1,6 +1,6 @@
 //! The requests that handles send to the driver of their client.
 
-use crate::calls::answer::{Answer, Awaited, Ticket, pair};
+use crate::calls::answer::{Answer, Awaited, Room, Ticket, pair};
 use crate::calls::fate::Fate;
 use crate::calls::mailbox::Reader;
 use crate::calls::status::SessionStatus;
@@ -141,21 +141,25 @@ pub(crate) enum Request {
 }
 
 /// What to do with a session when its last handle is dropped.
-pub(crate) struct Release(Option<Box<dyn FnOnce(SessionKey) + Send + Sync>>);
+pub(crate) struct Release(Option<Box<dyn FnOnce(SessionKey) + Send + Sync>>, Room);
 
 impl Release {
-    /// Calls `release` when the last handle of the session is dropped.
+    /// Calls `release` when the last handle of the session is dropped. The session takes `room` until then, and until it is closed.
     #[cfg_attr(
         not(feature = "tokio"),
         expect(dead_code, reason = "only tasks hold sessions by handles")
     )]
-    pub(crate) fn by(release: impl FnOnce(SessionKey) + Send + Sync + 'static) -> Self {
-        Self(Some(Box::new(release)))
+    pub(crate) fn by(room: Room, release: impl FnOnce(SessionKey) + Send + Sync + 'static) -> Self {
+        Self(Some(Box::new(release)), room)
+    }
+
+    pub(crate) fn room(&self) -> Room {
+        self.1.clone()
     }
 
     /// Leaves the session open until it is closed or its client ends.
     pub(crate) const fn with_client() -> Self {
-        Self(None)
+        Self(None, None)
     }
 }
 

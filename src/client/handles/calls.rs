@@ -9,10 +9,10 @@ use crate::calls::answered::Answered;
 use crate::calls::fate::{Delivered, Fate, Reply, loose_output};
 use crate::calls::request::Wish;
 use crate::clock::{left, now_ns};
-use crate::encoded::{AnyMachine, Until, delivered};
+use crate::encoded::{AnyMachine, Until, delivered, encoded};
 use crate::error::{ClientError, EventError, SubmitError};
 use crate::protocol::SessionKey;
-use margay_machine::{Command, Encode, Machine, Query};
+use margay_machine::{Command, Machine, Query};
 use margay_types::OperationId;
 use margay_wire::client::{QueryLevel, Token};
 
@@ -68,7 +68,7 @@ public_calls!(
             &self,
             command: &C,
         ) -> Result<C::Output, ClientError> {
-            loose_output(self.send_loose(C::OPERATION, encoded(command)).await?)
+            loose_output(self.send_loose(C::OPERATION, encoded(command)?).await?)
         }
 
         /// Runs a command, and returns its output and the events that follow its answer. Readers of [`Self::events`]
@@ -130,7 +130,7 @@ public_calls!(
             query: &Q,
             level: QueryLevel,
         ) -> Result<Answered<M, Q>, ClientError> {
-            let mut bytes = encoded(query);
+            let mut bytes = encoded(query)?;
             let until_ns = self.client.driver().deadline_ns();
             let _turn = self.turn(bytes.len(), until_ns)?;
             loop {
@@ -142,7 +142,7 @@ public_calls!(
                     return fate.into_result().map(Answered::new);
                 }
                 self.forget(&session).await?;
-                bytes = encoded(query);
+                bytes = encoded(query)?;
             }
         }
 
@@ -157,7 +157,7 @@ public_calls!(
             query: &Q,
             level: QueryLevel,
         ) -> Result<Answered<M, Q>, ClientError> {
-            let reply = self.reply_in(None, Q::OPERATION, level, encoded(query));
+            let reply = self.reply_in(None, Q::OPERATION, level, encoded(query)?);
             reply.await.map(Answered::new)
         }
 
@@ -194,7 +194,7 @@ public_calls!(
             until: Until,
         ) -> Fate<Delivered<Reply>> {
             let mut receipt = None;
-            let fate = self.fate_of(operation, || bytes.to_vec(), || until.wish(&mut receipt));
+            let fate = self.fate_of(operation, || Ok(bytes.to_vec()), || until.wish(&mut receipt));
             let fate = fate.await;
             delivered(fate, receipt)
         }
@@ -215,10 +215,13 @@ impl<M: Machine> Session<M> {
     async fn fate_of(
         &self,
         operation: OperationId,
-        encode: impl Fn() -> Vec<u8>,
+        encode: impl Fn() -> Result<Vec<u8>, ClientError>,
         mut wish: impl FnMut() -> Wish,
     ) -> Fate {
-        let mut bytes = encode();
+        let mut bytes = match encode() {
+            Ok(bytes) => bytes,
+            Err(error) => return Fate::NotSent(error),
+        };
         let until_ns = self.client.driver().deadline_ns();
         let _turn = match self.turn(bytes.len(), until_ns) {
             Ok(turn) => turn,
@@ -236,10 +239,10 @@ impl<M: Machine> Session<M> {
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate;
             }
-            if let Err(error) = self.forget(&session).await {
-                return Fate::NotSent(error);
-            }
-            bytes = encode();
+            bytes = match self.forget(&session).await.and_then(|()| encode()) {
+                Ok(bytes) => bytes,
+                Err(error) => return Fate::NotSent(error),
+            };
         }
     }
 
@@ -256,10 +259,4 @@ impl<M: Machine> Session<M> {
         let fate = self.send_query(session, operation, level, bytes, until_ns);
         fate.await.into_result()
     }
-}
-
-fn encoded(operation: &impl Encode) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    operation.encode(&mut bytes);
-    bytes
 }

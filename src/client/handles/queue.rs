@@ -1,22 +1,22 @@
-//! A queue, and one who takes from it.
+//! A queue.
 
 use super::keyspace::Keyspace;
-use super::own_session::OwnSession;
-use super::sending::Events;
+use super::taker::Taker;
+use margay_wire::Refusal;
+
 use super::session::Session;
 use super::waits::{awaitable, public_calls};
-use crate::calls::status::SessionState;
-use crate::clock::{nanoseconds, now_ns};
-use crate::error::{ClientError, EventError};
-use crate::operator::Deadline;
+
+use crate::error::ClientError;
+
 use crate::queue_error::QueueError;
-use crate::strategy::ReadAt;
+
 use margay_machine::Command;
 use margay_resources::queue::{
-    Acknowledge, BATCH_ITEMS_MAX, Delete, Extend, GiveBack, List, Purge, Push, Queues, Read, Ready,
-    Receipt, Refused, Retry, Summary, Take, Taken,
+    Acknowledge, BATCH_ITEMS_MAX, Delete, Extend, GiveBack, Identify, Item, ItemKey, List,
+    ListDead, Purge, Push, Queues, Receipt, Refused, Retry, Summary, Taken,
 };
-use margay_types::Overflow;
+
 use margay_wire::client::QueryLevel;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,18 +24,8 @@ use std::time::Duration;
 /// A queue. Clones are handles to the same one, so the items of one [`Taker`] can be acknowledged anywhere.
 #[derive(Clone, Debug)]
 pub struct Queue {
-    shared: Session<Queues>,
-    name: Arc<str>,
-}
-
-/// Takes items from a queue, in a session of its own. Dropping it ends their leases, and that counts as a try.
-#[derive(Debug)]
-pub struct Taker {
-    queue: Queue,
-    dead: bool,
-    /// It opens with the first take, and again after it has ended.
-    session: Option<OwnSession<Queues>>,
-    asked_ns: u64,
+    pub(super) shared: Session<Queues>,
+    pub(super) name: Arc<str>,
 }
 
 impl Keyspace<Queues> {
@@ -98,21 +88,13 @@ impl Queue {
     /// A taker of the items that wait.
     #[must_use]
     pub fn taker(&self) -> Taker {
-        Taker {
-            queue: self.clone(),
-            dead: false,
-            session: None,
-            asked_ns: 0,
-        }
+        Taker::new(self.clone(), false)
     }
 
     /// A taker of the dead items. Those that it does not acknowledge are dead again.
     #[must_use]
     pub fn taker_of_dead(&self) -> Taker {
-        Taker {
-            dead: true,
-            ..self.taker()
-        }
+        Taker::new(self.clone(), true)
     }
 
     async fn send(&self, items: Vec<&[u8]>, delay: Duration) -> Result<u64, QueueError> {
@@ -221,6 +203,40 @@ public_calls!(
             awaitable(self.shared.call(&Extend::new(fence, lease))).await
         }
 
+        /// The keys of the items of a take, in their order. Unlike ids they never repeat, so a worker can remember which
+        /// it has done.
+        ///
+        /// # Errors
+        /// `LeaseEnded` names those that have returned. `Call`, with `BadOperation` until version 2 of the machine is
+        /// in force.
+        pub async fn keys(&self, taken: &Taken) -> Result<Vec<ItemKey>, QueueError> {
+            let query = Identify::new(taken.receipts());
+            let answer = awaitable(self.shared.read(&query, QueryLevel::Linearizable)).await?;
+            let keys = answer.value()?.ok_or(ClientError::Refused(Refusal::BadOperation))?;
+            let ended = taken.receipts().zip(&keys).filter(|(_, key)| key.is_none());
+            let ended: Vec<Receipt> = ended.map(|(receipt, _)| receipt).collect();
+            Option::from_iter(keys).ok_or(QueueError::LeaseEnded(ended))
+        }
+
+        /// Up to `count` dead items, the longest dead first. They stay as they are. `None` if there is no queue.
+        ///
+        /// # Errors
+        /// Its group has not answered.
+        pub async fn dead(&self, count: u32) -> Result<Option<Vec<Item>>, ClientError> {
+            let (mut items, mut query) = (Vec::new(), ListDead::new(&self.name, count));
+            while query.count > 0 {
+                let answer = awaitable(self.shared.read(&query, QueryLevel::Linearizable)).await?;
+                let Some(page) = answer.value()? else {
+                    return Ok(None);
+                };
+                let got = u32::try_from(page.items.len()).unwrap_or(u32::MAX);
+                query.count = page.next.map_or(0, |_| query.count.saturating_sub(got));
+                query.after = page.next;
+                items.extend(page.items);
+            }
+            Ok(Some(items))
+        }
+
         /// How the queue stands; `None` if it does not exist.
         ///
         /// # Errors
@@ -274,107 +290,3 @@ public_calls!(
         }
     }
 );
-
-public_calls!(
-    impl Taker {
-        /// Takes at least one item and at most `count`, with all their bytes, under one lease. If none is ready, it
-        /// waits for an event, for at most `wait`, and then returns `None`. With `Duration::MAX` it waits for ever.
-        ///
-        /// # Errors
-        /// `Refused`, `Call`, or `LeaseEnded` if large items were not fetched in time. The taker can be used again. If
-        /// the outcome is unknown or a future is dropped, items may have been leased. They return when their lease
-        /// ends, or this taker does.
-        pub async fn take(
-            &mut self,
-            count: u32,
-            lease: Duration,
-            wait: Duration,
-        ) -> Result<Option<Taken>, QueueError> {
-            let (until, name) = (Deadline::after(wait), Arc::clone(&self.queue.name));
-            let mut take = Take::new(&name, count.max(1), lease);
-            take.dead = self.dead;
-            loop {
-                take.waits = until.left().is_some();
-                self.asked_ns = now_ns();
-                let session = self.open().await?;
-                let (taken, events) = awaitable(session.call_and_listen(&take)).await?;
-                let taken = taken?;
-                if taken.items.is_empty() {
-                    if !take.waits || !is_woken(events, until).await {
-                        return Ok(None);
-                    }
-                } else {
-                    return complete(session, taken).await.map(Some);
-                }
-            }
-        }
-
-        /// Ends its leases, and waits until the group has confirmed that.
-        ///
-        /// # Errors
-        /// `TimedOut`. They then end when its session expires.
-        pub async fn close(self) -> Result<(), ClientError> {
-            match self.session {
-                Some(session) => awaitable(session.close()).await,
-                None => Ok(()),
-            }
-        }
-    }
-);
-
-impl Taker {
-    /// The lease of the last take has not begun before this time of [`crate::clock::now_ns`].
-    #[must_use]
-    pub const fn asked_ns(&self) -> u64 {
-        self.asked_ns
-    }
-
-    /// The group cannot expire its session before this time of [`crate::clock::now_ns`]. Each renewal moves it on.
-    /// Its leases end with the session, however long they are.
-    #[must_use]
-    pub fn expiry_ns(&self) -> u64 {
-        let session = self.session.as_ref();
-        session.map_or(0, |it| it.confirmed_ns() + nanoseconds(it.timeout()))
-    }
-
-    async fn open(&mut self) -> Result<&OwnSession<Queues>, ClientError> {
-        let has_ended = |it: &mut OwnSession<Queues>| matches!(it.state(), SessionState::Ended(_));
-        self.session.take_if(has_ended);
-        match &mut self.session {
-            Some(session) => Ok(session),
-            none => {
-                let shared = &self.queue.shared;
-                let client = shared.client.read_at(ReadAt::Leader);
-                let client = client.on_overflow(Overflow::LoseOldest);
-                let session = awaitable(Session::new(client, shared.group).open()).await?;
-                Ok(none.insert(session))
-            }
-        }
-    }
-}
-
-/// Returns whether it is worth asking again before the time is over.
-async fn is_woken(mut events: Events<Ready>, until: Deadline) -> bool {
-    loop {
-        match awaitable(events.next_within(until.left().unwrap_or_default())).await {
-            Err(EventError::TimedOut) => return false,
-            Err(EventError::Suspended | EventError::Resumed) => {}
-            Ok(_) | Err(_) => return true,
-        }
-    }
-}
-
-/// Fetches the items that were too large for the output. If the lease ends before that, each has lost a try.
-async fn complete(session: &Session<Queues>, mut taken: Taken) -> Result<Taken, QueueError> {
-    let receipt = |id: u64| Receipt::new(taken.fence, id);
-    let all: Vec<Receipt> = taken.items.iter().map(|it| receipt(it.id)).collect();
-    for item in taken.items.iter_mut().filter(|it| it.is_left_out) {
-        let read = Read::new(Receipt::new(taken.fence, item.id));
-        let answer = awaitable(session.read(&read, QueryLevel::Linearizable)).await?;
-        let Some(content) = answer.value()? else {
-            return Err(QueueError::LeaseEnded(all));
-        };
-        (item.bytes, item.is_left_out) = (content.bytes.to_vec(), false);
-    }
-    Ok(taken)
-}

@@ -17,7 +17,7 @@ use margay_wire::admin::{
 use margay_wire::admin::{
     GroupsCountOn, KeptRequest, LogsRequest, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
-use margay_wire::admin::{OptionsRequest, QuorumsRequest, UsageRequest};
+use margay_wire::admin::{OptionsRequest, QuorumsRequest, TypesRequest, UsageRequest};
 use margay_wire::admin::{SessionExpire, SessionListRequest};
 
 /// Whether a request changes the cluster. If it does, a missing answer leaves the outcome unknown.
@@ -214,6 +214,11 @@ impl Question for SecurityRequest {
 
 /// Safe to repeat.
 impl Question for MovesConfirm {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::TRUST;
+}
+
+impl Question for TypesRequest {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::TRUST;
 }

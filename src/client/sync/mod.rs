@@ -40,6 +40,8 @@ mod sending;
 mod session;
 mod sessions;
 mod states;
+#[path = "../handles/taker.rs"]
+mod taker;
 mod turns;
 mod waits;
 mod watcher;
@@ -50,8 +52,9 @@ pub use client::Client;
 pub use keyspace::Keyspace;
 pub use lock_guard::{LockGuard, LockRequest};
 pub use own_session::OwnSession;
-pub use queue::{Queue, Taker};
+pub use queue::Queue;
 pub use session::Session;
+pub use taker::Taker;
 pub use watcher::Watcher;
 
 #[cfg(test)]

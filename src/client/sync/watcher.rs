@@ -25,6 +25,13 @@ impl Watcher {
         next.map(|next| next.unwrap_or_else(ended)).transpose()
     }
 
+    /// Whether the watch has caught up and is in touch at this moment, by the clock: it is right even in the first instant
+    /// after a pause of the process. A cache asks this before it answers. Updates may still wait to be taken.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.feed.is_current()
+    }
+
     /// The position after the updates that were returned so far. A later watch can go on from it.
     #[must_use]
     pub fn position(&self) -> Position {

@@ -7,6 +7,7 @@ use super::line::History;
 use super::options::{Start, WatchOptions};
 use super::position::{Mark, Position};
 use super::update::{Interruption, ResetReason, Update, WatchError};
+use crate::calls::status::{SessionState, SessionStatus};
 use crate::error::ClientError;
 use core::task::{Context, Poll, Waker};
 use margay_types::GroupId;
@@ -54,6 +55,8 @@ struct State {
     interruption: Option<Interruption>,
     program: Option<Waker>,
     followers: BTreeMap<GroupId, Waker>,
+    /// The present session of each follower. After a pause of the process, the program may run before they do.
+    sessions: BTreeMap<GroupId, SessionStatus>,
 }
 
 /// The side of the program. Dropping it ends the followers.
@@ -95,6 +98,7 @@ impl Feed {
             interruption: None,
             program: None,
             followers: BTreeMap::new(),
+            sessions: BTreeMap::new(),
         };
         if let Some(&group) = groups.first().filter(|_| !fits) {
             state.push(group, Item::Reset(ResetReason::OtherPosition));
@@ -137,8 +141,27 @@ impl Feed {
         if state.round.is_none() {
             return Poll::Ready(None);
         }
+        if let Some((group, why)) = state.unnoticed_interruption()
+            && let Some(next) = state.take(group, Item::Interrupted(why))
+        {
+            return Poll::Ready(Some(next));
+        }
         state.program = Some(context.waker().clone());
         Poll::Pending
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        let state = lock(&self.0);
+        let is_news_of_gap =
+            |(_, item): &(GroupId, Item)| !matches!(item, Item::Change(..) | Item::Reached(_));
+        let are_open = state
+            .sessions
+            .values()
+            .all(|it| it.value().state() == SessionState::Open);
+        state.round.is_some()
+            && state.behind.is_empty()
+            && are_open
+            && !state.items.iter().any(is_news_of_gap)
     }
 
     pub(crate) fn position(&self) -> Position {
@@ -208,6 +231,21 @@ impl State {
         Some(Ok(update))
     }
 
+    /// What the clock says of a session whose follower has not said it yet.
+    fn unnoticed_interruption(&self) -> Option<(GroupId, Interruption)> {
+        let mut sessions = self
+            .sessions
+            .iter()
+            .filter(|(group, _)| !self.behind.contains(group));
+        sessions.find_map(|(group, session)| match session.value().state() {
+            SessionState::Suspended => Some((*group, Interruption::Suspended)),
+            SessionState::Ended(why @ Refusal::SessionExpired) => {
+                Some((*group, Interruption::SessionEnded(why)))
+            }
+            SessionState::Open | SessionState::Ended(_) => None,
+        })
+    }
+
     fn wake_followers(&mut self) {
         core::mem::take(&mut self.followers)
             .into_values()
@@ -232,6 +270,12 @@ impl Item {
 }
 
 impl Sender {
+    pub(super) fn on_opened(&self, session: Option<SessionStatus>) {
+        lock(&self.state)
+            .sessions
+            .extend(session.map(|it| (self.group, it)));
+    }
+
     /// The watch of this group is set for the first time. `version` is where it begins, unless a position says so.
     pub(super) fn begin(&self, history: History, version: Option<u64>) {
         let mut state = lock(&self.state);

@@ -147,6 +147,7 @@ impl<L: Line> Follower<L> {
     /// Follows in one session, until that cannot go on.
     async fn follow(&mut self) -> Result<Infallible, Stop> {
         let (session, events) = self.line.open().await?;
+        self.sender.on_opened(events.status.clone());
         let set = L::set(&session, self.options.keys()).await?;
         let now = set.map_err(|why| Stop::Failed(why.into()))?;
         let history = self.line.history(&session).await?;

@@ -34,6 +34,10 @@ pub(crate) struct Gateway {
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
     silence_max: Option<Duration>,
 
+    /// Refuse by POST the commands that hold something for their session, such as a lock
+    #[arg(long)]
+    refuse_holding_posts: bool,
+
     #[command(flatten)]
     admission: Admission,
 }
@@ -61,6 +65,7 @@ impl Gateway {
             settings.origins.clone_from(&self.allow_origin);
             settings.tls = tls;
             settings.budget = budget;
+            settings.refuses_holding_posts = self.refuse_holding_posts;
             gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))
         });
         if should_stop() {

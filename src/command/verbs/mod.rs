@@ -121,7 +121,7 @@ impl Verb {
             Self::Call(call) => call.execute(console, globals, catalog),
             Self::Query(query) => query.execute(console, globals, catalog),
             Self::Listen(listen) => listen.execute(console, globals, catalog),
-            Self::Machine(machine) => machine.execute(console, catalog, program.machines),
+            Self::Machine(machine) => machine.execute(console, globals, catalog, program.machines),
             Self::Gateway(gateway) => gateway.execute(console, globals, catalog),
             #[cfg(feature = "etcd")]
             Self::Etcd(etcd) => etcd.execute(console, globals),
@@ -223,6 +223,7 @@ impl Verb {
             | Self::Recover(_) => true,
             Self::Backup(backup) => backup.asks_cluster(),
             Self::Config(config) => config.asks_cluster(),
+            Self::Machine(machine) => machine.asks_cluster(),
             Self::Format(_)
             | Self::Run(_)
             | Self::Dev(_)
@@ -230,7 +231,6 @@ impl Verb {
             | Self::Certs(_)
             | Self::Check(_)
             | Self::Generate(_)
-            | Self::Machine(_)
             | Self::Explain(_)
             | Self::Inspect(_) => false,
         }

@@ -10,6 +10,10 @@ use serde_json::{Map, Value, json};
 /// Keyspaces that are looked up at the same time.
 const AT_ONCE: usize = 64;
 
+/// What is said of a command that holds something for its session.
+pub(super) const HOLDS: &str = "holds something until its session ends, and all POSTs to a gateway share one session: \
+                                send it through the WebSocket /v1/KEYSPACE/session";
+
 const SESSION: &str = "A WebSocket that is one session. Send {id, command or query, input, level, token}. The \
                        messages that come back are in `x-messages`.";
 
@@ -108,14 +112,20 @@ fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
         false => moved(operation.input(), found),
     };
     let is_required = found.description.encode(operation, &Value::Null).is_err();
-    json!({
+    let about = found.description.about(operation.input());
+    let mut call = json!({
         "operationId": format!("{keyspace}.{}.{}", kind.word(), operation.name()),
         "tags": [keyspace],
-        "description": found.description.about(operation.input()),
+        "description": about,
         "parameters": parameters,
         "requestBody": {"required": is_required, "content": {"application/json": {"schema": schema}}},
         "responses": responses,
-    })
+    });
+    if operation.holds_for_session() {
+        call["description"] = format!("{about}\n\nThis command {HOLDS}.").into();
+        call["x-holds-for-session"] = true.into();
+    }
+    call
 }
 
 fn session(keyspace: &str, found: &Found) -> Value {

@@ -199,6 +199,9 @@ impl Routes {
         let description = &*found.description;
         let operation = description.operation(kind, name);
         let operation = operation.map_err(|it| Cause::NotFound.of(it))?;
+        if operation.holds_for_session() && self.settings.refuses_holding_posts {
+            return Err(Cause::Refused.because(format!("`{name}` {}", openapi::HOLDS)));
+        }
         let (decoder, own) = (
             &self.allowance.decoder,
             (Arc::clone(&found.description), name.to_owned()),

@@ -26,6 +26,8 @@ pub struct Settings {
     pub tls: Option<Arc<margay_tls::Store>>,
     /// The memory for all that its callers cause.
     pub budget: Budget,
+    /// Whether a command that holds something for its session is refused by POST, whose callers share one session.
+    pub refuses_holding_posts: bool,
 }
 
 impl Settings {
@@ -41,6 +43,7 @@ impl Settings {
             origins: Vec::new(),
             tls: None,
             budget: Budget::default(),
+            refuses_holding_posts: false,
         }
     }
 }

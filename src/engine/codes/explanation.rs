@@ -16,6 +16,7 @@ mod host;
 mod journal;
 mod lock;
 mod log;
+mod machines;
 mod memory;
 mod monitor;
 mod nodes;
@@ -171,6 +172,9 @@ impl Code {
             Self::LittleMemory => &memory::LITTLE_MEMORY,
             Self::MemoryFull => &memory::MEMORY_FULL,
             Self::StateDoesNotFit => &memory::STATE_DOES_NOT_FIT,
+            Self::TypeFlawed => &machines::TYPE_FLAWED,
+            Self::TypesChanged => &machines::TYPES_CHANGED,
+            Self::QueryPanicked => &machines::QUERY_PANICKED,
             Self::WouldNotFit => &memory::WOULD_NOT_FIT,
             Self::CertificateUnfit => &security::CERTIFICATE_UNFIT,
             Self::CertificateExpires => &security::CERTIFICATE_EXPIRES,

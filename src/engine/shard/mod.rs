@@ -71,6 +71,7 @@ mod quiescence;
 mod repair;
 mod requests;
 mod schedule;
+mod shapes;
 #[expect(
     clippy::module_inception,
     reason = "the folder and its main type have the same name"

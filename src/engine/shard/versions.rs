@@ -22,6 +22,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::membership;
 use crate::shard::repair::Repairs;
 use crate::shard::requests::requester::Requester;
+use crate::shard::shapes;
 use crate::shard::space::Space;
 use crate::shard::upkeep::Task;
 use crate::storage::node_manifest;
@@ -208,7 +209,7 @@ pub(crate) fn on_format_wanted<S: Seams>(context: &mut ShardContext<S>, wanted: 
 /// The number of replicas on this shard whose versions are behind.
 pub(crate) fn count_behind<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> u32 {
     let behind = groups.values();
-    let behind = behind.filter(|group| group.is_behind(&context.versions));
+    let behind = behind.filter(|group| group.is_behind(context));
     u32::try_from(behind.count()).unwrap_or(u32::MAX)
 }
 
@@ -253,8 +254,16 @@ pub(crate) fn raise<S: Seams>(
         return Ok(lacking);
     }
     let has = |(name, version): &(String, u32)| {
-        let versions = system.context.registry.versions(name);
-        versions.is_ok_and(|(_, newest)| *version <= newest)
+        let (context, registry) = (&*system.context, &system.context.registry);
+        let is_shape = || {
+            registry
+                .names()
+                .any(|it| shapes::fingerprint(registry, it).as_ref() == Some(name))
+        };
+        let is_offered = registry
+            .versions(name)
+            .is_ok_and(|(_, newest)| *version <= newest);
+        (is_offered && shapes::obstacles(context, name, *version).is_empty()) || is_shape()
     };
     if !raise.machines.iter().all(has) {
         return Err(Refusal::BadRequest);
@@ -284,7 +293,7 @@ impl Task for Versions {
     const PREVENTS_QUIESCENCE: bool = false;
 
     fn is_due<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
-        group.is_behind(&context.versions)
+        group.is_behind(context)
     }
 
     fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
@@ -297,7 +306,12 @@ impl Task for Versions {
         };
         let host = &leader.machine.host;
         let wanted = context.versions.of(host.machine().0);
-        if let Some(settings) = wanted.and_then(|it| host.raised_settings(rules, it)) {
+        let raised = wanted.and_then(|it| host.raised_settings(rules, it));
+        let shaped = || {
+            host.settings_with_own_types()
+                .filter(|_| shapes::is_in_force(context, host.machine().0))
+        };
+        if let Some(settings) = raised.or_else(shaped) {
             leader.append_housekeeping(context, EntryKind::Settings, &settings);
         }
     }
@@ -306,13 +320,15 @@ impl Task for Versions {
 impl Group {
     /// Does this replica have older versions than its group should have, or could a restart lose them? A stopped
     /// replica is never behind, because it could not catch up by itself.
-    pub(crate) fn is_behind(&self, versions: &Versions) -> bool {
+    pub(crate) fn is_behind<S: Seams>(&self, context: &ShardContext<S>) -> bool {
         if self.machine.stopped.is_some() || self.id() == GroupId::SYSTEM {
             return false;
         }
         let (machine, version) = self.machine.host.machine();
+        let versions = &context.versions;
         let wanted = versions.of(machine);
         self.replays_without_versions()
+            || (self.machine.host.has_older_types() && shapes::is_in_force(context, machine))
             || wanted.is_some_and(|wanted| {
                 self.machine.host.rules() < versions.rules || version < wanted
             })

@@ -6,6 +6,9 @@
 //! new operation id, never by changing its struct.
 
 use crate::encoding::pieces::{Arena, DecodeError, Sink, Stream};
+use crate::types::flaw::Flaw;
+use crate::types::retracing::Trace;
+use crate::types::sampling::{Sampler, Stop};
 use alloc::vec::Vec;
 
 /// A type that can append its encoding to a buffer.
@@ -19,6 +22,20 @@ pub trait Encode {
         let mut bytes = Vec::new();
         self.encode(&mut bytes);
         sink.put(&bytes);
+    }
+
+    /// Like [`Self::encode`], unless the bytes would be read as something else. Clients send only what passes this.
+    ///
+    /// # Errors
+    /// The value has a part that the encoding cannot carry. Nothing is appended then.
+    fn try_encode(&self, out: &mut Vec<u8>) -> Result<(), Flaw> {
+        self.retrace(&mut Trace::default())
+            .map(|()| self.encode(out))
+    }
+
+    #[doc(hidden)]
+    fn retrace(&self, _: &mut Trace) -> Result<(), Flaw> {
+        Ok(())
     }
 }
 
@@ -38,6 +55,18 @@ pub trait Decode<'a>: Sized {
     fn decode_from(stream: &'a mut Stream, arena: &'a Arena) -> Result<Self, DecodeError> {
         Self::decode(arena.keep(stream.rest()).0)
     }
+
+    /// `None` for a type with a codec of its own.
+    #[doc(hidden)]
+    fn sample(_: &mut Sampler) -> Result<Option<Self>, Stop> {
+        Ok(None)
+    }
+
+    /// Whether the bytes decode within a part of the stack.
+    #[doc(hidden)]
+    fn is_shallow(_: &'a [u8]) -> bool {
+        true
+    }
 }
 
 /// Decodes without borrowing.
@@ -47,7 +76,9 @@ impl<T> DecodeOwned for T where T: for<'a> Decode<'a> {}
 
 #[cfg(feature = "postcard")]
 mod through_serde {
-    use super::{Arena, Decode, DecodeError, Encode, Sink, Stream, Vec};
+    use super::{
+        Arena, Decode, DecodeError, Encode, Flaw, Sampler, Sink, Stop, Stream, Trace, Vec,
+    };
     use postcard::de_flavors;
     use postcard::ser_flavors::Flavor;
 
@@ -147,6 +178,41 @@ mod through_serde {
         }
     }
 
+    /// The stack that decoding one operation may take: a quarter of a thread's. The rest is for a machine that walks the
+    /// value with larger frames. Test: `a_command_that_is_nested_too_deeply_is_refused`.
+    const NESTING_STACK_BYTES_MAX: usize = 512 << 10;
+
+    /// Gives no bytes beyond that. Each level of a recursive type begins with a byte: a variant, a length or an option.
+    struct Shallow<'de> {
+        bytes: de_flavors::Slice<'de>,
+        stack_top: usize,
+    }
+
+    fn stack_address() -> usize {
+        let here = 0_u8;
+        core::ptr::from_ref(core::hint::black_box(&here)).addr()
+    }
+
+    impl<'de> de_flavors::Flavor<'de> for Shallow<'de> {
+        type Remainder = ();
+        type Source = ();
+
+        fn pop(&mut self) -> postcard::Result<u8> {
+            match self.stack_top.abs_diff(stack_address()) <= NESTING_STACK_BYTES_MAX {
+                true => self.bytes.pop(),
+                false => Err(postcard::Error::DeserializeBadEncoding),
+            }
+        }
+
+        fn try_take_n(&mut self, count: usize) -> postcard::Result<&'de [u8]> {
+            self.bytes.try_take_n(count)
+        }
+
+        fn finalize(self) -> postcard::Result<()> {
+            Ok(())
+        }
+    }
+
     const FAILED: &str =
         "postcard cannot write this type: `serde(flatten)`, for one, has no known length";
 
@@ -158,6 +224,11 @@ mod through_serde {
         fn encode_to(&self, sink: &mut dyn Sink) {
             let gathered = Vec::with_capacity(GATHERED_BYTES);
             postcard::serialize_with_flavor(self, Gather { sink, gathered }).expect(FAILED);
+        }
+
+        #[inline]
+        fn retrace(&self, trace: &mut Trace) -> Result<(), Flaw> {
+            trace.follow(self)
         }
     }
 
@@ -178,6 +249,18 @@ mod through_serde {
             let value = T::deserialize(&mut deserializer).map_err(|_| DecodeError)?;
             deserializer.finalize().map_err(|_| DecodeError)?;
             Ok(value)
+        }
+
+        fn sample(sampler: &mut Sampler) -> Result<Option<Self>, Stop> {
+            T::deserialize(sampler).map(Some)
+        }
+
+        fn is_shallow(bytes: &'a [u8]) -> bool {
+            let shallow = Shallow {
+                bytes: de_flavors::Slice::new(bytes),
+                stack_top: stack_address(),
+            };
+            T::deserialize(&mut postcard::Deserializer::from_flavor(shallow)).is_ok()
         }
     }
 }

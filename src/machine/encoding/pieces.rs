@@ -20,6 +20,10 @@ pub struct DecodeError;
 pub trait Sink {
     /// Takes the next bytes.
     fn put(&mut self, bytes: &[u8]);
+
+    /// The machine writes the state of an older version with its present type.
+    #[doc(hidden)]
+    fn on_unconverted_state(&mut self) {}
 }
 
 impl Sink for Vec<u8> {

@@ -12,12 +12,15 @@
 //!
 //! A group whose keyspace had earlier ones of its name begins in a later *era* of serial numbers. The record of its
 //! creation then has one more output, under the first id of the host, with the era in the place of the size.
+//!
+//! Since [`Rules::TRUST`], the outputs may end with the *shape* of the machine's types: one output under the second id of
+//! the host, with the size of the shape, and then its bytes in the place of further outputs, filled up with zeros.
 
 use crate::entries::limits::{Limits, LimitsLayout};
 use alloc::vec::Vec;
 use margay_types::{OperationId, Rules};
 use zerocopy::little_endian::{U16, U32};
-use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
+use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// The most commands that a machine can have, because one entry lists them all. Registering a machine with more panics
 /// and names the limit.
@@ -25,6 +28,8 @@ pub const OUTPUTS_MAX: usize = 4_096;
 
 /// The id of the output that holds the era. No command has it.
 const ERA: OperationId = OperationId::new(0xFF00);
+/// The id of the output after which the shape begins.
+const SHAPE: OperationId = OperationId::new(0xFF01);
 
 /// The settings of a group, lent from where they are written.
 #[derive(Clone, Copy, Debug)]
@@ -91,8 +96,12 @@ impl<'a> Settings<'a> {
         let (head, rest) = Head::ref_from_prefix(bytes).ok()?;
         let outputs = usize::from(head.outputs.get());
         let (outputs, options) = <[OutputLimit]>::ref_from_prefix_with_elems(rest, outputs).ok()?;
-        let are_sorted = outputs.is_sorted_by(|a, b| a.operation() < b.operation());
-        let are_legal = outputs.iter().all(|output| output.zero == U16::ZERO);
+        let (listed, shaped) = split_off_shape(outputs);
+        let are_sorted = listed.is_sorted_by(|a, b| a.operation() < b.operation());
+        let is_whole = shaped
+            .split_first()
+            .is_none_or(|(size, words)| size.bytes_max() <= size_of_val(words));
+        let are_legal = is_whole && listed.iter().all(|output| output.zero == U16::ZERO);
         (are_sorted && are_legal).then_some(())?;
         Some(Self {
             rules: Rules::new(head.rules.get()),
@@ -109,10 +118,10 @@ impl<'a> Settings<'a> {
     /// If there are more than [`OUTPUTS_MAX`] outputs.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        let commands = split_off_shape(self.outputs).0.len();
         assert!(
-            self.outputs.len() <= OUTPUTS_MAX,
-            "a machine with {} commands",
-            self.outputs.len()
+            commands <= OUTPUTS_MAX,
+            "a machine with {commands} commands"
         );
         self.write()
     }
@@ -120,7 +129,7 @@ impl<'a> Settings<'a> {
     /// The era of serial numbers in which a group with these settings begins.
     #[must_use]
     pub fn era(&self) -> u32 {
-        let last = self.outputs.last();
+        let last = split_off_shape(self.outputs).0.last();
         let era = last.filter(|it| it.operation() == ERA && self.rules >= Rules::READERS);
         era.map_or(0, |era| era.bytes_max.get())
     }
@@ -133,7 +142,11 @@ impl<'a> Settings<'a> {
             ..OutputLimit::new(ERA, 0)
         };
         let outputs = self.outputs_of_commands().iter().take(OUTPUTS_MAX);
-        let outputs: Vec<_> = outputs.copied().chain([era]).collect();
+        let outputs: Vec<_> = outputs
+            .chain([&era])
+            .chain(split_off_shape(self.outputs).1)
+            .copied()
+            .collect();
         let later = Settings {
             rules: self.rules.max(Rules::READERS),
             outputs: &outputs,
@@ -142,13 +155,36 @@ impl<'a> Settings<'a> {
         later.write()
     }
 
-    /// The outputs without the era.
+    /// The outputs without the era and the shape.
     pub(crate) fn outputs_of_commands(&self) -> &'a [OutputLimit] {
-        &self.outputs[..self.outputs.partition_point(|it| it.operation() < ERA)]
+        let (listed, _) = split_off_shape(self.outputs);
+        &listed[..listed.partition_point(|it| it.operation() < ERA)]
+    }
+
+    /// The shape of the machine's types, if these settings have one.
+    pub(crate) fn shape(&self) -> Option<&'a [u8]> {
+        let (size, words) = split_off_shape(self.outputs).1.split_first()?;
+        words.as_bytes().get(..size.bytes_max())
+    }
+
+    /// The bytes of the same settings with this shape, or with none.
+    pub(crate) fn encode_with_shape(&self, shape: Option<&[u8]>) -> Vec<u8> {
+        let mut outputs = split_off_shape(self.outputs).0.to_vec();
+        outputs.extend(shape.map(|it| OutputLimit::new(SHAPE, it.len())));
+        for piece in shape.unwrap_or_default().chunks(size_of::<OutputLimit>()) {
+            let mut word = OutputLimit::new_zeroed();
+            word.as_mut_bytes()[..piece.len()].copy_from_slice(piece);
+            outputs.push(word);
+        }
+        Settings {
+            outputs: &outputs,
+            ..*self
+        }
+        .encode()
     }
 
     fn write(&self) -> Vec<u8> {
-        let outputs = u16::try_from(self.outputs.len()).expect("at most 4,097");
+        let outputs = u16::try_from(self.outputs.len()).expect("commands and shapes have limits");
         let head = Head {
             limits: self.limits.into(),
             rules: self.rules.number().into(),
@@ -160,6 +196,15 @@ impl<'a> Settings<'a> {
         bytes.extend_from_slice(self.options);
         bytes
     }
+}
+
+fn split_off_shape(outputs: &[OutputLimit]) -> (&[OutputLimit], &[OutputLimit]) {
+    outputs.split_at(
+        outputs
+            .iter()
+            .position(|it| it.operation() == SHAPE)
+            .unwrap_or(outputs.len()),
+    )
 }
 
 #[cfg(test)]
@@ -192,6 +237,25 @@ mod tests {
         assert!(
             Settings::decode(&twice).is_none(),
             "one command, two limits"
+        );
+    }
+
+    #[test]
+    fn a_shape_stays_beside_the_outputs_and_the_era() {
+        let plain = settings(&[OutputLimit::new(OperationId::new(1), 8)]);
+        let shaped = Settings::decode(&plain)
+            .unwrap()
+            .encode_with_shape(Some(b"\x01\xffeleven..."));
+        let later = Settings::decode(&shaped).unwrap().encode_in_era(4);
+        let read = Settings::decode(&later).unwrap();
+        assert_eq!(
+            (read.shape(), read.era(), read.options),
+            (Some(&b"\x01\xffeleven..."[..]), 4, &b"options"[..])
+        );
+        assert_eq!(read.outputs_of_commands().len(), 1);
+        assert_eq!(
+            Settings::decode(&shaped).unwrap().encode_with_shape(None),
+            plain
         );
     }
 

@@ -5,6 +5,7 @@ use crate::encoding::digest::Digest;
 use crate::encoding::pieces::DecodeError;
 use crate::interface::context::{Context, SessionChange, View};
 use crate::interface::fullness::{Fullness, Shortage};
+use crate::interface::gauges::Gauges;
 use crate::interface::machine::Machine;
 use crate::interface::operations::{Call, Frozen, Operations, Unfit};
 use crate::interface::surroundings::Surroundings;
@@ -49,6 +50,7 @@ pub(crate) trait AnyMachine: core::any::Any {
     fn digest(&self, digest: &mut Digest);
     fn fullness(&self) -> Option<Fullness>;
     fn cleanup(&self) -> Option<(OperationId, Vec<u8>)>;
+    fn gauges(&self, gauges: &mut Gauges);
     fn look_ahead(&self, next: NextCommand<'_>);
     fn raise(self: Box<Self>, version: u32, options: &[u8]) -> Made;
     fn alter(self: Box<Self>, version: u32, options: &[u8]) -> Made;
@@ -120,6 +122,10 @@ impl<M: Operations> AnyMachine for M {
 
     fn cleanup(&self) -> Option<(OperationId, Vec<u8>)> {
         Machine::cleanup(self).map(|it| (it.operation, it.bytes))
+    }
+
+    fn gauges(&self, gauges: &mut Gauges) {
+        Machine::gauges(self, gauges);
     }
 
     fn raise(self: Box<Self>, version: u32, options_bytes: &[u8]) -> Made {

@@ -31,6 +31,7 @@ use crate::results::effects::Origin;
 use crate::sessions::expiry_queue::ExpiryQueue;
 use crate::sessions::session_table::SessionTable;
 use crate::shared;
+use crate::types::typing::Typing;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -142,6 +143,7 @@ pub struct Host {
     pub(crate) skipped: shared::Map<u64, ()>,
     pub(crate) name: Arc<str>,
     pub(crate) options: Arc<[u8]>,
+    pub(crate) typing: Typing,
 }
 
 /// The entry that is being applied.
@@ -218,7 +220,7 @@ impl Host {
         let made = made
             .expect("a guard calls what it is given")
             .map_err(|_| HostError::Options)?;
-        let mut host = Self::without_machine(machine, kind, registry.guard);
+        let mut host = registry.host_without_machine(machine)?;
         host.machine = Some(made);
         host.version = version;
         host.options = Arc::from(options);
@@ -267,6 +269,7 @@ impl Host {
             name: Arc::from(name),
             kind,
             options: Arc::from([]),
+            typing: Typing::default(),
             limits: Limits::default(),
             outputs: None,
             rules: Rules::FIRST,

@@ -38,12 +38,26 @@ pub enum HostError {
     /// The checkpoint is damaged, or of a newer format.
     #[error("the checkpoint is damaged, or of a newer format")]
     Checkpoint,
-    /// The machine panicked while it was made.
-    #[error("the machine panicked while it was made: {message}")]
+    /// The machine panicked while it was made, or its types would misread the data; run another binary.
+    #[error("{}{message}", if message.starts_with(OTHER_TYPES) { "" } else { "the machine panicked while it was made: " })]
     Panicked {
         /// The message of the panic.
         message: String,
     },
+}
+
+/// How the message begins if nothing has panicked.
+const OTHER_TYPES: &str = "the types of the machine ";
+
+/// A message names only so many differences.
+const BREAKS_NAMED_MAX: usize = 4;
+
+impl HostError {
+    pub(crate) fn of_other_types(machine: &str, breaks: &[String]) -> Self {
+        let named = breaks[..breaks.len().min(BREAKS_NAMED_MAX)].join("; ");
+        let message = alloc::format!("{OTHER_TYPES}{machine} are not those of its data: {named}");
+        Self::Panicked { message }
+    }
 }
 
 /// The text of [`HostError::Version`]. The two versions are equal if the machine was changed without a new one.

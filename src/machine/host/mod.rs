@@ -9,6 +9,7 @@
 //!                            ├──> revoking, owning      sessions that an operator ends, and their principals
 //!                            ├──> prefetching           its memory, before a command needs it
 //!                            ├──> thawed                the state of bytes
+//!                            ├──> typed                 the types of its machine, and its gauges
 //!                            ├──> outline, restoring    backups, and groups that go on from one
 //!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
 //! ```
@@ -40,3 +41,4 @@ pub(crate) mod session_apply;
 pub(crate) mod skips;
 pub(crate) mod supplement;
 pub(crate) mod thawed;
+mod typed;

@@ -33,7 +33,7 @@ impl Host {
         settings: &Settings<'_>,
     ) -> Result<Self, HostError> {
         let kind = registry.lookup(machine)?;
-        let mut host = Self::without_machine(machine, kind, registry.guard);
+        let mut host = registry.host_without_machine(machine)?;
         host.check_settings(settings)?;
         let mut made = None;
         let new = &mut || made = Some((kind.new)(settings.machine_version, settings.options));
@@ -55,10 +55,20 @@ impl Host {
                 binary: self.kind.version,
             });
         }
-        Ok(())
+        let compared = settings
+            .shape()
+            .and_then(|it| self.typing.compare(settings.machine_version, it));
+        match compared.filter(|it| !it.breaks.is_empty()) {
+            Some(compared) => Err(HostError::of_other_types(&self.name, &compared.breaks)),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn put_in_force(&mut self, settings: &Settings<'_>) {
+        if settings.shape().is_some() || settings.machine_version != self.version {
+            self.typing
+                .remember(settings.machine_version, settings.shape());
+        }
         self.rules = settings.rules;
         self.limits = settings.limits;
         self.version = settings.machine_version;
@@ -143,7 +153,7 @@ impl Host {
             outputs,
             options: &self.options,
         };
-        settings.encode()
+        settings.encode_with_shape(self.typing.shape())
     }
 
     /// Applies new settings. If its version or its options change, the machine is rebuilt from its own state. A later

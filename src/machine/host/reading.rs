@@ -13,6 +13,7 @@ use crate::results::code::Code;
 use crate::results::event::{Awaited, Event};
 use crate::sessions::pending_events::Newest;
 use crate::sessions::session::{Session, Standing};
+use crate::types::shape::Role;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -179,8 +180,10 @@ impl Host {
         let mut needs_room = true;
         if let Some(machine) = &self.machine {
             // A panic here stops nothing, and the command waits.
-            let _ =
-                (self.guard)(&mut || needs_room = machine.needs_room(operation, bytes, shortage));
+            let _ = (self.guard)(&mut || {
+                needs_room = self.typing.admits(Role::Command(operation.number()), bytes)
+                    && machine.needs_room(operation, bytes, shortage);
+            });
         }
         needs_room
     }
@@ -215,6 +218,12 @@ impl Host {
         let mut checked = Err(Unfit::Undecodable);
         // A decoder that panics has not decoded, and there is no state that it could have hurt.
         let check = &mut || {
+            if !self
+                .typing
+                .admits(Role::Command(operation.number()), command.bytes)
+            {
+                return;
+            }
             checked = match &self.machine {
                 Some(machine) => machine.growth_bytes(operation, command.bytes),
                 None => (self.kind.check)(operation, command.bytes).map(|_| 0),
@@ -251,8 +260,12 @@ impl Host {
         };
         self.check_readable("a query")?;
         let before = out.len();
-        let mut answered = Ok(());
-        let guarded = (self.guard)(&mut || answered = machine.answer(operation, query, &view, out));
+        let mut answered = Err(Unfit::Undecodable);
+        let guarded = (self.guard)(&mut || {
+            if self.typing.admits(Role::Query(operation.number()), query) {
+                answered = machine.answer(operation, query, &view, out);
+            }
+        });
         let outcome = match guarded {
             Err(message) => Err(QueryError::Panicked { message }),
             Ok(()) => answered.map_err(|unfit| match unfit {

@@ -5,6 +5,12 @@ use crate::entries::limits::Limits;
 use crate::entries::settings::{OutputLimit, Settings};
 use crate::guard::{self, Guard};
 use crate::host::any_machine::{Made, options};
+use crate::host::host::Host;
+use crate::types::flaw::{Cause, Flaw};
+use crate::types::inspection::Types;
+use crate::types::shape::Role;
+use crate::types::typing::Typing;
+use alloc::sync::Arc;
 
 use crate::interface::operations::{Operations, Thawed, Unfit};
 use alloc::boxed::Box;
@@ -24,6 +30,11 @@ pub(crate) struct Wanted {
 
 /// Yes, or why not.
 type Verdict = Result<(), &'static str>;
+
+type Inspect = fn(Guard) -> Types;
+
+/// Group 0 takes no larger settings for a new keyspace. Its groups then get their shape by an entry.
+const FIRST_SETTINGS_BYTES_MAX: usize = 64 << 10;
 
 /// The facts about a type of machine. All hosts of the type share one of these.
 pub(crate) struct MachineType {
@@ -212,6 +223,9 @@ pub struct Registry {
     machines: Vec<(&'static str, &'static MachineType)>,
     /// The names that another machine may take.
     replaceable: Vec<&'static str>,
+    /// The machines that are to be inspected, and how.
+    uninspected: Vec<(&'static str, Inspect)>,
+    inspected: Vec<(&'static str, Arc<Types>)>,
     pub(crate) guard: Guard,
     limits: Limits,
 }
@@ -233,6 +247,8 @@ impl Registry {
         Self {
             machines: Vec::new(),
             replaceable: Vec::new(),
+            uninspected: Vec::new(),
+            inspected: Vec::new(),
             guard,
             limits: Limits::default(),
         }
@@ -269,6 +285,51 @@ impl Registry {
         let kind = const { &MachineType::of::<M>() };
         self.machines.push((name, kind));
         self
+    }
+
+    /// Adds a machine whose types [`Self::inspect`] checks.
+    ///
+    /// # Panics
+    /// If the name is already taken.
+    #[must_use]
+    pub fn machine_to_inspect<M: Operations>(mut self, name: &'static str) -> Self {
+        self.uninspected.push((name, Types::of::<M>));
+        self.machine::<M>(name)
+    }
+
+    /// Inspects those machines, which runs some of their code. Their groups then remember the shape of their types.
+    #[must_use]
+    pub fn inspect(mut self) -> Self {
+        let all = self
+            .uninspected
+            .drain(..)
+            .map(|(name, inspect)| (name, Arc::new(inspect(self.guard))));
+        self.inspected.extend(all);
+        self
+    }
+
+    /// The types of a machine, if it was inspected.
+    #[must_use]
+    pub fn types(&self, name: &str) -> Option<&Arc<Types>> {
+        self.inspected
+            .iter()
+            .find(|it| it.0 == name)
+            .map(|it| &it.1)
+    }
+
+    /// The flaws that a raise from this version would bring to more data: all but those of operations that exist. A machine
+    /// cannot drop these.
+    pub fn flaws_after(&self, name: &str, version: u32) -> impl Iterator<Item = &Flaw> {
+        let since = self.lookup(name).map(|it| it.since).ok();
+        let is_new = move |id| since.is_some_and(|since| since(OperationId::new(id)) > version);
+        let flaws = self.types(name).into_iter().flat_map(|it| it.flaws());
+        flaws.filter(move |flaw| match flaw.role() {
+            Some(Role::Command(id) | Role::Output(id)) => is_new(id),
+            // The raise ends the writing of older states.
+            Some(Role::State) => !matches!(flaw.cause, Cause::OldState { .. }),
+            Some(Role::Options) => true,
+            Some(Role::Query(_) | Role::Answer(_) | Role::Event) | None => false,
+        })
     }
 
     /// Adds a machine, unless another one has the name or gets it later. A library adds new machines in this way,
@@ -327,7 +388,16 @@ impl Registry {
             let written = Settings::decode(bytes).map_or(0, |settings| settings.options.len());
             written > 0 || !machine.has_defaults(self.guard)
         });
-        Ok(settings)
+        // This binary does not know the types that an older version had.
+        let types = self.types(name).filter(|it| {
+            rules >= Rules::TRUST && machine_version == machine.version && it.can_be_remembered()
+        });
+        let shaped = types.zip(settings.as_deref().and_then(Settings::decode));
+        let shaped =
+            shaped.map(|(types, settings)| settings.encode_with_shape(Some(types.shape())));
+        Ok(shaped
+            .filter(|it| it.len() <= FIRST_SETTINGS_BYTES_MAX)
+            .or(settings))
     }
 
     /// Can new groups begin with this version of a machine? An older one is in force while nodes are upgraded.
@@ -369,6 +439,12 @@ impl Registry {
         let (machine, mut verdict) = (self.lookup(name).ok().filter(|it| it.has(version))?, Ok(()));
         let _ = (self.guard)(&mut || verdict = (machine.may_alter)(version, old, new));
         verdict.err()
+    }
+
+    pub(crate) fn host_without_machine(&self, name: &str) -> Result<Host, UnknownMachine> {
+        let mut host = Host::without_machine(name, self.lookup(name)?, self.guard);
+        host.typing = Typing::new(self.types(name).cloned());
+        Ok(host)
     }
 
     pub(crate) fn lookup(&self, name: &str) -> Result<&'static MachineType, UnknownMachine> {

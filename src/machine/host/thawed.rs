@@ -197,7 +197,7 @@ impl InForce {
 
     /// A host that goes by these settings and has no machine yet, if this binary can go by them.
     fn host(&self, registry: &Registry, name: &str) -> Result<Host, HostError> {
-        let mut host = Host::without_machine(name, registry.lookup(name)?, registry.guard);
+        let mut host = registry.host_without_machine(name)?;
         match self {
             Self::First {
                 version,

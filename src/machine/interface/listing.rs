@@ -172,6 +172,15 @@ macro_rules! operations {
                 Err($crate::Unfit::Unknown)
             }
 
+            // Only a binary that inspects the machine compiles this.
+            #[inline]
+            fn inspect(inspector: &mut $crate::macros::Inspector<'_>) {
+                $( $crate::operations!(@inspect $kind $id $operation, inspector); )*
+                inspector.value::<<Self as $crate::Machine>::Event>($crate::Role::Event);
+                $crate::operations!(@read <Self as $crate::Machine>::Options, $crate::Role::Options, inspector);
+                $crate::operations!(@state $retention inspector);
+            }
+
             $crate::operations!(@retention $retention);
             $crate::operations!(@describe $by [$machine] $($kind $id [$operation])*);
         }
@@ -186,6 +195,28 @@ macro_rules! operations {
             $($by)+::describe!($($all)*)
         }
     };
+    (@inspect query $id:literal $operation:ty, $inspector:ident) => {
+        $crate::operations!(@vetted $operation, $crate::Role::Query($id), $inspector);
+        $crate::operations!(
+            @read <$operation as $crate::Query<Self>>::Output<'_>, $crate::Role::Answer($id), $inspector
+        );
+    };
+    (@inspect $command:ident $id:literal $operation:ty, $inspector:ident) => {
+        $crate::operations!(@vetted $operation, $crate::Role::Command($id), $inspector);
+        $inspector.value::<<$operation as $crate::Command<Self>>::Output>($crate::Role::Output($id));
+    };
+    (@vetted $operation:ty, $role:expr, $inspector:ident) => {
+        $inspector.operation::<$operation>($role, |bytes, gate, new_variants| {
+            $crate::macros::vet::<$operation>(bytes, gate, new_variants)
+        });
+    };
+    (@read $type:ty, $role:expr, $inspector:ident) => {{
+        #[allow(unused_imports, reason = "one of the two, by the type")]
+        use $crate::macros::{AndWritten, OnlyRead};
+        (&$crate::macros::Read::<$type>(::core::marker::PhantomData)).inspect($inspector, $role);
+    }};
+    (@state residual $inspector:ident) => { $inspector.residual::<Self>() };
+    (@state stateless $inspector:ident) => {};
     (@letter query) => { b'q' };
     (@letter $command:ident) => { b'c' };
     (@keeps kept) => { true };

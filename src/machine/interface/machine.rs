@@ -5,6 +5,7 @@ use crate::encoding::digest::Digest;
 use crate::encoding::pieces::{DecodeError, Sink};
 use crate::interface::context::{Commit, Context, SessionChange, View};
 use crate::interface::fullness::{Cleanup, Fullness, Shortage};
+use crate::interface::gauges::Gauges;
 use crate::interface::surroundings::PublishError;
 use crate::interface::timers::TimerKey;
 use crate::interface::upcoming::Upcoming;
@@ -104,6 +105,9 @@ pub trait Machine: Sized + 'static {
     /// The ids of the commands that a principal with the role `read` may send, such as one that subscribes to events.
     /// They must change nothing that others see. A change of the list needs no new version.
     const COMMANDS_FOR_READERS: &'static [u16] = &[];
+    /// The ids of the commands that hold something until their session ends, such as a lock. Callers of a gateway share
+    /// a session unless they use a WebSocket, so it warns of these, or refuses them. A change needs no new version.
+    const COMMANDS_THAT_HOLD: &'static [u16] = &[];
 
     /// Decodes the options that an older version wrote. Implement it when the type of the options has changed.
     ///
@@ -185,6 +189,12 @@ pub trait Machine: Sized + 'static {
     /// timers fire. Return `None` when nothing is left to free. A change needs no new version.
     fn cleanup(&self) -> Option<Cleanup<Self>> {
         None
+    }
+
+    /// Reports numbers about the state, for the metrics of the keyspace. The leader is asked once a second at most, so it
+    /// must be quick. It has no effect on the state, so a change needs no new version.
+    fn gauges(&self, gauges: &mut Gauges) {
+        let _ = gauges;
     }
 }
 
@@ -345,6 +355,7 @@ pub trait Residual: Machine {
     /// put back. Needed when [`Self::Frozen`] has changed.
     fn write_old(version: u32, frozen: &Self::Frozen, sink: &mut dyn Sink) {
         let _ = version;
+        sink.on_unconverted_state();
         frozen.encode_to(sink);
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod context;
 #[doc(hidden)]
 pub mod expansion;
 pub(crate) mod fullness;
+pub(crate) mod gauges;
 #[doc(hidden)]
 pub mod kept_expansion;
 mod listing;

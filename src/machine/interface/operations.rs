@@ -8,6 +8,7 @@ use crate::interface::machine::Machine;
 use crate::interface::upcoming::Upcoming;
 use crate::kept::entry::Live;
 use crate::kept::handle::Keep;
+use crate::types::inspection::Inspector;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::any::Any;
@@ -106,6 +107,10 @@ pub trait Operations: Machine {
     fn description() -> Option<Box<dyn Any>> {
         None
     }
+
+    /// Tells the inspector all types of the machine.
+    #[doc(hidden)]
+    fn inspect(_: &mut Inspector<'_>) {}
 
     /// Whether this command may keep its entry.
     fn keeps_operation(operation: OperationId) -> bool {

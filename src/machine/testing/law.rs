@@ -6,6 +6,8 @@ use crate::host::reading::QueryError;
 use crate::interface::operations::Operations;
 use crate::testing::host::{Host, LOST_STATE, answer};
 use crate::testing::workload::{Drawn, Given, Past, Workload};
+use crate::types::inspection::Types;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::time::Duration;
@@ -14,6 +16,7 @@ use zerocopy::IntoBytes;
 
 const STEPS_PER_SEED: u64 = 120;
 const STEPS_PER_ALTER: u64 = 25;
+const STEPS_PER_ERA: u64 = 100;
 
 /// `freeze` runs on the thread of the shard, and may take this long.
 const FREEZE_TIME_MAX: Duration = Duration::from_millis(1);
@@ -26,21 +29,41 @@ const QUERIES_PER_INDEX: usize = 2;
 /// Why two hosts with the same log can differ, if no state is lost.
 const CHANCE: &str = "it uses the order of a hash map, a clock or a random number";
 
+/// What `reinstate` easily gets wrong in a later era.
+const LOST_SERIAL: &str = ". A new era has begun, so `context.serial()` is no longer the index: a kept command must \
+                           store its serial in the residual";
+
 /// The first `count` seeds.
 #[must_use]
 pub fn seeds(count: u64) -> core::ops::Range<u64> {
     0..count
 }
 
-/// Checks the law for each seed, with random sessions, commands, queries, repetitions, times and rebuilds. If the
-/// machine supports older versions, a run can begin with one of them and raise it.
+/// Checks that the encoding can carry the types of the machine. Then checks the law for each seed, with random
+/// sessions, commands, queries, repetitions, times, eras and rebuilds. If the machine supports older versions, a run can
+/// begin with one of them and raise it.
 ///
 /// # Panics
-/// With the seed, when the law does not hold or the machine panics.
+/// With the flaws of the types. With the seed, when the law does not hold or the machine panics.
 pub fn check<M: Workload>(seeds: impl IntoIterator<Item = u64>) {
+    let types = Types::of::<M>(guard::catch);
+    let flaws: Vec<String> = types.flaws().iter().map(ToString::to_string).collect();
+    assert!(flaws.is_empty(), "{}", flaws.join("\n"));
     for seed in seeds {
-        if let Err(message) = guard::catch(&mut || Run::<M>::new(seed).go()) {
-            panic!("seed {seed}: {message}");
+        let mut is_later_era = false;
+        if let Err(message) = guard::catch(&mut || Run::<M>::new(seed).go(&mut is_later_era)) {
+            if let Some(unordered) = types
+                .unordered_states()
+                .next()
+                .filter(|_| message.contains(LOST_STATE))
+            {
+                panic!("seed {seed}: the rebuilt machine differs: {unordered}");
+            }
+            let has_hint = is_later_era && M::HAS_KEPT_COMMANDS;
+            panic!(
+                "seed {seed}: {message}{}",
+                if has_hint { LOST_SERIAL } else { "" }
+            );
         }
     }
 }
@@ -50,8 +73,9 @@ struct Run<M: Workload> {
     random: Random,
     /// Queries have a source of their own, so that adding some does not change the commands of a seed.
     asking: Random,
-    /// So have options.
+    /// So have options and eras.
     altering: Random,
+    recovering: Random,
     running: Host<M>,
     rebuilt: Host<M>,
     sessions: Vec<SessionId>,
@@ -69,6 +93,7 @@ impl<M: Workload> Run<M> {
             random,
             asking: Random::new(!seed),
             altering: Random::new(seed.rotate_left(32) ^ 1),
+            recovering: Random::new(seed.rotate_left(32) ^ 2),
             running: Host::of_version(version, &[]),
             rebuilt: Host::of_version(version, &[]),
             sessions: Vec::new(),
@@ -77,7 +102,7 @@ impl<M: Workload> Run<M> {
         }
     }
 
-    fn go(&mut self) {
+    fn go(&mut self, is_later_era: &mut bool) {
         let raised_at = self.random.below(STEPS_PER_SEED);
         for step in 0..STEPS_PER_SEED {
             let raises = step == raised_at && self.running.version() < M::VERSION;
@@ -85,6 +110,10 @@ impl<M: Workload> Run<M> {
                 self.both(Host::raise);
                 "after its version was raised at"
             } else {
+                if self.recovering.below(STEPS_PER_ERA) == 0 {
+                    *is_later_era = true;
+                    self.both(Host::recover);
+                }
                 self.alter_now_and_then();
                 self.step();
                 "at"

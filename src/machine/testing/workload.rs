@@ -55,10 +55,15 @@ pub struct Drawn<M> {
 
 impl<M: Operations> Drawn<M> {
     /// Draws this command.
+    ///
+    /// # Panics
+    /// If the encoding cannot carry it.
     #[must_use]
     pub fn command<C: Command<M>>(command: &C) -> Self {
         let mut bytes = Vec::new();
-        command.encode(&mut bytes);
+        command
+            .try_encode(&mut bytes)
+            .unwrap_or_else(|flaw| panic!("{flaw}"));
         Self {
             operation: C::OPERATION,
             bytes,
@@ -73,10 +78,15 @@ pub struct DrawnQuery<M>(pub(super) Drawn<M>);
 
 impl<M: Operations> DrawnQuery<M> {
     /// Draws this query.
+    ///
+    /// # Panics
+    /// If the encoding cannot carry it.
     #[must_use]
     pub fn new<Q: Query<M>>(query: &Q) -> Self {
         let mut bytes = Vec::new();
-        query.encode(&mut bytes);
+        query
+            .try_encode(&mut bytes)
+            .unwrap_or_else(|flaw| panic!("{flaw}"));
         Self(Drawn {
             operation: Q::OPERATION,
             bytes,

@@ -150,6 +150,9 @@ metrics! {
         KEYSPACE_REPLICAS: Gauge "keyspace_replicas" ["keyspace"], "Replicas by keyspace",
             "Replicas of the keyspace on this node.",
             |it| by_keyspace(it, |keyspace| Some(keyspace.replicas as f64));
+        MACHINE: Gauge "machine_gauge" ["keyspace", "name"], "Gauges of machines",
+            "What the machine of the keyspace reports about the groups that this node leads.",
+            machine_gauges;
         OMITTED: Gauge "keyspaces_omitted" [], "Keyspaces without series",
             "Keyspaces that have no series, because only the 100 fullest have.",
             |it| one(it.inventory.keyspaces.len().saturating_sub(METRICS_KEYSPACES_MAX) as u64);
@@ -256,6 +259,15 @@ fn by_keyspace(snapshot: &Snapshot, of: fn(&KeyspaceInventory) -> Option<f64>) -
     let keyspaces = snapshot.keyspaces().into_iter();
     let keyspaces = keyspaces.filter_map(|(name, it)| Some((vec![name.clone()], of(it)?)));
     keyspaces.collect()
+}
+
+fn machine_gauges(snapshot: &Snapshot) -> Series {
+    let mut series = Series::new();
+    for (keyspace, inventory) in snapshot.keyspaces() {
+        let gauges = inventory.gauges.iter();
+        series.extend(gauges.map(|it| (vec![keyspace.clone(), it.name.to_owned()], it.value)));
+    }
+    series
 }
 
 fn reasons(snapshot: &Snapshot) -> Series {

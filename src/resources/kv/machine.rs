@@ -12,6 +12,7 @@ use super::versions::Versions;
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
 use core::time::Duration;
+use margay_machine::Gauges;
 
 use margay_machine::{
     Apply, Cleanup, Commit, Context, Decode, Fullness, Machine, Residual, SessionChange, SessionId,
@@ -225,6 +226,8 @@ impl Machine for Kv {
 
     /// `Remaining` and `Listen`.
     const COMMANDS_FOR_READERS: &'static [u16] = &[7, 9];
+    /// `Stage` and `Listen`.
+    const COMMANDS_THAT_HOLD: &'static [u16] = &[2, 9];
 
     fn new(limits: Limits) -> Self {
         let mut state = State::default();
@@ -279,6 +282,19 @@ impl Machine for Kv {
             }
             _ => kv.reclaim(context),
         });
+    }
+
+    fn gauges(&self, gauges: &mut Gauges) {
+        let State {
+            history,
+            versions,
+            leases,
+            ..
+        } = &self.state;
+        gauges.add("kv_keys", versions.key_count() as f64);
+        gauges.add("kv_leases", leases.count() as f64);
+        gauges.add("kv_history_bytes", versions.history_bytes() as f64);
+        gauges.max("kv_revision", history.revision() as f64);
     }
 
     fn fullness(&self) -> Option<Fullness> {

@@ -1,5 +1,6 @@
 //! What each command and query does.
 
+use crate::queue::inquiries::{Identify, ListDead};
 use crate::queue::machine::{Fate, Queues};
 use crate::queue::operations::{
     Acknowledge, BATCH_ITEMS_MAX, Content, Delete, Extend, GiveBack, Item, LEASED_MAX, List,
@@ -14,6 +15,7 @@ use core::borrow::Borrow;
 use core::cmp::Reverse;
 use core::time::Duration;
 use margay_machine::Shortage;
+use margay_machine::era_of;
 use margay_machine::{
     Answer, Apply, ApplyKept, Commit, Context, Index, Keep, Live, LogTime, OUTPUT_BYTES_CEILING,
     SessionId, TIMER_NS_MAX, View, operations,
@@ -41,6 +43,8 @@ operations! { Queues {
     command 8 Delete<'_>;
     query 1 Read;
     query 2 List<'_>;
+    query 3 Identify;
+    query 4 ListDead<'_>;
     residual
 } }
 
@@ -124,6 +128,13 @@ impl Queues {
         Ok(())
     }
 
+    fn note_era(&mut self, context: &Context<Self>) {
+        if context.version() >= 2 {
+            self.notes
+                .note_era(context.index().number(), era_of(context.serial()));
+        }
+    }
+
     /// Stores some items of a push, when it is applied and when it is reinstated.
     fn store_parts(
         &mut self,
@@ -157,12 +168,21 @@ impl Queues {
         let (pile, mut spots) = (queue.pile_mut(lane.dead), Vec::new());
         for (spot @ (_, due_ns, key), tries) in self.state.pile(pile.id).take(count) {
             let bytes = self.store.bytes(key);
-            if due_ns > now_ns || bytes.is_some_and(|bytes| !batch.try_add(key, tries, bytes)) {
-                // A large item that has returned is not overtaken by small fresh ones.
+            let is_alone = self.notes.suspects.contains_key(&key.id);
+            let must_wait = is_alone && !batch.items.is_empty();
+            if due_ns > now_ns
+                || must_wait
+                || bytes.is_some_and(|bytes| !batch.try_add(key, tries, bytes))
+            {
+                // An item that has returned is not overtaken by fresh ones.
                 batch.room_bytes *= usize::from(due_ns > now_ns);
                 break;
             }
             spots.push(spot);
+            if is_alone && bytes.is_some() {
+                batch.room_bytes = 0;
+                break;
+            }
         }
         pile.count -= spots.len() as u64;
         for spot in spots {
@@ -226,6 +246,7 @@ impl ApplyKept<Push<'_>> for Queues {
         let (push, index) = (&commit.command, commit.index);
         let lane = lane_of(push.queue, false)?;
         self.admit(&lane.name, &push.items)?;
+        self.note_era(context);
         if !self.state.queues.contains_key(&lane.name) {
             let queue = Queue::new(index.number());
             self.state.queues.insert(lane.name.clone(), queue);
@@ -263,6 +284,7 @@ impl Apply<Take<'_>> for Queues {
         if room == 0 {
             return Err(Refused::TooManyLeased);
         }
+        self.note_era(context);
         let count = batch_size(take.count).min(room);
         let Batch { items, keys, .. } = self.choose(&lane, count, commit.time.number());
         let state = &mut self.state;
@@ -313,7 +335,15 @@ impl Apply<GiveBack> for Queues {
         let back = commit.command;
         check_batch(&back.receipts)?;
         let (due_ns, was_tried) = (after(commit.time, back.delay), back.was_tried);
-        let settled = self.settle(&back.receipts, Fate::Back { due_ns, was_tried }, context);
+        let settled = self.settle(
+            &back.receipts,
+            Fate::Back {
+                due_ns,
+                was_tried,
+                is_suspect: false,
+            },
+            context,
+        );
         self.set_timer(context);
         Ok(settled)
     }
@@ -409,15 +439,14 @@ impl Answer<List<'_>> for Queues {
     fn answer(&self, list: List<'_>, _: &View) -> Vec<Summary> {
         let queues = self.state.queues.range(Name::from(list.from.as_bytes())..);
         let summaries = queues.take(batch_size(list.count)).map(|(name, queue)| {
-            let usage = self.store.usage(name);
-            let delayed = usage.delayed + queue.pile(false).delayed;
+            let (waiting, delayed) = self.waiting_and_delayed(name, queue);
             Summary {
                 name: String::from_utf8_lossy(name.borrow()).into_owned(),
-                waiting: usage.fresh + queue.pile(false).count - delayed,
+                waiting,
                 delayed,
                 leased: queue.leased,
                 dead: queue.pile(true).count,
-                bytes: usage.bytes,
+                bytes: self.store.usage(name).bytes,
             }
         });
         summaries.collect()

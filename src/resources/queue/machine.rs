@@ -1,7 +1,7 @@
 //! The machine: how items move between queue, lease and pile, and the work of its one timer.
 
 use crate::queue::operations::{BATCH_ITEMS_MAX, Limits, QUEUES_MAX, Ready, Receipt};
-use crate::queue::state::{Chore, Lane, Owner, State};
+use crate::queue::state::{Chore, Lane, Notes, Owner, Queue, State};
 use crate::queue::store::{Key, Name, Store};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,7 +9,8 @@ use core::borrow::Borrow;
 use core::cmp::Reverse;
 use core::time::Duration;
 use margay_machine::{
-    Context, Digest, Fullness, Machine, Residual, SessionChange, SessionId, TimerKey,
+    Context, Decode, DecodeError, Digest, Encode, Fullness, Gauges, LogTime, Machine, Residual,
+    SessionChange, SessionId, Sink, TimerKey,
 };
 
 /// The timer for the earliest chore.
@@ -32,13 +33,18 @@ pub struct Queues {
     pub(super) limits: Limits,
     pub(super) state: State,
     pub(super) store: Store,
+    pub(super) notes: Notes,
 }
 
 /// What becomes of a leased item.
 #[derive(Clone, Copy)]
 pub(super) enum Fate {
     Done,
-    Back { due_ns: u64, was_tried: bool },
+    Back {
+        due_ns: u64,
+        was_tried: bool,
+        is_suspect: bool,
+    },
 }
 
 impl Queues {
@@ -83,9 +89,19 @@ impl Queues {
         let queue = state.queues.get_mut(&lease.lane.name);
         if let Some(queue) = queue.filter(|it| it.id == lease.queue) {
             queue.leased -= 1;
-            if let Fate::Back { due_ns, was_tried } = fate {
+            if let Fate::Back {
+                due_ns,
+                was_tried,
+                is_suspect,
+            } = fate
+            {
                 let tries = tries - u32::from(!was_tried);
                 let dead = lease.lane.dead || (1..=tries.into()).contains(&self.limits.tries_max);
+                if is_suspect && !dead {
+                    self.notes.suspects.insert(id, ());
+                } else if was_tried || dead {
+                    self.notes.suspects.remove(&id);
+                }
                 let pile = queue.pile_mut(dead);
                 pile.count += 1;
                 let due_ns = if dead { now_ns } else { due_ns };
@@ -103,6 +119,7 @@ impl Queues {
     }
 
     fn release(&mut self, name: &Name, key: Key) {
+        self.notes.suspects.remove(&key.id);
         self.store.release(name, key);
         self.forget_empty_run(name, key.run);
     }
@@ -138,6 +155,12 @@ impl Queues {
             self.state.chores.insert(chore(at_ns), ());
         }
         count
+    }
+
+    pub(super) fn waiting_and_delayed(&self, name: &Name, queue: &Queue) -> (u64, u64) {
+        let (usage, returned) = (self.store.usage(name), queue.pile(false));
+        let delayed = usage.delayed + returned.delayed;
+        (usage.fresh + returned.count - delayed, delayed)
     }
 
     /// The log time from which a lane has an item to take.
@@ -248,8 +271,17 @@ impl Queues {
         let leased = self.state.leased.range((fence, 0)..=(fence, u64::MAX));
         let receipts: Vec<Receipt> = leased.map(|(it, _)| Receipt::new(fence, it.1)).collect();
         debug_assert!((1..=BATCH_ITEMS_MAX).contains(&receipts.len()));
-        let (due_ns, was_tried) = (context.time().number(), true);
-        self.settle(&receipts, Fate::Back { due_ns, was_tried }, context);
+        let is_suspect = context.version() >= 2;
+        let (due_ns, was_tried) = (context.time().number(), !is_suspect || receipts.len() == 1);
+        self.settle(
+            &receipts,
+            Fate::Back {
+                due_ns,
+                was_tried,
+                is_suspect,
+            },
+            context,
+        );
         receipts.len()
     }
 
@@ -273,9 +305,15 @@ impl Machine for Queues {
     type Options = Limits;
     type Event = Ready;
     const NAME: Option<&'static str> = Some("queue");
+    /// Version 2 charges a failure only to its item, and gives items keys.
+    const VERSION: u32 = 2;
+    const VERSION_OLDEST: u32 = 1;
+    const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
+    /// `Take`.
+    const COMMANDS_THAT_HOLD: &'static [u16] = &[2];
 
     fn new(limits: Limits) -> Self {
-        Self::restore(limits, State::default())
+        Self::restore(limits, Default::default())
     }
 
     fn may_alter(_: &Limits, _: &Limits) -> Result<(), &'static str> {
@@ -304,6 +342,36 @@ impl Machine for Queues {
         self.store.digest(digest);
     }
 
+    fn gauges(&self, gauges: &mut Gauges) {
+        let (mut counts, mut oldest_ns) = ([0; 4], u64::MAX);
+        for (name, queue) in self.state.queues.iter() {
+            let (waiting, delayed) = self.waiting_and_delayed(name, queue);
+            let own = [waiting, delayed, queue.leased, queue.pile(true).count];
+            counts
+                .iter_mut()
+                .zip(own)
+                .for_each(|(all, own)| *all += own);
+            if waiting > 0 {
+                let lane = Lane {
+                    name: name.clone(),
+                    dead: false,
+                };
+                oldest_ns = oldest_ns.min(self.due_ns(&lane).unwrap_or(u64::MAX));
+            }
+        }
+        let names = [
+            "queue_waiting_items",
+            "queue_delayed_items",
+            "queue_leased_items",
+            "queue_dead_items",
+        ];
+        names
+            .into_iter()
+            .zip(counts)
+            .for_each(|(name, count)| gauges.add(name, count as f64));
+        gauges.age("queue_oldest_seconds", LogTime::new(oldest_ns));
+    }
+
     /// Each queue has limits of its own, so the fullest one counts.
     fn fullness(&self) -> Option<Fullness> {
         let (mut state_bytes, mut items, mut bytes) = (0, 0, 0);
@@ -320,17 +388,29 @@ impl Machine for Queues {
 }
 
 impl Residual for Queues {
-    type Frozen = State;
+    type Frozen = (State, Notes);
 
-    fn freeze(&self) -> State {
-        self.state.clone()
+    fn freeze(&self) -> (State, Notes) {
+        (self.state.clone(), self.notes.clone())
     }
 
-    fn restore(limits: Limits, state: State) -> Self {
+    fn restore(limits: Limits, (state, notes): (State, Notes)) -> Self {
         Self {
             limits,
             state,
             store: Store::default(),
+            notes,
         }
+    }
+
+    fn restore_old(_: u32, limits: Limits, bytes: &[u8]) -> Result<Self, DecodeError> {
+        Ok(Self::restore(
+            limits,
+            (State::decode(bytes)?, Notes::default()),
+        ))
+    }
+
+    fn write_old(_: u32, (state, _): &(State, Notes), sink: &mut dyn Sink) {
+        state.encode_to(sink);
     }
 }

@@ -189,9 +189,9 @@ impl Taken {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Item {
-    /// Its number, the same at each take.
+    /// Its number, the same at each take. Numbers can repeat after a restore or a recovery, unlike its key.
     pub id: u64,
-    /// How often it was taken, including this time.
+    /// Its tries that have counted, including this one.
     pub tries: u32,
     /// Its bytes are too many for an output, and were left out: ask for them with [`Read`].
     pub is_left_out: bool,

@@ -1,5 +1,6 @@
 //! Queues: who gets which item and when, and what stays in the log and in a checkpoint.
 
+use super::inquiries::{Identify, ListDead};
 use super::machine::Queues;
 use super::operations::*;
 use super::state::Chore;
@@ -575,6 +576,68 @@ fn item() -> Item {
     }
 }
 
+#[test]
+fn a_failure_is_charged_only_to_its_item_since_version_2() {
+    for (version, dead) in [(1, 4), (2, 1)] {
+        let limits = encoded(&Limits {
+            tries_max: 1,
+            ..Limits::default()
+        });
+        let mut scene = Scene::of(Host::of_version(version, &limits).rebuilding());
+        scene.push(&["a", "poison", "b", "c"], Duration::ZERO);
+        loop {
+            let taken = scene.take(16, SECOND);
+            if taken.items.is_empty() {
+                break;
+            }
+            match taken.items.iter().any(|it| it.bytes == b"poison") {
+                true => scene.host.pass(SECOND),
+                false => assert_eq!(
+                    scene.call(&Acknowledge::new(taken.receipts())),
+                    Ok(vec![true])
+                ),
+            }
+        }
+        assert_eq!(scene.counts(), [0, 0, dead]);
+        assert!(scene.host.machine().notes.suspects.is_empty());
+        let mut query = ListDead::new(JOBS, 1);
+        for left in (0..dead).rev() {
+            let page = scene
+                .host
+                .query(scene.session, &query, |it| it)
+                .expect("it exists");
+            assert_eq!((page.items.len(), page.next.is_some()), (1, left > 0));
+            query.after = page.next;
+        }
+        let gauges = scene.host.host().gauges(margay_machine::LogTime::ZERO);
+        assert!(
+            gauges
+                .iter()
+                .map(|it| it.value)
+                .eq([0.0, 0.0, 0.0, dead as f64, 0.0])
+        );
+    }
+}
+
+#[test]
+fn an_item_keeps_the_era_of_its_push_in_its_key() {
+    let mut scene = Scene::new();
+    scene.push(&["early"], Duration::ZERO);
+    scene.host.recover();
+    scene.push(&["late"], Duration::ZERO);
+    let taken = scene.take(2, MINUTE);
+    let query = Identify::new(taken.receipts().chain([Receipt::new(taken.fence, 0)]));
+    let keys = scene
+        .host
+        .query(scene.session, &query, |it| it)
+        .expect("version 2 is in force");
+    assert!(
+        keys.iter()
+            .map(|key| key.map(|it| it.era))
+            .eq([Some(0), Some(1), None])
+    );
+}
+
 margay_machine::wire_snapshot! { published_bytes_stay for Queues {
     command Push { delay: SECOND, ..Push::new("a", [&b"x"[..], b"yz"]) } => "1: 01 61 01 00 02 01 78 02 79 7a";
     command Take { waits: true, ..Take::new("a", 3, SECOND) } => "2: 01 61 03 01 00 01 00";
@@ -586,6 +649,8 @@ margay_machine::wire_snapshot! { published_bytes_stay for Queues {
     command Delete::new("a") => "8: 01 61";
     query Read::new(Receipt::new(7, 9)) => "1: 07 09";
     query List::new("a", 3) => "2: 01 61 03";
+    query Identify::new([Receipt::new(7, 9)]) => "3: 01 07 09";
+    query ListDead::new("a", 3) => "4: 01 61 03 00";
     value Taken { fence: 7, items: vec![item()] } => "07 01 09 02 00 01 78";
     value Retried { moved: 1, left: 2 } => "01 02";
     value Content { bytes: b"x" } => "01 78";

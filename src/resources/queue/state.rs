@@ -2,6 +2,8 @@
 //!
 //! A forced recovery can lose the entry of a push, so a key in here may have no item.
 
+use crate::queue::inquiries::ItemKey;
+use crate::queue::operations::BATCH_ITEMS_MAX;
 use crate::queue::store::{Key, Name};
 use core::cmp::Reverse;
 use margay_machine::shared;
@@ -217,5 +219,38 @@ impl State {
             self.alarms.insert(lane.clone(), at_ns);
             self.chores.insert((at_ns, Chore::Wake(lane.clone())), ());
         }
+    }
+}
+
+/// What version 2 has added to the residual.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Notes {
+    /// The ids of the items that have returned without a word of their taker, who may have died of one of them.
+    pub(super) suspects: shared::Map<u64, ()>,
+    /// The era of each entry from this index on. Earlier ones count to the first.
+    eras: shared::Map<u64, u32>,
+}
+
+impl Notes {
+    pub(super) fn note_era(&mut self, index: u64, era: u32) {
+        if self
+            .eras
+            .iter_rev()
+            .next()
+            .is_none_or(|(_, last)| *last != era)
+        {
+            self.eras.insert(index, era);
+        }
+    }
+
+    /// The key of an item; `None` before an era is noted.
+    pub(super) fn key_of(&self, id: u64) -> Option<ItemKey> {
+        let index = id / BATCH_ITEMS_MAX as u64;
+        let (_, era) = self
+            .eras
+            .iter_rev()
+            .find(|(first, _)| **first <= index)
+            .or(self.eras.first())?;
+        Some(ItemKey { era: *era, id })
     }
 }

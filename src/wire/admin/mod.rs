@@ -43,6 +43,7 @@ mod slots;
 mod status;
 pub mod system;
 mod transfer;
+mod types;
 mod upgrade;
 mod usage;
 
@@ -95,6 +96,7 @@ pub use status::{
     ShardStatus, SpaceMark, Status, StatusRequest,
 };
 pub use transfer::{GroupTransfer, Transferred};
+pub use types::{MachineTypes, TypesRequest};
 pub use upgrade::{MachineOffer, Raise, Upgrade, UpgradeRequest};
 pub use usage::{GroupUsage, UsageReport, UsageRequest};
 

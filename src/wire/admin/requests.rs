@@ -42,6 +42,7 @@ use super::skip::{GroupSkip, SkipState};
 use super::slots::{KeyspaceCreateSpread, SlotMap, SlotMapRequest, SpreadCreated};
 use super::status::{Status, StatusRequest};
 use super::transfer::{GroupTransfer, Transferred};
+use super::types::{MachineTypes, TypesRequest};
 use super::upgrade::{Upgrade, UpgradeRequest};
 use super::usage::{UsageReport, UsageRequest};
 use crate::error::WireError;
@@ -161,6 +162,7 @@ requests! {
     Quorums(QuorumsRequest) = Quorums -> QuorumsReport, for Cluster;
     Usage(UsageRequest) = Usage -> UsageReport, for Cluster;
     Options(OptionsRequest) = Options -> OptionsAnswer, for Group;
+    Types(TypesRequest) = Types -> Vec<MachineTypes>, for Cluster;
     ChangeOrder(ChangeRequest) = ChangeOrder -> Result<Vec<Move>, ChangeRefusal>, for Cluster;
     ChangeList(ChangeListRequest) = ChangeList -> Result<Vec<Change>, ChangeRefusal>, for Cluster;
     Settings(SettingsRequest) = Settings -> Result<Vec<(String, u64)>, ChangeRefusal>, for Cluster;

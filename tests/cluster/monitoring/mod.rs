@@ -74,6 +74,15 @@ fn series_follow_keyspaces_and_not_groups() {
     cluster.succeeds(&["queue", "push", "jobs", "hello"]);
     let ratio = |name: &str| format!("margay_keyspace_full_ratio{{keyspace=\"{name}\"}}");
     let without = http.measures(&ratio("queues"), |it| it == 0.25);
+    assert!(
+        without
+            .contains("margay_machine_gauge{keyspace=\"queues\",name=\"queue_waiting_items\"} 1"),
+        "{without}"
+    );
+    http.measures(
+        "margay_machine_gauge{keyspace=\"queues\",name=\"queue_oldest_seconds\"}",
+        |it| it > 0.5,
+    );
 
     create("orders --machine map --groups 40 --options state_bytes_max=1000");
     cluster.succeeds(&["kv", "put", "orders", "key", &"v".repeat(337)]);

@@ -1,5 +1,6 @@
 //! The thread that drives a client, and the queue to it.
 
+use crate::calls::answer::{Awaited, pair};
 use crate::calls::limits::{QUEUE_PLACES, REQUESTS_PER_TURN};
 use crate::calls::request::Request;
 use crate::calls::status::ClientState;
@@ -10,7 +11,11 @@ use crate::error::{ClientError, SubmitError};
 use crate::protocol::Protocol;
 use core::task::Waker;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, sync_channel};
+use std::time::Duration;
 use std::{io, process, thread};
+
+/// How long the last handle waits until its sessions are closed. The process may end right after it is dropped.
+const FAREWELL: Duration = Duration::from_secs(1);
 
 /// Sends requests to the thread. When this is dropped, the thread closes all sessions and ends.
 #[derive(Debug)]
@@ -21,6 +26,7 @@ pub(super) struct Line {
     addresses: String,
     /// The process that started the thread. After a fork, the child has this queue, but not the thread.
     process: u32,
+    ended: Awaited<()>,
     pub(super) state: Watched<ClientState>,
 }
 
@@ -35,14 +41,19 @@ impl Line {
         let (requests, queue) = sync_channel(QUEUE_PLACES);
         let desk = Desk::new(addresses.clone());
         let state = desk.state();
+        let (end, ended) = pair();
         thread::Builder::new()
             .name("margay-client".to_owned())
-            .spawn(move || drive(driver, desk, &queue, timeout_ns))?;
+            .spawn(move || {
+                drive(driver, desk, &queue, timeout_ns);
+                end.send(());
+            })?;
         Ok(Self {
             requests: Some(requests),
             waker,
             addresses,
             process: process::id(),
+            ended,
             state,
         })
     }
@@ -78,6 +89,9 @@ impl Drop for Line {
     fn drop(&mut self) {
         self.requests = None;
         self.waker.wake_by_ref();
+        if self.process == process::id() {
+            let _ = self.ended.wait_for(FAREWELL);
+        }
     }
 }
 

@@ -10,8 +10,8 @@
 //! ```
 //!
 //! The thread keeps the sessions alive as long as a handle exists, even when there are no calls. When the last handle
-//! is dropped, the thread closes the sessions, within the timeout of one call, and ends. [`Client::end`] does the same
-//! and waits for it. If the process ends first, the sessions end by their own timeout.
+//! is dropped, the thread closes the sessions, within the timeout of one call, and ends. The drop waits a second for
+//! that, and [`Client::end`] waits until it is done. If the process ends first, the sessions end by their own timeout.
 //!
 //! When the deadline of a call passes, the result says what is known. A query is abandoned and has changed nothing. A
 //! command that was sent may still be applied, once, as long as its session lives. To learn its final outcome, use

@@ -8,6 +8,7 @@ pub use crate::calls::answered::Answered;
 
 use super::{self as blocking, Client};
 use crate::calls::fate::Fate;
+use crate::encoded::encoded;
 use crate::error::ClientError;
 use crate::protocol::SessionKey;
 use core::marker::PhantomData;
@@ -111,8 +112,7 @@ impl<M: Machine> Session<M> {
         client: &mut Client,
         command: &C,
     ) -> Result<Call<C::Output>, ClientError> {
-        let mut bytes = Vec::new();
-        command.encode(&mut bytes);
+        let bytes = encoded(command)?;
         let call = client.submit(self.key, C::OPERATION, &bytes)?;
         let output = PhantomData;
         Ok(Call { call, output })
@@ -136,8 +136,7 @@ impl<M: Machine> Session<M> {
         query: &Q,
         level: QueryLevel,
     ) -> Result<Answered<M, Q>, ClientError> {
-        let mut bytes = Vec::new();
-        query.encode(&mut bytes);
+        let bytes = encoded(query)?;
         let place = (self.group, Some(self.key));
         let reply = client.query(place, Q::OPERATION, level, &bytes)?;
         Ok(Answered::new(reply))

@@ -5,10 +5,10 @@ use super::driver::Driver;
 use super::session::Session;
 use super::turns::Turns;
 use crate::calls::Desk;
-use crate::calls::answer::{Answer, Awaited, pair};
+use crate::calls::answer::{Answer, Awaited, Room, pair};
 use crate::calls::fate::Fate;
 use crate::calls::inquiries::Post;
-use crate::calls::limits::QUEUE_PLACES;
+use crate::calls::limits::{QUEUE_PLACES, SESSIONS_MAX};
 use crate::calls::request::{Command, Wish};
 use crate::calls::request::{Hold, Release, Request};
 use crate::calls::status::ClientState;
@@ -41,6 +41,8 @@ pub struct Client {
     strategy: Strategy,
     /// The places for concurrent queries.
     asks: Turns,
+    /// Those for sessions. They are fewer than the places of the queue, of which each session reserves one.
+    sessions: Turns,
     state: Watched<ClientState>,
 }
 
@@ -97,6 +99,7 @@ impl Client {
             timeout_ns,
             strategy: Strategy::default(),
             asks: Turns::new(),
+            sessions: Turns::of(SESSIONS_MAX),
             state,
         };
         client.refresh_map().await?;
@@ -134,13 +137,13 @@ impl Client {
     ) -> Result<Fate, ClientError> {
         let deadline_ns = self.deadline_ns();
         let turn = self.asks.wait(bytes.len(), deadline_ns).await;
-        let _turn = turn.ok_or(ClientError::TimedOut)?;
+        let turn = turn.ok_or(ClientError::TimedOut)?;
         let (answer, call) = Call::new(self.ended());
         let command = Command {
             operation,
             bytes,
             deadline_ns,
-            answer,
+            answer: answer.taking(turn),
             wish: Wish::Nothing,
         };
         self.post_in_turn(Request::Loose { group, command }).await?;
@@ -183,10 +186,11 @@ impl Client {
     /// # Errors
     /// `Refused`, or `TimedOut`. A session that opens after the timeout is closed.
     pub async fn open(&self, group: GroupId) -> Result<Session, ClientError> {
+        let room = self.sessions.try_take().ok_or(SubmitError::QueueFull)?;
         // Reserves a place in the queue for the end of the session, so that a handle can always be dropped.
         let place = self.requests.clone().try_reserve_owned();
         let place = place.map_err(|error| self.not_taken(&error))?;
-        let (request, answered) = self.opening(group, None, place);
+        let (request, answered) = self.opening(group, None, self.deadline_ns(), room, place);
         self.post(request)?;
         let hold = answered.await.unwrap_or_else(|| Err(self.ended()))?;
         Ok(Session::new(self.clone(), group, hold))
@@ -208,8 +212,20 @@ impl Client {
         group: GroupId,
         renewal: Option<Renewal>,
     ) -> Result<Session, ClientError> {
+        let deadline_ns = self.deadline_ns();
+        let room = self
+            .sessions
+            .wait(0, deadline_ns)
+            .await
+            .ok_or(ClientError::TimedOut)?;
         let place = self.requests.clone().reserve_owned().await;
-        let (request, answered) = self.opening(group, renewal, place.map_err(|_| self.ended())?);
+        let (request, answered) = self.opening(
+            group,
+            renewal,
+            deadline_ns,
+            room,
+            place.map_err(|_| self.ended())?,
+        );
         self.post_in_turn(request).await?;
         let hold = answered.await.unwrap_or_else(|| Err(self.ended()))?;
         Ok(Session::new(self.clone(), group, hold))
@@ -219,10 +235,12 @@ impl Client {
         &self,
         group: GroupId,
         renewal: Option<Renewal>,
+        deadline_ns: u64,
+        room: Room,
         place: mpsc::OwnedPermit<Request>,
     ) -> (Request, Awaited<Result<Hold, ClientError>>) {
         let (answer, answered) = pair();
-        let release = Release::by(|session| {
+        let release = Release::by(room, |session| {
             place.send(Request::Release(session));
         });
         let request = Request::Open {
@@ -231,7 +249,7 @@ impl Client {
                 ..self.strategy
             },
             group,
-            deadline_ns: self.deadline_ns(),
+            deadline_ns,
             release,
             answer,
         };
@@ -356,7 +374,7 @@ impl Client {
         bytes: Vec<u8>,
         deadline_ns: u64,
     ) -> Fate {
-        let Some(_turn) = self.asks.wait(bytes.len(), deadline_ns).await else {
+        let Some(turn) = self.asks.wait(bytes.len(), deadline_ns).await else {
             return Fate::NotSent(ClientError::TimedOut);
         };
         let question = Question {
@@ -371,7 +389,7 @@ impl Client {
             question,
             strategy: self.strategy,
             bytes,
-            answer,
+            answer: answer.taking(turn),
         };
         match self.post_in_turn(request).await {
             Ok(()) => call.fate().await,

@@ -116,3 +116,12 @@ impl Driver {
         Poll::Ready(())
     }
 }
+
+/// A program that ends drops its handles, and then its runtime with this task. What the sockets take at once still
+/// closes the sessions, so that their locks are free before they expire.
+impl Drop for Driver {
+    fn drop(&mut self) {
+        self.desk.begin_end(&mut self.protocol, 0);
+        self.sockets.flush(&mut self.protocol);
+    }
+}

@@ -4,7 +4,7 @@ use super::call::Call;
 use super::client::Client;
 use super::events::Events;
 use super::turns::Turns;
-use crate::calls::answer::pair;
+use crate::calls::answer::{Room, pair};
 use crate::calls::fate::{Fate, Reply};
 use crate::calls::request::Wish;
 use crate::calls::request::{Command, Hold, Request};
@@ -74,6 +74,7 @@ impl Session {
             operation,
             bytes.into(),
             Wish::Nothing,
+            None,
         );
         let submitted = submitted.and_then(|(request, call)| {
             self.client.post(request)?;
@@ -106,10 +107,13 @@ impl Session {
         wish: Wish,
     ) -> Fate {
         let deadline_ns = self.client.deadline_ns();
-        let Some(_turn) = self.turns.wait(bytes.len(), deadline_ns).await else {
+        let Some(turn) = self.turns.wait(bytes.len(), deadline_ns).await else {
             return Fate::NotSent(ClientError::TimedOut);
         };
-        match self.post_in_turn(deadline_ns, operation, bytes, wish).await {
+        match self
+            .post_in_turn(deadline_ns, operation, bytes, wish, turn)
+            .await
+        {
             Ok(call) => call.fate().await,
             Err(error) => Fate::NotSent(error),
         }
@@ -123,10 +127,13 @@ impl Session {
         wish: Wish,
     ) -> Fate {
         let deadline_ns = self.client.deadline_ns();
-        let Some(_turn) = self.turns.wait(bytes.len(), deadline_ns).await else {
+        let Some(turn) = self.turns.wait(bytes.len(), deadline_ns).await else {
             return Fate::NotSent(ClientError::TimedOut);
         };
-        let mut open = match self.post_in_turn(deadline_ns, operation, bytes, wish).await {
+        let mut open = match self
+            .post_in_turn(deadline_ns, operation, bytes, wish, turn)
+            .await
+        {
             Ok(call) => OpenCall {
                 session: self,
                 call,
@@ -153,8 +160,9 @@ impl Session {
         operation: OperationId,
         bytes: Vec<u8>,
         wish: Wish,
+        turn: Room,
     ) -> Result<Call, ClientError> {
-        let (request, call) = self.command(deadline_ns, operation, bytes, wish)?;
+        let (request, call) = self.command(deadline_ns, operation, bytes, wish, turn)?;
         self.client.post_in_turn(request).await?;
         Ok(call)
     }
@@ -180,6 +188,7 @@ impl Session {
         operation: OperationId,
         bytes: Vec<u8>,
         wish: Wish,
+        turn: Room,
     ) -> Result<(Request, Call), ClientError> {
         let bytes_max = self.client.command_bytes_max();
         if bytes.len() > bytes_max {
@@ -192,7 +201,7 @@ impl Session {
             operation,
             bytes,
             deadline_ns,
-            answer,
+            answer: answer.taking(turn),
             wish,
         };
         Ok((Request::Submit { session, command }, call))

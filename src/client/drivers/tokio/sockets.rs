@@ -46,6 +46,15 @@ impl Sockets {
         }
     }
 
+    /// Sends what fits, without the runtime.
+    pub(super) fn flush(&self, protocol: &mut Protocol) {
+        for (connection, socket) in &self.sockets {
+            if let Socket::Open(stream) = socket {
+                let _ = stream.try_write(protocol.unsent(*connection));
+            }
+        }
+    }
+
     /// Opens and closes connections as the protocol requests, and moves bytes until every socket would block.
     pub(super) fn poll(&mut self, protocol: &mut Protocol, context: &mut Context<'_>) -> Turn {
         let mut turn = Turn::Idle;

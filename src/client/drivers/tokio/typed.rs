@@ -8,6 +8,7 @@
 use super::client::Client;
 use crate::calls::answered::Answered;
 use crate::calls::fate::Fate;
+use crate::encoded::encoded;
 use crate::error::ClientError;
 use core::future::Future;
 use core::marker::PhantomData;
@@ -83,10 +84,10 @@ impl<M: Machine> Session<M> {
     /// Submits a command. The call fails like that of [`super::Session::submit`], or with `BadAnswer` when the output
     /// does not decode as the command's type.
     pub fn call<C: Command<M>>(&self, command: &C) -> Call<C::Output> {
-        let mut bytes = Vec::new();
-        command.encode(&mut bytes);
         Call {
-            call: self.session.submit(C::OPERATION, bytes),
+            call: encoded(command).map_or_else(super::Call::refused, |it| {
+                self.session.submit(C::OPERATION, it)
+            }),
             output: PhantomData,
         }
     }
@@ -96,8 +97,7 @@ impl<M: Machine> Session<M> {
     /// # Errors
     /// See [`super::Session::call_in_turn`]. `BadAnswer` when the output does not decode as the command's type.
     pub async fn call_in_turn<C: Command<M>>(&self, command: &C) -> Result<C::Output, ClientError> {
-        let mut bytes = Vec::new();
-        command.encode(&mut bytes);
+        let bytes = encoded(command)?;
         let called = self.session.call_in_turn(C::OPERATION, bytes).await;
         called.and_then(|reply| Fate::Done(reply).decoded().into_result())
     }
@@ -112,10 +112,10 @@ impl<M: Machine> Session<M> {
 
     /// Asks a query. The answer is at least as fresh as everything that this session has seen.
     pub fn ask<Q: Query<M>>(&self, query: &Q, level: QueryLevel) -> Asked<M, Q> {
-        let mut bytes = Vec::new();
-        query.encode(&mut bytes);
         Asked {
-            call: self.session.query(Q::OPERATION, level, bytes),
+            call: encoded(query).map_or_else(super::Call::refused, |it| {
+                self.session.query(Q::OPERATION, level, it)
+            }),
             query: PhantomData,
         }
     }

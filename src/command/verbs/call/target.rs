@@ -1,6 +1,6 @@
 //! The group that a call goes to, and the description of its machine.
 
-use crate::cluster::{call_failure, keyspaces};
+use crate::cluster::{call_failure, flaws_of, keyspaces, machine_trouble};
 use crate::terminal::{Console, Globals, Writing, argument_value, refused, text_of};
 use clap::Args;
 use margay_client::encoded::{AnyMachine, Until};
@@ -122,12 +122,24 @@ impl Connected {
 
     pub(super) fn failure(&self, error: ClientError) -> Failure {
         let is_unknown = error == ClientError::Refused(Refusal::BadOperation);
+        let is_unexplained = is_unknown || error == ClientError::TimedOut;
+        let trouble = is_unexplained
+            .then(|| machine_trouble(&self.endpoints, self.session.group()))
+            .flatten();
         let failure = call_failure(self.client.driver(), &self.endpoints, error);
-        match is_unknown {
-            true => {
-                failure.remedy("margay upgrade status   shows whether an older version is in force")
+        match trouble {
+            Some((Code::QueryPanicked, text)) if is_unknown => {
+                refused::because(text).remedy("margay explain M259")
             }
-            false => failure,
+            Some((code, text)) if code != Code::QueryPanicked => failure
+                .with("the machine has stopped", text)
+                .remedy(format!("margay explain {code}")),
+            Some(_) | None if is_unknown => {
+                let flaws = flaws_of(&self.endpoints, &self.machine).into_iter();
+                let failure = flaws.fold(failure, |all, it| all.with("flaw", it));
+                failure.remedy("margay upgrade status   shows whether an older version or older types are in force")
+            }
+            Some(_) | None => failure,
         }
     }
 }

@@ -116,6 +116,7 @@ fn warnings(job: &str) -> Vec<Alert> {
         let name = metric.name;
         format!("histogram_quantile(0.99, rate({name}_bucket{{{job}}}[5m]))")
     };
+    let gauge = table::MACHINE.name;
     let (refusals, limit) = (table::REFUSALS.name, of(&table::CONNECTIONS_LIMIT));
     alerts! {
         "DiskFilling", warning, 5, "{{ $labels.instance }} has less than 15 % of its disk left",
@@ -127,6 +128,12 @@ fn warnings(job: &str) -> Vec<Alert> {
         "KeyspaceFilling", warning, 5, "Keyspace {{ $labels.keyspace }} is above 85 % of its limit",
             "Its machine refuses to grow at the limit. `margay keyspace show {{ $labels.keyspace }}` shows it.",
             format!("max by (job, keyspace) ({}) > 0.85", of(&table::FULL));
+        "DeadItems", warning, 5, "The queues of keyspace {{ $labels.keyspace }} have {{ $value }} dead items",
+            "`margay queue dead` shows them, and `margay queue retry` returns them.",
+            format!("sum by (job, keyspace) ({gauge}{{{job},name=\"queue_dead_items\"}}) > 0");
+        "QueueStalled", warning, 5, "An item of keyspace {{ $labels.keyspace }} has waited for over 15 minutes",
+            "Its workers are away or too slow. `margay queue list` shows the queues.",
+            format!("max by (job, keyspace) ({gauge}{{{job},name=\"queue_oldest_seconds\"}}) > 900");
         "CertificateExpiring", warning, 5, "A certificate of {{ $labels.instance }} expires within 14 days",
             "Replace its files; the node reads them by itself. See `margay explain M271`.",
             format!("{} - time() < 14 * 86400", of(&table::EXPIRY));

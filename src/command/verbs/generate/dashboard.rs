@@ -3,7 +3,7 @@
 use crate::terminal::{Console, Outcome};
 use clap::Args;
 use margay_engine::codes::Exit;
-use margay_node::monitor::table::{INFO, METRICS, Metric, Source};
+use margay_node::monitor::table::{INFO, MACHINE, METRICS, Metric, Source};
 use serde_json::{Value, json};
 
 /// Panels in a line, and the size of each in Grafana's grid.
@@ -61,6 +61,17 @@ fn variables() -> Value {
     ])
 }
 
+/// The title of a panel, its gauges, how those of the nodes are combined, and their unit.
+const QUEUE_PANELS: [(&str, &str, &str, &str); 2] = [
+    ("Items in queues", "queue_.*_items", "sum", "short"),
+    (
+        "Longest wait in a queue",
+        "queue_oldest_seconds",
+        "max",
+        "s",
+    ),
+];
+
 fn panels() -> Vec<Value> {
     let (mut panels, mut top) = (Vec::new(), 0);
     for section in METRICS.chunk_by(|one, next| one.section == next.section) {
@@ -85,6 +96,18 @@ fn panels() -> Vec<Value> {
             }
             top += HEIGHT;
         }
+    }
+    let width = COLUMNS * WIDTH / QUEUE_PANELS.len();
+    for (column, (title, names, sum, unit)) in QUEUE_PANELS.into_iter().enumerate() {
+        let chosen = CHOSEN.replace('}', &format!(",name=~\"{names}\"}}"));
+        let query = format!("{sum} by (keyspace, name) ({}{chosen})", MACHINE.name);
+        panels.push(json!({
+            "id": panels.len() + 1, "type": "timeseries", "title": title, "description": MACHINE.help,
+            "datasource": source(),
+            "gridPos": { "x": column * width, "y": top, "w": width, "h": HEIGHT },
+            "fieldConfig": { "defaults": { "unit": unit, "min": 0 }, "overrides": [] },
+            "targets": [{ "refId": "A", "expr": query, "legendFormat": "{{keyspace}} {{name}}" }],
+        }));
     }
     panels
 }

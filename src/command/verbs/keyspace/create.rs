@@ -4,6 +4,7 @@ use super::options;
 use super::report::ReportKeyspace;
 use crate::cluster::{MachineOffers, Named, operator_failure, read_map};
 use crate::cluster::{Needs, Usage};
+use crate::cluster::{flawed, flaws_of};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_client::operator;
@@ -235,7 +236,12 @@ impl Create {
                     self.name
                 )),
             KeyspaceRefusal::BadName => failure.because("a name has 1 to 64 of a-z A-Z 0-9 . _ -"),
-            KeyspaceRefusal::UnknownMachine => self.unknown_machine(offers),
+            KeyspaceRefusal::UnknownMachine => {
+                match &flaws_of(&globals.addresses(), &self.machine)[..] {
+                    [] => self.unknown_machine(offers),
+                    flaws => flawed(&self.machine, flaws).with("changed", "nothing"),
+                }
+            }
             KeyspaceRefusal::BadOptions => {
                 failure.because("the machine does not accept these options")
             }

@@ -157,6 +157,15 @@ impl Job {
         refusing
     }
 
+    /// The same for the command alone. What it has started gets only what a terminal sends to all.
+    pub(crate) fn pass_on_to_command(&mut self, signals: &[Signal]) {
+        let (seen, mut command) = (self.witness.take_seen(), self.members());
+        command.retain(|it| Some(it.id) == self.guarding.command);
+        for &signal in signals.iter().filter(|it| !seen.has(**it)) {
+            wake_with(signal, &command);
+        }
+    }
+
     /// Asks all its processes to end. Returns who is out of reach.
     pub(crate) fn terminate(&self) -> Vec<u64> {
         wake_with(Signal::TERM, &self.members())

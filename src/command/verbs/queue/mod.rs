@@ -1,5 +1,7 @@
 //! `margay queue`: work queues from a shell, in keyspaces with the machine `queue`.
 
+mod crew;
+mod dead;
 mod lease;
 mod list;
 mod place;
@@ -30,6 +32,7 @@ enum Verb {
     Push(push::Push),
     Take(take::Take),
     List(list::List),
+    Dead(dead::Dead),
     Work(work::Work),
     Retry(tend::Retry),
     Purge(tend::Purge),
@@ -47,6 +50,7 @@ impl Queue {
             Verb::Push(push) => push.execute(place),
             Verb::Take(take) => take.execute(place),
             Verb::List(list) => list.execute(place),
+            Verb::Dead(dead) => dead.execute(place),
             Verb::Work(work) => work.execute(place),
             Verb::Retry(retry) => retry.execute(place),
             Verb::Purge(purge) => purge.execute(place),

@@ -11,12 +11,12 @@ use super::super::lock::signals::{ENDING, Signals};
 use super::lease::{Lease, may_pass};
 use super::place::{Connected, Place, queue_name};
 use crate::terminal::{Console, Outcome, argument_value};
-use clap::{Args, value_parser};
-use margay_client::QueueError;
+use clap::{Args, ValueEnum, value_parser};
 use margay_client::operator::{Deadline, PAUSE};
 use margay_client::sync::{Queue, Taker};
+use margay_client::{ClientError, QueueError};
 use margay_engine::codes::{Exit, Failure};
-use margay_resources::queue::{Item, Taken};
+use margay_resources::queue::{Item, ItemKey, Taken};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{WaitOptions, wait};
 use std::ffi::OsString;
@@ -30,13 +30,16 @@ use std::time::Duration;
 /// How long the processes of a command that was told to end may outlive it. Then they are killed.
 const GRACE: Duration = Duration::from_secs(10);
 
+/// How long a worker that is told to stop waits for a take, in order to put its item back.
+const TAKE_PATIENCE: Duration = Duration::from_secs(5);
+
 /// Run a command for each item, which it gets on standard input
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The item is acknowledged if the command exits with 0, and given back otherwise. The command gets
-MARGAY_QUEUE, MARGAY_ITEM (the id), MARGAY_TRIES and MARGAY_FENCE. It is killed before its item can
-return: if the cluster confirms nothing for --lease, or for ten seconds if that is shorter.
-SIGTERM and Ctrl-C are passed on, and end the work. Start several workers to work in parallel.
+MARGAY_QUEUE, MARGAY_ITEM (the id), MARGAY_ITEM_KEY (which never repeats), MARGAY_TRIES and
+MARGAY_FENCE. It is killed before its item can return: if the cluster confirms nothing for --lease,
+or for ten seconds if that is shorter. SIGTERM and Ctrl-C end the work; see --on-stop.
 
 Exit codes: 0 when it is told to stop, or after --count or --wait; 126 or 127 if the command cannot
 be started.")]
@@ -57,6 +60,22 @@ pub(super) struct Work {
     #[arg(long, value_name = "TIME", value_parser = argument_value::time_or_zero, default_value = "1s")]
     retry_delay: Duration,
 
+    /// Double the delay with each try, up to this time [default: it stays]
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
+    retry_delay_max: Option<Duration>,
+
+    /// Who gets a signal that this worker gets
+    #[arg(long, value_name = "HOW", default_value = "signal-all")]
+    on_stop: OnStop,
+
+    /// Run up to N commands at once
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u64).range(1..=1_024))]
+    parallel: u64,
+
+    /// This is one of the workers of --parallel, with so many runs
+    #[arg(long, hide = true)]
+    share: Option<u64>,
+
     /// Stop after N runs of the command [default: never]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
@@ -64,6 +83,16 @@ pub(super) struct Work {
     /// Stop when no item has come for this time [default: never]
     #[arg(long, value_name = "TIME", value_parser = argument_value::time_or_zero)]
     wait: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum OnStop {
+    /// The command, and all that it has started
+    SignalAll,
+    /// The command alone
+    SignalCommand,
+    /// Nobody: the command finishes its item, unless a second signal comes
+    Finish,
 }
 
 fn lease(text: &str) -> Result<Duration, String> {
@@ -94,6 +123,12 @@ enum End {
 
 impl Work {
     pub(super) fn execute(&self, place: Place<'_>) -> Outcome {
+        if self.parallel > 1 && self.share.is_none() {
+            std::process::exit(super::crew::run(
+                self.parallel,
+                self.count.unwrap_or(u64::MAX),
+            )?);
+        }
         place.console.yield_output();
         let connected = place.connect()?;
         let mut worker = Worker {
@@ -116,7 +151,7 @@ impl Worker<'_> {
     /// Returns why the command cannot be started, if that has ended the work.
     fn run(&mut self) -> Result<Option<io::Error>, Failure> {
         let mut taker = self.queue.taker();
-        for _ in 0..self.work.count.unwrap_or(u64::MAX) {
+        for _ in 0..self.work.share.or(self.work.count).unwrap_or(u64::MAX) {
             let taken;
             (taker, taken) = match self.next(taker)? {
                 Some(next) => next,
@@ -124,9 +159,13 @@ impl Worker<'_> {
             };
             let item = &taken.items[0];
             let lease = Lease::new(self.queue.clone(), &taker, taken.fence, self.work.lease);
-            let end = match self.prepare(taken.fence, item) {
-                Ok(job) => self.watch(job, lease),
-                Err(error) => End::NotRunnable(error),
+            let end = match self
+                .key_of(&taken)
+                .map(|key| self.prepare(taken.fence, item, key))
+            {
+                Some(Ok(job)) => self.watch(job, lease),
+                Some(Err(error)) => End::NotRunnable(error),
+                None => End::NotStarted,
             };
             // This process adopts what commands leave behind.
             while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
@@ -148,24 +187,37 @@ impl Worker<'_> {
     /// Waits for an item, through outages. `None` when the work is to end.
     fn next(&mut self, mut taker: Taker) -> Result<Option<(Taker, Taken)>, Failure> {
         let until = Deadline::after(self.work.wait.unwrap_or(Duration::MAX));
-        let mut has_warned = false;
+        let (mut has_warned, mut is_idle) = (false, false);
         while !self.note_signals() {
             let (lease, (sender, answer)) = (self.work.lease, channel());
-            // A call of the client does not end for a signal.
+            // A call of the client does not end for a signal. Only a wait for an item can be left behind.
             std::thread::spawn(move || {
-                let taken = taker.take(1, lease, until.left().unwrap_or_default());
+                let taken = match is_idle {
+                    true => taker.ready(until.left().unwrap_or_default()).map(|_| None),
+                    false => taker.take(1, lease, Duration::ZERO),
+                };
                 let _ = sender.send((taker, taken));
             });
+            let mut patience = None;
             let taken;
             (taker, taken) = loop {
-                match answer.recv_timeout(LOOK) {
-                    Ok(answer) => break answer,
-                    Err(_) if self.note_signals() => return Ok(None),
-                    Err(_) => {}
+                if let Ok(answer) = answer.recv_timeout(LOOK) {
+                    break answer;
+                }
+                if self.note_signals()
+                    && (is_idle
+                        || patience
+                            .get_or_insert_with(|| Deadline::after(TAKE_PATIENCE))
+                            .left()
+                            .is_none())
+                {
+                    return Ok(None);
                 }
             };
             match taken {
-                Ok(taken) => return Ok(taken.map(|taken| (taker, taken))),
+                Ok(Some(taken)) => return Ok(Some((taker, taken))),
+                Ok(None) if !is_idle && until.left().is_none() => return Ok(None),
+                Ok(None) => is_idle = !is_idle,
                 // A large item has returned before it was fetched.
                 Err(QueueError::LeaseEnded(_)) => {}
                 Err(QueueError::Call(error)) if may_pass(&error) && until.pause(PAUSE) => {
@@ -182,7 +234,16 @@ impl Worker<'_> {
         Ok(None)
     }
 
-    fn prepare(&self, fence: u64, item: &Item) -> io::Result<Job> {
+    /// The key of the item; `Some(None)` while the machine has none. `None` if the item must go back.
+    fn key_of(&self, taken: &Taken) -> Option<Option<ItemKey>> {
+        match self.queue.keys(taken) {
+            Ok(keys) => Some(keys.first().copied()),
+            Err(QueueError::Call(ClientError::Refused(_))) => Some(None),
+            Err(_) => None,
+        }
+    }
+
+    fn prepare(&self, fence: u64, item: &Item, key: Option<ItemKey>) -> io::Result<Job> {
         // Unlike a pipe, a file takes the whole item whether or not the command reads it.
         let input = File::from(memfd_create("item", MemfdFlags::CLOEXEC)?);
         input.write_all_at(&item.bytes, 0)?;
@@ -192,6 +253,12 @@ impl Worker<'_> {
             ("MARGAY_TRIES", &item.tries.to_string()),
             ("MARGAY_FENCE", &fence.to_string()),
         ];
+        let key = key.map(|it| it.to_string());
+        let variables = Vec::from_iter(
+            variables
+                .into_iter()
+                .chain(key.as_deref().map(|it| ("MARGAY_ITEM_KEY", it))),
+        );
         Ok(Job::prepare(&self.work.command, &variables)?.reading(input.into()))
     }
 
@@ -241,9 +308,13 @@ impl Worker<'_> {
                 (Stage::Running, Some(_)) => return kill(job, "its guard has ended"),
                 (Stage::Running, None) => {
                     let come = self.signals.take_all();
-                    self.is_ending |= come.iter().any(|it| ENDING.contains(it));
-                    if !come.is_empty() {
-                        job.pass_on(&come);
+                    let is_first = !self.is_ending && come.iter().any(|it| ENDING.contains(it));
+                    self.is_ending |= is_first;
+                    match self.work.on_stop {
+                        _ if come.is_empty() => {}
+                        OnStop::Finish if is_first => {}
+                        OnStop::SignalCommand => job.pass_on_to_command(&come),
+                        OnStop::SignalAll | OnStop::Finish => _ = job.pass_on(&come),
                     }
                 }
                 (Stage::NotStarted, None) => {}
@@ -256,7 +327,12 @@ impl Worker<'_> {
 
     /// Tells the queue what has become of an item.
     fn settle(&mut self, taken: &Taken, end: &End) -> Result<(), Failure> {
-        let (queue, item, delay) = (self.queue.clone(), &taken.items[0], self.work.retry_delay);
+        let (queue, item, first) = (self.queue.clone(), &taken.items[0], self.work.retry_delay);
+        let doubled = first.saturating_mul(2_u32.saturating_pow(item.tries.saturating_sub(1)));
+        let delay = self
+            .work
+            .retry_delay_max
+            .map_or(first, |most| doubled.min(most));
         let console = self.console;
         let note = |text: &str| {
             console.note_in_passing(format!("item {}, try {}: {text}", item.id, item.tries));

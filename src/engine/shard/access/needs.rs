@@ -120,6 +120,7 @@ fn need_of_operator<'a, S: Seams>(
         | Asked::Logs(_)
         | Asked::Quorums(_)
         | Asked::Usage(_)
+        | Asked::Types(_)
         | Asked::Kept(_)
         | Asked::Chain(_)
         | Asked::KnownNodes(_)

@@ -6,6 +6,7 @@ use crate::shard::control::changes::Changes;
 use crate::shard::control::{SystemGroup, changes};
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
+use crate::shard::shapes;
 use margay_machine::Settings;
 use margay_types::{Ballot, Rules};
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace};
@@ -165,6 +166,18 @@ fn plan_creation<S: Seams>(
         return Ok(Err(KeyspaceRefusal::Exists));
     }
     let known = options_of_keyspace(system, &asked.name)?;
+    if known.is_none() {
+        // The answer has no place for them, so the command line asks for the flaws.
+        if system
+            .context
+            .registry
+            .types(&asked.machine)
+            .is_some_and(|it| !it.flaws().is_empty())
+        {
+            return Ok(Err(KeyspaceRefusal::UnknownMachine));
+        }
+        shapes::before_creation(system, &asked.machine)?;
+    }
     // Under the first rules, the machine does not compare the options if the keyspace exists already.
     if system.context.rules() == Rules::FIRST
         && known.as_ref().is_some_and(|it| *it != asked.options)

@@ -3,6 +3,7 @@
 use crate::limits::{NOT_READY_RETRY_MS, WAITING_READ_BYTES_MAX, WAITING_READS_MAX};
 use crate::shard::context::ShardContext;
 use crate::shard::group::{Group, answers};
+use crate::shard::health::News;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
@@ -328,7 +329,13 @@ fn answer<S: Seams>(host: &Host, term: Term, context: &mut ShardContext<S>, ques
             context.refuse(question.to, head, &Refusal::OutputTooLarge);
         }
         Ok(()) => context.answer(question.to, head, &output),
-        Err(error) => context.refuse(question.to, head, &refusal_of(&error)),
+        Err(error) => {
+            if let QueryError::Panicked { message } = &error {
+                let news = News::of_query_panic(host.machine().0, question.operation, message);
+                context.news.tell_passing(news, context.now_ns);
+            }
+            context.refuse(question.to, head, &refusal_of(&error));
+        }
     }
 }
 

@@ -34,6 +34,11 @@ impl Group {
         (is_free && serves).then_some(due)
     }
 
+    /// The log time that an entry would get now. Only a leader knows it.
+    pub(crate) fn log_time_now<S: Seams>(&self, context: &ShardContext<S>) -> Option<LogTime> {
+        self.leader_state().map(|it| it.clock.now(context.observed))
+    }
+
     /// When this leader must write the time down. `None` if nothing waits for time to pass.
     fn time_due(&self) -> Option<LogTime> {
         let (host, last) = (&self.machine.host, self.tail.time_max);
@@ -46,7 +51,7 @@ impl Group {
     /// Appends a tick if one is due. Without room, timers wait like commands, unless they free some: see `freeing`. The
     /// few ticks that write the time down do not.
     pub(super) fn append_due_tick<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        let now = self.leader_state().map(|it| it.clock.now(context.observed));
+        let now = self.log_time_now(context);
         if self.tick_due().is_none_or(|due| Some(due) > now) {
             return;
         }

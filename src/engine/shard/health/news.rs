@@ -6,12 +6,15 @@ use crate::shard::disk::recovery::DamagedGroup;
 use crate::storage::SegmentName;
 use margay_machine::{StopReason, Stopped};
 use margay_raft::{Replica, Standing};
-use margay_types::{GroupId, Index, NodeId, Stamp};
+use margay_types::{GroupId, Index, NodeId, OperationId, Stamp};
 use margay_wire::admin::HealthReason;
 use std::collections::BTreeSet;
 
 /// The limit of lines that wait for the log. Further ones are dropped, because there may be no reader.
 const NEWS_MAX: usize = 1_024;
+
+/// A problem without an end of its own is a reason in `health` for this long, and gets one line in that time.
+const PASSING_NS: u64 = 10_000_000_000;
 
 /// An event on this shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,6 +129,16 @@ impl News {
             text: format!(
                 "machine {machine} took {took_ms} ms to apply entry {entry}, and blocked its core"
             ),
+        }
+    }
+
+    /// A query panicked, which stops nothing.
+    pub(crate) fn of_query_panic(machine: &str, query: OperationId, message: &str) -> Self {
+        let text = format!("query {query} of machine {machine} panicked: {message}");
+        Self {
+            code: Code::QueryPanicked,
+            group: None,
+            text,
         }
     }
 
@@ -314,6 +327,8 @@ pub(crate) struct Notices {
     pub(super) lines: Vec<News>,
     /// The codes of lasting problems that were reported.
     lasting: BTreeSet<u16>,
+    /// The last problem without an end of its own, and when it was told.
+    passing: Option<(News, u64)>,
 }
 
 impl Notices {
@@ -322,6 +337,19 @@ impl Notices {
         if self.lines.len() < NEWS_MAX {
             self.lines.push(news);
         }
+    }
+
+    /// Adds an event that may repeat as often as a client asks.
+    pub(crate) fn tell_passing(&mut self, news: News, now_ns: u64) {
+        if self.passing(now_ns).is_none() {
+            self.passing = Some((news.clone(), now_ns));
+            self.tell(news);
+        }
+    }
+
+    pub(super) fn passing(&self, now_ns: u64) -> Option<News> {
+        let (news, told_ns) = self.passing.as_ref()?;
+        (now_ns.saturating_sub(*told_ns) < PASSING_NS).then(|| news.clone())
     }
 
     /// Reports lasting problems that no event announced. Each gets one line when it begins.

@@ -10,6 +10,7 @@ use crate::shard::control::SystemGroup;
 use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
+use margay_machine::Gauges;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules, ShardId};
 use margay_wire::admin::{Formation, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +62,7 @@ pub struct Inventory {
 }
 
 /// Sums over the replicas of one keyspace.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 #[doc(hidden)]
 pub struct KeyspaceInventory {
     pub replicas: u64,
@@ -70,6 +71,8 @@ pub struct KeyspaceInventory {
     pub state_bytes: Option<u64>,
     /// Of the fullest replica.
     pub ratio: Option<f64>,
+    /// Of the groups that are led here.
+    pub gauges: Gauges,
 }
 
 impl KeyspaceInventory {
@@ -79,6 +82,7 @@ impl KeyspaceInventory {
         let sizes = self.state_bytes.into_iter().chain(other.state_bytes);
         self.state_bytes = sizes.reduce(u64::saturating_add);
         self.ratio = self.ratio.into_iter().chain(other.ratio).reduce(f64::max);
+        self.gauges.merge(&other.gauges);
     }
 }
 
@@ -102,7 +106,7 @@ impl Inventory {
         self.known.extend(other.known);
     }
 
-    fn count(&mut self, group: &Group) {
+    fn count<S: Seams>(&mut self, group: &Group, context: &ShardContext<S>) {
         let (replica, host) = (&group.replica, &group.machine.host);
         let mut sessions = 0;
         self.replicas += 1;
@@ -127,7 +131,11 @@ impl Inventory {
         }
         // A machine that is being rebuilt has a part of its state.
         let fullness = (!group.is_rebuilding()).then(|| host.fullness()).flatten();
+        let now = group
+            .log_time_now(context)
+            .filter(|_| !group.is_rebuilding());
         let own = KeyspaceInventory {
+            gauges: now.map(|it| host.gauges(it)).unwrap_or_default(),
             replicas: 1,
             sessions,
             state_bytes: fullness.map(|it| it.state_bytes),
@@ -180,7 +188,7 @@ impl<S: Seams> Shard<S> {
             ..Inventory::default()
         };
         for group in self.groups.values().filter(|group| !group.is_set_aside()) {
-            inventory.count(group);
+            inventory.count(group, &self.context);
         }
         for reason in self.health_reasons() {
             *inventory.reasons.entry(reason.code).or_default() += 1;

@@ -9,6 +9,7 @@ use crate::shard::links::question::Question;
 use crate::shard::links::seams::Seams;
 use crate::shard::options;
 use crate::shard::requests::requester::Requester;
+use crate::shard::shapes;
 use crate::shard::shard::Shard;
 use crate::shard::{access, checkpoint, health, journal, versions};
 use margay_types::ShardId;
@@ -80,6 +81,7 @@ impl<S: Seams> Shard<S> {
                 nodes.confirm_moves(system, manifest, repairs, it)
             }),
             Asked::NodeReplace(asked) => answer(to, asked, |it| self.replace_node(it)),
+            Asked::Types(asked) => answer(to, asked, |_| Ok(shapes::offers(system.context))),
             Asked::Upgrade(asked) => return self.on_upgrade(to, &asked),
             // Keyspaces, and where their groups are
             Asked::KeyspaceCreate(asked) => return keyspaces::create(system, changes, to, asked),

@@ -73,6 +73,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::Security(_)
         | Asked::Quorums(_)
         | Asked::Usage(_)
+        | Asked::Types(_)
         | Asked::MovesConfirm(_)
         | Asked::HoldStep(_)
         | Asked::SessionList(_) => return None,

@@ -3,16 +3,20 @@
 //! Before `finalize`, nodes write nothing that older binaries cannot read. So each node can go back to its previous
 //! binary.
 
-use crate::cluster::{Named, NamedNode, at_once, logs_of, node_name, node_names, operator_failure};
-use crate::terminal::{Console, Globals, Outcome, refused, table};
+mod report;
+
+use crate::cluster::{
+    Named, NamedNode, NodeTypes, at_once, flawed, logs_of, node_name, node_names, operator_failure,
+};
+use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::{Args, Subcommand};
 use margay_client::operator::{Deadline, PAUSE, ask, ask_cluster, locate, newest_rules};
-use margay_engine::codes::{Code, Exit, Failure, program};
-use margay_types::{GroupId, NodeId, Rules};
+use margay_engine::codes::{Code, Exit, Failure};
+use margay_types::{NodeId, Rules};
 use margay_wire::admin::{
     LogsReport, MachineOffer, Map, MapNode, MapRequest, Raise, Upgrade as Versions, UpgradeRequest,
 };
-use serde::Serialize;
+use report::{Report, ReportMachine, ReportNode, text, wanted};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Show the versions of a cluster, or put new ones in force
@@ -44,50 +48,6 @@ struct Finalize {
     yes: bool,
 }
 
-/// The versions of all nodes, for programs.
-#[derive(Serialize)]
-struct Report {
-    /// Whether all nodes support the same versions, and these are in force.
-    is_current: bool,
-    rules_in_force: u16,
-    rules_offered: u16,
-    nodes: Vec<ReportNode>,
-    machines: Vec<ReportMachine>,
-    /// The machines whose kept commands are refused, because the rules in force are too old.
-    waiting_for_rules: BTreeSet<String>,
-}
-
-/// The versions of a node.
-#[derive(Serialize)]
-struct ReportNode {
-    node: u16,
-    address: String,
-    /// The node's version of Margay; null if the node does not answer, or is too old to report it.
-    binary: Option<String>,
-    rules_newest: Option<u16>,
-    groups_behind: Option<u32>,
-    reason: Option<String>,
-}
-
-/// The versions of a machine.
-#[derive(Serialize)]
-struct ReportMachine {
-    name: String,
-    /// The newest version that all nodes have.
-    offered: Option<u32>,
-    in_force: Option<u32>,
-    /// The newest version that any node has.
-    newest: Option<u32>,
-    /// Addresses of the nodes that do not have that version.
-    lacked_by: Vec<String>,
-    /// The oldest version that applied an entry which still lives on a node that answers, and a group with one.
-    oldest_live: Option<u32>,
-    oldest_live_group: Option<GroupId>,
-    /// The nodes of `lacked_by`, for people.
-    #[serde(skip)]
-    lacking: Vec<String>,
-}
-
 /// A node, and its versions if it reported them.
 struct Seen {
     node: MapNode,
@@ -109,6 +69,7 @@ struct Survey {
     map: Map,
     seen: Vec<Seen>,
     logs: BTreeMap<NodeId, LogsReport>,
+    types: NodeTypes,
 }
 
 impl Upgrade {
@@ -144,11 +105,19 @@ impl Survey {
         });
         let told = versions.iter().zip(&map.nodes).filter(|(it, _)| it.is_ok());
         let told = told.map(|(_, it)| (it.node, addresses[&it.node].as_str()));
-        let logs = logs_of(told, deadline.share(2));
+        let (logs, types) = (
+            logs_of(told.clone(), deadline.share(2)),
+            NodeTypes::ask(told, deadline.share(2)),
+        );
         let seen = map.nodes.iter().cloned().zip(versions);
         let seen = seen.map(|(node, versions)| Seen { node, versions });
         let seen = seen.collect();
-        Ok(Self { map, seen, logs })
+        Ok(Self {
+            map,
+            seen,
+            logs,
+            types,
+        })
     }
 
     fn waited_for(&self) -> impl Iterator<Item = &Seen> {
@@ -218,6 +187,14 @@ impl Survey {
         let oldest = live.filter(|it| it.0 == name).min();
         ReportMachine {
             name: name.to_owned(),
+            has_new_types: self.types.new_fingerprint(name).is_some(),
+            types_differ: self.types.difference(&self.map, name),
+            flaws: self
+                .types
+                .of(name)
+                .next()
+                .map(|it| it.1.flaws.clone())
+                .unwrap_or_default(),
             oldest_live: oldest.map(|it| it.1),
             oldest_live_group: oldest.map(|it| it.2),
             offered: offers.iter().map(|offer| offer.newest).min(),
@@ -234,7 +211,9 @@ impl Survey {
         let (offered, in_force) = (self.offered(), self.in_force());
         let machines = self.machines();
         let nodes: Vec<ReportNode> = self.seen.iter().map(report_node).collect();
-        let is_raised = |it: &ReportMachine| it.in_force >= it.offered && it.lacked_by.is_empty();
+        let is_raised = |it: &ReportMachine| {
+            it.in_force >= it.offered && it.lack().is_none() && !it.has_new_types
+        };
         let are_raised = machines.iter().all(is_raised);
         let waiting = self.logs.values().filter(|_| in_force < Rules::KEEPING);
         Report {
@@ -262,17 +241,6 @@ impl Seen {
     fn machine(&self, name: &str) -> Option<&MachineOffer> {
         let machines = &self.versions.as_ref().ok()?.machines;
         machines.iter().find(|machine| machine.name == name)
-    }
-}
-
-impl ReportMachine {
-    /// The nodes without its newest version; `None` if all have it.
-    fn lack(&self) -> Option<String> {
-        let version = self.newest.filter(|_| !self.lacked_by.is_empty())?;
-        Some(format!(
-            "version {version} is missing on {}",
-            self.lacking.join(", ")
-        ))
     }
 }
 
@@ -328,6 +296,13 @@ impl Finalize {
         }
         let report = survey.report();
         demand_same_machines(&report)?;
+        let mut types = report
+            .machines
+            .iter()
+            .flat_map(|it| survey.types.of(&it.name));
+        if let Some((_, types)) = types.find(|it| !it.1.obstacles.is_empty()) {
+            return Err(flawed(&types.name, &types.obstacles).with("changed", "nothing"));
+        }
         if report.is_current {
             console.result(&report, |report| {
                 format!("{}\nnothing to raise", text(report))
@@ -347,10 +322,15 @@ impl Finalize {
                 ));
         }
         let machines = survey.machines().into_iter();
+        let shapes = report
+            .machines
+            .iter()
+            .filter_map(|it| Some((survey.types.new_fingerprint(&it.name)?.to_owned(), 1)));
         let raise = Raise {
             rules: survey.offered(),
             machines: machines
                 .filter_map(|machine| Some((machine.name, machine.offered?)))
+                .chain(shapes)
                 .collect(),
             without: survey.without(),
         };
@@ -420,71 +400,5 @@ fn demand_same_machines(report: &Report) -> Result<(), Failure> {
         .remedy(NEW_BINARY))
 }
 
-fn wanted(report: &Report) -> String {
-    let rules = (report.rules_in_force < report.rules_offered).then(|| {
-        format!(
-            "rules {} to {}",
-            report.rules_in_force, report.rules_offered
-        )
-    });
-    let machines = report.machines.iter().filter_map(|machine| {
-        let offered = machine.offered.filter(|it| machine.in_force < Some(*it))?;
-        Some(format!("machine {} to version {offered}", machine.name))
-    });
-    rules
-        .into_iter()
-        .chain(machines)
-        .collect::<Vec<_>>()
-        .join(", ")
-}
-
-fn text(report: &Report) -> String {
-    let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
-    let header = [
-        "NODE",
-        "ADDRESS",
-        "MARGAY",
-        "OFFERS RULES",
-        "IN FORCE",
-        "GROUPS BEHIND",
-        "",
-    ];
-    let nodes = report.nodes.iter().map(|node| {
-        vec![
-            node.node.to_string(),
-            node.address.clone(),
-            or_dash(node.binary.clone()),
-            or_dash(node.rules_newest.map(|it| it.to_string())),
-            report.rules_in_force.to_string(),
-            or_dash(node.groups_behind.map(|it| it.to_string())),
-            node.reason.clone().unwrap_or_default(),
-        ]
-    });
-    let mut parts = vec![table(&header, nodes)];
-    let machines = report.machines.iter().map(|machine| {
-        let oldest = machine.oldest_live.zip(machine.oldest_live_group);
-        vec![
-            machine.name.clone(),
-            or_dash(machine.offered.map(|it| it.to_string())),
-            or_dash(machine.in_force.map(|it| it.to_string())),
-            or_dash(oldest.map(|(version, group)| format!("{version} (group {group})"))),
-            machine.lack().unwrap_or_default(),
-        ]
-    });
-    if !report.machines.is_empty() {
-        let header = ["MACHINE", "OFFERED BY ALL", "IN FORCE", "OLDEST LIVE", ""];
-        parts.push(table(&header, machines));
-    }
-    if !report.waiting_for_rules.is_empty() {
-        let machines = Vec::from_iter(report.waiting_for_rules.iter().cloned()).join(", ");
-        let (rules, raise) = (Rules::KEEPING, program::commands("margay upgrade finalize"));
-        parts.push(format!(
-            "kept commands of {machines} are refused until rules {rules} are in force: {raise}"
-        ));
-    }
-    parts.join("\n\n")
-}
-
 #[cfg(test)]
-#[path = "upgrade_tests.rs"]
 mod tests;

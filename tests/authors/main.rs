@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
 
+mod types;
+
 use margay::testing::Cluster;
 use margay_client::{ClientError, EventError, Options, Refusal, sync};
 use margay_machine::{
@@ -171,7 +173,7 @@ fn old_mark(process: u32) -> PathBuf {
 }
 
 fn server() -> margay::Server {
-    let server = margay::Server::new().machine::<Sum>("sum");
+    let server = types::add_machines(margay::Server::new().machine::<Sum>("sum"));
     let server = server.machine::<Map>("store").machine::<Sum>("map");
     match old_mark(std::os::unix::process::parent_id()).exists() {
         true => server.machine::<Old>("changing"),

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::cluster::samples;
+use margay_types::GroupId;
 
 /// Two nodes with the newest rules, whose binaries have these versions of the machine `map`, if they have it.
 fn survey(offers: [Option<u32>; 2]) -> Survey {
@@ -33,6 +34,7 @@ fn survey(offers: [Option<u32>; 2]) -> Survey {
         seen: seen.collect(),
         map,
         logs: BTreeMap::new(),
+        types: NodeTypes::default(),
     }
 }
 

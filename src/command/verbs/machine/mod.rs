@@ -1,6 +1,8 @@
-//! `margay machine`: the machines of this binary, and what they can do. It asks no cluster.
+//! `margay machine`: the machines of this binary, what they can do, and whether they fit a cluster.
 
-use crate::terminal::{Console, Outcome, table};
+mod check;
+
+use crate::terminal::{Console, Globals, Outcome, table};
 use clap::{Args, Subcommand};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_json::{Catalog, Description, Kind, Mistake, outline};
@@ -8,7 +10,7 @@ use margay_machine::Registry;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// List the machines of this binary, or show the commands, queries and events of one
+/// List, show or check the machines of this binary
 #[derive(Args, Debug)]
 pub(crate) struct Machine {
     #[command(subcommand)]
@@ -24,6 +26,7 @@ enum Verb {
         /// Name of the machine
         name: String,
     },
+    Check(check::Check),
 }
 
 /// The machines, for programs.
@@ -42,13 +45,21 @@ struct Row {
 }
 
 impl Machine {
+    pub(super) const fn asks_cluster(&self) -> bool {
+        matches!(&self.verb, Verb::Check(check) if check.asks_cluster())
+    }
+
     pub(super) fn execute(
         &self,
         console: &Console,
+        globals: &Globals,
         catalog: &Catalog,
         machines: &Registry,
     ) -> Outcome {
         match &self.verb {
+            Verb::Check(check) => {
+                return check.execute(console, globals, &machines.clone().inspect());
+            }
             Verb::List => list(console, catalog, machines),
             Verb::Show { name } => {
                 let description = catalog.get(name).ok_or_else(|| missing(catalog, name))?;
@@ -94,7 +105,12 @@ fn report(name: &str, description: &Description) -> Value {
         let operations = description.operations().iter();
         let operations = operations.filter(|it| it.kind() == kind).map(|it| {
             let (name, id) = (it.name(), it.id().number());
-            json!({"name": name, "id": id, "input": it.input(), "output": it.output()})
+            let mut operation =
+                json!({"name": name, "id": id, "input": it.input(), "output": it.output()});
+            if it.holds_for_session() {
+                operation["holds_for_session"] = true.into();
+            }
+            operation
         });
         Value::from_iter(operations)
     };

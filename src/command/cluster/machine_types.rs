@@ -1,0 +1,97 @@
+//! The types that the nodes have for the machines of their author.
+
+use super::named_node::node_names;
+use super::parallel::at_once;
+use super::survey::Survey;
+use margay_client::operator::{Deadline, ask, ask_cluster};
+use margay_engine::codes::{Code, Failure};
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{MachineTypes, Map, TypesRequest};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The time to find out why a call has failed.
+const EXPLAINING_TIME: Duration = Duration::from_secs(2);
+
+/// What the nodes have told. One that is too old for the question has no types.
+#[derive(Debug, Default)]
+pub(crate) struct NodeTypes(BTreeMap<NodeId, Vec<MachineTypes>>);
+
+impl NodeTypes {
+    pub(crate) fn ask<'a>(
+        nodes: impl Iterator<Item = (NodeId, &'a str)>,
+        deadline: Deadline,
+    ) -> Self {
+        let nodes: Vec<(NodeId, &str)> = nodes.collect();
+        let told = at_once(&nodes, |(node, address)| {
+            (
+                *node,
+                ask(address, &TypesRequest, deadline).unwrap_or_default(),
+            )
+        });
+        Self(told.into_iter().collect())
+    }
+
+    /// The types of a machine on each node that has told some.
+    pub(crate) fn of(&self, machine: &str) -> impl Iterator<Item = (NodeId, &MachineTypes)> {
+        self.0
+            .iter()
+            .filter_map(move |(node, all)| Some((*node, all.iter().find(|it| it.name == machine)?)))
+    }
+
+    /// The shape that all nodes offer, unless it is in force.
+    pub(crate) fn new_fingerprint(&self, machine: &str) -> Option<&str> {
+        let first = &self.of(machine).next()?.1.fingerprint;
+        let is_common = self
+            .of(machine)
+            .filter(|it| it.1.fingerprint == *first)
+            .count()
+            == self.0.len();
+        let is_new = !first.is_empty() && self.of(machine).any(|it| !it.1.is_in_force);
+        (is_common && is_new).then_some(first)
+    }
+
+    /// The nodes whose types are not those of the first one, in words.
+    pub(crate) fn difference(&self, map: &Map, machine: &str) -> Option<String> {
+        let (first, types) = self.of(machine).next()?;
+        let others = self
+            .of(machine)
+            .filter(|it| it.1.fingerprint != types.fingerprint);
+        let others: Vec<NodeId> = others.map(|it| it.0).collect();
+        (!others.is_empty()).then(|| {
+            format!(
+                "{} has other types than {}",
+                node_names(map, [first]),
+                node_names(map, others)
+            )
+        })
+    }
+}
+
+/// The refusal for these flaws of a machine.
+pub(crate) fn flawed(machine: &str, flaws: &[String]) -> Failure {
+    let failure = Failure::new(Code::TypeFlawed).with("machine", machine);
+    flaws.iter().fold(failure, |all, it| all.with("flaw", it))
+}
+
+/// The flaws that some node sees in a machine.
+pub(crate) fn flaws_of(endpoints: &[String], machine: &str) -> Vec<String> {
+    let told = ask_cluster(endpoints, &TypesRequest, Deadline::after(EXPLAINING_TIME));
+    let mut machines = told.unwrap_or_default().into_iter();
+    machines
+        .find(|it| it.name == machine)
+        .map(|it| it.flaws)
+        .unwrap_or_default()
+}
+
+/// Why the machine of a group does not answer, if a node knows: it has stopped, or a query panics.
+pub(crate) fn machine_trouble(endpoints: &[String], group: GroupId) -> Option<(Code, String)> {
+    let survey = Survey::of_group(endpoints, group, Deadline::after(EXPLAINING_TIME)).ok()?;
+    let mut reasons = survey.up().flat_map(|(_, status)| &status.health);
+    reasons.find_map(|reason| {
+        let code = Code::from_number(reason.code)?;
+        let has_stopped =
+            reason.group == Some(group) && matches!(code, Code::StoppedMachine | Code::UnfitBinary);
+        (has_stopped || code == Code::QueryPanicked).then(|| (code, reason.text.clone()))
+    })
+}

@@ -1,0 +1,209 @@
+//! `margay machine check`: tells before a roll-out whether the types of this binary fit the data.
+
+use crate::cluster::{Named, NodeTypes, flawed, operator_failure};
+use crate::terminal::{Console, Globals, Outcome, refused};
+use clap::Args;
+use margay_client::operator::{Deadline, ask_cluster, locate};
+use margay_engine::codes::{Code, Exit, Failure, program};
+use margay_machine::Registry;
+use margay_wire::admin::MapRequest;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// Check the types of your own machines, and compare them with those that a cluster runs
+#[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+Run it with the new binary, before a node gets that. New operations, and new variants at the end of
+an enum, are admitted after `margay upgrade finalize`. Any other change is refused, with exit code 5."))]
+pub(super) struct Check {
+    /// Compare with the types in this file, and ask no cluster
+    #[arg(long, value_name = "FILE")]
+    against: Option<PathBuf>,
+
+    /// Write the types of this binary to a file, and ask no cluster
+    #[arg(long, value_name = "FILE")]
+    save: Option<PathBuf>,
+}
+
+/// The types of one machine, as a file has them.
+#[derive(Serialize, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+struct Saved {
+    machine: String,
+    version: u32,
+    /// In hexadecimal digits.
+    shape: String,
+}
+
+/// The result, for programs.
+#[derive(Serialize)]
+struct Report {
+    machines: Vec<Verdict>,
+}
+
+#[derive(Serialize)]
+struct Verdict {
+    name: &'static str,
+    /// Whether there were older types.
+    is_compared: bool,
+    additions: BTreeSet<String>,
+}
+
+impl Check {
+    pub(super) const fn asks_cluster(&self) -> bool {
+        self.against.is_none() && self.save.is_none()
+    }
+
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        registry: &Registry,
+    ) -> Outcome {
+        let older = match &self.against {
+            Some(path) => read(path)?,
+            None if self.asks_cluster() => ask(globals)?,
+            None => BTreeSet::new(),
+        };
+        let gone = older
+            .iter()
+            .filter(|it| registry.version(&it.machine).is_err());
+        let mut breaks: BTreeSet<String> = gone
+            .map(|it| format!("{}: this binary does not have it", it.machine))
+            .collect();
+        let own = || registry.names().filter(|it| registry.types(it).is_some());
+        let machines = own()
+            .map(|name| judge(registry, name, &older, &mut breaks))
+            .collect();
+        if !breaks.is_empty() {
+            let failure = breaks
+                .into_iter()
+                .fold(Failure::new(Code::TypesChanged), |all, it| {
+                    all.with("change", it)
+                });
+            return Err(failure.remedy(
+                "undo that; add a new operation instead, or convert the state in a new version",
+            ));
+        }
+        for (name, types) in own().filter_map(|it| Some((it, registry.types(it)?))) {
+            let flaws: Vec<String> = types.flaws().iter().map(ToString::to_string).collect();
+            if !flaws.is_empty() {
+                return Err(flawed(name, &flaws));
+            }
+        }
+        if let Some(path) = &self.save {
+            let saved: Vec<Saved> = own()
+                .filter_map(|name| {
+                    Some(Saved::new(
+                        name,
+                        registry.version(name).ok()?,
+                        registry.types(name)?.shape(),
+                    ))
+                })
+                .collect();
+            let text = serde_json::to_string_pretty(&saved).expect("its keys are text") + "\n";
+            std::fs::write(path, text)
+                .map_err(|it| refused::about("file", path.display()).because(it))?;
+        }
+        console.result(&Report { machines }, text);
+        Ok(Exit::Done)
+    }
+}
+
+impl Saved {
+    fn new(machine: &str, version: u32, shape: &[u8]) -> Self {
+        let shape = shape.iter().map(|it| format!("{it:02x}")).collect();
+        Self {
+            machine: machine.to_owned(),
+            version,
+            shape,
+        }
+    }
+
+    /// Empty if it is damaged, which no comparison accepts.
+    fn shape(&self) -> Vec<u8> {
+        let byte = |at| u8::from_str_radix(self.shape.get(at..at + 2)?, 16).ok();
+        (0..self.shape.len())
+            .step_by(2)
+            .map(byte)
+            .collect::<Option<_>>()
+            .unwrap_or_default()
+    }
+}
+
+fn judge(
+    registry: &Registry,
+    name: &'static str,
+    older: &BTreeSet<Saved>,
+    breaks: &mut BTreeSet<String>,
+) -> Verdict {
+    let types = registry.types(name).expect("it was inspected");
+    let (oldest, newest) = registry.versions(name).expect("it is registered");
+    let mut verdict = Verdict {
+        name,
+        is_compared: false,
+        additions: BTreeSet::new(),
+    };
+    for Saved { version, .. } in older
+        .iter()
+        .filter(|it| it.machine == name && !(oldest..=newest).contains(&it.version))
+    {
+        breaks.insert(format!(
+            "{name}: this binary has the versions {oldest} to {newest}, and not {version}"
+        ));
+    }
+    for saved in older.iter().filter(|it| it.machine == name) {
+        let compared = types.compare(saved.version, &saved.shape());
+        breaks.extend(compared.breaks.iter().map(|it| format!("{name}: {it}")));
+        verdict.is_compared = true;
+        verdict.additions.extend(compared.additions);
+    }
+    verdict
+}
+
+fn read(path: &Path) -> Result<BTreeSet<Saved>, Failure> {
+    let refusal = |reason: String| refused::about("file", path.display()).because(reason);
+    let bytes = std::fs::read(path).map_err(|it| refusal(it.to_string()))?;
+    serde_json::from_slice(&bytes)
+        .map_err(|it| refusal(format!("`machine check --save` has not written it: {it}")))
+}
+
+/// The types that the nodes have for the machines of their keyspaces.
+fn ask(globals: &Globals) -> Result<BTreeSet<Saved>, Failure> {
+    let (endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
+    let map = ask_cluster(&endpoints, &MapRequest, deadline)
+        .map_err(|it| operator_failure(it, Named::WithEndpoints))?;
+    let addresses = locate(&endpoints, &map.nodes, deadline);
+    let told = NodeTypes::ask(
+        addresses
+            .iter()
+            .map(|(node, address)| (*node, address.as_str())),
+        deadline.share(2),
+    );
+    let used = map
+        .keyspaces
+        .iter()
+        .flat_map(|it| told.of(&it.machine))
+        .filter(|it| !it.1.shape.is_empty());
+    Ok(used
+        .map(|(_, it)| Saved::new(&it.name, it.version, &it.shape))
+        .collect())
+}
+
+fn text(report: &Report) -> String {
+    let line = |verdict: &Verdict| {
+        let additions = Vec::from_iter(verdict.additions.iter().cloned()).join("; ");
+        match (verdict.is_compared, additions.is_empty()) {
+            (false, _) => format!(
+                "{}: no flaws; NOT COMPARED, there are no older types",
+                verdict.name
+            ),
+            (true, true) => format!("{}: compatible", verdict.name),
+            (true, false) => format!("{}: compatible, with additions: {additions}", verdict.name),
+        }
+    };
+    match &report.machines[..] {
+        [] => "this binary has only the machines that come with Margay".to_owned(),
+        machines => Vec::from_iter(machines.iter().map(line)).join("\n"),
+    }
+}

@@ -1,0 +1,63 @@
+//! `margay queue work --parallel`: each worker is a process, because it adopts what its commands leave behind.
+
+use super::super::lock::job::LOOK;
+use super::super::lock::signals::Signals;
+use crate::local::parent::own_program;
+use margay_engine::codes::{Code, Failure};
+use rustix::process::{Pid, Signal, kill_process};
+use std::ffi::OsString;
+use std::io;
+use std::process::Child;
+
+/// Runs this command line in so many workers, which share `runs`. Returns the exit code of the first that fails.
+pub(super) fn run(workers: u64, runs: u64) -> Result<i32, Failure> {
+    let signals = Signals::catch();
+    let shares = (0..workers).map(|number| runs / workers + u64::from(number < runs % workers));
+    let crew: io::Result<Vec<Child>> = shares.filter(|it| *it > 0).map(start).collect();
+    let mut crew = crew.map_err(|it| {
+        Failure::new(Code::KernelRefused)
+            .with("call", "start a worker")
+            .with("reason", it)
+    })?;
+    let mut code = 0;
+    while !crew.is_empty() {
+        std::thread::sleep(LOOK);
+        let mut come = signals.take_all();
+        crew.retain_mut(|worker| {
+            let Ok(Some(status)) = worker.try_wait() else {
+                return true;
+            };
+            if code == 0 && !status.success() {
+                code = status.code().unwrap_or(1);
+                come.push(Signal::TERM);
+            }
+            false
+        });
+        for (signal, worker) in come
+            .iter()
+            .flat_map(|signal| crew.iter().map(move |it| (signal, it)))
+        {
+            let _ = kill_process(Pid::from_child(worker), *signal);
+        }
+    }
+    Ok(code)
+}
+
+fn start(runs: u64) -> io::Result<Child> {
+    let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let command = words.split_off(
+        words
+            .iter()
+            .position(|it| it == "--")
+            .unwrap_or(words.len()),
+    );
+    // The worker has this process as its parent.
+    if let Some(at) = words.iter().position(|it| it == "--parent") {
+        words.drain(at..at + 2);
+    }
+    own_program(&[])?
+        .args(words)
+        .args(["--share", &runs.to_string()])
+        .args(command)
+        .spawn()
+}

@@ -1,0 +1,82 @@
+//! `margay queue dead`: shows dead items, and leaves them as they are.
+
+use super::place::{Place, queue_name};
+use crate::terminal::{Outcome, Writing, table};
+use clap::{Args, value_parser};
+use margay_engine::codes::Exit;
+use serde::Serialize;
+
+/// Show the dead items of a queue, without taking them
+#[derive(Args, Debug)]
+#[command(
+    after_help = "The longest dead come first. If the queue does not exist, the exit code is 10."
+)]
+pub(super) struct Dead {
+    /// The queue
+    #[arg(value_parser = queue_name)]
+    queue: String,
+
+    /// Show up to N items
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(1..))]
+    count: u32,
+
+    #[command(flatten)]
+    writing: Writing,
+}
+
+/// The result, for programs.
+#[derive(Serialize)]
+struct Report<'a> {
+    keyspace: &'a str,
+    queue: &'a str,
+    items: Vec<Row>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    id: u64,
+    tries: u32,
+    item: Option<String>,
+    item_hex: Option<String>,
+}
+
+impl Dead {
+    pub(super) fn execute(&self, place: Place<'_>) -> Outcome {
+        let connected = place.connect()?;
+        let dead = connected.queues.queue(&self.queue).dead(self.count);
+        let Some(dead) = dead.map_err(|error| connected.failure(error))? else {
+            place
+                .console
+                .note(&format!("there is no queue {}", self.queue));
+            return Ok(Exit::ConditionFalse);
+        };
+        let items = dead.iter().map(|item| {
+            let told = self.writing.told(&item.bytes);
+            Row {
+                id: item.id,
+                tries: item.tries,
+                item: told.text,
+                item_hex: told.hex,
+            }
+        });
+        let report = Report {
+            keyspace: place.keyspace,
+            queue: &self.queue,
+            items: items.collect(),
+        };
+        let rows = || {
+            dead.iter().map(|it| {
+                vec![
+                    it.id.to_string(),
+                    it.tries.to_string(),
+                    self.writing.cell(&it.bytes),
+                ]
+            })
+        };
+        place.console.result(&report, |_| match dead.is_empty() {
+            true => "no item is dead".to_owned(),
+            false => table(&["ID", "TRIES", "ITEM"], rows()),
+        });
+        Ok(Exit::Done)
+    }
+}

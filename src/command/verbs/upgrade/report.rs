@@ -1,0 +1,150 @@
+//! What `margay upgrade` tells of the versions of a cluster.
+
+use crate::terminal::table;
+use margay_engine::codes::program;
+use margay_types::{GroupId, Rules};
+use serde::Serialize;
+use std::collections::BTreeSet;
+
+/// The versions of all nodes, for programs.
+#[derive(Serialize)]
+pub(super) struct Report {
+    /// Whether all nodes support the same versions, and these are in force.
+    pub(super) is_current: bool,
+    pub(super) rules_in_force: u16,
+    pub(super) rules_offered: u16,
+    pub(super) nodes: Vec<ReportNode>,
+    pub(super) machines: Vec<ReportMachine>,
+    /// The machines whose kept commands are refused, because the rules in force are too old.
+    pub(super) waiting_for_rules: BTreeSet<String>,
+}
+
+/// The versions of a node.
+#[derive(Serialize)]
+pub(super) struct ReportNode {
+    pub(super) node: u16,
+    pub(super) address: String,
+    /// The node's version of Margay; null if the node does not answer, or is too old to report it.
+    pub(super) binary: Option<String>,
+    pub(super) rules_newest: Option<u16>,
+    pub(super) groups_behind: Option<u32>,
+    pub(super) reason: Option<String>,
+}
+
+/// The versions of a machine.
+#[derive(Serialize)]
+pub(super) struct ReportMachine {
+    pub(super) name: String,
+    /// The newest version that all nodes have.
+    pub(super) offered: Option<u32>,
+    pub(super) in_force: Option<u32>,
+    /// The newest version that any node has.
+    pub(super) newest: Option<u32>,
+    /// Addresses of the nodes that do not have that version.
+    pub(super) lacked_by: Vec<String>,
+    /// The oldest version that applied an entry which still lives on a node that answers, and a group with one.
+    pub(super) oldest_live: Option<u32>,
+    pub(super) oldest_live_group: Option<GroupId>,
+    /// The nodes of `lacked_by`, for people.
+    #[serde(skip)]
+    pub(super) lacking: Vec<String>,
+    /// Whether all nodes offer types that are not in force yet.
+    pub(super) has_new_types: bool,
+    /// Which nodes have different types.
+    pub(super) types_differ: Option<String>,
+    /// What the encoding cannot carry of its types.
+    pub(super) flaws: Vec<String>,
+}
+
+impl ReportMachine {
+    /// The nodes without its newest version, or with other types; `None` if all have the same.
+    pub(super) fn lack(&self) -> Option<String> {
+        let Some(version) = self.newest.filter(|_| !self.lacked_by.is_empty()) else {
+            return self.types_differ.clone();
+        };
+        Some(format!(
+            "version {version} is missing on {}",
+            self.lacking.join(", ")
+        ))
+    }
+}
+
+pub(super) fn wanted(report: &Report) -> String {
+    let rules = (report.rules_in_force < report.rules_offered).then(|| {
+        format!(
+            "rules {} to {}",
+            report.rules_in_force, report.rules_offered
+        )
+    });
+    let machines = report.machines.iter().filter_map(|machine| {
+        let offered = machine.offered.filter(|it| machine.in_force < Some(*it))?;
+        Some(format!("machine {} to version {offered}", machine.name))
+    });
+    let types = report.machines.iter().filter(|it| it.has_new_types);
+    rules
+        .into_iter()
+        .chain(machines)
+        .chain(types.map(|it| format!("the types of machine {}", it.name)))
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+pub(super) fn text(report: &Report) -> String {
+    let or_dash = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
+    let header = [
+        "NODE",
+        "ADDRESS",
+        "MARGAY",
+        "OFFERS RULES",
+        "IN FORCE",
+        "GROUPS BEHIND",
+        "",
+    ];
+    let nodes = report.nodes.iter().map(|node| {
+        vec![
+            node.node.to_string(),
+            node.address.clone(),
+            or_dash(node.binary.clone()),
+            or_dash(node.rules_newest.map(|it| it.to_string())),
+            report.rules_in_force.to_string(),
+            or_dash(node.groups_behind.map(|it| it.to_string())),
+            node.reason.clone().unwrap_or_default(),
+        ]
+    });
+    let mut parts = vec![table(&header, nodes)];
+    let machines = report.machines.iter().map(|machine| {
+        let oldest = machine.oldest_live.zip(machine.oldest_live_group);
+        vec![
+            machine.name.clone(),
+            or_dash(machine.offered.map(|it| it.to_string())),
+            or_dash(machine.in_force.map(|it| it.to_string())),
+            or_dash(oldest.map(|(version, group)| format!("{version} (group {group})"))),
+            machine
+                .lack()
+                .or(machine
+                    .has_new_types
+                    .then(|| "its types are not in force yet".to_owned()))
+                .unwrap_or_default(),
+        ]
+    });
+    if !report.machines.is_empty() {
+        let header = ["MACHINE", "OFFERED BY ALL", "IN FORCE", "OLDEST LIVE", ""];
+        parts.push(table(&header, machines));
+    }
+    for machine in &report.machines {
+        parts.extend(
+            machine
+                .flaws
+                .iter()
+                .map(|it| format!("warning: machine {}: {it}", machine.name)),
+        );
+    }
+    if !report.waiting_for_rules.is_empty() {
+        let machines = Vec::from_iter(report.waiting_for_rules.iter().cloned()).join(", ");
+        let (rules, raise) = (Rules::KEEPING, program::commands("margay upgrade finalize"));
+        parts.push(format!(
+            "kept commands of {machines} are refused until rules {rules} are in force: {raise}"
+        ));
+    }
+    parts.join("\n\n")
+}

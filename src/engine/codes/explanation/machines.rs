@@ -1,0 +1,36 @@
+//! The explanations of the codes about the types and queries of machines.
+
+use super::Explanation;
+
+pub(super) const TYPE_FLAWED: Explanation = Explanation {
+    meaning: "A type of the machine has an attribute of serde that the encoding cannot carry. The message names the \
+              type, the attribute and the remedy.",
+    danger: "Its values are refused, stop the group, or are read back as other values.",
+    done: "No keyspace of the machine is created. Those that exist go on, and refuse commands that would be misread.",
+    remedy: "Change the type. If data has it already, add a new operation or version instead.",
+    avoid: "Do not change a type that has data without `margay machine check`.",
+    concerns: &[
+        "margay machine check",
+        "margay keyspace create",
+        "margay upgrade finalize",
+    ],
+};
+
+pub(super) const TYPES_CHANGED: Explanation = Explanation {
+    meaning: "This binary has other types for a version of the machine than the cluster or the saved file, other than \
+              by a new operation, or a new variant at the end of an enum.",
+    danger: "It would read stored data as something else. So a node with it refuses the groups of that machine (M214).",
+    done: "Nothing was changed.",
+    remedy: "Undo the change. Add a new operation in its place, or convert the state in a new version.",
+    avoid: "Do not roll this binary out: each node that gets it stops serving those groups.",
+    concerns: &["margay machine check"],
+};
+
+pub(super) const QUERY_PANICKED: Explanation = Explanation {
+    meaning: "The code of a query has panicked within the last ten seconds.",
+    danger: "None for the state, which a query cannot change. Its caller got a refusal.",
+    done: "The group goes on.",
+    remedy: "Correct the query, and give the nodes the new binary. That needs no new version.",
+    avoid: "Do not skip an entry: none has failed.",
+    concerns: &["margay query", "margay health"],
+};

@@ -1,0 +1,233 @@
+//! Whether the types of a binary read the bytes of older types as those were meant.
+//!
+//! Bytes have no names, so a name may change. But a name that is found at another place shows that something has moved.
+
+use crate::types::shape::{BYTES, ENUM, LIST, Node, Role, STRUCT, Shape, Variant};
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+/// How the types of a binary differ from older ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// New operations, and new variants at the end of enums, in words. Old bytes keep their meaning.
+    pub additions: Vec<String>,
+    /// Changes by which old bytes would be read as something else, in words.
+    pub breaks: Vec<String>,
+    pub(super) new_commands: Vec<u16>,
+    /// The name of each enum that has grown, with the number of its first new variant.
+    pub(super) new_variants: Vec<(String, usize)>,
+}
+
+/// `old` is `None` if it cannot be read.
+pub(super) fn compare(
+    old: Option<&Shape>,
+    new: &Shape,
+    is_compared: &dyn Fn(Role) -> bool,
+) -> Comparison {
+    let Some(old) = old.filter(|it| is_sound(it)) else {
+        let breaks = ["the description of the older types is damaged".to_string()].into();
+        return Comparison {
+            breaks,
+            ..Comparison::default()
+        };
+    };
+    let mut walk = Walk {
+        old,
+        new,
+        role: Role::State,
+        seen: BTreeSet::new(),
+        left: Vec::new(),
+        found: Comparison::default(),
+    };
+    let root = |shape: &Shape, role| shape.roots.iter().find(|it| it.0 == role).map(|it| it.1);
+    for &(role, before) in old.roots.iter().filter(|it| is_compared(it.0)) {
+        walk.role = role;
+        match (before, root(new, role)) {
+            (Some(before), Some(Some(now))) => walk.left.push((before, now, String::new())),
+            (_, None) if matches!(role, Role::Command(_)) => {
+                walk.found.breaks.push(format!("{role} is gone"))
+            }
+            _ => {}
+        }
+        while let Some((before, now, at)) = walk.left.pop() {
+            walk.nodes(before, now, &at);
+        }
+    }
+    for &(role, _) in new.roots.iter().filter(|it| root(old, it.0).is_none()) {
+        if let Role::Command(id) = role {
+            walk.found.new_commands.push(id);
+        }
+        if matches!(role, Role::Command(_) | Role::Query(_)) {
+            walk.found.additions.push(format!("{role} is new"));
+        }
+    }
+    walk.found
+}
+
+/// A shape comes from a disk or a file.
+fn is_sound(shape: &Shape) -> bool {
+    let fields = shape
+        .nodes
+        .iter()
+        .flat_map(|it| &it.variants)
+        .flat_map(|it| &it.fields);
+    let mut numbers = fields
+        .map(|it| it.1)
+        .chain(shape.roots.iter().map(|it| it.1))
+        .flatten();
+    numbers.all(|it| it < shape.nodes.len())
+}
+
+struct Walk<'a> {
+    old: &'a Shape,
+    new: &'a Shape,
+    role: Role,
+    seen: BTreeSet<(usize, usize)>,
+    /// Pairs of nodes that are still to be compared, each with the field that has them.
+    left: Vec<(usize, usize, String)>,
+    found: Comparison,
+}
+
+impl Walk<'_> {
+    fn nodes(&mut self, before: usize, now: usize, at: &str) {
+        let (old, new) = (&self.old.nodes[before], &self.new.nodes[now]);
+        let is_named = !old.name.is_empty() && !new.name.is_empty();
+        // A plain type is told of at each field that has it.
+        if !old.variants.is_empty() && !self.seen.insert((before, now)) {
+            return;
+        }
+        let at = if is_named { &new.name } else { at };
+        let (old_inner, new_inner) = (wrapped(old), wrapped(new));
+        if old.form == new.form
+            && (old.form != STRUCT || old_inner.is_some() == new_inner.is_some())
+        {
+            self.variants(old, new, at);
+        } else if let Some(inner) = old_inner.filter(|_| may_unwrap(old, new)) {
+            self.left.push((inner, now, at.to_string()));
+        } else if let Some(inner) = new_inner.filter(|_| may_unwrap(new, old)) {
+            self.left.push((before, inner, at.to_string()));
+        } else if old.form == new.form {
+            self.variants(old, new, at);
+        } else if !(are_bytes(self.old, old) && are_bytes(self.new, new)) {
+            self.breaks(at, &format!("was {}, and is {}", old.form, new.form));
+        }
+    }
+
+    fn variants(&mut self, old: &Node, new: &Node, at: &str) {
+        let names = |node: &Node| Vec::from_iter(node.variants.iter().map(|it| it.name.clone()));
+        let (old_names, new_names) = (names(old), names(new));
+        if let Some(moved) = moved(&old_names, &new_names, "variant") {
+            return self.breaks(at, &moved);
+        }
+        let counts = (old_names.len(), new_names.len());
+        let is_renamed = old_names
+            .iter()
+            .zip(&new_names)
+            .any(|(old, new)| old != new && !old.is_empty() && !new.is_empty());
+        if counts.1 < counts.0 || (counts.1 > counts.0 && is_renamed) {
+            return self.breaks(
+                at,
+                &format!(
+                    "had the variants {}, and has {}",
+                    old_names.join(", "),
+                    new_names.join(", ")
+                ),
+            );
+        }
+        if counts.1 > counts.0 {
+            self.found.additions.push(format!(
+                "`{}` has more variants: {}",
+                new.name,
+                new_names[counts.0..].join(", ")
+            ));
+            self.found.new_variants.push((new.name.clone(), counts.0));
+        }
+        for (before, now) in old.variants.iter().zip(&new.variants) {
+            match new.form == ENUM {
+                true => self.fields(before, now, &format!("{at}::{}", now.name)),
+                false => self.fields(before, now, at),
+            }
+        }
+    }
+
+    fn fields(&mut self, old: &Variant, new: &Variant, at: &str) {
+        let names =
+            |variant: &Variant| Vec::from_iter(variant.fields.iter().map(|it| it.0.clone()));
+        let counts = (old.fields.len(), new.fields.len());
+        if (old.is_whole && counts.1 > counts.0) || (new.is_whole && counts.1 < counts.0) {
+            return self.breaks(
+                at,
+                &format!("had {} fields, and has {}", counts.0, counts.1),
+            );
+        }
+        if let Some(moved) = moved(&names(old), &names(new), "field") {
+            return self.breaks(at, &moved);
+        }
+        for ((_, before), (name, now)) in old.fields.iter().zip(&new.fields).rev() {
+            let at = if name.is_empty() {
+                at.to_string()
+            } else {
+                format!("{at}.{name}")
+            };
+            self.left
+                .extend(before.zip(*now).map(|(before, now)| (before, now, at)));
+        }
+    }
+
+    fn breaks(&mut self, at: &str, what: &str) {
+        let text = match at {
+            "" => format!("{} {what}", self.role),
+            _ => format!("in {}, `{at}` {what}", self.role),
+        };
+        if !self.found.breaks.contains(&text) {
+            self.found.breaks.push(text);
+        }
+    }
+}
+
+/// The one field of a struct, which has the bytes of that struct.
+fn wrapped(node: &Node) -> Option<usize> {
+    match &node.variants[..] {
+        [
+            Variant {
+                fields,
+                is_whole: true,
+                ..
+            },
+        ] if node.form == STRUCT && fields.len() == 1 => fields[0].1,
+        _ => None,
+    }
+}
+
+/// A struct that has gained or lost fields is no wrapper of the other.
+fn may_unwrap(wrapper: &Node, other: &Node) -> bool {
+    other.form != STRUCT || wrapper.name != other.name
+}
+
+/// A list of `u8` is encoded like bytes.
+fn are_bytes(shape: &Shape, node: &Node) -> bool {
+    let item = || node.variants.get(1)?.fields.first()?.1;
+    node.form == BYTES
+        || (node.form == LIST && item().is_some_and(|it| shape.nodes[it].form == "u8"))
+}
+
+/// The first name that both have, at different places.
+fn moved(old: &[String], new: &[String], part: &str) -> Option<String> {
+    old.iter()
+        .enumerate()
+        .filter(|it| !it.1.is_empty())
+        .find_map(|(before, name)| {
+            let now = new
+                .iter()
+                .position(|it| it == name)
+                .filter(|it| *it != before)?;
+            Some(format!(
+                "had the {part} `{name}` at place {}, and has it at place {}",
+                before + 1,
+                now + 1
+            ))
+        })
+}

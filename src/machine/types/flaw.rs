@@ -1,0 +1,105 @@
+//! What the encoding cannot carry, in words for the author of a machine.
+
+use crate::types::shape::Role;
+use alloc::string::String;
+use core::fmt;
+
+/// A type whose values cannot be written, or are read back as something else. Its text names the type, the attribute
+/// and the remedy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Flaw {
+    pub(crate) role: Option<Role>,
+    pub(crate) type_name: &'static str,
+    pub(crate) cause: Cause,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Flatten,
+    Tag,
+    Untagged,
+    /// It asks the bytes what they are.
+    AnyValue,
+    SkipIf {
+        field: &'static str,
+    },
+    SkippedVariant {
+        before: &'static str,
+    },
+    SkippedField,
+    /// No attribute was found that explains it.
+    ReadsOtherwise,
+    /// Its `Serialize` fails with this message.
+    Unwritable(String),
+    Unordered,
+    OldState {
+        version: u32,
+    },
+}
+
+impl Flaw {
+    pub(crate) const fn new(type_name: &'static str, cause: Cause) -> Self {
+        Self {
+            role: None,
+            type_name,
+            cause,
+        }
+    }
+
+    /// Where the machine uses the type. `None` for the flaw of a single value.
+    #[must_use]
+    pub const fn role(&self) -> Option<Role> {
+        self.role
+    }
+}
+
+impl fmt::Display for Flaw {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(role) = self.role {
+            write!(out, "in {role}, ")?;
+        }
+        write!(out, "`{}` ", self.type_name)?;
+        match &self.cause {
+            Cause::Flatten => out.write_str(
+                "has `serde(flatten)`, or a collection of unknown length, which the encoding cannot carry: make it an \
+                 ordinary field",
+            ),
+            Cause::Tag => out.write_str("has `serde(tag)`, which needs names that the encoding lacks: remove the attribute"),
+            Cause::Untagged => out.write_str(
+                "has `serde(untagged)`, but the encoding does not tell which variant it holds: remove the attribute",
+            ),
+            Cause::AnyValue => out.write_str(
+                "reads a value of any type, as `serde_json::Value` and `serde(tag, content)` do, but the encoding does \
+                 not tell types: use a plain struct or enum, or keep JSON in a `String`",
+            ),
+            Cause::SkipIf { field } => write!(
+                out,
+                "has `serde(skip_serializing_if)` on `{field}`, so the next field is read in its place: remove the \
+                 attribute"
+            ),
+            Cause::SkippedVariant { before } => write!(
+                out,
+                "has `serde(skip)` on a variant before `{before}`, so later ones are read as their neighbours: remove \
+                 the attribute, or move that variant to the end"
+            ),
+            Cause::SkippedField => out.write_str(
+                "has `serde(skip_serializing)` or `serde(skip_deserializing)` on a field, so it reads other fields \
+                 than it writes: use `serde(skip)`, or neither",
+            ),
+            Cause::ReadsOtherwise => out.write_str(
+                "does not read back what it writes: let `serialize_with` and `deserialize_with`, or `into` and `from`, \
+                 agree",
+            ),
+            Cause::Unwritable(message) => write!(out, "cannot be written: {message}"),
+            Cause::Unordered => out.write_str(
+                "is written in another order by each process: use `BTreeMap`, `BTreeSet` or `shared::Map`",
+            ),
+            Cause::OldState { version } => write!(
+                out,
+                "is not read back as version {version} has it: implement both `write_old` and `restore_old`"
+            ),
+        }
+    }
+}
+
+impl core::error::Error for Flaw {}

@@ -1,0 +1,323 @@
+//! Inspects all types of a machine, once in the life of a process.
+
+use crate::encoding::codec::{Decode, Encode};
+use crate::encoding::pieces::{Arena, Sink};
+use crate::guard::Guard;
+use crate::interface::machine::Residual;
+use crate::interface::operations::Operations;
+use crate::types::comparison::{Comparison, compare};
+use crate::types::flaw::{Cause, Flaw};
+use crate::types::retracing::Trace;
+use crate::types::sampling::{Sampler, Stop, Survey};
+use crate::types::shape::{Role, SHAPE_BYTES_MAX, STRUCT, Shape};
+use crate::types::typing::{Gate, Vet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::any::type_name;
+use core::marker::PhantomData;
+
+/// What an inspection has found out about the types of a machine.
+#[derive(Debug)]
+pub struct Types {
+    shape: Shape,
+    pub(super) bytes: Arc<[u8]>,
+    flaws: Vec<Flaw>,
+    /// Flaws that only make `testing::check` fail.
+    hints: Vec<Flaw>,
+    pub(super) gates: Vec<Gate>,
+    pub(super) version: u32,
+    /// From this version on, the state is written with the present type.
+    state_since: u32,
+}
+
+impl Types {
+    /// Inspects a machine. Its code runs through `guard`.
+    #[must_use]
+    pub fn of<M: Operations>(guard: Guard) -> Self {
+        let arena = Arena::default();
+        let mut inspector = Inspector {
+            guard,
+            arena: &arena,
+            sampler: Sampler::default(),
+            roots: Vec::new(),
+            flaws: Vec::new(),
+            gates: Vec::new(),
+            state_since: 0,
+        };
+        M::inspect(&mut inspector);
+        // The order of a map matters where replicas compare bytes.
+        let (hints, flaws) = inspector.flaws.into_iter().partition(|it: &Flaw| {
+            it.cause == Cause::Unordered && !matches!(it.role, Some(Role::Output(_) | Role::Event))
+        });
+        let shape = Shape {
+            roots: inspector.roots,
+            nodes: inspector.sampler.into_nodes(),
+        };
+        Self {
+            bytes: shape.write().into(),
+            shape,
+            flaws,
+            hints,
+            gates: inspector.gates,
+            version: M::VERSION,
+            state_since: inspector.state_since,
+        }
+    }
+
+    /// What the encoding cannot carry. A server creates no keyspace of a machine with a flaw.
+    #[must_use]
+    pub fn flaws(&self) -> &[Flaw] {
+        &self.flaws
+    }
+
+    /// The hash maps in the state. They make the checkpoints of replicas differ.
+    pub fn unordered_states(&self) -> impl Iterator<Item = &Flaw> {
+        self.hints.iter().filter(|it| it.role == Some(Role::State))
+    }
+
+    /// The encoded shape of the types.
+    #[must_use]
+    pub fn shape(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Whether the shape is small enough for a group to remember it.
+    #[must_use]
+    pub fn can_be_remembered(&self) -> bool {
+        (1..=SHAPE_BYTES_MAX).contains(&self.bytes.len())
+    }
+
+    /// How these types differ from a shape that this version of the machine had.
+    #[must_use]
+    pub fn compare(&self, version: u32, shape: &[u8]) -> Comparison {
+        // The machine itself converts the options and the states of older versions.
+        let is_compared = |role| {
+            (role != Role::Options || version == self.version)
+                && (role != Role::State || version >= self.state_since)
+        };
+        compare(Shape::read(shape).as_ref(), &self.shape, &is_compared)
+    }
+}
+
+/// Is told the types of a machine by the expansion of `operations!`.
+pub struct Inspector<'a> {
+    guard: Guard,
+    /// For the bytes from which values borrow.
+    arena: &'a Arena,
+    sampler: Sampler,
+    roots: Vec<(Role, Option<usize>)>,
+    flaws: Vec<Flaw>,
+    gates: Vec<Gate>,
+    state_since: u32,
+}
+
+impl<'a> Inspector<'a> {
+    /// A command or a query.
+    pub fn operation<T: Encode + Decode<'a>>(&mut self, role: Role, vet: Vet) {
+        let flaws_before = self.flaws.len();
+        let may_recurse = self.value::<T>(role);
+        let is_flawed = self.flaws[flaws_before..]
+            .iter()
+            .any(|it| it.cause != Cause::Unordered);
+        self.gates.push(Gate {
+            role,
+            vet,
+            may_recurse,
+            is_flawed,
+        });
+    }
+
+    /// A type that is written and read. Returns whether it may contain itself.
+    pub fn value<T: Encode + Decode<'a>>(&mut self, role: Role) -> bool {
+        self.explore(role, type_name::<T>(), &|inspector| {
+            if let Some(value) = T::sample(&mut inspector.sampler)? {
+                inspector.write_and_read(&value);
+            }
+            Ok(())
+        })
+    }
+
+    /// The residual, also as older versions have it.
+    pub fn residual<M: Residual>(&mut self) {
+        self.value::<M::Frozen>(Role::State);
+        self.state_since = M::FROZEN_SINCE;
+        for version in (M::VERSION_OLDEST..M::FROZEN_SINCE).rev() {
+            let (mut old, mut is_read) = (OldState::default(), true);
+            // A machine that cannot be made with its default options is not judged.
+            let _ = (self.guard)(&mut || {
+                M::write_old(version, &M::new(M::Options::default()).freeze(), &mut old);
+                is_read = M::restore_old(version, M::Options::default(), &old.bytes).is_ok();
+            });
+            if old.has_present_type {
+                self.state_since = version;
+            }
+            if !is_read {
+                let flaw = Flaw::new(type_name::<M::Frozen>(), Cause::OldState { version });
+                self.flaws.push(Flaw {
+                    role: Some(Role::State),
+                    ..flaw
+                });
+            }
+        }
+    }
+
+    /// Takes a sample of each variant of each type within a type. Returns whether that may contain itself.
+    fn explore(
+        &mut self,
+        role: Role,
+        name: &'static str,
+        sample: &dyn Fn(&mut Self) -> Result<(), Stop>,
+    ) -> bool {
+        self.sampler.survey = Survey::default();
+        self.run(&[], name, sample);
+        let (mut explored, mut is_whole) = (0, true);
+        while let Some((node, route)) = self.sampler.survey.routes.get(explored).cloned() {
+            for variant in 0..self.sampler.node(node).variants.len() {
+                self.run(&[&route[..], &[variant]].concat(), name, sample);
+            }
+            is_whole &= self
+                .sampler
+                .node(node)
+                .variants
+                .iter()
+                .all(|it| it.is_whole);
+            explored += 1;
+        }
+        let survey = core::mem::take(&mut self.sampler.survey);
+        self.roots
+            .push((role, survey.routes.first().map(|it| it.0)));
+        self.flaws.extend(survey.flaws.into_iter().map(|it| Flaw {
+            role: Some(role),
+            ..it
+        }));
+        survey.is_recursive || !is_whole
+    }
+
+    /// Some attributes show only with empty values, and some types take only others.
+    fn run(
+        &mut self,
+        route: &[usize],
+        name: &'static str,
+        sample: &dyn Fn(&mut Self) -> Result<(), Stop>,
+    ) {
+        for is_full in [false, true] {
+            loop {
+                self.sampler.begin(route, is_full, name);
+                let (guard, mut is_made) = (self.guard, false);
+                let _ = guard(&mut || is_made = sample(self).is_ok());
+                if is_made || !self.sampler.has_learned() {
+                    break;
+                }
+            }
+        }
+    }
+
+    fn write_and_read<T: Encode + Decode<'a>>(&mut self, value: &T) {
+        let trace = match Trace::of(value) {
+            Ok(trace) => trace,
+            // A variant may be only read, as one that older clients send.
+            Err(Flaw {
+                cause: Cause::Unwritable(_),
+                ..
+            }) => return,
+            Err(flaw) => return self.sampler.note(flaw),
+        };
+        let (mut first, mut second) = (Vec::new(), Vec::new());
+        value.encode(&mut first);
+        let (first, next) = self.arena.keep(first);
+        self.arena = next;
+        let is_read = T::decode(first).map(|it| it.encode(&mut second)).is_ok();
+        self.judge(&trace, is_read && first == second, type_name::<T>());
+    }
+
+    /// Compares how the last sample was made with how it was written.
+    fn judge(&mut self, trace: &Trace, is_read_back: bool, root: &'static str) {
+        let sampler = &mut self.sampler;
+        let agreeing = sampler
+            .enums()
+            .zip(&trace.enums)
+            .take_while(|(made, written)| *made == (written.0, written.1))
+            .count();
+        for (place, (_, _, variant)) in trace.enums[..agreeing].iter().enumerate() {
+            sampler.name_variant(place, variant);
+        }
+        let is_explained = sampler
+            .survey
+            .flaws
+            .iter()
+            .any(|it| it.cause != Cause::Unordered);
+        if is_read_back || is_explained {
+            return;
+        }
+        let shifted = sampler
+            .enums()
+            .zip(&trace.enums)
+            .nth(agreeing)
+            .filter(|(made, written)| made.0 == written.0);
+        let shifted =
+            shifted.map(|(_, (name, _, before))| Flaw::new(name, Cause::SkippedVariant { before }));
+        let has_fields = |(name, count): &&(&str, usize)| {
+            let nodes = sampler.survey.routes.iter().map(|it| sampler.node(it.0));
+            let mut named = nodes
+                .filter(|it| it.form == STRUCT && it.name == *name)
+                .peekable();
+            named.peek().is_none() || named.any(|it| it.variants[0].fields.len() == *count)
+        };
+        let uneven = trace
+            .structs
+            .iter()
+            .find(|it| !has_fields(it))
+            .map(|it| Flaw::new(it.0, Cause::SkippedField));
+        sampler.note(
+            shifted
+                .or(uneven)
+                .unwrap_or(Flaw::new(root, Cause::ReadsOtherwise)),
+        );
+    }
+}
+
+#[derive(Default)]
+struct OldState {
+    bytes: Vec<u8>,
+    has_present_type: bool,
+}
+
+impl Sink for OldState {
+    fn put(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    fn on_unconverted_state(&mut self) {
+        self.has_present_type = true;
+    }
+}
+
+/// A type that is read, and may be one that cannot be written. Of the two traits that inspect it, a method call finds
+/// the one that needs a reference less, if the type has it.
+pub struct Read<T>(pub PhantomData<T>);
+
+/// For a type that is also written.
+pub trait AndWritten<'a> {
+    /// Inspects it.
+    fn inspect(&self, inspector: &mut Inspector<'a>, role: Role);
+}
+
+impl<'a, T: Encode + Decode<'a>> AndWritten<'a> for Read<T> {
+    fn inspect(&self, inspector: &mut Inspector<'a>, role: Role) {
+        inspector.value::<T>(role);
+    }
+}
+
+/// For any other.
+pub trait OnlyRead<'a> {
+    /// Inspects it.
+    fn inspect(&self, inspector: &mut Inspector<'a>, role: Role);
+}
+
+impl<'a, T: Decode<'a>> OnlyRead<'a> for &Read<T> {
+    fn inspect(&self, inspector: &mut Inspector<'a>, role: Role) {
+        inspector.explore(role, type_name::<T>(), &|it| {
+            T::sample(&mut it.sampler).map(drop)
+        });
+    }
+}

@@ -1,0 +1,228 @@
+//! Follows how a value writes itself, and writes nothing. It stops at what the encoding would write wrongly.
+
+use crate::types::flaw::Flaw;
+use alloc::vec::Vec;
+
+/// The enums and structs in a value, in the order in which they are written.
+#[derive(Debug, Default)]
+pub struct Trace {
+    /// Otherwise the lists stay empty, and a value without a flaw costs next to nothing.
+    is_recording: bool,
+    /// The name of each enum, with the number and the name of its variant.
+    pub(super) enums: Vec<(&'static str, usize, &'static str)>,
+    /// The name of each struct, with the number of its fields.
+    pub(super) structs: Vec<(&'static str, usize)>,
+}
+
+impl Trace {
+    pub(super) fn of<T: crate::Encode>(value: &T) -> Result<Self, Flaw> {
+        let mut trace = Self {
+            is_recording: true,
+            ..Self::default()
+        };
+        value.retrace(&mut trace).map(|()| trace)
+    }
+}
+
+#[cfg(feature = "postcard")]
+mod through_serde {
+    use super::{Flaw, Trace};
+    use crate::types::flaw::Cause;
+    use alloc::string::ToString;
+    use serde::ser::{self, Serialize, Serializer};
+
+    type Done = Result<(), Flaw>;
+
+    impl ser::Error for Flaw {
+        fn custom<T: core::fmt::Display>(message: T) -> Self {
+            Self::new("", Cause::Unwritable(message.to_string()))
+        }
+    }
+
+    impl Trace {
+        /// Follows a value, or a part of one.
+        #[inline]
+        pub(crate) fn follow<T: Serialize + ?Sized>(&mut self, value: &T) -> Done {
+            value.serialize(self).map_err(|mut flaw| {
+                if flaw.type_name.is_empty() {
+                    flaw.type_name = core::any::type_name::<T>();
+                }
+                flaw
+            })
+        }
+
+        #[inline]
+        fn on_struct(&mut self, name: &'static str, fields: usize) -> &mut Self {
+            if self.is_recording {
+                self.structs.push((name, fields));
+            }
+            self
+        }
+
+        #[inline]
+        fn on_enum(&mut self, name: &'static str, number: u32, variant: &'static str) -> &mut Self {
+            if self.is_recording {
+                self.enums.push((name, number as usize, variant));
+            }
+            self
+        }
+    }
+
+    macro_rules! plain {
+        ($($serialize:ident $type:ty;)*) => { $(
+            #[inline]
+            fn $serialize(self, _: $type) -> Done {
+                Ok(())
+            }
+        )* };
+    }
+
+    impl Serializer for &mut Trace {
+        type Ok = ();
+        type Error = Flaw;
+        type SerializeSeq = Self;
+        type SerializeTuple = Self;
+        type SerializeTupleStruct = Self;
+        type SerializeTupleVariant = Self;
+        type SerializeMap = Self;
+        type SerializeStruct = Self;
+        type SerializeStructVariant = Self;
+
+        plain! {
+            serialize_bool bool; serialize_char char; serialize_f32 f32; serialize_f64 f64;
+            serialize_u8 u8; serialize_u16 u16; serialize_u32 u32; serialize_u64 u64; serialize_u128 u128;
+            serialize_i8 i8; serialize_i16 i16; serialize_i32 i32; serialize_i64 i64; serialize_i128 i128;
+            serialize_str &str; serialize_bytes &[u8]; serialize_unit_struct &'static str;
+        }
+
+        #[inline]
+        fn is_human_readable(&self) -> bool {
+            false
+        }
+
+        fn collect_str<T: core::fmt::Display + ?Sized>(self, _: &T) -> Done {
+            Ok(())
+        }
+
+        #[inline]
+        fn serialize_none(self) -> Done {
+            Ok(())
+        }
+
+        fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Done {
+            self.follow(value)
+        }
+
+        #[inline]
+        fn serialize_unit(self) -> Done {
+            Ok(())
+        }
+
+        #[inline]
+        fn serialize_unit_variant(
+            self,
+            name: &'static str,
+            number: u32,
+            variant: &'static str,
+        ) -> Done {
+            self.on_enum(name, number, variant).serialize_unit()
+        }
+
+        fn serialize_newtype_struct<T: Serialize + ?Sized>(
+            self,
+            _: &'static str,
+            value: &T,
+        ) -> Done {
+            self.follow(value)
+        }
+
+        fn serialize_newtype_variant<T: Serialize + ?Sized>(
+            self,
+            name: &'static str,
+            number: u32,
+            variant: &'static str,
+            value: &T,
+        ) -> Done {
+            self.on_enum(name, number, variant).follow(value)
+        }
+
+        #[inline]
+        fn serialize_seq(self, count: Option<usize>) -> Result<Self, Flaw> {
+            count.map(|_| self).ok_or(Flaw::new("", Cause::Flatten))
+        }
+
+        #[inline]
+        fn serialize_map(self, count: Option<usize>) -> Result<Self, Flaw> {
+            self.serialize_seq(count)
+        }
+
+        #[inline]
+        fn serialize_tuple(self, _: usize) -> Result<Self, Flaw> {
+            Ok(self)
+        }
+
+        #[inline]
+        fn serialize_tuple_struct(self, name: &'static str, fields: usize) -> Result<Self, Flaw> {
+            Ok(self.on_struct(name, fields))
+        }
+
+        #[inline]
+        fn serialize_struct(self, name: &'static str, fields: usize) -> Result<Self, Flaw> {
+            Ok(self.on_struct(name, fields))
+        }
+
+        #[inline]
+        fn serialize_tuple_variant(
+            self,
+            name: &'static str,
+            number: u32,
+            variant: &'static str,
+            _: usize,
+        ) -> Result<Self, Flaw> {
+            Ok(self.on_enum(name, number, variant))
+        }
+
+        #[inline]
+        fn serialize_struct_variant(
+            self,
+            name: &'static str,
+            number: u32,
+            variant: &'static str,
+            _: usize,
+        ) -> Result<Self, Flaw> {
+            Ok(self.on_enum(name, number, variant))
+        }
+    }
+
+    macro_rules! parts {
+        ($($trait:ident { $($serialize:ident($($key:ty)?)),+ $(; $skip:ident)? })*) => { $(
+            impl ser::$trait for &mut Trace {
+                type Ok = ();
+                type Error = Flaw;
+
+                $( fn $serialize<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Done {
+                    self.follow(value)
+                } )+
+
+                $( fn $skip(&mut self, field: &'static str) -> Done {
+                    Err(Flaw::new("", Cause::SkipIf { field }))
+                } )?
+
+                #[inline]
+                fn end(self) -> Done {
+                    Ok(())
+                }
+            }
+        )* };
+    }
+
+    parts! {
+        SerializeSeq { serialize_element() }
+        SerializeTuple { serialize_element() }
+        SerializeTupleStruct { serialize_field() }
+        SerializeTupleVariant { serialize_field() }
+        SerializeMap { serialize_key(), serialize_value() }
+        SerializeStruct { serialize_field(&'static str); skip_field }
+        SerializeStructVariant { serialize_field(&'static str); skip_field }
+    }
+}

@@ -1,0 +1,258 @@
+//! Makes values of a type without any bytes: it answers what the type's `Deserialize` asks, and notes the questions.
+//!
+//! Each run follows a *route* to one variant of one type. Beside the route it takes what has worked before, or else
+//! tries one variant after the other. So it gets past recursion, and past types that refuse some values.
+
+use crate::types::flaw::{Cause, Flaw};
+use crate::types::shape::{BYTES, ENUM, LIST, MAP, Node, OPTION, STRUCT, TEXT, Variant};
+use alloc::collections::BTreeMap;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+/// The values in one sample. Beyond this a run is given up.
+const VALUES_MAX: usize = 20_000;
+
+/// Texts that the usual types of times, numbers and addresses take.
+pub(super) const TEXTS: [&str; 6] = ["", "a", "1", "2001-02-03T04:05:06Z", "2001-02-03", "a://b/"];
+/// The same for ids and hashes.
+pub(super) const BYTE_STRINGS: [&[u8]; 3] = [&[], &[1; 16], &[1; 32]];
+
+/// Ends a run.
+#[derive(Debug, thiserror::Error)]
+#[error("no sample")]
+pub struct Stop;
+
+/// What is known of a node beside its shape.
+struct Known {
+    /// The number of variants, or of the samples of a number or a text.
+    choices: usize,
+    /// The choice that is tried next, until one has worked.
+    choice: usize,
+    has_worked: bool,
+    /// The names of the variants, as `Deserialize` lists them: with their aliases.
+    listed: &'static [&'static str],
+}
+
+/// The types that were met so far.
+#[derive(Default)]
+pub struct Sampler {
+    nodes: Vec<Node>,
+    known: Vec<Known>,
+    /// The nodes, by their form and the type of their visitor.
+    numbers: BTreeMap<(&'static str, &'static str, &'static str), usize>,
+    pub(super) survey: Survey,
+    run: Run,
+}
+
+/// What the runs for one role have found.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// The nodes in the order in which they were met, each with its route: a variant, a field, a variant, and so on.
+    pub(super) routes: Vec<(usize, Vec<usize>)>,
+    pub(super) flaws: Vec<Flaw>,
+    pub(super) is_recursive: bool,
+}
+
+#[derive(Default)]
+struct Run {
+    route: Vec<usize>,
+    /// Beside the route, it makes values that are not empty or zero.
+    is_full: bool,
+    /// The node, variant and field of each value that is being made, outermost first.
+    open: Vec<(usize, usize, usize)>,
+    /// How many of those follow the route.
+    on_route: usize,
+    values: usize,
+    /// A node will choose otherwise in the next run.
+    has_learned: bool,
+    /// The node and the variant of each enum.
+    enums: Vec<(usize, usize)>,
+    /// The type whose value is asked for next.
+    type_name: &'static str,
+}
+
+impl Sampler {
+    pub(super) fn begin(&mut self, route: &[usize], is_full: bool, type_name: &'static str) {
+        self.run = Run {
+            route: route.to_vec(),
+            is_full,
+            type_name,
+            ..Run::default()
+        };
+    }
+
+    /// Whether the run that has failed is worth repeating.
+    pub(super) const fn has_learned(&self) -> bool {
+        self.run.has_learned
+    }
+
+    pub(super) fn node(&self, number: usize) -> &Node {
+        &self.nodes[number]
+    }
+
+    /// The name and the variant of each enum in the last sample.
+    pub(super) fn enums(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.run
+            .enums
+            .iter()
+            .map(|(node, variant)| (&*self.nodes[*node].name, *variant))
+    }
+
+    /// `Serialize` has told the name of the variant of this enum in the last sample.
+    pub(super) fn name_variant(&mut self, place: usize, name: &str) {
+        let (node, variant) = self.run.enums[place];
+        self.nodes[node].variants[variant].name = name.to_string();
+    }
+
+    pub(super) fn into_nodes(mut self) -> Vec<Node> {
+        for (node, known) in self.nodes.iter_mut().zip(&self.known) {
+            if node.variants.len() == known.listed.len() {
+                node.variants
+                    .iter_mut()
+                    .zip(known.listed)
+                    .for_each(|(it, name)| it.name = name.to_string());
+            }
+        }
+        self.nodes
+    }
+
+    /// Begins a value. Returns its variant, or the number of its sample.
+    pub(super) fn enter(
+        &mut self,
+        key: (&'static str, &'static str, &'static str),
+        listed: &'static [&'static str],
+    ) -> Result<usize, Stop> {
+        let number = self.number_of(key, listed);
+        let (run, known) = (&mut self.run, &self.known[number]);
+        if let Some(&(parent, variant, field)) = run.open.last() {
+            self.nodes[parent].variants[variant].fields[field].1 = Some(number);
+        }
+        if self.survey.routes.iter().all(|it| it.0 != number) {
+            let route = run.open.iter().flat_map(|it| [it.1, it.2]);
+            self.survey.routes.push((number, route.collect()));
+        }
+        let depth = run.open.len();
+        let is_routed = run.on_route == depth
+            && 2 * depth < run.route.len()
+            && run
+                .open
+                .last()
+                .is_none_or(|it| it.2 == run.route[2 * depth - 1]);
+        let outer = run.open.iter().rposition(|it| it.0 == number);
+        self.survey.is_recursive |= outer.is_some();
+        let choice = match key.0 {
+            _ if is_routed => run.route[2 * depth],
+            ENUM | STRUCT => known.choice,
+            _ if run.is_full && outer.is_none() => known.choice.max(1),
+            _ => known.choice,
+        };
+        let is_circle = !is_routed
+            && !known.has_worked
+            && outer.is_some_and(|at| at >= run.on_route && run.open[at].1 == choice);
+        run.values += 1;
+        if is_circle || run.values > VALUES_MAX || choice >= known.choices {
+            return Err(Stop);
+        }
+        run.on_route += usize::from(is_routed);
+        run.open.push((number, choice, usize::MAX));
+        if key.0 == ENUM {
+            run.enums.push((number, choice));
+        }
+        Ok(choice)
+    }
+
+    /// The next field of the value that is being made has this type.
+    pub(super) fn enter_field(&mut self, type_name: &'static str) {
+        let (node, variant, field) = self.run.open.last_mut().expect("a field is in a value");
+        *field = field.wrapping_add(1);
+        let fields = &mut self.nodes[*node].variants[*variant].fields;
+        if fields.len() == *field {
+            fields.push((String::new(), None));
+        }
+        self.run.type_name = type_name;
+    }
+
+    /// Ends a value. `names` are those of its fields, with their aliases.
+    pub(super) fn leave(&mut self, is_made: bool, names: &[&str]) {
+        let run = &mut self.run;
+        let (number, choice, _) = run.open.pop().expect("it was entered");
+        let is_routed = run.on_route > run.open.len();
+        run.on_route = run.on_route.min(run.open.len());
+        let (node, known) = (&mut self.nodes[number], &mut self.known[number]);
+        if let Some(variant) = node
+            .variants
+            .get_mut(choice)
+            .filter(|it| is_made && !it.is_whole)
+        {
+            variant.is_whole = true;
+            if variant.fields.len() == names.len() {
+                variant
+                    .fields
+                    .iter_mut()
+                    .zip(names)
+                    .for_each(|(it, name)| it.0 = name.to_string());
+            }
+        }
+        if known.has_worked {
+            return;
+        }
+        let is_plain = !is_routed && !run.is_full;
+        if is_made && (is_plain || node.form == ENUM) {
+            (known.choice, known.has_worked) = (choice, true);
+        } else if !is_made && is_plain && !run.has_learned && known.choice + 1 < known.choices {
+            (known.choice, run.has_learned) = (known.choice + 1, true);
+        }
+    }
+
+    /// The enum that is being made has no such variant: its list of names has aliases.
+    pub(super) fn on_no_variant(&mut self) {
+        let (number, variant, _) = *self.run.open.last().expect("it is an enum");
+        self.nodes[number].variants.truncate(variant);
+        self.known[number].choices = variant;
+    }
+
+    /// The type that is being made has asked for what bytes without names cannot tell.
+    pub(super) fn refuse(&mut self, cause: Cause) -> Stop {
+        self.note(Flaw::new(self.run.type_name, cause));
+        Stop
+    }
+
+    pub(super) fn note(&mut self, flaw: Flaw) {
+        if !self.survey.flaws.contains(&flaw) {
+            self.survey.flaws.push(flaw);
+        }
+    }
+
+    fn number_of(
+        &mut self,
+        key: (&'static str, &'static str, &'static str),
+        listed: &'static [&'static str],
+    ) -> usize {
+        let (form, name, _) = key;
+        *self.numbers.entry(key).or_insert_with(|| {
+            let (variants, choices) = match form {
+                STRUCT => (1, 1),
+                ENUM => (listed.len(), listed.len()),
+                OPTION | LIST | MAP => (2, 2),
+                TEXT => (0, TEXTS.len()),
+                BYTES => (0, BYTE_STRINGS.len()),
+                _ => (0, 2),
+            };
+            let variants = core::iter::repeat_with(Variant::default)
+                .take(variants)
+                .collect();
+            self.nodes.push(Node {
+                form: form.to_string(),
+                name: name.to_string(),
+                variants,
+            });
+            self.known.push(Known {
+                choices,
+                choice: 0,
+                has_worked: false,
+                listed,
+            });
+            self.nodes.len() - 1
+        })
+    }
+}

@@ -1,0 +1,312 @@
+//! The [`Sampler`] as serde sees it: a deserializer that asks for the same as postcard gives.
+
+use crate::types::flaw::{Cause, Flaw};
+use crate::types::sampling::{BYTE_STRINGS, Sampler, Stop, TEXTS};
+use crate::types::shape::{BYTES, ENUM, LIST, MAP, OPTION, STRUCT, TEXT};
+use core::any::type_name;
+use serde::de::value::U32Deserializer;
+use serde::de::{
+    DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
+};
+
+type Names = &'static [&'static str];
+
+impl serde::de::Error for Stop {
+    fn custom<T: core::fmt::Display>(_: T) -> Self {
+        Self
+    }
+}
+
+impl Sampler {
+    /// Makes a value for the visitor `V`, of the variant or sample that `make` is told.
+    fn value<'de, V: Visitor<'de>>(
+        &mut self,
+        (form, name): (&'static str, &'static str),
+        names: Names,
+        make: impl FnOnce(&mut Self, usize) -> Result<V::Value, Stop>,
+    ) -> Result<V::Value, Stop> {
+        let choice = self.enter((form, name, type_name::<V>()), &[])?;
+        let made = make(self, choice);
+        self.leave(made.is_ok(), names);
+        made
+    }
+
+    fn field<'de, T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Stop> {
+        self.enter_field(type_name::<T::Value>());
+        seed.deserialize(self)
+    }
+
+    /// A collection with a hasher of its own may have one order everywhere.
+    fn note_order(&mut self, collection: &'static str) {
+        if collection.starts_with("std::collections::hash::") && !collection.contains("Hasher") {
+            self.note(Flaw::new(collection, Cause::Unordered));
+        }
+    }
+}
+
+macro_rules! numbers {
+    ($($deserialize:ident $visit:ident $form:literal $empty:literal $full:literal;)*) => { $(
+        fn $deserialize<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+            self.value::<V>(($form, ""), &[], |_, choice| visitor.$visit([$empty, $full][choice]))
+        }
+    )* };
+}
+
+impl<'de> Deserializer<'de> for &mut Sampler {
+    type Error = Stop;
+
+    numbers! {
+        deserialize_bool visit_bool "bool" false true;
+        deserialize_u8 visit_u8 "u8" 0 1;
+        deserialize_u16 visit_u16 "u16" 0 1;
+        deserialize_u32 visit_u32 "u32" 0 1;
+        deserialize_u64 visit_u64 "u64" 0 1;
+        deserialize_u128 visit_u128 "u128" 0 1;
+        deserialize_i8 visit_i8 "i8" 0 1;
+        deserialize_i16 visit_i16 "i16" 0 1;
+        deserialize_i32 visit_i32 "i32" 0 1;
+        deserialize_i64 visit_i64 "i64" 0 1;
+        deserialize_i128 visit_i128 "i128" 0 1;
+        deserialize_f32 visit_f32 "f32" 0.0 1.0;
+        deserialize_f64 visit_f64 "f64" 0.0 1.0;
+        deserialize_char visit_char "char" '\0' 'a';
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+
+    /// Only the name of the visitor tells which attribute asks for this.
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
+        let cause = match type_name::<V>() {
+            name if name.contains("TaggedContentVisitor") => Cause::Tag,
+            name if name.contains("ContentVisitor") => Cause::Untagged,
+            _ => Cause::AnyValue,
+        };
+        Err(self.refuse(cause))
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.deserialize_any(visitor)
+    }
+
+    /// The key of a map is the name of a field. [`Parts`] has named the type of that map.
+    fn deserialize_identifier<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
+        Err(self.refuse(Cause::Flatten))
+    }
+
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.value::<V>((TEXT, ""), &[], |_, choice| {
+            visitor.visit_borrowed_str(TEXTS[choice])
+        })
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.deserialize_str(visitor)
+    }
+
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.value::<V>((BYTES, ""), &[], |_, choice| {
+            visitor.visit_borrowed_bytes(BYTE_STRINGS[choice])
+        })
+    }
+
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.deserialize_bytes(visitor)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.value::<V>((OPTION, ""), &[], |sampler, choice| {
+            if choice == 0 {
+                return visitor.visit_none();
+            }
+            sampler.enter_field(type_name::<V::Value>());
+            visitor.visit_some(sampler)
+        })
+    }
+
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.deserialize_unit_struct("", visitor)
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        self.value::<V>((STRUCT, name), &[], |_, _| visitor.visit_unit())
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        self.value::<V>((STRUCT, name), &[], |sampler, _| {
+            sampler.enter_field(type_name::<V::Value>());
+            visitor.visit_newtype_struct(sampler)
+        })
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.note_order(type_name::<V::Value>());
+        self.value::<V>((LIST, ""), &[], |sampler, count| {
+            visitor.visit_seq(Parts::of::<V>(sampler, count))
+        })
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.note_order(type_name::<V::Value>());
+        self.value::<V>((MAP, ""), &[], |sampler, count| {
+            visitor.visit_map(Parts::of::<V>(sampler, count))
+        })
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(
+        self,
+        count: usize,
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        self.deserialize_tuple_struct("", count, visitor)
+    }
+
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        count: usize,
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        self.value::<V>((STRUCT, name), &[], |sampler, _| {
+            visitor.visit_seq(Parts::of::<V>(sampler, count))
+        })
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        fields: Names,
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        self.value::<V>((STRUCT, name), fields, |sampler, _| {
+            visitor.visit_seq(Parts::of::<V>(sampler, fields.len()))
+        })
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        variants: Names,
+        visitor: V,
+    ) -> Result<V::Value, Stop> {
+        let variant = self.enter((ENUM, name, type_name::<V>()), variants)?;
+        let mut fields: Names = &[];
+        let made = visitor.visit_enum(Chosen {
+            sampler: self,
+            variant,
+            fields: &mut fields,
+        });
+        self.leave(made.is_ok(), fields);
+        made
+    }
+}
+
+/// The fields of a value, or the items of a collection.
+struct Parts<'a> {
+    sampler: &'a mut Sampler,
+    left: usize,
+    owner: &'static str,
+}
+
+impl<'a> Parts<'a> {
+    fn of<'de, V: Visitor<'de>>(sampler: &'a mut Sampler, left: usize) -> Self {
+        Self {
+            sampler,
+            left,
+            owner: type_name::<V::Value>(),
+        }
+    }
+
+    fn has_next(&mut self) -> bool {
+        let has_next = self.left > 0;
+        self.left -= usize::from(has_next);
+        has_next
+    }
+}
+
+impl<'de> SeqAccess<'de> for Parts<'_> {
+    type Error = Stop;
+
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Stop> {
+        self.has_next()
+            .then(|| self.sampler.field(seed))
+            .transpose()
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.left)
+    }
+}
+
+impl<'de> MapAccess<'de> for Parts<'_> {
+    type Error = Stop;
+
+    fn next_key_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Stop> {
+        if !self.has_next() {
+            return Ok(None);
+        }
+        self.sampler.enter_field(self.owner);
+        seed.deserialize(&mut *self.sampler).map(Some)
+    }
+
+    fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Stop> {
+        self.sampler.field(seed)
+    }
+}
+
+/// One variant of an enum.
+struct Chosen<'a> {
+    sampler: &'a mut Sampler,
+    variant: usize,
+    /// Gets the names of its fields.
+    fields: &'a mut Names,
+}
+
+impl<'de> EnumAccess<'de> for Chosen<'_> {
+    type Error = Stop;
+    type Variant = Self;
+
+    fn variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<(T::Value, Self), Stop> {
+        let number = U32Deserializer::<Stop>::new(u32::try_from(self.variant).map_err(|_| Stop)?);
+        let variant = seed
+            .deserialize(number)
+            .inspect_err(|_| self.sampler.on_no_variant())?;
+        Ok((variant, self))
+    }
+}
+
+impl<'de> VariantAccess<'de> for Chosen<'_> {
+    type Error = Stop;
+
+    fn unit_variant(self) -> Result<(), Stop> {
+        Ok(())
+    }
+
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Stop> {
+        self.sampler.field(seed)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value, Stop> {
+        visitor.visit_seq(Parts::of::<V>(self.sampler, count))
+    }
+
+    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, Stop> {
+        *self.fields = fields;
+        self.tuple_variant(fields.len(), visitor)
+    }
+}

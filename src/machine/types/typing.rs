@@ -1,0 +1,133 @@
+//! The types of one group: the shape that it remembers, and the operations that it admits because of that.
+//!
+//! Only admission looks at an operation. An entry that is committed is applied as it is.
+
+use crate::encoding::codec::{Decode, Encode};
+use crate::types::comparison::Comparison;
+use crate::types::inspection::Types;
+use crate::types::retracing::Trace;
+use crate::types::shape::Role;
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// [`vet`] for the type of one operation.
+pub(crate) type Vet = fn(&[u8], &Gate, &[(String, usize)]) -> bool;
+
+/// What must be checked of one operation before it is decoded.
+#[derive(Debug)]
+pub struct Gate {
+    pub(super) role: Role,
+    pub(super) vet: Vet,
+    pub(super) may_recurse: bool,
+    pub(super) is_flawed: bool,
+}
+
+/// Whether an operation is not nested too deeply, is what its client has meant, and has none of the new variants.
+pub fn vet<'a, T: Encode + Decode<'a>>(
+    bytes: &'a [u8],
+    gate: &Gate,
+    new_variants: &[(String, usize)],
+) -> bool {
+    if gate.may_recurse && !T::is_shallow(bytes) {
+        return false;
+    }
+    if !gate.is_flawed && new_variants.is_empty() {
+        return true;
+    }
+    let Ok(value) = T::decode(bytes) else {
+        return false;
+    };
+    let has_only_old = |trace: Trace| {
+        let is_new = |(name, number, _): &(&str, usize, &str)| {
+            new_variants
+                .iter()
+                .any(|it| it.0 == *name && it.1 <= *number)
+        };
+        !trace.enums.iter().any(is_new)
+    };
+    Trace::of(&value).is_ok_and(has_only_old) && (!gate.is_flawed || is_written_as(&value, bytes))
+}
+
+/// A hash map writes the same bytes in another order.
+fn is_written_as(value: &impl Encode, sent: &[u8]) -> bool {
+    let (mut sent, mut again) = (sent.to_vec(), Vec::new());
+    value.encode(&mut again);
+    sent.sort_unstable();
+    again.sort_unstable();
+    sent == again
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Typing {
+    /// Those of this binary. `None` if it has not inspected the machine.
+    own: Option<Arc<Types>>,
+    /// `None` until all replicas have offered one, for the version in force.
+    shape: Option<Arc<[u8]>>,
+    /// What this binary has beyond that shape.
+    beyond: Option<Box<Comparison>>,
+}
+
+impl Typing {
+    pub(crate) fn new(own: Option<Arc<Types>>) -> Self {
+        Self {
+            own,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn own(&self) -> Option<&Types> {
+        self.own.as_deref()
+    }
+
+    pub(crate) fn shape(&self) -> Option<&[u8]> {
+        self.shape.as_deref()
+    }
+
+    /// How the types of this binary differ from this shape of a version. `None` if they do not.
+    pub(crate) fn compare(&self, version: u32, shape: &[u8]) -> Option<Comparison> {
+        let own = self.own().filter(|own| own.shape() != shape)?;
+        Some(own.compare(version, shape))
+    }
+
+    pub(crate) fn remember(&mut self, version: u32, shape: Option<&[u8]>) {
+        let own = self.own.as_ref().filter(|own| Some(own.shape()) == shape);
+        self.shape = own
+            .map(|it| Arc::clone(&it.bytes))
+            .or_else(|| shape.map(Arc::from));
+        self.beyond = shape.and_then(|it| self.compare(version, it)).map(Box::new);
+    }
+
+    /// What this binary has that the group does not admit yet, in words.
+    pub(crate) fn additions(&self) -> &[String] {
+        self.beyond.as_ref().map_or(&[], |it| &it.additions)
+    }
+
+    /// The shape of this binary, if the group should remember it in the place of its own.
+    pub(crate) fn newer_shape(&self, version: u32) -> Option<&[u8]> {
+        let own = self
+            .own()
+            .filter(|it| it.version == version && it.can_be_remembered())?;
+        Some(own.shape()).filter(|it| Some(*it) != self.shape())
+    }
+
+    /// Whether an operation may be decoded, and a command be appended. It runs the code of the machine.
+    #[inline]
+    pub(crate) fn admits(&self, role: Role, bytes: &[u8]) -> bool {
+        self.own().is_none_or(|own| self.passes(own, role, bytes))
+    }
+
+    fn passes(&self, own: &Types, role: Role, bytes: &[u8]) -> bool {
+        let Some(gate) = own.gates.iter().find(|it| it.role == role) else {
+            return true;
+        };
+        let new_variants: &[(String, usize)] = match (role, &self.beyond) {
+            (Role::Command(id), Some(beyond)) if beyond.new_commands.contains(&id) => return false,
+            (Role::Command(_), Some(beyond)) => &beyond.new_variants,
+            _ => &[],
+        };
+        let is_plain = !gate.may_recurse && !gate.is_flawed && new_variants.is_empty();
+        is_plain || (gate.vet)(bytes, gate, new_variants)
+    }
+}

@@ -1,0 +1,145 @@
+//! The queries about single items: their keys, and the dead ones.
+
+use crate::queue::machine::Queues;
+use crate::queue::operations::{BATCH_ITEMS_MAX, Item, Receipt};
+use crate::queue::store::{Key, Name};
+use alloc::vec::Vec;
+use core::fmt;
+use core::ops::Bound::Excluded;
+use margay_machine::{Answer, View};
+use serde::{Deserialize, Serialize};
+
+/// A page of dead items ends before it passes this size, but has at least one item.
+const PAGE_BYTES_MAX: usize = 512 << 10;
+
+/// Names one push of an item for good. Unlike its id, it does not repeat after a restore or a recovery, or in a keyspace
+/// that is created again. As text it is `ERA-ID`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ItemKey {
+    /// The era of its keyspace in which it was pushed.
+    pub era: u32,
+    /// [`Item::id`].
+    pub id: u64,
+}
+
+impl fmt::Display for ItemKey {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}-{}", self.era, self.id)
+    }
+}
+
+/// Asks for the keys of up to 1,024 leased items. An item whose lease has ended has none. The whole answer is `None`
+/// while version 1 of the machine is in force.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Identify {
+    /// The items.
+    pub receipts: Vec<Receipt>,
+}
+
+impl Identify {
+    /// Asks for the keys of these items.
+    #[must_use]
+    pub fn new(receipts: impl IntoIterator<Item = Receipt>) -> Self {
+        Self {
+            receipts: receipts.into_iter().collect(),
+        }
+    }
+}
+
+/// Asks for dead items without taking them, the longest dead first. `None` if there is no such queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct ListDead<'a> {
+    /// The name of the queue.
+    pub queue: &'a str,
+    /// The most items. An answer has no more than 1,024, or about 512 KiB.
+    pub count: u32,
+    /// The `next` of the page before.
+    pub after: Option<[u64; 4]>,
+}
+
+impl<'a> ListDead<'a> {
+    /// Asks for the first page.
+    #[must_use]
+    pub fn new(queue: &'a str, count: u32) -> Self {
+        Self {
+            queue,
+            count,
+            after: None,
+        }
+    }
+}
+
+/// The answer to a [`ListDead`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct DeadItems {
+    /// The items, with all their bytes.
+    pub items: Vec<Item>,
+    /// Where the next page begins, if there are more.
+    pub next: Option<[u64; 4]>,
+}
+
+impl Answer<Identify> for Queues {
+    type Output<'a> = Option<Vec<Option<ItemKey>>>;
+
+    fn answer(&self, query: Identify, _: &View) -> Self::Output<'_> {
+        self.notes.key_of(0)?;
+        let key_of = |receipt: &Receipt| {
+            self.state.leased.get(&(receipt.fence, receipt.id))?;
+            self.notes.key_of(receipt.id)
+        };
+        Some(
+            query
+                .receipts
+                .iter()
+                .take(BATCH_ITEMS_MAX)
+                .map(key_of)
+                .collect(),
+        )
+    }
+}
+
+impl Answer<ListDead<'_>> for Queues {
+    type Output<'a> = Option<DeadItems>;
+
+    fn answer(&self, query: ListDead<'_>, _: &View) -> Option<DeadItems> {
+        let pile = self
+            .state
+            .queues
+            .get(&Name::from(query.queue.as_bytes()))?
+            .pile(true)
+            .id;
+        let [died_ns, run, due_ns, id] = query.after.unwrap_or_default();
+        let bounds = (
+            Excluded((pile, died_ns, Key { run, due_ns, id })),
+            Excluded((pile + 1, 0, Key::default())),
+        );
+        let count = (query.count as usize).clamp(1, BATCH_ITEMS_MAX);
+        let (mut page, mut page_bytes, mut last) = (DeadItems::default(), 0, None);
+        for (&(_, died_ns, key), &tries) in self.state.piled.range(bounds) {
+            let Some(bytes) = self.store.bytes(key) else {
+                continue;
+            };
+            page_bytes += bytes.len();
+            if page.items.len() == count || (last.is_some() && page_bytes > PAGE_BYTES_MAX) {
+                page.next = last;
+                break;
+            }
+            page.items.push(Item {
+                id: key.id,
+                tries,
+                is_left_out: false,
+                bytes: bytes.into(),
+            });
+            last = Some([died_ns, key.run, key.due_ns, key.id]);
+        }
+        Some(page)
+    }
+}

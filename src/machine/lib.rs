@@ -85,10 +85,10 @@ pub use results::event::{Awaited, Event};
 pub use sessions::session_table::End;
 pub use shared::session_map::SessionMap;
 
+pub use host::types::Types;
 pub use interface::gauges::{GAUGES_MAX, Gauge, Gauges};
 pub use types::comparison::Comparison;
 pub use types::flaw::Flaw;
-pub use types::inspection::Types;
 pub use types::shape::Role;
 
 pub use margay_types::{
@@ -98,9 +98,9 @@ pub use margay_types::{
 /// Names that the macros of this crate use. Do not use them directly.
 #[doc(hidden)]
 pub mod macros {
+    pub use crate::interface::gate::vet;
+    pub use crate::interface::inspector::{AndWritten, Inspector, OnlyRead, Read};
     pub use crate::interface::{expansion, kept_expansion};
-    pub use crate::types::inspection::{AndWritten, Inspector, OnlyRead, Read};
-    pub use crate::types::typing::vet;
     pub use alloc::boxed::Box;
     pub use alloc::vec::Vec;
     pub use zerocopy;

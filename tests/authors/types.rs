@@ -11,10 +11,16 @@ use std::path::PathBuf;
 
 /// A machine that stores the last `Order`.
 macro_rules! orders {
-    ($module:ident { $($(#[$attribute:meta])* $keyword:ident $name:ident $body:tt)* } $($more:ident)?) => {
+    (
+        $module:ident { $($(#[$attribute:meta])* $keyword:ident $name:ident $body:tt)* }
+        $($more:ident)?
+    ) => {
         mod $module {
             use super::*;
-            $( #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)] $(#[$attribute])* pub(super) $keyword $name $body )*
+            $(
+                #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+                $(#[$attribute])* pub(super) $keyword $name $body
+            )*
             pub(super) struct Orders(Option<Order>);
             operations! { Orders { command 1 Order; $(command 2 $more;)? query 1 Last; residual } }
             impl Machine for Orders {
@@ -24,7 +30,9 @@ macro_rules! orders {
             }
             impl Apply<Order> for Orders {
                 type Output = ();
-                fn apply(&mut self, commit: Commit<Order>, _: &mut Context<Self>) { self.0 = Some(commit.command) }
+                fn apply(&mut self, commit: Commit<Order>, _: &mut Context<Self>) {
+                    self.0 = Some(commit.command)
+                }
             }
             $( impl Apply<$more> for Orders {
                 type Output = ();
@@ -57,8 +65,14 @@ orders!(appended {
     enum State { Open, Paid, Cancelled }
     struct Order { pub(super) from: u32, pub(super) to: u32, pub(super) state: State }
 });
-orders!(extended { enum State { Open, Paid } struct Order { from: u32, to: u32, state: State } struct Clear {} } Clear);
-orders!(renamed { enum Stage { Open, Settled } struct Order { payer: u32, to: u32, stage: Stage } });
+orders!(extended {
+    enum State { Open, Paid }
+    struct Order { from: u32, to: u32, state: State } struct Clear {}
+} Clear);
+orders!(renamed {
+    enum Stage { Open, Settled }
+    struct Order { payer: u32, to: u32, stage: Stage }
+});
 orders!(wrapped {
     enum State { Open, Paid }
     struct Id { number: u32 } struct Order { from: Id, to: Id, state: State }
@@ -67,12 +81,29 @@ orders!(cached {
     enum State { Open, Paid }
     struct Order { from: u32, #[serde(skip)] sum: u64, to: u32, state: State }
 });
-orders!(inserted { enum State { Open, Cancelled, Paid } struct Order { from: u32, to: u32, state: State } });
+orders!(inserted {
+    enum State { Open, Cancelled, Paid }
+    struct Order { from: u32, to: u32, state: State }
+});
 orders!(removed { enum State { Open } struct Order { from: u32, to: u32, state: State } });
 orders!(swapped { enum State { Open, Paid } struct Order { to: u32, from: u32, state: State } });
 orders!(signed { enum State { Open, Paid } struct Order { from: i32, to: u32, state: State } });
-orders!(grown { enum State { Open, Paid } struct Order { from: u32, to: u32, state: State, tip: u32 } });
+orders!(grown {
+    enum State { Open, Paid }
+    struct Order { from: u32, to: u32, state: State, tip: u32 }
+});
 orders!(flawed { #[serde(tag = "kind")] enum Order { Card, Cash } });
+
+const PAID: before::Order = before::Order {
+    from: 1,
+    to: 2,
+    state: before::State::Paid,
+};
+const CANCELLED: appended::Order = appended::Order {
+    from: 1,
+    to: 2,
+    state: appended::State::Cancelled,
+};
 
 const COMPATIBLE: [&str; 5] = ["appended", "extended", "renamed", "wrapped", "cached"];
 const BREAKING: [(&str, &str); 5] = [
@@ -111,7 +142,8 @@ pub(crate) fn add_machines(server: Server) -> Server {
             };
         )* };
     }
-    either!(server: appended extended renamed wrapped cached inserted removed swapped signed grown flawed);
+    either!(server: appended extended renamed wrapped cached);
+    either!(server: inserted removed swapped signed grown flawed);
     server
 }
 
@@ -129,42 +161,10 @@ fn restart(cluster: &mut Cluster, node: usize, changed: &[&str]) {
     cluster.start_node(node);
 }
 
-#[test]
-fn ten_changes_of_a_type_meet_machine_check_and_a_rolling_restart() {
-    let (file, refused) = (
-        changes(std::process::id()),
-        Err(ClientError::Refused(Refusal::BadOperation)),
-    );
-    let (mut cluster, saved) = (
-        Cluster::start(3),
-        file.with_extension("json").display().to_string(),
-    );
-    let all = [COMPATIBLE, BREAKING.map(|it| it.0)].concat();
-    let client = sync::Client::connect_with(&cluster.endpoints(), options(), PATIENCE).unwrap();
-    let paid = before::Order {
-        from: 1,
-        to: 2,
-        state: before::State::Paid,
-    };
-    for name in &all {
-        cluster.create_keyspace(name, name, 1);
-        client
-            .session::<before::Orders>(name)
-            .unwrap()
-            .call(&paid)
-            .unwrap();
-    }
-    cluster.margay(&["machine", "check", "--save", &saved]);
-    assert!(
-        cluster
-            .margay(&["upgrade", "finalize"])
-            .contains("nothing to raise")
-    );
-
-    restart(&mut cluster, 1, &all);
+fn demand_breaks_named(cluster: &Cluster, saved: &str) {
     for said in [
-        refusal(&cluster, &["machine", "check"]),
-        refusal(&cluster, &["machine", "check", "--against", &saved]),
+        refusal(cluster, &["machine", "check"]),
+        refusal(cluster, &["machine", "check", "--against", saved]),
     ] {
         assert!(
             BREAKING
@@ -194,12 +194,64 @@ fn ten_changes_of_a_type_meet_machine_check_and_a_rolling_restart() {
         unfit.len() == 5 && BREAKING.iter().all(is_told),
         "{health:#?}"
     );
+}
 
-    let cancelled = appended::Order {
-        from: 1,
-        to: 2,
-        state: appended::State::Cancelled,
+/// The binary before lacks the additions now. And a flaw is refused before it has data.
+fn demand_refusals_of_other_binaries(cluster: &mut Cluster) {
+    restart(cluster, 1, &["flawed"]);
+    let is_refused = |cluster: &Cluster| {
+        cluster
+            .node(1)
+            .status()
+            .unwrap()
+            .health
+            .iter()
+            .any(|it| it.text.contains("command 2 is gone"))
     };
+    assert!((0..10_000).any(|_| is_refused(cluster)));
+    assert!(cluster.log(1).contains("has `serde(tag)`"));
+    let alone = Cluster::start(1);
+    let said = refusal(
+        &alone,
+        &["keyspace", "create", "pay", "--machine", "flawed"],
+    );
+    assert!(
+        said.contains("M257")
+            && said.contains("in command 1, `authors::types::flawed::Order` has `serde(tag)`"),
+        "{said}"
+    );
+}
+
+#[test]
+fn ten_changes_of_a_type_meet_machine_check_and_a_rolling_restart() {
+    let (file, refused) = (
+        changes(std::process::id()),
+        Err(ClientError::Refused(Refusal::BadOperation)),
+    );
+    let (mut cluster, saved) = (
+        Cluster::start(3),
+        file.with_extension("json").display().to_string(),
+    );
+    let all = [COMPATIBLE, BREAKING.map(|it| it.0)].concat();
+    let client = sync::Client::connect_with(&cluster.endpoints(), options(), PATIENCE).unwrap();
+    for name in &all {
+        cluster.create_keyspace(name, name, 1);
+        client
+            .session::<before::Orders>(name)
+            .unwrap()
+            .call(&PAID)
+            .unwrap();
+    }
+    cluster.margay(&["machine", "check", "--save", &saved]);
+    assert!(
+        cluster
+            .margay(&["upgrade", "finalize"])
+            .contains("nothing to raise")
+    );
+
+    restart(&mut cluster, 1, &all);
+    demand_breaks_named(&cluster, &saved);
+
     let appended = client.session::<appended::Orders>("appended").unwrap();
     let extended = client.session::<extended::Orders>("extended").unwrap();
     for node in 1..=3 {
@@ -208,7 +260,7 @@ fn ten_changes_of_a_type_meet_machine_check_and_a_rolling_restart() {
         cluster.wait_until_healthy();
         assert_eq!(
             (
-                &appended.call(&cancelled),
+                &appended.call(&CANCELLED),
                 &extended.call(&extended::Clear {})
             ),
             (&refused, &refused)
@@ -224,40 +276,18 @@ fn ten_changes_of_a_type_meet_machine_check_and_a_rolling_restart() {
             .session::<before::Orders>(name)
             .unwrap()
             .ask(&Last(false), QueryLevel::Linearizable);
-        assert_eq!(last.unwrap().value(), Ok(Some(paid.clone())));
+        assert_eq!(last.unwrap().value(), Ok(Some(PAID)));
     }
     cluster.margay(&["upgrade", "finalize", "--yes"]);
     assert_eq!(
         (
-            appended.call(&cancelled),
+            appended.call(&CANCELLED),
             extended.call(&extended::Clear {})
         ),
         (Ok(()), Ok(()))
     );
 
-    // The binary before lacks the additions now. And a flaw is refused before it has data.
-    restart(&mut cluster, 1, &["flawed"]);
-    let is_refused = |cluster: &Cluster| {
-        cluster
-            .node(1)
-            .status()
-            .unwrap()
-            .health
-            .iter()
-            .any(|it| it.text.contains("command 2 is gone"))
-    };
-    assert!((0..10_000).any(|_| is_refused(&cluster)));
-    assert!(cluster.log(1).contains("has `serde(tag)`"));
-    let alone = Cluster::start(1);
-    let said = refusal(
-        &alone,
-        &["keyspace", "create", "pay", "--machine", "flawed"],
-    );
-    assert!(
-        said.contains("M257")
-            && said.contains("in command 1, `authors::types::flawed::Order` has `serde(tag)`"),
-        "{said}"
-    );
+    demand_refusals_of_other_binaries(&mut cluster);
     [file, saved.into()]
         .into_iter()
         .try_for_each(std::fs::remove_file)

@@ -318,7 +318,8 @@ fn workers_run_in_parallel_and_stop_as_they_are_told() {
     assert_eq!(counts(&queue), [0, 0, 0]);
 
     let signalled = format!(
-        "trap 'touch {folder}/told' TERM; (echo ready; until [ -e {folder}/told ]; do sleep 0.1; done; echo child done) & wait; wait"
+        "trap 'touch {folder}/told' TERM; \
+         (echo ready; until [ -e {folder}/told ]; do sleep 0.1; done; echo child done) & wait; wait"
     );
     let finishing = format!(
         "echo ready; until [ -e {folder}/go ]; do sleep 0.1; done; sleep 1; echo child done"

@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 60] = [
+const ROOMS: [Room; 61] = [
     room("command", "build", &[]),
     room("command", "arguments", &["help", "verbs", "terminal"]),
     room("command", "help", &[]),
@@ -115,12 +115,21 @@ const ROOMS: [Room; 60] = [
     room(
         "machine",
         "testing",
-        &["host", "interface", "kept", "results", "entries", "*"],
+        &[
+            "host",
+            "interface",
+            "kept",
+            "results",
+            "entries",
+            "encoding",
+            "*",
+        ],
     ),
     room(
         "machine",
         "host",
         &[
+            "encoding",
             "interface",
             "kept",
             "sessions",
@@ -133,17 +142,20 @@ const ROOMS: [Room; 60] = [
     room(
         "machine",
         "interface",
-        &["kept", "sessions", "shared", "results", "entries", "*"],
+        &[
+            "encoding", "kept", "sessions", "shared", "results", "entries", "*",
+        ],
     ),
-    room("machine", "kept", &["shared", "entries", "*"]),
+    room("machine", "kept", &["encoding", "shared", "entries", "*"]),
     room(
         "machine",
         "sessions",
-        &["shared", "results", "entries", "*"],
+        &["encoding", "shared", "results", "entries", "*"],
     ),
     room("machine", "results", &["shared", "entries"]),
-    room("machine", "shared", &["*"]),
+    room("machine", "shared", &["encoding", "*"]),
     room("machine", "entries", &[]),
+    room("machine", "encoding", &["*"]),
     room("machine", "*", &[]),
     room("storage/recovery", "reading", &[]),
     room("storage/recovery", "judging", &["reading"]),

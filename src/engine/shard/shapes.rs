@@ -1,7 +1,7 @@
 //! Puts the shape of a machine's types in force, so that groups remember it and admit what it has added.
 //!
-//! Group 0 keeps a fingerprint of each shape that all nodes have offered, among the versions of machines. A leader whose
-//! binary has such a shape writes it into its group.
+//! Group 0 keeps a fingerprint of each shape that all nodes have offered, among the versions of machines. A leader
+//! whose binary has such a shape writes it into its group.
 
 use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;

@@ -39,6 +39,12 @@ pub trait Encode {
     }
 }
 
+/// The enums and structs in a value.
+pub(crate) fn trace_of(value: &impl Encode) -> Result<Trace, Flaw> {
+    let mut trace = Trace::recording();
+    value.retrace(&mut trace).map(|()| trace)
+}
+
 /// Reads itself from exactly all of the bytes: what is left over is an error.
 pub trait Decode<'a>: Sized {
     /// Reads the value; it may borrow from `bytes`.
@@ -178,8 +184,8 @@ mod through_serde {
         }
     }
 
-    /// The stack that decoding one operation may take: a quarter of a thread's. The rest is for a machine that walks the
-    /// value with larger frames. Test: `a_command_that_is_nested_too_deeply_is_refused`.
+    /// The stack that decoding one operation may take: a quarter of a thread's. The rest is for a machine that walks
+    /// the value with larger frames. Test: `a_command_that_is_nested_too_deeply_is_refused`.
     const NESTING_STACK_BYTES_MAX: usize = 512 << 10;
 
     /// Gives no bytes beyond that. Each level of a recursive type begins with a byte: a variant, a length or an option.

@@ -69,6 +69,20 @@ impl Open {
         Self { overflow, ..self }
     }
 
+    /// The attempt that opens the session of an idempotency key, for the request with this fingerprint. Of that, 56
+    /// bits count. No client that counts its attempts comes near the mark in the other eight.
+    #[must_use]
+    pub const fn keyed_attempt(fingerprint: u64) -> u64 {
+        0xA5 << 56 | fingerprint >> 8
+    }
+
+    /// Whether an attempt comes from [`Self::keyed_attempt`]. It has that meaning since
+    /// [`Rules::TRUST`](margay_types::Rules::TRUST).
+    #[must_use]
+    pub const fn is_keyed(attempt: u64) -> bool {
+        attempt >> 56 == 0xA5
+    }
+
     /// What happens when the session has too many pending events.
     #[must_use]
     pub fn overflow(&self) -> Overflow {

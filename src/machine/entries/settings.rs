@@ -13,8 +13,8 @@
 //! A group whose keyspace had earlier ones of its name begins in a later *era* of serial numbers. The record of its
 //! creation then has one more output, under the first id of the host, with the era in the place of the size.
 //!
-//! Since [`Rules::TRUST`], the outputs may end with the *shape* of the machine's types: one output under the second id of
-//! the host, with the size of the shape, and then its bytes in the place of further outputs, filled up with zeros.
+//! Since [`Rules::TRUST`], the outputs may end with the *shape* of the machine's types: one output under the second id
+//! of the host, with the size of the shape, and then its bytes in the place of further outputs, filled up with zeros.
 
 use crate::entries::limits::{Limits, LimitsLayout};
 use alloc::vec::Vec;

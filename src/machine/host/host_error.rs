@@ -39,7 +39,7 @@ pub enum HostError {
     #[error("the checkpoint is damaged, or of a newer format")]
     Checkpoint,
     /// The machine panicked while it was made, or its types would misread the data; run another binary.
-    #[error("{}{message}", if message.starts_with(OTHER_TYPES) { "" } else { "the machine panicked while it was made: " })]
+    #[error("{}{message}", cause_of(message))]
     Panicked {
         /// The message of the panic.
         message: String,
@@ -51,6 +51,13 @@ const OTHER_TYPES: &str = "the types of the machine ";
 
 /// A message names only so many differences.
 const BREAKS_NAMED_MAX: usize = 4;
+
+fn cause_of(message: &str) -> &'static str {
+    match message.starts_with(OTHER_TYPES) {
+        true => "",
+        false => "the machine panicked while it was made: ",
+    }
+}
 
 impl HostError {
     pub(crate) fn of_other_types(machine: &str, breaks: &[String]) -> Self {

@@ -9,7 +9,7 @@
 //!                            ├──> revoking, owning      sessions that an operator ends, and their principals
 //!                            ├──> prefetching           its memory, before a command needs it
 //!                            ├──> thawed                the state of bytes
-//!                            ├──> typed                 the types of its machine, and its gauges
+//!                            ├──> typed, types, typing  the types of its machine, and its gauges
 //!                            ├──> outline, restoring    backups, and groups that go on from one
 //!                            └──> keep_alives, expiry   what a leader proposes about silent sessions
 //! ```
@@ -29,6 +29,7 @@ pub(crate) mod host_error;
 pub(crate) mod invariants;
 pub(crate) mod keep_alives;
 pub(crate) mod keeping;
+mod keyed_sessions;
 pub(crate) mod outline;
 pub(crate) mod owning;
 mod prefetching;
@@ -42,3 +43,5 @@ pub(crate) mod skips;
 pub(crate) mod supplement;
 pub(crate) mod thawed;
 mod typed;
+pub(crate) mod types;
+pub(crate) mod typing;

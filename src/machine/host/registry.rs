@@ -6,10 +6,10 @@ use crate::entries::settings::{OutputLimit, Settings};
 use crate::guard::{self, Guard};
 use crate::host::any_machine::{Made, options};
 use crate::host::host::Host;
+use crate::host::types::Types;
+use crate::host::typing::Typing;
 use crate::types::flaw::{Cause, Flaw};
-use crate::types::inspection::Types;
 use crate::types::shape::Role;
-use crate::types::typing::Typing;
 use alloc::sync::Arc;
 
 use crate::interface::operations::{Operations, Thawed, Unfit};
@@ -317,8 +317,8 @@ impl Registry {
             .map(|it| &it.1)
     }
 
-    /// The flaws that a raise from this version would bring to more data: all but those of operations that exist. A machine
-    /// cannot drop these.
+    /// The flaws that a raise from this version would bring to more data: all but those of operations that exist. A
+    /// machine cannot drop these.
     pub fn flaws_after(&self, name: &str, version: u32) -> impl Iterator<Item = &Flaw> {
         let since = self.lookup(name).map(|it| it.since).ok();
         let is_new = move |id| since.is_some_and(|since| since(OperationId::new(id)) > version);

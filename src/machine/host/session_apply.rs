@@ -46,7 +46,10 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
         let id = SessionId::new(entry.index.number());
-        let opened = self.sessions.on_open(id, open, &self.limits);
+        let opened = match Open::is_keyed(open.attempt()) && self.rules >= Rules::TRUST {
+            true => self.opening_of_key(open),
+            false => self.sessions.on_open(id, open, &self.limits),
+        };
         let (session, code) = match opened {
             Opened::New { replaced } => {
                 let lists_early = self.rules == Rules::FIRST;

@@ -177,7 +177,9 @@ macro_rules! operations {
             fn inspect(inspector: &mut $crate::macros::Inspector<'_>) {
                 $( $crate::operations!(@inspect $kind $id $operation, inspector); )*
                 inspector.value::<<Self as $crate::Machine>::Event>($crate::Role::Event);
-                $crate::operations!(@read <Self as $crate::Machine>::Options, $crate::Role::Options, inspector);
+                $crate::operations!(
+                    @read <Self as $crate::Machine>::Options, $crate::Role::Options, inspector
+                );
                 $crate::operations!(@state $retention inspector);
             }
 
@@ -198,7 +200,8 @@ macro_rules! operations {
     (@inspect query $id:literal $operation:ty, $inspector:ident) => {
         $crate::operations!(@vetted $operation, $crate::Role::Query($id), $inspector);
         $crate::operations!(
-            @read <$operation as $crate::Query<Self>>::Output<'_>, $crate::Role::Answer($id), $inspector
+            @read <$operation as $crate::Query<Self>>::Output<'_>,
+            $crate::Role::Answer($id), $inspector
         );
     };
     (@inspect $command:ident $id:literal $operation:ty, $inspector:ident) => {

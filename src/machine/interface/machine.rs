@@ -191,8 +191,8 @@ pub trait Machine: Sized + 'static {
         None
     }
 
-    /// Reports numbers about the state, for the metrics of the keyspace. The leader is asked once a second at most, so it
-    /// must be quick. It has no effect on the state, so a change needs no new version.
+    /// Reports numbers about the state, for the metrics of the keyspace. The leader is asked once a second at most, so
+    /// it must be quick. It has no effect on the state, so a change needs no new version.
     fn gauges(&self, gauges: &mut Gauges) {
         let _ = gauges;
     }

@@ -4,7 +4,9 @@ pub(crate) mod context;
 #[doc(hidden)]
 pub mod expansion;
 pub(crate) mod fullness;
+pub(crate) mod gate;
 pub(crate) mod gauges;
+pub(crate) mod inspector;
 #[doc(hidden)]
 pub mod kept_expansion;
 mod listing;

@@ -3,10 +3,10 @@
 use crate::entries::limits::TIMER_NS_MAX;
 use crate::guard;
 use crate::host::reading::QueryError;
+use crate::host::types::Types;
 use crate::interface::operations::Operations;
 use crate::testing::host::{Host, LOST_STATE, answer};
 use crate::testing::workload::{Drawn, Given, Past, Workload};
-use crate::types::inspection::Types;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::marker::PhantomData;
@@ -40,8 +40,8 @@ pub fn seeds(count: u64) -> core::ops::Range<u64> {
 }
 
 /// Checks that the encoding can carry the types of the machine. Then checks the law for each seed, with random
-/// sessions, commands, queries, repetitions, times, eras and rebuilds. If the machine supports older versions, a run can
-/// begin with one of them and raise it.
+/// sessions, commands, queries, repetitions, times, eras and rebuilds. If the machine supports older versions, a run
+/// can begin with one of them and raise it.
 ///
 /// # Panics
 /// With the flaws of the types. With the seed, when the law does not hold or the machine panics.

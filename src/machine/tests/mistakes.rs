@@ -43,11 +43,18 @@ fn makes(mistake: Mistake) -> bool {
 #[derive(Serialize, Deserialize)]
 struct Visit(u8);
 
-/// The encoding has no names of fields, so it cannot do without one.
+/// The encoding has no names of fields, so it cannot do without one. Only one value lacks it, so that no sample
+/// of the type shows the mistake.
 #[derive(Serialize, Deserialize)]
 struct Note {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    text: Option<String>,
+    #[serde(skip_serializing_if = "is_secret")]
+    text: String,
+}
+
+const SECRET: &str = "secret";
+
+fn is_secret(text: &str) -> bool {
+    text == SECRET
 }
 
 /// Counts visits, tells the last visitor of the next one, and has a timer for each visitor.
@@ -87,23 +94,23 @@ impl Apply<Visit> for Visits {
         let Some(visitor) = commit.session.map(SessionId::number) else {
             assert!(!makes(Mistake::SessionAssumed), "no session");
             return Note {
-                text: Some(String::new()),
+                text: String::new(),
             };
         };
         self.count += 1;
         let _ = context.schedule((0, visitor), Duration::from_secs(600), None);
         if let Some(last) = self.last.replace(visitor) {
-            let text = (!makes(Mistake::UnreadableEvent)).then(String::new);
+            let text = SECRET.repeat(makes(Mistake::UnreadableEvent).into());
             let _ = context.publish(SessionId::new(last), &Note { text });
         }
         let text = match MISTAKE.get() {
             Some(Mistake::HashOrder) => format!("{:?}", (0..9).collect::<HashSet<u8>>()),
             Some(Mistake::Clock) => format!("{:?}", std::time::Instant::now()),
             Some(Mistake::RandomNumber) => RandomState::new().hash_one(0).to_string(),
-            Some(Mistake::UnreadableOutput) => return Note { text: None },
+            Some(Mistake::UnreadableOutput) => SECRET.to_owned(),
             _ => format!("{} {}", self.count, context.random()),
         };
-        Note { text: Some(text) }
+        Note { text }
     }
 }
 
@@ -144,7 +151,7 @@ fn check(mistake: Option<Mistake>) -> Result<(), String> {
 fn each_mistake_is_found_and_named() {
     assert_eq!(check(None), Ok(()));
     let note = testing::Host::<Visits>::new().call_loose(&Visit(1));
-    assert_eq!(note.text, Some(String::new()));
+    assert_eq!(note.text, "");
     for (mistake, words) in [
         (Mistake::HashOrder, "order of a hash map"),
         (Mistake::Clock, "a clock"),

@@ -22,15 +22,28 @@ types! {
     #[serde(tag = "type")] enum Tagged { Card { a: u32 }, Cash }
     #[serde(tag = "t", content = "c")] enum Adjacent { Card { a: u32 }, Cash }
     #[serde(untagged)] enum Untagged { Number(u32), Text(String) }
-    struct Pay { #[serde(default, skip_serializing_if = "Option::is_none")] tip: Option<u32>, to: String }
-    enum Level { Read, #[serde(skip)] #[expect(dead_code, reason = "it only takes a place")] Internal, Write, Admin }
-    struct Secret { #[serde(skip_serializing)] #[expect(dead_code, reason = "it is only read")] word: u32, to: String }
+    struct Pay {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        tip: Option<u32>,
+        to: String,
+    }
+    enum Level {
+        Read,
+        #[serde(skip)] #[expect(dead_code, reason = "it only takes a place")] Internal,
+        Write,
+        Admin,
+    }
+    struct Secret {
+        #[serde(skip_serializing)] #[expect(dead_code, reason = "it is only read")] word: u32,
+        to: String,
+    }
+    struct Anything { #[serde(deserialize_with = "as_anything")] a: u32 }
     struct Lopsided { #[serde(deserialize_with = "as_text")] a: u32 }
     enum Deep<T> { Many(Vec<Deep<T>>), Named { at: std::num::NonZeroU8, value: Option<T> } }
     enum Rule { Or(Box<Rule>, Box<Rule>), Id(u32) }
     enum Fine {
         #[serde(alias = "Former")] Renamed { #[serde(alias = "b")] a: i8, #[serde(skip)] _cache: u8 },
-        Times(std::time::Duration, std::net::SocketAddr, BTreeMap<String, [f64; 2]>),
+        Times(std::time::Duration, core::net::SocketAddr, BTreeMap<String, [f64; 2]>),
         #[serde(skip_serializing)] OnlyRead,
         Tree(Rule),
     }
@@ -38,6 +51,13 @@ types! {
 
 fn as_text<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
     String::deserialize(deserializer).map(|it| if it.is_empty() { 7 } else { 0 })
+}
+
+/// As `serde_json::Value` reads itself.
+fn as_anything<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
+    deserializer
+        .deserialize_any(serde::de::IgnoredAny)
+        .map(|_| 0)
 }
 
 /// A machine that has the type in all five places, inside of others.
@@ -114,13 +134,18 @@ macro_rules! table {
 table! {
     flatten_is_named: Flat => PLACES, ["Flat` has `serde(flatten)`", "make it an ordinary field"];
     tag_is_named: Tagged => PLACES, ["Tagged", "has `serde(tag)`"];
-    tag_with_content_is_named: Adjacent => PLACES, ["Adjacent", "use a plain struct or enum"];
+    tag_with_content_is_named: Adjacent => PLACES, ["`types::Adjacent` has `serde(tag)`", "remove"];
+    a_value_of_any_type_is_named: Anything => PLACES, ["Anything", "keep JSON in a `String`"];
     untagged_is_named: Untagged => PLACES, ["Untagged", "has `serde(untagged)`"];
-    a_field_that_is_sometimes_skipped_is_named: Pay => PLACES, ["Pay` has `serde(skip_serializing_if)` on `tip`", "remove"];
-    a_skipped_variant_is_named: Level => PLACES, ["`Level` has `serde(skip)` on a variant before `Write`", "to the end"];
-    a_field_that_is_only_read_is_named: Secret => PLACES, ["`Secret` has `serde(skip_serializing)`", "use `serde(skip)`"];
+    a_field_that_is_sometimes_skipped_is_named: Pay => PLACES,
+        ["Pay` has `serde(skip_serializing_if)` on `tip`", "remove"];
+    a_skipped_variant_is_named: Level => PLACES,
+        ["`Level` has `serde(skip)` on a variant before `Write`", "to the end"];
+    a_field_that_is_only_read_is_named: Secret => PLACES,
+        ["`Secret` has `serde(skip_serializing)`", "use `serde(skip)`"];
     functions_that_disagree_are_named: Lopsided => PLACES, ["does not read back", "`deserialize_with`"];
-    a_hash_map_is_named_where_replicas_compare_it: HashMap<u8, u8> => [Role::Output(1), Role::Event], ["HashMap", "`BTreeMap`"];
+    a_hash_map_is_named_where_replicas_compare_it: HashMap<u8, u8> => [Role::Output(1), Role::Event],
+        ["HashMap", "`BTreeMap`"];
 }
 
 #[test]

@@ -16,13 +16,13 @@ pub struct Comparison {
     pub additions: Vec<String>,
     /// Changes by which old bytes would be read as something else, in words.
     pub breaks: Vec<String>,
-    pub(super) new_commands: Vec<u16>,
+    pub(crate) new_commands: Vec<u16>,
     /// The name of each enum that has grown, with the number of its first new variant.
-    pub(super) new_variants: Vec<(String, usize)>,
+    pub(crate) new_variants: Vec<(String, usize)>,
 }
 
 /// `old` is `None` if it cannot be read.
-pub(super) fn compare(
+pub(crate) fn compare(
     old: Option<&Shape>,
     new: &Shape,
     is_compared: &dyn Fn(Role) -> bool,

@@ -64,13 +64,15 @@ impl fmt::Display for Flaw {
                 "has `serde(flatten)`, or a collection of unknown length, which the encoding cannot carry: make it an \
                  ordinary field",
             ),
-            Cause::Tag => out.write_str("has `serde(tag)`, which needs names that the encoding lacks: remove the attribute"),
+            Cause::Tag => out.write_str(
+                "has `serde(tag)`, which needs names that the encoding lacks: remove the attribute",
+            ),
             Cause::Untagged => out.write_str(
                 "has `serde(untagged)`, but the encoding does not tell which variant it holds: remove the attribute",
             ),
             Cause::AnyValue => out.write_str(
-                "reads a value of any type, as `serde_json::Value` and `serde(tag, content)` do, but the encoding does \
-                 not tell types: use a plain struct or enum, or keep JSON in a `String`",
+                "reads a value of any type, as `serde_json::Value` does, but the encoding does not tell types: \
+                 use a plain struct or enum, or keep JSON in a `String`",
             ),
             Cause::SkipIf { field } => write!(
                 out,

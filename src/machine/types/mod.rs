@@ -8,7 +8,7 @@
 //!                 └── retracing: its Serialize writes them, and they must read back ──> flaws
 //! ```
 //!
-//! `inspection` does that once for a machine. `typing` is what a group remembers, and what its leader admits.
+//! `interface::inspector` does that for a machine. `host::typing` is what a group remembers and admits.
 
 #![cfg_attr(
     not(feature = "postcard"),
@@ -17,10 +17,9 @@
 
 pub(crate) mod comparison;
 pub(crate) mod flaw;
-pub(crate) mod inspection;
+
 pub(crate) mod retracing;
 pub(crate) mod sampling;
 #[cfg(feature = "postcard")]
 mod sampling_serde;
 pub(crate) mod shape;
-pub(crate) mod typing;

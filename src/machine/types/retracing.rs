@@ -1,6 +1,5 @@
 //! Follows how a value writes itself, and writes nothing. It stops at what the encoding would write wrongly.
 
-use crate::types::flaw::Flaw;
 use alloc::vec::Vec;
 
 /// The enums and structs in a value, in the order in which they are written.
@@ -9,25 +8,24 @@ pub struct Trace {
     /// Otherwise the lists stay empty, and a value without a flaw costs next to nothing.
     is_recording: bool,
     /// The name of each enum, with the number and the name of its variant.
-    pub(super) enums: Vec<(&'static str, usize, &'static str)>,
+    pub(crate) enums: Vec<(&'static str, usize, &'static str)>,
     /// The name of each struct, with the number of its fields.
-    pub(super) structs: Vec<(&'static str, usize)>,
+    pub(crate) structs: Vec<(&'static str, usize)>,
 }
 
 impl Trace {
-    pub(super) fn of<T: crate::Encode>(value: &T) -> Result<Self, Flaw> {
-        let mut trace = Self {
+    pub(crate) fn recording() -> Self {
+        Self {
             is_recording: true,
             ..Self::default()
-        };
-        value.retrace(&mut trace).map(|()| trace)
+        }
     }
 }
 
 #[cfg(feature = "postcard")]
 mod through_serde {
-    use super::{Flaw, Trace};
-    use crate::types::flaw::Cause;
+    use super::Trace;
+    use crate::types::flaw::{Cause, Flaw};
     use alloc::string::ToString;
     use serde::ser::{self, Serialize, Serializer};
 
@@ -90,8 +88,9 @@ mod through_serde {
 
         plain! {
             serialize_bool bool; serialize_char char; serialize_f32 f32; serialize_f64 f64;
-            serialize_u8 u8; serialize_u16 u16; serialize_u32 u32; serialize_u64 u64; serialize_u128 u128;
-            serialize_i8 i8; serialize_i16 i16; serialize_i32 i32; serialize_i64 i64; serialize_i128 i128;
+            serialize_u8 u8; serialize_u16 u16; serialize_u32 u32;
+            serialize_u64 u64; serialize_u128 u128; serialize_i64 i64; serialize_i128 i128;
+            serialize_i8 i8; serialize_i16 i16; serialize_i32 i32;
             serialize_str &str; serialize_bytes &[u8]; serialize_unit_struct &'static str;
         }
 

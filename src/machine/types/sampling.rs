@@ -13,9 +13,9 @@ use alloc::vec::Vec;
 const VALUES_MAX: usize = 20_000;
 
 /// Texts that the usual types of times, numbers and addresses take.
-pub(super) const TEXTS: [&str; 6] = ["", "a", "1", "2001-02-03T04:05:06Z", "2001-02-03", "a://b/"];
+pub(crate) const TEXTS: [&str; 6] = ["", "a", "1", "2001-02-03T04:05:06Z", "2001-02-03", "a://b/"];
 /// The same for ids and hashes.
-pub(super) const BYTE_STRINGS: [&[u8]; 3] = [&[], &[1; 16], &[1; 32]];
+pub(crate) const BYTE_STRINGS: [&[u8]; 3] = [&[], &[1; 16], &[1; 32]];
 
 /// Ends a run.
 #[derive(Debug, thiserror::Error)]
@@ -40,17 +40,17 @@ pub struct Sampler {
     known: Vec<Known>,
     /// The nodes, by their form and the type of their visitor.
     numbers: BTreeMap<(&'static str, &'static str, &'static str), usize>,
-    pub(super) survey: Survey,
+    pub(crate) survey: Survey,
     run: Run,
 }
 
 /// What the runs for one role have found.
 #[derive(Default)]
-pub(super) struct Survey {
+pub(crate) struct Survey {
     /// The nodes in the order in which they were met, each with its route: a variant, a field, a variant, and so on.
-    pub(super) routes: Vec<(usize, Vec<usize>)>,
-    pub(super) flaws: Vec<Flaw>,
-    pub(super) is_recursive: bool,
+    pub(crate) routes: Vec<(usize, Vec<usize>)>,
+    pub(crate) flaws: Vec<Flaw>,
+    pub(crate) is_recursive: bool,
 }
 
 #[derive(Default)]
@@ -72,7 +72,7 @@ struct Run {
 }
 
 impl Sampler {
-    pub(super) fn begin(&mut self, route: &[usize], is_full: bool, type_name: &'static str) {
+    pub(crate) fn begin(&mut self, route: &[usize], is_full: bool, type_name: &'static str) {
         self.run = Run {
             route: route.to_vec(),
             is_full,
@@ -82,16 +82,16 @@ impl Sampler {
     }
 
     /// Whether the run that has failed is worth repeating.
-    pub(super) const fn has_learned(&self) -> bool {
+    pub(crate) const fn has_learned(&self) -> bool {
         self.run.has_learned
     }
 
-    pub(super) fn node(&self, number: usize) -> &Node {
+    pub(crate) fn node(&self, number: usize) -> &Node {
         &self.nodes[number]
     }
 
     /// The name and the variant of each enum in the last sample.
-    pub(super) fn enums(&self) -> impl Iterator<Item = (&str, usize)> {
+    pub(crate) fn enums(&self) -> impl Iterator<Item = (&str, usize)> {
         self.run
             .enums
             .iter()
@@ -99,12 +99,12 @@ impl Sampler {
     }
 
     /// `Serialize` has told the name of the variant of this enum in the last sample.
-    pub(super) fn name_variant(&mut self, place: usize, name: &str) {
+    pub(crate) fn name_variant(&mut self, place: usize, name: &str) {
         let (node, variant) = self.run.enums[place];
         self.nodes[node].variants[variant].name = name.to_string();
     }
 
-    pub(super) fn into_nodes(mut self) -> Vec<Node> {
+    pub(crate) fn into_nodes(mut self) -> Vec<Node> {
         for (node, known) in self.nodes.iter_mut().zip(&self.known) {
             if node.variants.len() == known.listed.len() {
                 node.variants
@@ -117,7 +117,7 @@ impl Sampler {
     }
 
     /// Begins a value. Returns its variant, or the number of its sample.
-    pub(super) fn enter(
+    pub(crate) fn enter(
         &mut self,
         key: (&'static str, &'static str, &'static str),
         listed: &'static [&'static str],
@@ -162,7 +162,7 @@ impl Sampler {
     }
 
     /// The next field of the value that is being made has this type.
-    pub(super) fn enter_field(&mut self, type_name: &'static str) {
+    pub(crate) fn enter_field(&mut self, type_name: &'static str) {
         let (node, variant, field) = self.run.open.last_mut().expect("a field is in a value");
         *field = field.wrapping_add(1);
         let fields = &mut self.nodes[*node].variants[*variant].fields;
@@ -173,7 +173,7 @@ impl Sampler {
     }
 
     /// Ends a value. `names` are those of its fields, with their aliases.
-    pub(super) fn leave(&mut self, is_made: bool, names: &[&str]) {
+    pub(crate) fn leave(&mut self, is_made: bool, names: &[&str]) {
         let run = &mut self.run;
         let (number, choice, _) = run.open.pop().expect("it was entered");
         let is_routed = run.on_route > run.open.len();
@@ -205,19 +205,30 @@ impl Sampler {
     }
 
     /// The enum that is being made has no such variant: its list of names has aliases.
-    pub(super) fn on_no_variant(&mut self) {
+    pub(crate) fn on_no_variant(&mut self) {
         let (number, variant, _) = *self.run.open.last().expect("it is an enum");
         self.nodes[number].variants.truncate(variant);
         self.known[number].choices = variant;
     }
 
     /// The type that is being made has asked for what bytes without names cannot tell.
-    pub(super) fn refuse(&mut self, cause: Cause) -> Stop {
+    pub(crate) fn refuse(&mut self, cause: Cause) -> Stop {
         self.note(Flaw::new(self.run.type_name, cause));
         Stop
     }
 
-    pub(super) fn note(&mut self, flaw: Flaw) {
+    /// It has asked for a name. For `serde(tag, content)`, that goes to a type which serde declares in the enum's
+    /// `deserialize`. For `serde(flatten)`, the type is that of the struct.
+    pub(crate) fn refuse_name(&mut self) -> Stop {
+        let implementation = self.run.type_name.rsplit_once(">::deserialize::");
+        match implementation.and_then(|(it, _)| it.split_once(" for ")) {
+            Some((_, tagged)) => self.note(Flaw::new(tagged, Cause::Tag)),
+            None => self.note(Flaw::new(self.run.type_name, Cause::Flatten)),
+        }
+        Stop
+    }
+
+    pub(crate) fn note(&mut self, flaw: Flaw) {
         if !self.survey.flaws.contains(&flaw) {
             self.survey.flaws.push(flaw);
         }

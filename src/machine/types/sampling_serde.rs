@@ -90,9 +90,9 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         self.deserialize_any(visitor)
     }
 
-    /// The key of a map is the name of a field. [`Parts`] has named the type of that map.
+    /// The name of a field as the key of a map, or the name of a variant as a tag.
     fn deserialize_identifier<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
-        Err(self.refuse(Cause::Flatten))
+        Err(self.refuse_name())
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
@@ -226,7 +226,7 @@ impl<'a> Parts<'a> {
         }
     }
 
-    fn has_next(&mut self) -> bool {
+    fn take_next(&mut self) -> bool {
         let has_next = self.left > 0;
         self.left -= usize::from(has_next);
         has_next
@@ -240,7 +240,7 @@ impl<'de> SeqAccess<'de> for Parts<'_> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, Stop> {
-        self.has_next()
+        self.take_next()
             .then(|| self.sampler.field(seed))
             .transpose()
     }
@@ -257,7 +257,7 @@ impl<'de> MapAccess<'de> for Parts<'_> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, Stop> {
-        if !self.has_next() {
+        if !self.take_next() {
             return Ok(None);
         }
         self.sampler.enter_field(self.owner);

@@ -84,13 +84,11 @@ pub(crate) struct Variant {
 #[cfg(feature = "postcard")]
 impl Shape {
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
-        crate::Decode::decode(bytes).ok()
+        postcard::from_bytes(bytes).ok()
     }
 
     pub(crate) fn write(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        crate::Encode::encode(self, &mut bytes);
-        bytes
+        postcard::to_extend(self, Vec::new()).expect("a shape has only plain types")
     }
 }
 

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 /// A page of dead items ends before it passes this size, but has at least one item.
 const PAGE_BYTES_MAX: usize = 512 << 10;
 
-/// Names one push of an item for good. Unlike its id, it does not repeat after a restore or a recovery, or in a keyspace
-/// that is created again. As text it is `ERA-ID`.
+/// Names one push of an item for good. Unlike its id, it does not repeat after a restore or a recovery, or in a
+/// keyspace that is created again. As text it is `ERA-ID`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]

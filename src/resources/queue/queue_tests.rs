@@ -312,8 +312,10 @@ fn a_purge_spares_leased_and_later_items_and_a_deletion_spares_only_later_ones()
     scene.push(&["later"], Duration::ZERO);
     assert_eq!(scene.call(&Purge::dead(JOBS)), Some(0));
     scene.host.pass(SECOND);
+    // An item whose lease has run out is handed out alone.
+    assert_eq!(texts(&scene.take(9, MINUTE)), [("leased", 2)]);
     let taken = scene.take(9, MINUTE);
-    assert_eq!(texts(&taken), [("leased", 2), ("later", 1)]);
+    assert_eq!(texts(&taken), [("later", 1)]);
     assert_eq!(scene.call(&Delete::new(JOBS)), Some(2));
     assert_eq!(scene.host.live(), []);
     assert_eq!(scene.call(&Delete::new(JOBS)), None);

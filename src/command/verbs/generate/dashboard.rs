@@ -102,7 +102,8 @@ fn panels() -> Vec<Value> {
         let chosen = CHOSEN.replace('}', &format!(",name=~\"{names}\"}}"));
         let query = format!("{sum} by (keyspace, name) ({}{chosen})", MACHINE.name);
         panels.push(json!({
-            "id": panels.len() + 1, "type": "timeseries", "title": title, "description": MACHINE.help,
+            "id": panels.len() + 1, "type": "timeseries", "title": title,
+            "description": MACHINE.help,
             "datasource": source(),
             "gridPos": { "x": column * width, "y": top, "w": width, "h": HEIGHT },
             "fieldConfig": { "defaults": { "unit": unit, "min": 0 }, "overrides": [] },

@@ -69,7 +69,8 @@ pub(super) struct Work {
     on_stop: OnStop,
 
     /// Run up to N commands at once
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u64).range(1..=1_024))]
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(value_parser = value_parser!(u64).range(1..=1_024))]
     parallel: u64,
 
     /// This is one of the workers of --parallel, with so many runs

@@ -182,7 +182,10 @@ impl Leader<'_> {
             true => limits.group_cache_bytes_max,
             false => limits.group_cache_bytes_max / 4 * 3,
         };
-        if !fits(group_bytes, group_bytes_max) {
+        let host = &self.machine.host;
+        if !fits(group_bytes, group_bytes_max)
+            || (group_bytes > host.keyed_cache_bytes_max() && host.is_keyed(session))
+        {
             return Err(self.overloaded(now_ns));
         }
         Ok(())

@@ -188,6 +188,11 @@ impl Group {
         to: Requester,
         attachment: &Attachment,
     ) {
+        if self.machine.host.is_keyed(attachment.session) {
+            // It must outlive its caller, but not use up the places of the caller's connection meanwhile.
+            context.attachments.detach(to.connection, attachment);
+            return context.answer(to, self.head(), &[]);
+        }
         let payload = SessionNumber::new(attachment.session);
         let close = |mut leader: Leader<'_>| {
             leader.append_for_session(context, to, EntryKind::Close, payload.as_bytes())
@@ -269,6 +274,9 @@ impl Leader<'_> {
                 NOT_READY
             });
         }
+        if Open::is_keyed(open.attempt) {
+            return self.check_keyed_open(open);
+        }
         let before = self.machine.host.session_of(open.client);
         let before = before.and_then(|it| self.machine.host.listed_session(it));
         if before.is_some_and(|it| it.is_revoked && it.view.attempt < open.attempt) {
@@ -280,6 +288,20 @@ impl Leader<'_> {
             return Err(Refusal::TooManySessions);
         }
         Ok(())
+    }
+
+    /// By older rules, another request with the same idempotency key could replace the session of the first.
+    fn check_keyed_open(&self, open: &margay_wire::client::Open) -> Result<(), Refusal> {
+        let host = &self.machine.host;
+        if !self.has_applied_own_term() {
+            Err(NOT_READY)
+        } else if host.rules() < Rules::TRUST {
+            Err(Refusal::BadRequest)
+        } else if !host.has_place_for_key(open.client) {
+            Err(Refusal::TooManySessions)
+        } else {
+            Ok(())
+        }
     }
 
     /// Appends the entry that opens or closes a session. It is admitted like upkeep.

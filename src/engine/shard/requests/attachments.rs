@@ -106,6 +106,16 @@ impl Attachments {
         Ok(number)
     }
 
+    /// Removes a session that lives on from one connection.
+    pub(crate) fn detach(&mut self, connection: ConnectionId, attachment: &Attachment) {
+        let key = (attachment.group, attachment.session, connection);
+        if let Some(number) = self.numbers.remove(&key)
+            && let Some(table) = self.connections.get_mut(&connection)
+        {
+            table.attachments.remove(&number);
+        }
+    }
+
     /// The session ended: removes it from all connections.
     pub(crate) fn on_ended(&mut self, group: GroupId, session: SessionId) {
         let connection = |shard, number| ConnectionId { shard, number };

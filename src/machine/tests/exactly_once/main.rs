@@ -5,6 +5,7 @@
     reason = "the helpers of these tests fail as the tests do"
 )]
 
+mod keys;
 mod owners;
 
 use margay_machine::{

@@ -2,62 +2,13 @@
 //!
 //! Only admission looks at an operation. An entry that is committed is applied as it is.
 
-use crate::encoding::codec::{Decode, Encode};
+use crate::host::types::Types;
 use crate::types::comparison::Comparison;
-use crate::types::inspection::Types;
-use crate::types::retracing::Trace;
+
 use crate::types::shape::Role;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
-
-/// [`vet`] for the type of one operation.
-pub(crate) type Vet = fn(&[u8], &Gate, &[(String, usize)]) -> bool;
-
-/// What must be checked of one operation before it is decoded.
-#[derive(Debug)]
-pub struct Gate {
-    pub(super) role: Role,
-    pub(super) vet: Vet,
-    pub(super) may_recurse: bool,
-    pub(super) is_flawed: bool,
-}
-
-/// Whether an operation is not nested too deeply, is what its client has meant, and has none of the new variants.
-pub fn vet<'a, T: Encode + Decode<'a>>(
-    bytes: &'a [u8],
-    gate: &Gate,
-    new_variants: &[(String, usize)],
-) -> bool {
-    if gate.may_recurse && !T::is_shallow(bytes) {
-        return false;
-    }
-    if !gate.is_flawed && new_variants.is_empty() {
-        return true;
-    }
-    let Ok(value) = T::decode(bytes) else {
-        return false;
-    };
-    let has_only_old = |trace: Trace| {
-        let is_new = |(name, number, _): &(&str, usize, &str)| {
-            new_variants
-                .iter()
-                .any(|it| it.0 == *name && it.1 <= *number)
-        };
-        !trace.enums.iter().any(is_new)
-    };
-    Trace::of(&value).is_ok_and(has_only_old) && (!gate.is_flawed || is_written_as(&value, bytes))
-}
-
-/// A hash map writes the same bytes in another order.
-fn is_written_as(value: &impl Encode, sent: &[u8]) -> bool {
-    let (mut sent, mut again) = (sent.to_vec(), Vec::new());
-    value.encode(&mut again);
-    sent.sort_unstable();
-    again.sort_unstable();
-    sent == again
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct Typing {

@@ -1,102 +1,27 @@
-//! Inspects all types of a machine, once in the life of a process.
+//! Makes samples of all types of a machine, to find their shape and their flaws.
 
-use crate::encoding::codec::{Decode, Encode};
+use crate::encoding::codec::{Decode, Encode, trace_of};
 use crate::encoding::pieces::{Arena, Sink};
 use crate::guard::Guard;
 use crate::interface::machine::Residual;
-use crate::interface::operations::Operations;
-use crate::types::comparison::{Comparison, compare};
+
+use crate::interface::gate::{Gate, Vet};
 use crate::types::flaw::{Cause, Flaw};
 use crate::types::retracing::Trace;
 use crate::types::sampling::{Sampler, Stop, Survey};
-use crate::types::shape::{Role, SHAPE_BYTES_MAX, STRUCT, Shape};
-use crate::types::typing::{Gate, Vet};
-use alloc::sync::Arc;
+use crate::types::shape::{Role, STRUCT, Shape};
+
 use alloc::vec::Vec;
 use core::any::type_name;
 use core::marker::PhantomData;
 
-/// What an inspection has found out about the types of a machine.
-#[derive(Debug)]
-pub struct Types {
-    shape: Shape,
-    pub(super) bytes: Arc<[u8]>,
-    flaws: Vec<Flaw>,
-    /// Flaws that only make `testing::check` fail.
-    hints: Vec<Flaw>,
-    pub(super) gates: Vec<Gate>,
-    pub(super) version: u32,
+/// What an [`Inspector`] has found.
+pub(crate) struct Findings {
+    pub(crate) shape: Shape,
+    pub(crate) flaws: Vec<Flaw>,
+    pub(crate) gates: Vec<Gate>,
     /// From this version on, the state is written with the present type.
-    state_since: u32,
-}
-
-impl Types {
-    /// Inspects a machine. Its code runs through `guard`.
-    #[must_use]
-    pub fn of<M: Operations>(guard: Guard) -> Self {
-        let arena = Arena::default();
-        let mut inspector = Inspector {
-            guard,
-            arena: &arena,
-            sampler: Sampler::default(),
-            roots: Vec::new(),
-            flaws: Vec::new(),
-            gates: Vec::new(),
-            state_since: 0,
-        };
-        M::inspect(&mut inspector);
-        // The order of a map matters where replicas compare bytes.
-        let (hints, flaws) = inspector.flaws.into_iter().partition(|it: &Flaw| {
-            it.cause == Cause::Unordered && !matches!(it.role, Some(Role::Output(_) | Role::Event))
-        });
-        let shape = Shape {
-            roots: inspector.roots,
-            nodes: inspector.sampler.into_nodes(),
-        };
-        Self {
-            bytes: shape.write().into(),
-            shape,
-            flaws,
-            hints,
-            gates: inspector.gates,
-            version: M::VERSION,
-            state_since: inspector.state_since,
-        }
-    }
-
-    /// What the encoding cannot carry. A server creates no keyspace of a machine with a flaw.
-    #[must_use]
-    pub fn flaws(&self) -> &[Flaw] {
-        &self.flaws
-    }
-
-    /// The hash maps in the state. They make the checkpoints of replicas differ.
-    pub fn unordered_states(&self) -> impl Iterator<Item = &Flaw> {
-        self.hints.iter().filter(|it| it.role == Some(Role::State))
-    }
-
-    /// The encoded shape of the types.
-    #[must_use]
-    pub fn shape(&self) -> &[u8] {
-        &self.bytes
-    }
-
-    /// Whether the shape is small enough for a group to remember it.
-    #[must_use]
-    pub fn can_be_remembered(&self) -> bool {
-        (1..=SHAPE_BYTES_MAX).contains(&self.bytes.len())
-    }
-
-    /// How these types differ from a shape that this version of the machine had.
-    #[must_use]
-    pub fn compare(&self, version: u32, shape: &[u8]) -> Comparison {
-        // The machine itself converts the options and the states of older versions.
-        let is_compared = |role| {
-            (role != Role::Options || version == self.version)
-                && (role != Role::State || version >= self.state_since)
-        };
-        compare(Shape::read(shape).as_ref(), &self.shape, &is_compared)
-    }
+    pub(crate) state_since: u32,
 }
 
 /// Is told the types of a machine by the expansion of `operations!`.
@@ -112,6 +37,31 @@ pub struct Inspector<'a> {
 }
 
 impl<'a> Inspector<'a> {
+    pub(crate) fn new(guard: Guard, arena: &'a Arena) -> Self {
+        Self {
+            guard,
+            arena,
+            sampler: Sampler::default(),
+            roots: Vec::new(),
+            flaws: Vec::new(),
+            gates: Vec::new(),
+            state_since: 0,
+        }
+    }
+
+    pub(crate) fn finish(self) -> Findings {
+        let shape = Shape {
+            roots: self.roots,
+            nodes: self.sampler.into_nodes(),
+        };
+        Findings {
+            shape,
+            flaws: self.flaws,
+            gates: self.gates,
+            state_since: self.state_since,
+        }
+    }
+
     /// A command or a query.
     pub fn operation<T: Encode + Decode<'a>>(&mut self, role: Role, vet: Vet) {
         let flaws_before = self.flaws.len();
@@ -213,7 +163,7 @@ impl<'a> Inspector<'a> {
     }
 
     fn write_and_read<T: Encode + Decode<'a>>(&mut self, value: &T) {
-        let trace = match Trace::of(value) {
+        let trace = match trace_of(value) {
             Ok(trace) => trace,
             // A variant may be only read, as one that older clients send.
             Err(Flaw {

@@ -1,6 +1,7 @@
 //! How a session or a query is carried out: where it reads, how fresh it is, and how it learns that it lives.
 
-use margay_types::{NodeId, Overflow};
+use margay_machine::{Open, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
+use margay_types::{ClientId, NodeId, Overflow};
 use std::time::Duration;
 
 /// The replica that answers queries and sends events. Commands always go to the leader.
@@ -45,4 +46,34 @@ pub struct Strategy {
     pub renewal: Option<Renewal>,
     /// A `Causal` or `Sequential` query reflects all that was committed this long before it was asked.
     pub staleness_max: Option<Duration>,
+    /// The session stands for this key, and the other choices do not count.
+    pub(crate) key: Option<IdempotencyKey>,
+}
+
+/// The name of one command in a group, under which any client can repeat it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct IdempotencyKey {
+    pub(crate) client: ClientId,
+    pub(crate) attempt: u64,
+    pub(crate) timeout_ms: u32,
+}
+
+impl IdempotencyKey {
+    /// The shortest time for which a group remembers a key.
+    pub const LIFETIME_MIN: Duration = Duration::from_millis(SESSION_TIMEOUT_MS_MIN as u64);
+    /// The longest one.
+    pub const LIFETIME_MAX: Duration = Duration::from_millis(SESSION_TIMEOUT_MS_MAX as u64);
+
+    /// `name` is a hash of the key, and `fingerprint` a hash of the command. The group remembers both for `lifetime`
+    /// after their last use. A lifetime beyond the limits counts as the nearest one.
+    #[must_use]
+    pub fn new(name: u128, fingerprint: u64, lifetime: Duration) -> Self {
+        let lifetime = lifetime.clamp(Self::LIFETIME_MIN, Self::LIFETIME_MAX);
+        Self {
+            client: ClientId::new(name.to_le_bytes()),
+            attempt: Open::keyed_attempt(fingerprint),
+            timeout_ms: u32::try_from(lifetime.as_millis()).expect("the limits are such numbers"),
+        }
+    }
 }

@@ -8,6 +8,7 @@
 
 mod guards;
 mod harness;
+mod idempotency;
 mod languages;
 mod options;
 mod requests;

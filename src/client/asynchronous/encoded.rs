@@ -3,10 +3,13 @@
 use super::own_session::OwnSession;
 use super::session::Session;
 use crate::calls::fate::{Delivered, Fate, Reply};
+use crate::calls::request::Wish;
 use crate::calls::status::SessionState;
+use crate::clock::left;
 use crate::drivers::tokio::Call;
 use crate::encoded::{AnyMachine, Until, delivered};
 use crate::error::ClientError;
+use crate::strategy::IdempotencyKey;
 use margay_types::OperationId;
 use margay_wire::client::QueryLevel;
 
@@ -23,6 +26,33 @@ impl Session<AnyMachine> {
     ) -> Result<Reply, ClientError> {
         let own = self.own.as_ref().map(|it| it.session.key());
         self.reply_in(own, operation, level, bytes).await
+    }
+
+    /// Runs a command in the session of its key, or gets the output that the group has for that key. It has no order
+    /// with other commands. The future may be dropped: the command is then not sent again.
+    ///
+    /// The fate speaks only of this call, not of earlier ones with the key. Some refusals have a meaning of their own:
+    ///
+    /// | refusal | meaning |
+    /// | --- | --- |
+    /// | `AttemptTooLow` | the key is in use with another fingerprint |
+    /// | `TooManySessions` | the group has no room for another key |
+    /// | `BadRequest` | the cluster is of an older version, or its upgrade is not finalized |
+    /// | `DENIED` | the role is lacking, or another principal uses the key |
+    pub async fn call_encoded_once(
+        &self,
+        key: IdempotencyKey,
+        operation: OperationId,
+        bytes: Vec<u8>,
+    ) -> Fate<Delivered<Reply>> {
+        let driver = self.client.driver().with(|it| it.key = Some(key));
+        let until_ns = driver.deadline_ns();
+        let session = match driver.open_in_turn(self.group).await {
+            Ok(session) => session.within(left(until_ns)),
+            Err(error) => return Fate::NotSent(error),
+        };
+        let fate = session.fate_in_turn(operation, bytes, Wish::Nothing);
+        delivered(fate.await, None)
     }
 }
 

@@ -83,13 +83,16 @@ impl Protocol {
         self.unreceived.extend(command);
     }
 
-    fn on_command_answer(&mut self, number: Number, response: Response<'_>) {
+    fn on_command_answer(&mut self, number: Number, mut response: Response<'_>) {
         let Some(key) = self.session_of(number) else {
             return;
         };
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
+        if session.is_keyed() {
+            response.head.events = 0;
+        }
         let Some(sequence) = session
             .sequencer
             .in_flight_number(number.sequence, SEQUENCE_MASK)
@@ -245,6 +248,9 @@ impl Protocol {
         let Some(identity) = session.identity else {
             return;
         };
+        if session.is_keyed() {
+            return self.leave_keyed(key, refusal);
+        }
         session.sequencer.skip(identity.session, sequence, refusal);
         // An unbound session sends everything when it is bound. Until then a new epoch would invalidate the answer to
         // the bind request.
@@ -315,7 +321,8 @@ impl Protocol {
         });
         let group = session.group;
         let known = session.sequencer.acknowledged_below()..=session.sequencer.next();
-        if !known.contains(&attached.next) {
+        // Another client may have sent the command of a key.
+        if !known.contains(&attached.next) && !session.is_keyed() {
             self.lose(key, Refusal::UnknownSession);
             return Ok(());
         }
@@ -338,7 +345,7 @@ impl Protocol {
             return;
         };
         let is_open = session.identity.is_some();
-        if !is_open && refusal.ends_session() {
+        if !is_open && refusal.ends_session() && !session.is_keyed() {
             // The session was opened, but the answer was lost, and then the session ended. It never had a command.
             session.attempt += 1;
             self.rebind_later(key, 0);

@@ -10,7 +10,7 @@ use crate::protocol::events::Stream;
 use crate::protocol::state::link::{Link, Target};
 use crate::protocol::state::sequencer::Trace;
 use crate::protocol::state::session::{Binding, Closing};
-use margay_types::{GroupId, Index, NodeId, SequenceNumber, ShardId, Term};
+use margay_types::{GroupId, Index, NodeId, Rules, SequenceNumber, ShardId, Term};
 use margay_wire::Refusal;
 use margay_wire::client::{Attach, Attached, Close, Command};
 
@@ -67,9 +67,14 @@ impl Protocol {
     }
 
     fn ask_to_bind(&mut self, key: SessionKey, connection: ConnectionId) {
+        let knows_keys = self.speaks(connection, Rules::TRUST);
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
+        if session.is_keyed() && !knows_keys {
+            // An older node would let another command with the same key replace the session.
+            return self.lose(key, Refusal::BadRequest);
+        }
         session.begin_epoch();
         session.binding = Binding::Asked(connection);
         let number = Number::of_session(key, session, Kind::Bind, SequenceNumber::new(0)).pack();

@@ -45,7 +45,7 @@ impl Protocol {
 
     /// Begins a new binding for the events of a session. They go on after the last one that has arrived.
     pub(super) fn listen_anew(&mut self, key: SessionKey) {
-        if let Some(session) = self.sessions.get_mut(key) {
+        if let Some(session) = self.sessions.get_mut(key).filter(|it| !it.is_keyed()) {
             session.bindings += 1;
             self.listen(key);
         }

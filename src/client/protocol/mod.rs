@@ -16,8 +16,8 @@
 //! `binding` (sessions find their leader), `answers` and `reaction` (what
 //! a response means), `overload`, `events`, `asking`, `queries` and `replies`, `readers` (sessions at followers),
 //! `renewing` (whether a session lives), `positions` (for tokens), `maps`, `contacts` (nodes come and go), `detours`
-//! (forwarded ports) and `timers`. `number` packs into a request number what is needed to find the request of an
-//! answer. These files make the decisions; their data is in `state`.
+//! (forwarded ports), `keyed` (sessions of idempotency keys) and `timers`. `number` packs into a request number what is
+//! needed to find the request of an answer. These files make the decisions; their data is in `state`.
 //!
 //! Invariants:
 //! * Commands of a session are sent and complete in the order of their numbers.
@@ -31,6 +31,7 @@ mod completion;
 mod contacts;
 mod detours;
 mod events;
+mod keyed;
 pub mod keys;
 mod links;
 mod maps;
@@ -46,6 +47,7 @@ mod securing;
 mod state;
 mod timers;
 
+pub use crate::strategy::IdempotencyKey;
 pub use completion::{Completion, Outcome};
 pub use keys::{ConnectionId, QueryKey, SessionKey};
 pub use state::contact::Contact;
@@ -259,6 +261,9 @@ impl Protocol {
 
     /// The same, with all choices.
     pub fn open_session_as(&mut self, group: GroupId, strategy: Strategy) -> SessionKey {
+        if let Some(key) = strategy.key {
+            return self.open_keyed(group, key);
+        }
         let mut bytes = self.client.bytes();
         for (byte, count) in bytes.iter_mut().zip(self.opened_count.to_le_bytes()) {
             *byte ^= count;
@@ -287,6 +292,9 @@ impl Protocol {
         };
         if session.closing == Closing::No {
             session.closing = Closing::Wanted;
+        }
+        if session.is_keyed() {
+            return self.leave_keyed(key, Refusal::SessionClosed);
         }
         self.transmit(key);
     }

@@ -21,6 +21,10 @@ impl Protocol {
     ) -> Option<Refusal> {
         let session = self.sessions.get_mut(key)?;
         let refusal = session.obstacle.filter(|it| it.code() == Code::NoSpace)?;
+        if session.is_keyed() && session.sequencer.is_untaken(sequence) {
+            self.leave_keyed(key, refusal);
+            return Some(refusal);
+        }
         let id = session.identity?.session;
         session.sequencer.is_untaken(sequence).then(|| {
             session.sequencer.skip(id, sequence, refusal);

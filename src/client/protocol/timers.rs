@@ -153,7 +153,7 @@ impl Protocol {
             .filter_map(|(number, key)| {
                 self.sessions.get(*key).map(|session| KeepAliveItem {
                     attachment: Attachment(*number),
-                    acknowledged_below: session.sequencer.acknowledged_below(),
+                    acknowledged_below: session.releases_below(),
                     events_received: session.events_received,
                 })
             })

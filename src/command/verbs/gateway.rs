@@ -5,6 +5,7 @@ use crate::local::door::{self, Admission};
 use crate::local::logging;
 use crate::terminal::{Console, Globals, Outcome, argument_value, version};
 use clap::Args;
+use margay_client::protocol::IdempotencyKey;
 use margay_doors::gateway::{self, Settings};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
@@ -38,6 +39,10 @@ pub(crate) struct Gateway {
     #[arg(long)]
     refuse_holding_posts: bool,
 
+    /// Have an Idempotency-Key remembered for this long, from 1s to 10m [default: 10m]
+    #[arg(long, value_name = "TIME", value_parser = idempotency_time)]
+    idempotency_time: Option<Duration>,
+
     #[command(flatten)]
     admission: Admission,
 }
@@ -66,6 +71,7 @@ impl Gateway {
             settings.tls = tls;
             settings.budget = budget;
             settings.refuses_holding_posts = self.refuse_holding_posts;
+            settings.idempotency_time = self.idempotency_time.unwrap_or(settings.idempotency_time);
             gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))
         });
         if should_stop() {
@@ -87,6 +93,14 @@ impl Gateway {
 fn address(text: &str) -> Result<SocketAddr, String> {
     let form = "write an IP address and a port, such as 127.0.0.1:7580 or [::1]:7580";
     text.parse().map_err(|_| form.to_owned())
+}
+
+fn idempotency_time(text: &str) -> Result<Duration, String> {
+    let time = argument_value::time(text)?;
+    match (IdempotencyKey::LIFETIME_MIN..=IdempotencyKey::LIFETIME_MAX).contains(&time) {
+        true => Ok(time),
+        false => Err("write a time from 1s to 10m".to_owned()),
+    }
 }
 
 /// Reads an origin as browsers send it: without a path, and without the default port.

@@ -31,6 +31,13 @@ pub(super) const CONNECTIONS_MAX: usize = 4_096;
 /// Connections that are WebSockets; with a small budget, fewer. More get `unavailable`.
 pub(super) const SOCKETS_MAX: usize = 1_024;
 
+/// A longer `Idempotency-Key` gets `bad_input`.
+pub(super) const KEY_BYTES_MAX: usize = 255;
+
+/// POSTs with keys that are under way. More get `unavailable`. Each takes one of the client's 4,096 sessions meanwhile,
+/// and WebSockets need theirs.
+pub(super) const KEYED_POSTS_MAX: usize = 1_024;
+
 /// Requests of one WebSocket that are not answered yet. At this many, the gateway stops reading from it.
 pub(super) const UNANSWERED_MAX: usize = 256;
 

@@ -10,6 +10,7 @@
 //! serve one cluster.
 
 mod allowance;
+mod idempotency;
 mod input;
 mod keyspaces;
 mod limits;

@@ -1,6 +1,8 @@
 //! `/openapi.json`: each operation of each keyspace that the gateway can serve now.
 
+use super::idempotency;
 use super::keyspaces::{Found, Keyspaces};
+use super::limits::KEY_BYTES_MAX;
 use super::outcome::{Cause, status_of};
 use super::request::{COMMAND_LEVELS, QUERY_LEVELS};
 use futures_util::future::join_all;
@@ -95,7 +97,12 @@ fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
         parameters
             .push(json!({"name": "token", "in": "query", "description": about, "schema": schema}));
     }
-    let mut responses = refusals(|it| is_command || it.status() == "refused");
+    let takes_key = is_command && !operation.holds_for_session();
+    parameters.extend(takes_key.then(idempotency_key));
+    let mut responses = refusals(|it| match it == Cause::KeyReused {
+        true => takes_key,
+        false => is_command || it.status() == "refused",
+    });
     let done = json!({
         "type": "object",
         "required": ["status", "output"],
@@ -129,7 +136,7 @@ fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
 }
 
 fn session(keyspace: &str, found: &Found) -> Value {
-    let mut responses = refusals(|it| it.status() == "refused");
+    let mut responses = refusals(|it| it.status() == "refused" && it != Cause::KeyReused);
     responses["101"] = json!({"description": "The session is open."});
     let message = |kind: &str, mut fields: Value| {
         fields["type"] = json!({"const": kind});
@@ -153,6 +160,13 @@ fn session(keyspace: &str, found: &Found) -> Value {
             message("ended", reason()),
         ]},
     })
+}
+
+fn idempotency_key() -> Value {
+    let about = "Repetitions with this key and the same body are applied once, and get the first output. A key is \
+                 remembered for the gateway's --idempotency-time after its last use, ten minutes by default.";
+    let schema = json!({"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX});
+    json!({"name": idempotency::HEADER, "in": "header", "description": about, "schema": schema})
 }
 
 /// The parameters of which a spread keyspace needs one.

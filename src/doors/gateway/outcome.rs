@@ -51,12 +51,13 @@ pub(super) enum Cause {
     TooSlow,
     Refused,
     TooLarge,
+    KeyReused,
     Unavailable,
     Unknown,
 }
 
 impl Cause {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::NoOutput,
         Self::BadInput,
         Self::Forbidden,
@@ -65,6 +66,7 @@ impl Cause {
         Self::TooSlow,
         Self::Refused,
         Self::TooLarge,
+        Self::KeyReused,
         Self::Unavailable,
         Self::Unknown,
     ];
@@ -80,6 +82,7 @@ impl Cause {
             Self::TooSlow => (408, "too_slow", "Not applied: the body came too slowly."),
             Self::Refused => (409, "refused", "Not applied: the cluster refuses it."),
             Self::TooLarge => (413, "too_large", "Not applied: it is too large."),
+            Self::KeyReused => (422, "key_reused", "Not applied: its key is in other use."),
             Self::Unavailable => (503, "unavailable", "Not applied, and safe to repeat."),
             Self::Unknown => (504, "unknown", "Applied once, now or later, or never."),
         }

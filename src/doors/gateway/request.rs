@@ -1,5 +1,6 @@
 //! What a request asks for besides its input: the parameters of a URL, or the fields of a message.
 
+use super::idempotency::Key;
 use super::outcome::Failure;
 use margay_client::encoded::{AnyMachine, Until};
 use margay_client::{Client, QueryLevel, Reply, Session, Token};
@@ -27,6 +28,8 @@ pub(super) struct Parameters {
     pub(super) group: Option<String>,
     pub(super) level: Option<String>,
     pub(super) token: Option<String>,
+    /// Only a POST of a command has one, from its header.
+    pub(super) idempotency: Option<Key>,
 }
 
 impl Parameters {

@@ -1,6 +1,7 @@
 //! Answers requests of HTTP.
 
 use super::allowance::Allowance;
+use super::idempotency::{Key, KeyedPosts};
 use super::keyspaces::{Found, Keyspaces};
 use super::limits::{
     BODY_BYTES_MAX, DOCUMENT_AGE_MAX_NS, DRAINED_BYTES_MAX, SMALL_BYTES_MAX, STALL,
@@ -48,6 +49,7 @@ pub(super) struct Routes {
     pub(super) keyspaces: Keyspaces,
     pub(super) allowance: Arc<Allowance>,
     pub(super) metrics: Arc<Metrics>,
+    keyed: KeyedPosts,
     /// The last `/openapi.json`, with the version of its map and the time when it was made.
     document: tokio::sync::Mutex<Option<(Index, u64, Bytes)>>,
 }
@@ -76,6 +78,7 @@ impl Routes {
     pub(super) fn new(client: Client, settings: Settings, allowance: Allowance) -> Self {
         Self {
             keyspaces: Keyspaces::new(client, settings.catalog.clone()),
+            keyed: KeyedPosts::new(settings.idempotency_time),
             settings,
             allowance: Arc::new(allowance),
             metrics: Arc::default(),
@@ -135,9 +138,7 @@ impl Routes {
         let keyspaces = &self.keyspaces;
         match route {
             Route::Call(keyspace, kind, name) => {
-                let known =
-                    &["key", "group", "level", "token"][..3 + usize::from(kind == Kind::Query)];
-                let parameters = Parameters::of_url(uri.query(), known)?;
+                let parameters = parameters_of(&request, kind, name, &body)?;
                 let call = |found| self.call(found, kind, name, &parameters, &body);
                 let outcome = keyspaces.with(keyspace, call).await;
                 self.metrics.note(&outcome);
@@ -234,7 +235,12 @@ impl Routes {
             decoder.run(is_large, convert).await.ok_or_else(unread)??
         } else {
             let until = parameters.level(&COMMAND_LEVELS)?;
-            let fate = self.command(&session, operation, &bytes, until).await?;
+            let fate = match parameters.idempotency {
+                Some(key) => {
+                    Box::pin(self.keyed.call(&session, key, (operation, bytes), until)).await?
+                }
+                None => self.command(&session, operation, &bytes, until).await?,
+            };
             let mut outcome =
                 outcome::of_command(description, operation, fate, until == Until::Received);
             outcome::name_full_nodes(&mut outcome, &self.allowance.full_nodes, client).await;
@@ -321,6 +327,21 @@ impl Routes {
         let late = |_| Cause::TooSlow.because(format!("the body took more than {STALL:?}"));
         timeout(STALL, read).await.map_err(late)?
     }
+}
+
+/// A query changes nothing, so its `Idempotency-Key` is passed over. Some libraries send one with every POST.
+fn parameters_of(
+    request: &Request,
+    kind: Kind,
+    name: &str,
+    body: &[u8],
+) -> Result<Parameters, Failure> {
+    let known = &["key", "group", "level", "token"][..3 + usize::from(kind == Kind::Query)];
+    let mut parameters = Parameters::of_url(request.uri().query(), known)?;
+    if kind == Kind::Command {
+        parameters.idempotency = Key::of(request.headers(), name, body)?;
+    }
+    Ok(parameters)
 }
 
 fn unreached() -> Failure {

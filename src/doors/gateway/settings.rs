@@ -1,6 +1,7 @@
 //! What a gateway serves, and how.
 
 use crate::Budget;
+use margay_client::protocol::IdempotencyKey;
 use margay_json::Catalog;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,8 @@ pub struct Settings {
     pub budget: Budget,
     /// Whether a command that holds something for its session is refused by POST, whose callers share one session.
     pub refuses_holding_posts: bool,
+    /// How long a group remembers an `Idempotency-Key` after its last use: from a second to ten minutes.
+    pub idempotency_time: Duration,
 }
 
 impl Settings {
@@ -44,6 +47,7 @@ impl Settings {
             tls: None,
             budget: Budget::default(),
             refuses_holding_posts: false,
+            idempotency_time: IdempotencyKey::LIFETIME_MAX,
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::protocol::state::reading::{Reader, Reading, Stage};
 use crate::protocol::state::renewals::Renewals;
 use crate::protocol::state::sequencer::Sequencer;
 use margay_types::Overflow;
-use margay_types::{ClientId, GroupId, Index, SessionId};
+use margay_types::{ClientId, GroupId, Index, SequenceNumber, SessionId};
 use margay_wire::Refusal;
 use margay_wire::client::{Attachment, Open};
 
@@ -147,6 +147,19 @@ impl Session {
             attempt: self.attempt,
             group: self.group,
             timeout_ms: self.timeout_ms,
+        }
+    }
+
+    /// Whether it stands for an idempotency key.
+    pub(crate) const fn is_keyed(&self) -> bool {
+        margay_machine::Open::is_keyed(self.attempt)
+    }
+
+    /// The group may drop the outputs below this number. That of a key stays for the next client.
+    pub(crate) const fn releases_below(&self) -> SequenceNumber {
+        match self.is_keyed() {
+            true => SequenceNumber::new(1),
+            false => self.sequencer.acknowledged_below(),
         }
     }
 

@@ -1,0 +1,176 @@
+//! POSTs with the header `Idempotency-Key`, which are applied once however often they come, and at whichever gateway.
+//!
+//! The gateway keeps nothing of them. A hash of the key names a session of the group, and that session has the
+//! fingerprint of the first request and its output. So gateways of all versions must make the same two hashes.
+
+use super::limits::{KEY_BYTES_MAX, KEYED_POSTS_MAX};
+use super::outcome::{Cause, Failure};
+use hyper::HeaderMap;
+use margay_client::encoded::{AnyMachine, Until};
+use margay_client::protocol::IdempotencyKey;
+use margay_client::{ClientError, Delivered, Fate, Refusal, Reply, Session};
+use margay_json::{Mistake, Operation};
+use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
+
+pub(super) const HEADER: &str = "Idempotency-Key";
+
+/// The key of a request, with what tells that request from others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Key {
+    name: u128,
+    fingerprint: u64,
+}
+
+impl Key {
+    /// Reads the key of a command, if it has one. The body counts as it was sent: its encoding may differ between
+    /// gateways, if it has a map without an order, or if a newer machine has another field.
+    pub(super) fn of(
+        headers: &HeaderMap,
+        command: &str,
+        body: &[u8],
+    ) -> Result<Option<Self>, Mistake> {
+        let mut values = headers.get_all(HEADER).iter();
+        let key = match (values.next(), values.next()) {
+            (None, _) => return Ok(None),
+            (Some(value), None) => text_of(value.as_bytes()),
+            (Some(_), Some(_)) => Err(Mistake::new("it is given twice")),
+        };
+        Ok(Some(Self {
+            name: xxh3_128(&key.map_err(|it| it.in_field(HEADER))?),
+            fingerprint: xxh3_64_with_seed(body, xxh3_64(command.as_bytes())),
+        }))
+    }
+}
+
+/// Sends the commands that have keys.
+pub(super) struct KeyedPosts {
+    lifetime: Duration,
+    under_way: Semaphore,
+}
+
+impl KeyedPosts {
+    pub(super) const fn new(lifetime: Duration) -> Self {
+        Self {
+            lifetime,
+            under_way: Semaphore::const_new(KEYED_POSTS_MAX),
+        }
+    }
+
+    /// Runs a command in the group of `shared`, or gets the output that it had before.
+    pub(super) async fn call(
+        &self,
+        shared: &Session<AnyMachine>,
+        key: Key,
+        (operation, bytes): (&Operation, Vec<u8>),
+        until: Until,
+    ) -> Result<Fate<Delivered<Reply>>, Failure> {
+        if until != Until::Applied {
+            let reason = format!("a command with an {HEADER} has the level `sequential`");
+            return Err(Mistake::new(reason).in_field("level").into());
+        }
+        if operation.holds_for_session() {
+            return Err(Cause::Refused.because(format!(
+                "`{}` holds something until its session ends, and the session of an {HEADER} outlives its caller: \
+                 send it through the WebSocket /v1/KEYSPACE/session",
+                operation.name()
+            )));
+        }
+        let _place = self.place()?;
+        let key = IdempotencyKey::new(key.name, key.fingerprint, self.lifetime);
+        let fate = shared.call_encoded_once(key, operation.id(), bytes).await;
+        if let Fate::NotSent(ClientError::Refused(why)) | Fate::Refused(ClientError::Refused(why)) =
+            &fate
+            && let Some(failure) = explained(*why)
+        {
+            return Err(failure);
+        }
+        Ok(fate)
+    }
+
+    fn place(&self) -> Result<SemaphorePermit<'_>, Failure> {
+        self.under_way.try_acquire().map_err(|_| {
+            Cause::Unavailable.because(format!("{KEYED_POSTS_MAX} POSTs with keys are under way"))
+        })
+    }
+}
+
+/// The refusals that mean something else for a key.
+fn explained(refusal: Refusal) -> Option<Failure> {
+    let meanings = [
+        (
+            Refusal::AttemptTooLow,
+            Cause::KeyReused,
+            "this key was used with another command or body",
+        ),
+        (
+            Refusal::TooManySessions,
+            Cause::Unavailable,
+            "the group has no room for more keys until some expire: see --idempotency-time",
+        ),
+        (
+            Refusal::BadRequest,
+            Cause::Unavailable,
+            "keys need all nodes at this version, and then `upgrade finalize`",
+        ),
+        (
+            Refusal::DENIED,
+            Cause::Forbidden,
+            "the gateway's principal lacks the role for this, or another principal uses the key",
+        ),
+    ];
+    let (_, cause, reason) = meanings.into_iter().find(|it| it.0 == refusal)?;
+    Some(cause.because(reason))
+}
+
+/// The key in a value of the header: bare, or as a string of RFC 8941.
+fn text_of(value: &[u8]) -> Result<Vec<u8>, Mistake> {
+    let text = match value.strip_prefix(b"\"") {
+        Some(rest) => unquoted(rest).ok_or_else(|| {
+            Mistake::new(r#"a quoted key ends with its quote, and has no escapes but \" and \\"#)
+        })?,
+        None => value.to_vec(),
+    };
+    let is_printable = text.iter().all(|it| (b' '..=b'~').contains(it));
+    if !is_printable || !(1..=KEY_BYTES_MAX).contains(&text.len()) {
+        let reason = format!("a key has 1 to {KEY_BYTES_MAX} printable characters of ASCII");
+        return Err(Mistake::new(reason));
+    }
+    Ok(text)
+}
+
+/// Reads what follows the opening quote.
+fn unquoted(rest: &[u8]) -> Option<Vec<u8>> {
+    let (mut bytes, mut text) = (rest.iter().copied(), Vec::new());
+    loop {
+        match bytes.next()? {
+            b'"' => return bytes.next().is_none().then_some(text),
+            b'\\' => text.push(bytes.next().filter(|it| matches!(it, b'"' | b'\\'))?),
+            byte => text.push(byte),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_bare_or_quoted() {
+        assert_eq!(text_of(br#""a \"b\\""#).unwrap(), br#"a "b\"#);
+        assert_eq!(text_of(br#"a "b\"#).unwrap(), br#"a "b\"#);
+        for bad in ["", "\"\"", "\"a", "\"a\"b", r#""\a""#, "a\tb", "\u{e9}"] {
+            assert!(text_of(bad.as_bytes()).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn only_so_many_posts_with_keys_are_under_way() {
+        let posts = KeyedPosts::new(Duration::ZERO);
+        let mut places = Vec::from_iter((0..KEYED_POSTS_MAX).map(|_| posts.place().unwrap()));
+        assert_eq!(posts.place().unwrap_err().cause, Cause::Unavailable);
+        places.pop();
+        assert!(posts.place().is_ok());
+    }
+}

@@ -32,20 +32,31 @@
 //!
 //! # Where to look
 //!
+//! The links lead to the client for Tokio. [`sync`] has the same types and calls under the same names.
+//!
 //! | for | look at |
 //! | --- | --- |
-//! | other timeouts and limits | [`Options::builder`], `connect_with` |
+//! | a command, a query | [`Session::call`], [`Session::ask`] |
+//! | other timeouts and limits | [`Client::within`]; [`Options::builder`], `connect_with` |
 //! | making sure that it is the right cluster | `connect_to` |
 //! | certificates | the module `tls`, with the feature of that name |
+//! | following the keys of a `map` | [`Keyspace::watch`], [`watch`] |
+//! | following the keys of a `kv`, and its leases | [`Keyspace::watch_keys`], [`Keyspace::grant_lease`], [`kv`] |
 //! | locks | [`Keyspace::lock`], [`LockGuard`] |
 //! | work queues | [`Keyspace::queue`], [`Queue`], [`Taker`] |
 //! | your own machines | the crate `margay-machine`; their operations are called in the same way |
-//! | creating keyspaces, the state of a cluster | [`operator`] |
 //! | a session that says how it stands, many commands at once, cancelling one | [`Session::open`], [`OwnSession`] |
-//! | reading at followers, and what another process has written | [`ReadAt`], [`Token`] |
-//! | following the keys of a `map` through outages | [`Keyspace::watch`], [`watch`] |
-//! | calls with plain bytes | [`encoded`]; with sessions that you manage yourself, [`tokio`] and [`blocking`] |
-//! | thousands of sessions on one thread | [`Driver`] |
+//! | reading at followers, and what another process has written | [`Client::read_at`], [`Token`] |
+//! | calls with plain bytes | [`encoded`] |
+//! | creating keyspaces, the state of a cluster | [`operator`] |
+//!
+//! Programs do not need the modules [`tokio`], [`blocking`], [`typed`], [`epoll`] and [`protocol`]. They are the layers
+//! below the two clients.
+//!
+//! # Dropping a future
+//!
+//! Every future of [`Client`] and its handles may be dropped at any point, as by `select!`. That ends the wait, and a
+//! command that was sent is still applied. Calls that hold something, such as a lock, say what becomes of it.
 //!
 //! # How it works
 //!
@@ -80,6 +91,7 @@ mod drivers;
 pub mod encoded;
 pub mod error;
 pub mod input;
+pub mod kv;
 mod lock_state;
 mod look_up;
 pub mod operator;
@@ -98,7 +110,8 @@ pub mod watch;
 
 #[cfg(feature = "tokio")]
 pub use asynchronous::{
-    Client, Keyspace, LockGuard, LockRequest, OwnSession, Queue, Session, Taker, Watcher,
+    Client, Keyspace, KvWatcher, LeaseGuard, LockGuard, LockRequest, OwnSession, Queue, Session,
+    Taker, Watcher,
 };
 pub use calls::answered::Answered;
 pub use calls::fate::{Delivered, Fate, Reply};

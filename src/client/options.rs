@@ -8,7 +8,8 @@ use std::time::Duration;
 /// Every answer is as fresh as the query's level demands. For a linearizable read, a follower asks the leader for its
 /// commit index and answers once it has applied that far. The leader sends one small message instead of doing the read.
 ///
-/// [`ReadAt`](crate::ReadAt) has more choices, and applies to sessions, too. It overrides this.
+/// Programs use [`read_at`](crate::sync::Client::read_at) instead, which has more choices, applies to sessions, too,
+/// and overrides this.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadFrom {
     /// The leader of the group.

@@ -17,7 +17,7 @@
 //! * `own_sessions` — sessions that tell how they stand, with threads and on Tokio.
 //! * `manual` — the client programs of the manual, and its first commands for operators.
 //! * `keyed` — a program that writes by key into several groups.
-//! * `kv_revisions` — `margay kv` with the machine `kv`.
+//! * `kv_revisions`, `kv_programs` — the machine `kv` from `margay kv`, and the watcher and lease of the library.
 //! * `etcd` — the etcd door, by JSON and by gRPC.
 //! * `many_groups` — a thousand groups, and restarts.
 //! * `bootstraps` — bootstraps in the middle of which somebody dies.
@@ -88,6 +88,7 @@ mod hosts;
 mod inspect;
 mod kept;
 mod keyed;
+mod kv_programs;
 mod kv_revisions;
 mod lock_guards;
 mod lock_histories;

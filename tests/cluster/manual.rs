@@ -14,10 +14,15 @@ use std::collections::BTreeMap;
 
 use margay_client::resources::queue::Queues;
 
+use margay_client::kv::{self, Start};
+use margay_client::resources::kv::{Compare, Field, Keys, Kv, Range, Relation, Step, Txn};
+use margay_client::watch::WatchError;
+
 /// The chapters that quote this file.
-const CHAPTERS: [&str; 3] = [
+const CHAPTERS: [&str; 4] = [
     include_str!("../../src/manual/changing.md"),
     include_str!("../../src/manual/clients.md"),
+    include_str!("../../src/manual/kv.md"),
     include_str!("../../src/manual/ready.md"),
 ];
 
@@ -100,6 +105,66 @@ fn mirror(client: &Client, saved: &mut Saved) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+fn set_once(client: &Client, key: &[u8], value: &[u8]) -> Result<Vec<u8>, Box<dyn Error>> {
+    let store = client.session::<Kv>("demo")?;
+    let is_new = Compare::new(Keys::One(key), Field::Version(0), Relation::Equal);
+    let create = Txn::when(vec![is_new], Txn::put(key, value), Txn::default());
+    if store.call(&create)??.has_succeeded() {
+        return Ok(value.to_vec());
+    }
+    let answer = store.ask(&Range::new(Keys::One(key)), QueryLevel::Linearizable)?;
+    let page = answer.value()??;
+    Ok(page.pairs.first().ok_or("it was deleted")?.value.to_vec())
+}
+
+#[derive(Default)]
+struct Workers {
+    addresses: BTreeMap<Vec<u8>, Vec<u8>>,
+    revision: Option<u64>,
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "it is a short example")]
+fn catch_up(client: &Client, copy: &mut Workers) -> Result<(), Box<dyn Error>> {
+    let (store, keys) = (client.keyspace::<Kv>("demo")?, Keys::Prefix(b"workers/"));
+    let start = copy.revision.map_or(Start::PresentValues, Start::After);
+    let mut watcher = match store.watch_keys(keys, start) {
+        Err(WatchError::Compacted(_)) => {
+            *copy = Workers::default();
+            store.watch_keys(keys, Start::PresentValues)?
+        }
+        begun => begun?,
+    };
+    while let Some(update) = watcher.next() {
+        match update? {
+            kv::Update::Changed(changes) => {
+                for change in changes {
+                    match change.value {
+                        Some(value) => copy.addresses.insert(change.key, value),
+                        None => copy.addresses.remove(&change.key),
+                    };
+                }
+                copy.revision = Some(watcher.revision());
+            }
+            kv::Update::CaughtUp => break, // or go on, to follow the changes
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn announce(client: &Client, mut serve: impl FnMut() -> bool) -> Result<(), Box<dyn Error>> {
+    let store = client.keyspace::<Kv>("demo")?;
+    let lease = store.grant_lease(Duration::from_secs(10))?;
+    let mut put = margay_client::resources::kv::Put::new(b"workers/7", b"10.0.0.7:80");
+    put.lease = Some(lease.id());
+    store.of(put.key).call(&Txn::from(Step::Put(put)))??;
+    while serve() {
+        lease.check()?;
+    }
+    lease.release()?;
+    Ok(())
+}
+
 fn with_lock(client: &Client, mut step: impl FnMut(u64)) -> Result<(), Box<dyn Error>> {
     let locks = client.keyspace::<Locks>("locks")?;
     let guard = locks.lock_within("nightly", Duration::from_secs(20))?;
@@ -139,6 +204,7 @@ fn the_programs_of_the_manual_run() -> Result<(), Box<dyn Error>> {
     cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
     cluster.succeeds(&["keyspace", "create", "locks", "--machine", "lock"]);
     cluster.succeeds(&["keyspace", "create", "queues", "--machine", "queue"]);
+    cluster.succeeds(&["keyspace", "create", "demo", "--machine", "kv"]);
     cluster.succeeds(&["health", "--wait"]);
     let addresses = cluster.endpoints().join(",");
     greet(&addresses)?;
@@ -153,6 +219,13 @@ fn the_programs_of_the_manual_run() -> Result<(), Box<dyn Error>> {
         mirror(&one, &mut saved)?;
         assert!(saved.jobs.keys().eq([new.as_bytes()]));
     }
+    assert_eq!(set_once(&one, b"mode", b"fast")?, b"fast");
+    assert_eq!(set_once(&other, b"mode", b"safe")?, b"fast");
+    let mut workers = Workers::default();
+    announce(&one, || catch_up(&other, &mut workers).is_err())?;
+    assert_eq!(workers.addresses.len(), 1);
+    catch_up(&other, &mut workers)?;
+    assert!(workers.addresses.is_empty());
     let mut fences = Vec::new();
     with_lock(&one, |fence| fences.push(fence))?;
     with_lock(&other, |fence| fences.push(fence))?;

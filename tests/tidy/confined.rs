@@ -132,6 +132,7 @@ const CONFINED: [Confined; 13] = [
             "tests/cluster/etcd/grpc.rs",
             "tests/cluster/watches.rs",
             "tests/cluster/dropped_calls.rs",
+            "tests/cluster/kv_programs.rs",
             "tests/cluster/lock_guards.rs",
             "tests/cluster/own_sessions.rs",
             "tests/cluster/queues.rs",

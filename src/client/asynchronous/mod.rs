@@ -17,6 +17,16 @@ mod encoded;
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/kv_follower.rs"]
+mod kv_follower;
+mod kv_updates;
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/kv_watcher.rs"]
+mod kv_watcher;
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
+#[path = "../handles/lease_guard.rs"]
+mod lease_guard;
+#[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
 #[path = "../handles/line.rs"]
 mod line;
 #[expect(clippy::duplicate_mod, reason = "`sync` compiles its own copy")]
@@ -44,6 +54,8 @@ mod watching;
 
 pub use client::Client;
 pub use keyspace::Keyspace;
+pub use kv_watcher::KvWatcher;
+pub use lease_guard::LeaseGuard;
 pub use lock_guard::{LockGuard, LockRequest};
 pub use own_session::OwnSession;
 pub use queue::Queue;

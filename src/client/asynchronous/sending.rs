@@ -17,8 +17,10 @@ pub(super) use crate::drivers::tokio::{Client as DriverClient, Events};
 pub(super) struct Turn;
 
 impl<M: Machine> Session<M> {
-    /// The driver's session for this group, for tasks with many concurrent commands. There a command gets its place in
-    /// the order as soon as it is submitted, and can be cancelled. When this session ends, it does not open again.
+    /// Programs use [`Self::open`]; this is the driver's handle to the shared session.
+    ///
+    /// There a command gets its place in the order as soon as it is submitted, and can be cancelled. When that session
+    /// ends, the handle opens no other.
     ///
     /// # Errors
     /// `Refused`, or `TimedOut`.

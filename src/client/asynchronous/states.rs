@@ -1,9 +1,11 @@
-//! The asynchronous calls that wait for the state of a client or a lock, or end the client.
+//! The asynchronous calls that wait for the state of a client, a lock or a lease, or end the client.
 
 use super::client::Client;
+use super::lease_guard::LeaseGuard;
 use super::lock_guard::LockGuard;
 use crate::calls::status::ClientState;
 use crate::error::ClientError;
+use crate::kv::LeaseLoss;
 use crate::lock_state::{LockLoss, LockState};
 use std::time::Duration;
 
@@ -36,5 +38,14 @@ impl LockGuard {
     pub async fn lost(&self) -> LockLoss {
         let loss = self.until_loss(Duration::MAX).await;
         loss.unwrap_or(LockLoss::Unconfirmed)
+    }
+}
+
+impl LeaseGuard {
+    /// Waits until the lease is lost, and returns the reason. Run it beside the work, in a `select!`: the future may be
+    /// dropped at any point.
+    pub async fn lost(&self) -> LeaseLoss {
+        let loss = self.until_loss(Duration::MAX).await;
+        loss.unwrap_or(LeaseLoss::Unconfirmed)
     }
 }

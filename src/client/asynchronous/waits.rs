@@ -1,7 +1,9 @@
 //! How the code that both clients compile waits on Tokio.
 
+use crate::error::ClientError;
 use core::future::poll_fn;
 use core::task::{Context, Poll};
+use margay_types::GroupId;
 use std::time::Duration;
 
 /// Makes the result of a call fit for `.await`. Here it is a future already.
@@ -33,4 +35,14 @@ pub(super) async fn poll_within<T>(
         .await;
     }
     within(timeout, poll_fn(poll)).await
+}
+
+/// Runs work in a task. The work must end by itself when its owner has gone. Only a thread can fail to start.
+pub(super) fn spawn(
+    _name: &str,
+    _group: GroupId,
+    work: impl Future<Output = ()> + Send + 'static,
+) -> Result<(), ClientError> {
+    tokio::spawn(work);
+    Ok(())
 }

@@ -22,8 +22,8 @@ impl Watcher {
         poll_fn(|context| self.feed.poll_next(context)).await
     }
 
-    /// Whether the watch has caught up and is in touch at this moment, by the clock: it is right even in the first instant
-    /// after a pause of the process. A cache asks this before it answers. Updates may still wait to be taken.
+    /// Whether the watch has caught up and is in touch at this moment, by the clock: it is right even in the first
+    /// instant after a pause of the process. A cache asks this before it answers. Updates may still wait to be taken.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.feed.is_current()

@@ -144,7 +144,8 @@ pub(crate) enum Request {
 pub(crate) struct Release(Option<Box<dyn FnOnce(SessionKey) + Send + Sync>>, Room);
 
 impl Release {
-    /// Calls `release` when the last handle of the session is dropped. The session takes `room` until then, and until it is closed.
+    /// Calls `release` when the last handle of the session is dropped. The session takes `room` until then, and until
+    /// it is closed.
     #[cfg_attr(
         not(feature = "tokio"),
         expect(dead_code, reason = "only tasks hold sessions by handles")

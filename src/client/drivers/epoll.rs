@@ -1,4 +1,6 @@
-//! A driver for many sessions on one thread: all sockets of a protocol in one epoll.
+//! Programs use [`crate::Client`] or [`crate::sync::Client`]; this is the driver for load generators.
+//!
+//! It runs many sessions on one thread, with all sockets of a protocol in one epoll.
 //!
 //! Each turn sends what is unsent, waits for events, and passes received bytes to the protocol. Per turn, a connection
 //! needs one send and one receive.
@@ -63,7 +65,7 @@ impl Wake for Bell {
     }
 }
 
-/// A protocol with its sockets.
+/// Programs use [`crate::Client`] or [`crate::sync::Client`]; this is a protocol with its sockets, for generating load.
 pub struct Driver {
     /// The protocol. Submit to it and take its completions between turns.
     pub protocol: Protocol,

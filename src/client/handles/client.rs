@@ -195,8 +195,13 @@ impl Client {
         }
     }
 
-    /// A handle to the same client. The sessions that it opens read and listen at this replica, and its queries without
-    /// a session are answered there. Sessions that are open already stay where they are.
+    /// A handle that reads at this replica, **except in shared sessions that are open already**.
+    ///
+    /// A session reads and listens at one replica, and all handles of a client share one session in each group. So the
+    /// first call in a group, even a command, decides where [`Session::ask`] and [`Session::events`] go for all of
+    /// them. To choose for the whole client, call this right after `connect`, and keep only this handle.
+    ///
+    /// [`Session::read`], the sessions from [`Session::open`] and new watches always follow this handle.
     #[must_use]
     pub fn read_at(&self, read_at: ReadAt) -> Self {
         self.with(|strategy| strategy.read_at = read_at)
@@ -228,7 +233,7 @@ impl Client {
         self.driver.state().value()
     }
 
-    /// The driver of this client, for sessions that you manage yourself: see [`crate::tokio`] or [`crate::blocking`].
+    /// The driver below this client, which programs rarely need: see [`crate::tokio`] or [`crate::blocking`].
     #[must_use]
     pub const fn driver(&self) -> &DriverClient {
         &self.driver

@@ -10,6 +10,7 @@ use crate::error::{ClientError, spread};
 use core::fmt;
 use core::marker::PhantomData;
 use margay_machine::Machine;
+use margay_resources::kv::Kv;
 use margay_wire::admin::Slots;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,5 +77,12 @@ impl<M: Machine> Keyspace<M> {
             client: self.client.within(timeout),
             ..self.clone()
         }
+    }
+}
+
+impl Keyspace<Kv> {
+    /// The session of the one group in which the revisions and leases of a store count.
+    pub(super) fn store(&self) -> Result<Session<Kv>, ClientError> {
+        self.only("with the machine kv")
     }
 }

@@ -19,7 +19,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 /// The longest wait between two looks at the clock. Timers stand still while the machine is suspended.
-const LOOK: Duration = Duration::from_millis(100);
+pub(super) const LOOK: Duration = Duration::from_millis(100);
 
 /// A request for a lock that has its place in the queue. Dropping it withdraws it.
 #[derive(Debug)]
@@ -274,6 +274,6 @@ const fn ended(why: Refusal) -> LockError {
     LockError::Lost(LockLoss::SessionEnded(why))
 }
 
-fn after(time: Duration) -> u64 {
+pub(super) fn after(time: Duration) -> u64 {
     now_ns().saturating_add(nanoseconds(time))
 }

@@ -1,27 +1,22 @@
-//! A queue.
+//! A work queue: the calls that push its items, settle their leases and look after it. `taker.rs` takes them.
 
 use super::keyspace::Keyspace;
-use super::taker::Taker;
-use margay_wire::Refusal;
-
 use super::session::Session;
 use super::waits::{awaitable, public_calls};
-
 use crate::error::ClientError;
-
 use crate::queue_error::QueueError;
-
 use margay_machine::Command;
 use margay_resources::queue::{
     Acknowledge, BATCH_ITEMS_MAX, Delete, Extend, GiveBack, Identify, Item, ItemKey, List,
     ListDead, Purge, Push, Queues, Receipt, Refused, Retry, Summary, Taken,
 };
-
+use margay_wire::Refusal;
 use margay_wire::client::QueryLevel;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A queue. Clones are handles to the same one, so the items of one [`Taker`] can be acknowledged anywhere.
+/// A queue. Clones are handles to the same one, so the items of one [taker](Self::taker) can be acknowledged
+/// anywhere.
 #[derive(Clone, Debug)]
 pub struct Queue {
     pub(super) shared: Session<Queues>,
@@ -83,18 +78,6 @@ impl Queue {
             shared: self.shared.within(timeout),
             name: Arc::clone(&self.name),
         }
-    }
-
-    /// A taker of the items that wait.
-    #[must_use]
-    pub fn taker(&self) -> Taker {
-        Taker::new(self.clone(), false)
-    }
-
-    /// A taker of the dead items. Those that it does not acknowledge are dead again.
-    #[must_use]
-    pub fn taker_of_dead(&self) -> Taker {
-        Taker::new(self.clone(), true)
     }
 
     async fn send(&self, items: Vec<&[u8]>, delay: Duration) -> Result<u64, QueueError> {
@@ -203,8 +186,8 @@ public_calls!(
             awaitable(self.shared.call(&Extend::new(fence, lease))).await
         }
 
-        /// The keys of the items of a take, in their order. Unlike ids they never repeat, so a worker can remember which
-        /// it has done.
+        /// The keys of the items of a take, in their order. Unlike ids they never repeat, so a worker can remember
+        /// which it has done.
         ///
         /// # Errors
         /// `LeaseEnded` names those that have returned. `Call`, with `BadOperation` until version 2 of the machine is

@@ -117,8 +117,22 @@ public_calls!(
     }
 );
 
+impl Queue {
+    /// A taker of the items that wait.
+    #[must_use]
+    pub fn taker(&self) -> Taker {
+        Taker::new(self.clone(), false)
+    }
+
+    /// A taker of the dead items. Those that it does not acknowledge are dead again.
+    #[must_use]
+    pub fn taker_of_dead(&self) -> Taker {
+        Taker::new(self.clone(), true)
+    }
+}
+
 impl Taker {
-    pub(super) fn new(queue: Queue, dead: bool) -> Self {
+    fn new(queue: Queue, dead: bool) -> Self {
         Self {
             queue,
             dead,

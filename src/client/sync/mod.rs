@@ -26,6 +26,13 @@ mod client;
 mod encoded;
 #[path = "../handles/keyspace.rs"]
 mod keyspace;
+#[path = "../handles/kv_follower.rs"]
+mod kv_follower;
+mod kv_updates;
+#[path = "../handles/kv_watcher.rs"]
+mod kv_watcher;
+#[path = "../handles/lease_guard.rs"]
+mod lease_guard;
 #[path = "../handles/line.rs"]
 mod line;
 #[path = "../handles/lock_guard.rs"]
@@ -50,6 +57,8 @@ mod watching;
 pub use crate::drivers::blocking::Events;
 pub use client::Client;
 pub use keyspace::Keyspace;
+pub use kv_watcher::KvWatcher;
+pub use lease_guard::LeaseGuard;
 pub use lock_guard::{LockGuard, LockRequest};
 pub use own_session::OwnSession;
 pub use queue::Queue;

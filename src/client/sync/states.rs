@@ -1,10 +1,12 @@
-//! The blocking calls that wait for the state of a client or a lock, or end the client.
+//! The blocking calls that wait for the state of a client, a lock or a lease, or end the client.
 
 use super::client::Client;
+use super::lease_guard::LeaseGuard;
 use super::lock_guard::LockGuard;
 use crate::calls::answer::{self, wait_within};
 use crate::calls::status::ClientState;
 use crate::error::ClientError;
+use crate::kv::LeaseLoss;
 use crate::lock_state::{LockLoss, LockState};
 use std::time::Duration;
 
@@ -35,6 +37,14 @@ impl LockGuard {
     /// Waits until the lock is lost, for at most `timeout`. Returns the reason.
     #[must_use]
     pub fn lost(&self, timeout: Duration) -> Option<LockLoss> {
+        answer::wait(self.until_loss(timeout))
+    }
+}
+
+impl LeaseGuard {
+    /// Waits until the lease is lost, for at most `timeout`. Returns the reason.
+    #[must_use]
+    pub fn lost(&self, timeout: Duration) -> Option<LeaseLoss> {
         answer::wait(self.until_loss(timeout))
     }
 }

@@ -1,8 +1,10 @@
 //! How the code that both clients compile waits in a thread: it blocks, so its futures need no runtime.
 
-use crate::calls::answer::wait_within;
+use crate::calls::answer::{wait, wait_within};
+use crate::error::ClientError;
 use core::future::poll_fn;
 use core::task::{Context, Poll};
+use margay_types::GroupId;
 use std::time::Duration;
 
 /// Makes the result of a call fit for `.await`. Here the call has blocked, and the result is there.
@@ -35,4 +37,18 @@ pub(super) async fn poll_within<T>(
     poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
 ) -> Option<T> {
     wait_within(timeout, poll_fn(poll))
+}
+
+/// Runs work for a group in a thread with this name. The work must end by itself when its owner has gone.
+pub(super) fn spawn(
+    name: &str,
+    group: GroupId,
+    work: impl Future<Output = ()> + Send + 'static,
+) -> Result<(), ClientError> {
+    let thread = std::thread::Builder::new().name(name.to_owned());
+    let started = thread.spawn(|| wait(work));
+    started.map(drop).map_err(|error| ClientError::NotReached {
+        addresses: format!("group {group}"),
+        reason: format!("cannot start the thread {name}: {error}"),
+    })
 }

@@ -20,13 +20,11 @@ impl Watcher {
     /// # Errors
     /// The watch has ended. The first error says why.
     pub fn next_within(&mut self, timeout: Duration) -> Result<Option<Update>, WatchError> {
-        let next = wait_within(timeout, poll_fn(|context| self.feed.poll_next(context)));
-        let ended = || Err(ClientError::Refused(Refusal::SessionClosed).into());
-        next.map(|next| next.unwrap_or_else(ended)).transpose()
+        next_within(timeout, poll_fn(|context| self.feed.poll_next(context)))
     }
 
-    /// Whether the watch has caught up and is in touch at this moment, by the clock: it is right even in the first instant
-    /// after a pause of the process. A cache asks this before it answers. Updates may still wait to be taken.
+    /// Whether the watch has caught up and is in touch at this moment, by the clock: it is right even in the first
+    /// instant after a pause of the process. A cache asks this before it answers. Updates may still wait to be taken.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.feed.is_current()
@@ -45,4 +43,13 @@ impl Iterator for Watcher {
     fn next(&mut self) -> Option<Self::Item> {
         wait(poll_fn(|context| self.feed.poll_next(context)))
     }
+}
+
+pub(super) fn next_within<U>(
+    timeout: Duration,
+    next: impl Future<Output = Option<Result<U, WatchError>>>,
+) -> Result<Option<U>, WatchError> {
+    let ended = || Err(ClientError::Refused(Refusal::SessionClosed).into());
+    let next = wait_within(timeout, next);
+    next.map(|next| next.unwrap_or_else(ended)).transpose()
 }

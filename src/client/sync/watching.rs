@@ -2,13 +2,12 @@
 
 use super::keyspace::Keyspace;
 use super::session::Session;
+use super::waits::spawn;
 use super::watcher::Watcher;
 use crate::calls::answer::wait;
-use crate::error::ClientError;
 use crate::watch::{Feed, Follower, WatchError, WatchOptions};
 use core::future::poll_fn;
 use margay_resources::map::Map;
-use std::thread;
 
 impl Keyspace<Map> {
     /// Begins a watch, and returns when it is set in all groups that have its keys. In each it has its own session,
@@ -23,12 +22,7 @@ impl Keyspace<Map> {
             let line = Session::<Map>::new(self.client.clone(), group);
             let follower = Follower::new(line, &options, &feed);
             // It ends when the feed is dropped, or after the call in which it is then.
-            let thread = thread::Builder::new().name("margay-watch".to_owned());
-            let started = thread.spawn(|| wait(follower.run()));
-            started.map_err(|error| ClientError::NotReached {
-                addresses: format!("group {group}"),
-                reason: format!("no thread for its watch: {error}"),
-            })?;
+            spawn("margay-watch", group, follower.run())?;
         }
         wait(poll_fn(|context| feed.poll_begun(context)))?;
         Ok(Watcher { feed })

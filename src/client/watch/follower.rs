@@ -26,10 +26,10 @@ use std::collections::BTreeMap;
 
 /// After this time without a change, a follower asks how far the group has come. The map forgets old deletions, so the
 /// watch could not go on from a version of long ago.
-const QUIET: Duration = Duration::from_secs(10);
+pub(crate) const QUIET: Duration = Duration::from_secs(10);
 
 /// The pause before the next session.
-const PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
 /// Large values that were fetched before their events came, with their versions, by key.
 type Ahead = BTreeMap<Vec<u8>, (u64, Vec<u8>)>;
@@ -93,7 +93,8 @@ impl<L: Line> Follower<L> {
             let why = match stop {
                 Stop::RoundOver => None,
                 Stop::Interrupted(why) => Some(why),
-                Stop::Failed(error) => match self.judge(error) {
+                Stop::Failed(error) => match judge(error, self.has_begun && !self.line.is_closed())
+                {
                     Ok(why) => Some(why),
                     Err(error) => return self.sender.fail(error),
                 },
@@ -108,39 +109,6 @@ impl<L: Line> Follower<L> {
                 Some(false) => {}
                 None => return,
             }
-        }
-    }
-
-    /// Whether waiting may mend an error. Only a watch that has begun waits for the cluster.
-    fn judge(&self, error: WatchError) -> Result<Interruption, WatchError> {
-        let call = match error {
-            WatchError::Call(ClientError::NoGroup(_) | ClientError::Refused(Refusal::NotFound)) => {
-                return Err(WatchError::KeyspaceDeleted);
-            }
-            _ if !self.has_begun || self.line.is_closed() => return Err(error),
-            WatchError::Refused(NotWatched::TooMany) => return Ok(Interruption::Crowded),
-            WatchError::Call(call) => call,
-            WatchError::Refused(_) | WatchError::SeveralGroups | WatchError::KeyspaceDeleted => {
-                return Err(error);
-            }
-        };
-        let is_final = match &call {
-            ClientError::Refused(why) => {
-                let passes = matches!(why, Refusal::TooManySessions | Refusal::StoppedMachine);
-                !(passes || why.is_transient() || why.ends_session())
-            }
-            ClientError::Submit(why) => matches!(why, SubmitError::TooLarge { .. }),
-            ClientError::BadAnswer(_) | ClientError::NoKeyspace(_) | ClientError::NoGroup(_) => {
-                true
-            }
-            ClientError::NotReached { .. }
-            | ClientError::TimedOut
-            | ClientError::NoOutput(_)
-            | ClientError::OutcomeUnknown(_) => false,
-        };
-        match is_final {
-            true => Err(call.into()),
-            false => Ok(Interruption::Call(call)),
         }
     }
 
@@ -331,5 +299,40 @@ impl<L: Line> Follower<L> {
                 return room.and_then(|()| self.sender.send(item));
             }
         }
+    }
+}
+
+/// Whether waiting may mend an error. Only a watch that has begun, in a client that is not closed, `may_wait`.
+pub(crate) fn judge(error: WatchError, may_wait: bool) -> Result<Interruption, WatchError> {
+    let call = match error {
+        WatchError::Call(ClientError::NoGroup(_) | ClientError::Refused(Refusal::NotFound)) => {
+            return Err(WatchError::KeyspaceDeleted);
+        }
+        _ if !may_wait => return Err(error),
+        WatchError::Refused(NotWatched::TooMany) => return Ok(Interruption::Crowded),
+        WatchError::Call(call) => call,
+        WatchError::Refused(_)
+        | WatchError::SeveralGroups
+        | WatchError::KeyspaceDeleted
+        | WatchError::Compacted(_)
+        | WatchError::FutureRevision => {
+            return Err(error);
+        }
+    };
+    let is_final = match &call {
+        ClientError::Refused(why) => {
+            let passes = matches!(why, Refusal::TooManySessions | Refusal::StoppedMachine);
+            !(passes || why.is_transient() || why.ends_session())
+        }
+        ClientError::Submit(why) => matches!(why, SubmitError::TooLarge { .. }),
+        ClientError::BadAnswer(_) | ClientError::NoKeyspace(_) | ClientError::NoGroup(_) => true,
+        ClientError::NotReached { .. }
+        | ClientError::TimedOut
+        | ClientError::NoOutput(_)
+        | ClientError::OutcomeUnknown(_) => false,
+    };
+    match is_final {
+        true => Err(call.into()),
+        false => Ok(Interruption::Call(call)),
     }
 }

@@ -1,7 +1,8 @@
 //! Follows keys of a `map`, through lost events, lost sessions and outages.
 //!
 //! `Keyspace::watch` of either client begins a watch. It yields [`Update`]s. A program that applies them in order has a
-//! true copy of its keys at each [`Update::CaughtUp`], and stays up to date from then on.
+//! true copy of its keys at each [`Update::CaughtUp`], and stays up to date from then on. For the machine `kv`, see
+//! [`crate::kv`].
 //!
 //! ```text
 //!   follower of group 1 ──┐
@@ -19,7 +20,7 @@ mod position;
 mod update;
 
 pub(crate) use feed::Feed;
-pub(crate) use follower::Follower;
+pub(crate) use follower::{Follower, PAUSE, QUIET, judge};
 pub(crate) use line::{History, Line, until_suspension};
 pub use options::WatchOptions;
 pub use position::{MalformedPosition, Position};

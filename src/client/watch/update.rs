@@ -120,4 +120,11 @@ pub enum WatchError {
     /// The cluster was not reached at the beginning, refuses for good, or the client was closed.
     #[error(transparent)]
     Call(#[from] ClientError),
+    /// A watch of `kv` needs changes from before this revision, which are gone. A restore and a recovery have the same
+    /// effect. Discard your copy of the keys, and begin again with their present values.
+    #[error("the history before revision {0} was compacted: begin again with the present values")]
+    Compacted(u64),
+    /// A watch of `kv` should begin after a revision that the store has not reached, so it belongs to another store.
+    #[error("the store has not reached the revision after which the watch should begin")]
+    FutureRevision,
 }

@@ -1,5 +1,7 @@
-//! The driver of [`crate::sync::Client`], for threads that need more control: their own sessions, and commands that
-//! they await later or cancel. A call blocks until its answer arrives, or until its deadline.
+//! Programs use [`crate::sync::Client`]; this is the driver below it.
+//!
+//! It has sessions without types, and commands that can be awaited later or cancelled. A call blocks until its answer
+//! arrives, or until its deadline.
 //!
 //! ```text
 //!   Client ──requests──> ┌───────────────────────────────┐
@@ -51,7 +53,9 @@ use margay_wire::client::QueryLevel;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A handle to a client whose calls block. Clones are handles to the same client, for use in other threads.
+/// Programs use [`crate::sync::Client`]; this is a handle to its driver.
+///
+/// Its calls block. Clones are handles to the same driver, for use in other threads.
 #[derive(Clone, Debug)]
 pub struct Client {
     line: Arc<Line>,

@@ -1,4 +1,6 @@
-//! Typed calls: the command or query determines the type of the output.
+//! Programs use [`crate::sync::Client`]; these are the typed calls of its driver.
+//!
+//! The command or query determines the type of the output.
 //!
 //! ```text
 //!   session.call(&mut client, &Add { by: 1 })? : i64
@@ -18,7 +20,7 @@ use margay_wire::Refusal;
 use margay_wire::client::QueryLevel;
 use std::time::Duration;
 
-/// A session in a group whose machine is `M`.
+/// Programs use the sessions of [`crate::sync::Client`]; this is its driver's session in a group whose machine is `M`.
 #[derive(Debug)]
 pub struct Session<M> {
     group: GroupId,

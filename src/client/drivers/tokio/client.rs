@@ -29,8 +29,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
-/// A handle to a client. Clones are handles to the same client. The documentation of this module describes what applies
-/// to all calls.
+/// Programs use [`crate::Client`]; this is a handle to its driver.
+///
+/// Clones are handles to the same one. The documentation of this module describes what applies to all calls.
 #[derive(Clone, Debug)]
 pub struct Client {
     requests: mpsc::Sender<Request>,

@@ -1,5 +1,6 @@
-//! The driver of [`crate::Client`], for tasks that need more control: their own sessions, many concurrent calls as
-//! futures, and commands that can be cancelled.
+//! Programs use [`crate::Client`]; this is the driver below it.
+//!
+//! It has sessions without types, many concurrent calls as futures, and commands that can be cancelled.
 //!
 //! ```text
 //!   Client, Session ──requests, bounded──▶ ┌──────────────────────────────┐

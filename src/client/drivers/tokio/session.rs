@@ -19,8 +19,9 @@ use margay_wire::client::QueryLevel;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A handle to a session. Clones are handles to the same session. When the last one is dropped, the session is closed
-/// after its last command.
+/// Programs use the sessions of [`crate::Client`]; this is a handle to a session of its driver.
+///
+/// Clones are handles to the same session. When the last one is dropped, the session is closed after its last command.
 #[derive(Clone, Debug)]
 pub struct Session {
     client: Client,

@@ -1,4 +1,6 @@
-//! Typed calls: the command or query determines the type of the output.
+//! Programs use [`crate::Client`]; these are the typed calls of its driver.
+//!
+//! The command or query determines the type of the output.
 //!
 //! ```text
 //!   let hits = Session::<Counter>::open(&client, "hits").await?;
@@ -18,7 +20,7 @@ use margay_machine::{Command, DecodeOwned, Machine, Query};
 use margay_types::GroupId;
 use margay_wire::client::QueryLevel;
 
-/// A handle to a session in a group whose machine is `M`.
+/// Programs use the sessions of [`crate::Client`]; this is its driver's session in a group whose machine is `M`.
 #[derive(Debug)]
 pub struct Session<M> {
     session: super::Session,

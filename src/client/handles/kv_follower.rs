@@ -1,0 +1,265 @@
+//! Follows the changes of some keys of a `kv`, in a task or a thread.
+//!
+//! ```text
+//!   open a session, and listen ──> read the changes after the known revision <──> wait for an event
+//!         ^─────────────────────────────────────── interrupted ──────────────────────────┘
+//! ```
+//!
+//! An event says only that the store has moved. All changes are read from its history, so neither a lost event nor a
+//! lost session can leave one out or repeat it.
+
+use super::own_session::OwnSession;
+use super::session::Session;
+use super::waits::{awaitable, poll_within, spawn};
+use crate::calls::answered::Answered;
+use crate::calls::mailbox::Reader;
+use crate::calls::status::ClientState;
+use crate::encoded::encoded;
+use crate::error::{ClientError, EventError};
+use crate::kv::{Change, Feed, Sender, Start, Update};
+use crate::watch::{Interruption, PAUSE, QUIET, WatchError, judge, until_suspension};
+use core::task::Poll;
+use core::time::Duration;
+use margay_machine::{Decode, Query};
+use margay_resources::kv::{
+    At, Changes, Keys, Kv, Listen, Moved, Pair, Position, Range, Refused, Status, Value,
+};
+use margay_types::Overflow;
+use margay_wire::Refusal;
+use margay_wire::client::QueryLevel;
+
+/// The watch of some keys.
+pub(super) struct KvFollower {
+    shared: Session<Kv>,
+    /// Encoded, because `Keys` only borrows.
+    keys: Vec<u8>,
+    sender: Sender,
+    /// The changes up to this revision are sent. `None` until the present values are.
+    known: Option<u64>,
+}
+
+/// A session that hears when the store moves.
+struct Listener {
+    session: OwnSession<Kv>,
+    events: Reader,
+    /// The store has reached this revision.
+    heard: u64,
+}
+
+impl KvFollower {
+    /// Returns when the watch is set.
+    pub(super) async fn begin(
+        shared: Session<Kv>,
+        keys: Keys<'_>,
+        start: Start,
+    ) -> Result<Feed, WatchError> {
+        let (keys, listener) = (encoded(&keys)?, Listener::open(&shared).await?);
+        let known = match start {
+            Start::Now => Some(listener.heard),
+            Start::PresentValues => None,
+            Start::After(revision) => Some(listener.check(revision).await?),
+        };
+        let (feed, sender) = Feed::after(known.unwrap_or(0));
+        let follower = Self {
+            shared,
+            keys,
+            sender,
+            known,
+        };
+        spawn(
+            "margay-watch",
+            follower.shared.group,
+            follower.run(listener),
+        )?;
+        Ok(feed)
+    }
+
+    /// Runs until the watch is dropped, or something fails that waiting does not mend.
+    async fn run(mut self, first: Listener) {
+        let mut listener = Ok(first);
+        let error = loop {
+            let stopped = match listener {
+                Ok(listener) => self.follow(listener).await,
+                Err(error) => Err(WatchError::Call(error)),
+            };
+            let may_wait = self.shared.client.state() != ClientState::Closed;
+            match stopped.or_else(|error| judge(error, may_wait)) {
+                Ok(why) => self.sender.on_interrupted(why),
+                Err(error) => break error,
+            }
+            poll_within(PAUSE, |context| self.sender.poll_end(context)).await;
+            if let Err(error) = self.room().await {
+                break error;
+            }
+            listener = Listener::open(&self.shared).await;
+        };
+        self.sender.fail(error);
+    }
+
+    /// Follows in one session, until that cannot go on.
+    async fn follow(&mut self, mut listener: Listener) -> Result<Interruption, WatchError> {
+        let mut known = match self.known {
+            Some(known) => known,
+            None => self.send_present_values(&listener).await?,
+        };
+        known = self.send_changes(&listener, known).await?;
+        let status = listener.session.own.status.clone();
+        self.sender.on_caught_up(status);
+        loop {
+            let next = poll_within(QUIET, |context| match self.sender.poll_end(context) {
+                Poll::Ready(error) => Poll::Ready(Err(error)),
+                Poll::Pending => listener.events.poll_next(context).map(Ok),
+            });
+            let next = next.await.unwrap_or(Ok(Some(Err(EventError::TimedOut))))?;
+            match next.unwrap_or(Err(EventError::SessionEnded(Refusal::SessionClosed))) {
+                Ok(Moved(revision)) if revision <= known => continue,
+                Ok(Moved(revision)) => listener.heard = revision,
+                Err(EventError::Suspended) => return Ok(Interruption::Suspended),
+                Err(EventError::SessionEnded(Refusal::NotFound)) => {
+                    return Err(WatchError::KeyspaceDeleted);
+                }
+                Err(EventError::SessionEnded(why)) => return Ok(Interruption::SessionEnded(why)),
+                // An event may be missing, and the history tells what it would have.
+                Err(_) => {}
+            }
+            known = self.send_changes(&listener, known).await?;
+        }
+    }
+
+    /// Returns the revision at which they were read.
+    async fn send_present_values(&mut self, listener: &Listener) -> Result<u64, WatchError> {
+        let (mut values, mut at, mut from) = (Vec::new(), At::Now, Vec::new());
+        let revision = loop {
+            self.room().await?;
+            let mut range = Range::new(keys_of(&self.keys));
+            (range.at, range.from) = (at, &from);
+            let answer = listener.ask(&range, QueryLevel::Sequential).await?;
+            let page = answer.value()?.map_err(failure)?;
+            for pair in &page.pairs {
+                values.push(listener.complete(pair).await?);
+            }
+            match page.next {
+                Some(next) => (at, from) = (At::Before(page.before), next.to_vec()),
+                None => break page.before.revision - 1,
+            }
+        };
+        let update = (!values.is_empty()).then_some(Update::Changed(values));
+        self.sender.advance(revision, update);
+        self.known = Some(revision);
+        Ok(revision)
+    }
+
+    /// Sends the revisions after `known`, as far as the store has come now. Returns the last one.
+    async fn send_changes(&mut self, listener: &Listener, known: u64) -> Result<u64, WatchError> {
+        let mut query = Changes::new(keys_of(&self.keys), Position::after(known));
+        let (mut level, mut goal, mut changes) = (QueryLevel::Sequential, None, Vec::new());
+        loop {
+            self.room().await?;
+            let answer = listener.ask(&query, level).await?;
+            let page = answer.value()?.map_err(failure)?;
+            for change in &page.changes {
+                changes.push(listener.complete(&change.pair).await?);
+            }
+            // A page may end inside a revision, which then waits for its rest.
+            let through = page.next.revision - 1;
+            let rest = changes.split_off(changes.partition_point(|it| it.revision <= through));
+            send_by_revision(&self.sender, core::mem::replace(&mut changes, rest));
+            self.sender.advance(through, None);
+            self.known = Some(through);
+            if through >= *goal.get_or_insert(page.revision.max(listener.heard)) {
+                return Ok(through);
+            }
+            if page.revision < listener.heard {
+                // This replica is behind the one that sent the event.
+                level = QueryLevel::Linearizable;
+            }
+            query.from = page.next;
+        }
+    }
+
+    /// Waits until the program has taken all updates, or has gone.
+    async fn room(&self) -> Result<(), WatchError> {
+        loop {
+            let room = poll_within(Duration::MAX, |context| self.sender.poll_room(context));
+            if let Some(room) = room.await {
+                return room;
+            }
+        }
+    }
+}
+
+impl Listener {
+    async fn open(shared: &Session<Kv>) -> Result<Self, ClientError> {
+        let client = shared.client.on_overflow(Overflow::LoseOldest);
+        let session = awaitable(Session::<Kv>::new(client, shared.group).open()).await?;
+        let (heard, events) = awaitable(session.call_and_listen(&Listen(true))).await?;
+        Ok(Self {
+            session,
+            events: events.into_reader(),
+            heard,
+        })
+    }
+
+    /// Whether a watch may begin after this revision. The grace after a compaction is for those that are under way.
+    async fn check(&self, revision: u64) -> Result<u64, WatchError> {
+        let answer = awaitable(self.session.ask(&Status, QueryLevel::Sequential)).await?;
+        let standing = answer.value()?;
+        if revision > standing.revision {
+            Err(WatchError::FutureRevision)
+        } else if revision + 1 < standing.compacted {
+            Err(WatchError::Compacted(standing.compacted))
+        } else {
+            Ok(revision)
+        }
+    }
+
+    /// It ends before the session is suspended, so that the program hears of that in time.
+    async fn ask<Q: Query<Kv>>(
+        &self,
+        query: &Q,
+        level: QueryLevel,
+    ) -> Result<Answered<Kv, Q>, ClientError> {
+        let time = until_suspension(self.session.confirmed_ns(), self.session.timeout());
+        awaitable(self.session.within(time).ask(query, level)).await
+    }
+
+    /// Fetches the rest of a long value.
+    async fn complete(&self, pair: &Pair<'_>) -> Result<Change, WatchError> {
+        let mut value = pair.value.to_vec();
+        while (value.len() as u64) < pair.value_bytes {
+            let rest = Value::of(pair, value.len() as u64);
+            let answer = self.ask(&rest, QueryLevel::Sequential).await?;
+            value.extend(answer.value()?.map_err(failure)?);
+        }
+        Ok(Change {
+            key: pair.key.to_vec(),
+            value: (pair.version > 0).then_some(value),
+            revision: pair.position.revision,
+            created: pair.created,
+            version: pair.version,
+            lease: pair.lease,
+        })
+    }
+}
+
+fn send_by_revision(sender: &Sender, changes: Vec<Change>) {
+    let mut changes = changes.into_iter().peekable();
+    while let Some(revision) = changes.peek().map(|it| it.revision) {
+        let same = core::iter::from_fn(|| changes.next_if(|it| it.revision == revision));
+        sender.advance(revision, Some(Update::Changed(same.collect())));
+    }
+}
+
+fn keys_of(bytes: &[u8]) -> Keys<'_> {
+    Keys::decode(bytes).expect("the follower has encoded them")
+}
+
+fn failure(why: Refused) -> WatchError {
+    if let Refused::Compacted(oldest) = why {
+        WatchError::Compacted(oldest)
+    } else if why == Refused::FutureRevision {
+        WatchError::FutureRevision
+    } else {
+        ClientError::BadAnswer(why.to_string()).into()
+    }
+}

@@ -1,4 +1,5 @@
-//! Finds the repository that this build comes from, for `margay generate project`. `MARGAY_REPOSITORY` overrides it.
+//! Finds the repository and the commit that this build comes from, for `margay generate project`. `MARGAY_REPOSITORY`
+//! and `MARGAY_COMMIT` override them.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,6 +13,36 @@ fn main() {
     if let Some(address) = named.or_else(|| repository(Path::new(sources))) {
         tell(&format!("rustc-env=MARGAY_BUILT_FROM={}", url(&address)));
     }
+    tell("rerun-if-env-changed=MARGAY_COMMIT");
+    let named = std::env::var("MARGAY_COMMIT").ok();
+    if let Some(commit) = named.or_else(|| commit(sources)) {
+        tell(&format!("rustc-env=MARGAY_BUILT_AT={commit}"));
+    }
+}
+
+/// Only a release has its commit built in. Other builds ask their sources later, so that no commit rebuilds them.
+fn commit(sources: &str) -> Option<String> {
+    if std::env::var("PROFILE").as_deref() != Ok("release") {
+        let is_repository = Path::new(sources).join(".git").exists();
+        is_repository.then(|| tell(&format!("rustc-env=MARGAY_SOURCES={sources}")));
+        return None;
+    }
+    let sources = Path::new(sources);
+    let moves = sources.join(git(sources, &["rev-parse", "--git-path", "logs/HEAD"])?);
+    // Cargo takes a missing file for one that has changed.
+    if moves.exists() {
+        tell(&format!("rerun-if-changed={}", moves.display()));
+    }
+    git(sources, &["rev-parse", "HEAD"])
+}
+
+fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
+    // An unpacked archive may lie in somebody else's repository.
+    sources.join(".git").exists().then_some(())?;
+    let mut git = Command::new("git");
+    let output = git.current_dir(sources).args(arguments).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?.trim().to_owned();
+    (output.status.success() && !text.is_empty()).then_some(text)
 }
 
 fn tell(instruction: &str) {
@@ -19,15 +50,8 @@ fn tell(instruction: &str) {
 }
 
 fn repository(sources: &Path) -> Option<String> {
-    // An unpacked archive may lie in somebody else's repository.
     sources.join(".git").exists().then_some(())?;
-    let mut git = Command::new("git");
-    let origin = git
-        .current_dir(sources)
-        .args(["config", "remote.origin.url"])
-        .output();
-    let origin = origin.ok().and_then(|it| String::from_utf8(it.stdout).ok());
-    let origin = origin.filter(|it| !it.trim().is_empty());
+    let origin = git(sources, &["config", "remote.origin.url"]);
     let origin = origin.unwrap_or_else(|| sources.display().to_string());
     // Cargo checks out from a copy of its own, whose last fetch names the real address.
     let copy = Path::new(origin.trim().trim_start_matches("file://"));

@@ -167,3 +167,32 @@ fn a_project_gets_its_name_and_its_repository_and_overwrites_nothing() {
         &["name = \"front-desk\"", &dependency, "lto = \"fat\""],
     );
 }
+
+#[test]
+fn a_project_takes_margay_from_a_commit_or_from_a_folder() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let generate = |name: &str, source: &[&str]| {
+        let to = folder.path().join(name);
+        margay(&[&["generate", "project", name, "--to", text(&to)], source].concat())
+    };
+    let read = |file| std::fs::read_to_string(folder.path().join(file)).expect("it is written");
+    let sources = std::fs::canonicalize(env!("CARGO_MANIFEST_DIR")).expect("it is there");
+    let here = text(&sources);
+
+    generate("a", &["--path", text(folder.path())]).fails_with(2, &["top folder"]);
+    generate("a", &["--path", here, "--rev", "v1"]).fails_with(2, &["--rev"]);
+    generate("a", &["--rev", "v\"1"]).fails_with(2, &["quotes"]);
+    generate("a", &["--path", here]).succeeds();
+    let client = format!("margay-client = {{ path = \"{here}/src/client\" }}");
+    demand_lines(&read("a/Cargo.toml"), &[&client]);
+    assert!(!read("a/Cargo.toml").contains("git ="));
+    assert!(read("a/Cargo.lock").contains("margay-client"));
+
+    generate("b", &["--git", "file:///m", "--rev", "v1"]).succeeds();
+    let pinned = "{ git = \"file:///m\", rev = \"v1\" }";
+    assert_eq!(read("b/Cargo.toml").matches(pinned).count(), 4);
+    if sources.join(".git").exists() {
+        generate("c", &[]).succeeds();
+        assert_eq!(read("c/Cargo.toml").matches(", rev = ").count(), 4);
+    }
+}

@@ -8,6 +8,7 @@ mod dashboard;
 mod door;
 mod man;
 mod project;
+mod source;
 mod systemd;
 mod unit;
 mod unit_word;

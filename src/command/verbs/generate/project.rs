@@ -1,5 +1,6 @@
 //! `margay generate project`: a copy of `tests/template` under the user's name.
 
+use super::source::SourceChoice;
 use crate::terminal::shell_word;
 use clap::Args;
 use margay_engine::codes::{Code, Failure};
@@ -22,9 +23,6 @@ const FILES: [(&str, &str); 7] = files![
     "tests/application.rs"
 ];
 
-/// What the template has in the place of the repository.
-const PLACEHOLDER: &str = "https://example.com/margay.git";
-
 /// Names that the project's other crates and programs have, or that Rust or Cargo keep for themselves.
 const TAKEN: &str = "margay margay_client margay_json margay_machine schemars serde tokio visit visit_async \
     application std core alloc test build deps examples incremental abstract as async await become box break const \
@@ -43,31 +41,23 @@ pub(super) struct Project {
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
 
-    /// Margay's repository [default: the one this binary was built from]
-    #[arg(long, value_name = "URL", value_parser = url)]
-    git: Option<String>,
+    #[command(flatten)]
+    source: SourceChoice,
 }
 
 impl Project {
     /// Writes the files, and says what to do next.
     pub(super) fn text(&self) -> Result<String, Failure> {
-        let git = self.git.as_deref().or(option_env!("MARGAY_BUILT_FROM"));
-        let git = git.ok_or_else(|| {
-            Failure::new(Code::ValueRefused)
-                .with("reason", "this binary was not built from a repository")
-                .remedy("name Margay's repository with --git URL")
-        })?;
+        let source = self.source.chosen()?;
         let folder = self.to.clone().unwrap_or_else(|| self.name.clone().into());
         if fs::read_dir(&folder).is_ok_and(|mut files| files.next().is_some()) {
             return Err(Failure::new(Code::DirectoryNotEmpty)
                 .with("directory", folder.display())
                 .remedy("take another name, or another folder with --to"));
         }
-        for (path, text) in FILES {
-            let (path, text) = (
-                folder.join(path),
-                self.adapted(text).replace(PLACEHOLDER, git),
-            );
+        let files = FILES.map(|(path, text)| (path, source.named_in(&self.adapted(text))));
+        for (path, text) in files.into_iter().chain(source.lock_file()) {
+            let path = folder.join(path);
             let written = fs::create_dir_all(path.parent().unwrap_or(&folder));
             written
                 .and_then(|()| fs::write(&path, text))
@@ -80,7 +70,7 @@ impl Project {
         }
         let folder = shell_word::quoted(&folder.to_string_lossy());
         Ok(format!(
-            "wrote {folder}, with Margay from {git}\nIts machine is in src/lib.rs. Next:\n  \
+            "wrote {folder}, with Margay from {source}\nIts machine is in src/lib.rs. Next:\n  \
              cd {folder}\n  cargo test\n  cargo run -- dev"
         ))
     }
@@ -102,16 +92,5 @@ fn name(text: &str) -> Result<String, String> {
     match TAKEN.split(' ').any(|it| it == text.replace('-', "_")) {
         true => Err("Rust or the project already has a use for this name".to_owned()),
         false => Ok(text.to_owned()),
-    }
-}
-
-fn url(text: &str) -> Result<String, String> {
-    let is_plain = |it: char| !it.is_control() && !"\"\\".contains(it);
-    match text.contains("://") && text.chars().all(is_plain) {
-        true => Ok(text.to_owned()),
-        false => Err(
-            "write a URL, such as https://HOST/PATH, ssh://git@HOST/PATH or file:///PATH"
-                .to_owned(),
-        ),
     }
 }

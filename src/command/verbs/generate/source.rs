@@ -1,0 +1,137 @@
+//! Where a generated project gets Margay from: a commit of a repository, or a folder.
+
+use clap::Args;
+use core::fmt;
+use margay_engine::codes::{Code, Failure};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+/// What the template has in the place of the source.
+const PLACEHOLDER: &str = "git = \"https://example.com/margay.git\"";
+
+/// The crates that the template depends on, and their folders among Margay's sources.
+const CRATES: [(&str, &str); 4] = [
+    ("margay", ""),
+    ("margay-machine", "/src/machine"),
+    ("margay-json", "/src/json"),
+    ("margay-client", "/src/client"),
+];
+
+/// The options that choose the source.
+#[derive(Args, Debug)]
+pub(super) struct SourceChoice {
+    /// Margay's repository [default: the one this binary was built from]
+    #[arg(long, value_name = "URL", value_parser = url)]
+    git: Option<String>,
+
+    /// Pin this commit or tag [default, without --git: the commit this binary was built from]
+    #[arg(long, value_name = "COMMIT", value_parser = plain)]
+    rev: Option<String>,
+
+    /// Take Margay from this folder of its sources, instead of a repository
+    #[arg(long, value_name = "DIR", value_parser = sources, conflicts_with_all = ["git", "rev"])]
+    path: Option<String>,
+}
+
+/// The source that was chosen.
+pub(super) enum Source {
+    Repository { url: String, commit: Option<String> },
+    Folder(String),
+}
+
+impl SourceChoice {
+    pub(super) fn chosen(&self) -> Result<Source, Failure> {
+        if let Some(folder) = &self.path {
+            return Ok(Source::Folder(folder.clone()));
+        }
+        let url = self.git.as_deref().or(option_env!("MARGAY_BUILT_FROM"));
+        let url = url.ok_or_else(|| {
+            Failure::new(Code::ValueRefused)
+                .with("reason", "this binary was not built from a repository")
+                .remedy("name Margay's repository with --git URL, or its sources with --path DIR")
+        })?;
+        // Another repository need not have the commit of this binary.
+        let own = || self.git.is_none().then(own_commit).flatten();
+        Ok(Source::Repository {
+            url: url.to_owned(),
+            commit: self.rev.clone().or_else(own),
+        })
+    }
+}
+
+impl Source {
+    /// A file of the template, with this source in the place of the placeholder.
+    pub(super) fn named_in(&self, text: &str) -> String {
+        CRATES.iter().fold(text.to_owned(), |text, (name, place)| {
+            let keys = match self {
+                Self::Repository { url, commit: None } => format!("git = \"{url}\""),
+                Self::Repository {
+                    url,
+                    commit: Some(commit),
+                } => format!("git = \"{url}\", rev = \"{commit}\""),
+                Self::Folder(folder) => format!("path = \"{folder}{place}\""),
+            };
+            let line = |keys: &str| format!("{name} = {{ {keys} }}");
+            text.replace(&line(PLACEHOLDER), &line(&keys))
+        })
+    }
+
+    /// The name and text of a folder's lock file. With it, Cargo takes the versions that Margay was tested with.
+    pub(super) fn lock_file(&self) -> Option<(&'static str, String)> {
+        let Self::Folder(folder) = self else {
+            return None;
+        };
+        let text = fs::read_to_string(Path::new(folder).join("Cargo.lock")).ok()?;
+        Some(("Cargo.lock", text))
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Repository { url, commit } => match commit {
+                Some(commit) => write!(formatter, "{url} at {commit}"),
+                None => write!(formatter, "{url} at its newest commit; --rev pins one"),
+            },
+            Self::Folder(folder) => formatter.write_str(folder),
+        }
+    }
+}
+
+/// A release has its commit built in. Another build takes the one that its sources are at now.
+fn own_commit() -> Option<String> {
+    option_env!("MARGAY_BUILT_AT")
+        .map(str::to_owned)
+        .or_else(|| {
+            let arguments = ["-C", option_env!("MARGAY_SOURCES")?, "rev-parse", "HEAD"];
+            let output = Command::new("git").args(arguments).output().ok()?;
+            let commit = String::from_utf8(output.stdout).ok()?;
+            output.status.success().then(|| commit.trim().to_owned())
+        })
+}
+
+/// Text that can stand between the quotes of a manifest.
+fn plain(text: &str) -> Result<String, String> {
+    match text.is_empty() || text.contains(|it: char| it.is_control() || "\"\\".contains(it)) {
+        true => Err("it must not be empty, or have quotes, backslashes or line breaks".to_owned()),
+        false => Ok(text.to_owned()),
+    }
+}
+
+fn url(text: &str) -> Result<String, String> {
+    let url = plain(text).ok().filter(|it| it.contains("://"));
+    let advice = "write a URL, such as https://HOST/PATH, ssh://git@HOST/PATH or file:///PATH";
+    url.ok_or_else(|| advice.to_owned())
+}
+
+/// The whole path, because Cargo would look for a relative one from the project.
+fn sources(text: &str) -> Result<String, String> {
+    let folder = fs::canonicalize(text).map_err(|error| error.to_string())?;
+    let folder = plain(&folder.to_string_lossy())?;
+    let has = |place| Path::new(&format!("{folder}{place}/Cargo.toml")).is_file();
+    match CRATES.iter().all(|(_, place)| has(place)) {
+        true => Ok(folder),
+        false => Err("name the top folder of Margay's sources".to_owned()),
+    }
+}

@@ -373,7 +373,10 @@ impl Node {
             shard: ShardId::FIRST,
             shard_count: 1,
         };
+        // It is checked as the machines of users are.
         let registry = margay_resources::ready_machines(Registry::new())
+            .machine_to_inspect::<margay_resources::bench::Bench>("bench")
+            .inspect()
             .machine::<margay_engine::admin::system::System>(admin::system::MACHINE);
         let mut shard = Shard::new(facts, registry, recovered, wires.clone(), clock.clone());
         shard.on_operator_open(CONNECTION);

@@ -21,7 +21,9 @@ pub(crate) struct Sessions {
 
 impl Sessions {
     pub(crate) fn new(sessions: u64) -> Self {
-        let registry = Registry::new().machine::<Bench>("bench");
+        let registry = Registry::new()
+            .machine_to_inspect::<Bench>("bench")
+            .inspect();
         let host = Host::new(&registry, "bench", &[], Limits::default());
         let header_bytes = margay_machine::COMMAND_HEADER_BYTES;
         let mut stand = Self {

@@ -410,8 +410,10 @@ impl Node {
                 tell(shard, input, self.principal.as_ref());
             }
             shard.end_turn();
-            work.turns += u64::from(is_woken || *work != before);
-            if self.is_checked {
+            let has_worked = is_woken || *work != before;
+            work.turns += u64::from(has_worked);
+            // Most turns are empty, because all shards of a node get one together.
+            if self.is_checked && has_worked {
                 shard.check();
             }
             has_more |= shard.has_more();

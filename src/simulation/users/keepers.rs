@@ -49,9 +49,9 @@ impl Keeper {
 
     pub(crate) fn register_all(registry: Registry) -> Registry {
         registry
-            .machine::<Shelf>(Self::Shelf.name())
-            .machine::<Pallets>(Self::Pallets.name())
-            .machine::<Rental>(Self::Rental.name())
+            .machine_to_inspect::<Shelf>(Self::Shelf.name())
+            .machine_to_inspect::<Pallets>(Self::Pallets.name())
+            .machine_to_inspect::<Rental>(Self::Rental.name())
     }
 
     /// Draws the operation and the bytes of a command. `number` makes its value differ from all others.

@@ -18,7 +18,8 @@ pub fn registry() -> Registry {
     Keeper::register_all(margay_resources::ready_machines(Registry::new()))
         .machine::<System>(MACHINE)
         .machine::<Mistaken>(MISTAKEN)
-        .machine::<Herald>(HERALD)
+        .machine_to_inspect::<Herald>(HERALD)
+        .inspect()
 }
 
 impl World {

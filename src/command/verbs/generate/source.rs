@@ -25,7 +25,7 @@ pub(super) struct SourceChoice {
     #[arg(long, value_name = "URL", value_parser = url)]
     git: Option<String>,
 
-    /// Pin this commit or tag [default, without --git: the commit this binary was built from]
+    /// Pin this commit or tag [default without --git: the commit of this binary]
     #[arg(long, value_name = "COMMIT", value_parser = plain)]
     rev: Option<String>,
 

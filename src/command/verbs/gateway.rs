@@ -35,11 +35,11 @@ pub(crate) struct Gateway {
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
     silence_max: Option<Duration>,
 
-    /// Refuse by POST the commands that hold something for their session, such as a lock
+    /// Refuse POSTs that would hold a lock or an item for their session
     #[arg(long)]
     refuse_holding_posts: bool,
 
-    /// Have an Idempotency-Key remembered for this long, from 1s to 10m [default: 10m]
+    /// Remember an Idempotency-Key this long, 1s to 10m [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = idempotency_time)]
     idempotency_time: Option<Duration>,
 

@@ -220,7 +220,7 @@ impl Host {
         let made = made
             .expect("a guard calls what it is given")
             .map_err(|_| HostError::Options)?;
-        let mut host = registry.host_without_machine(machine)?;
+        let mut host = Self::of_registered(registry, machine)?;
         host.machine = Some(made);
         host.version = version;
         host.options = Arc::from(options);
@@ -264,7 +264,14 @@ impl Host {
         host
     }
 
-    pub(crate) fn without_machine(name: &str, kind: &'static MachineType, guard: Guard) -> Self {
+    /// A host that has no machine yet.
+    pub(crate) fn of_registered(registry: &Registry, name: &str) -> Result<Self, HostError> {
+        let mut host = Self::without_machine(name, registry.lookup(name)?, registry.guard);
+        host.typing = Typing::new(registry.types(name).cloned());
+        Ok(host)
+    }
+
+    fn without_machine(name: &str, kind: &'static MachineType, guard: Guard) -> Self {
         Self {
             name: Arc::from(name),
             kind,

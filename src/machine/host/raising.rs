@@ -33,7 +33,7 @@ impl Host {
         settings: &Settings<'_>,
     ) -> Result<Self, HostError> {
         let kind = registry.lookup(machine)?;
-        let mut host = registry.host_without_machine(machine)?;
+        let mut host = Self::of_registered(registry, machine)?;
         host.check_settings(settings)?;
         let mut made = None;
         let new = &mut || made = Some((kind.new)(settings.machine_version, settings.options));

@@ -5,9 +5,9 @@ use crate::entries::limits::Limits;
 use crate::entries::settings::{OutputLimit, Settings};
 use crate::guard::{self, Guard};
 use crate::host::any_machine::{Made, options};
-use crate::host::host::Host;
+
 use crate::host::types::Types;
-use crate::host::typing::Typing;
+
 use crate::types::flaw::{Cause, Flaw};
 use crate::types::shape::Role;
 use alloc::sync::Arc;
@@ -439,12 +439,6 @@ impl Registry {
         let (machine, mut verdict) = (self.lookup(name).ok().filter(|it| it.has(version))?, Ok(()));
         let _ = (self.guard)(&mut || verdict = (machine.may_alter)(version, old, new));
         verdict.err()
-    }
-
-    pub(crate) fn host_without_machine(&self, name: &str) -> Result<Host, UnknownMachine> {
-        let mut host = Host::without_machine(name, self.lookup(name)?, self.guard);
-        host.typing = Typing::new(self.types(name).cloned());
-        Ok(host)
     }
 
     pub(crate) fn lookup(&self, name: &str) -> Result<&'static MachineType, UnknownMachine> {

@@ -197,7 +197,7 @@ impl InForce {
 
     /// A host that goes by these settings and has no machine yet, if this binary can go by them.
     fn host(&self, registry: &Registry, name: &str) -> Result<Host, HostError> {
-        let mut host = registry.host_without_machine(name)?;
+        let mut host = Host::of_registered(registry, name)?;
         match self {
             Self::First {
                 version,

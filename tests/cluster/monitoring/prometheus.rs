@@ -110,6 +110,7 @@ fn prometheus_scrapes_a_cluster_fills_the_dashboard_and_fires_when_a_node_is_kil
     let _process = start(&cluster, &nodes, &prometheus);
     cluster.form(2, &cluster.endpoints());
     cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    cluster.succeeds(&["keyspace", "create", "queues", "--machine", "queue"]);
     demand_data(&prometheus, "count(margay_ready == 1) == 3");
     let mut load = Load::start(&cluster, Shape::default());
     load.advance(200);
@@ -118,8 +119,8 @@ fn prometheus_scrapes_a_cluster_fills_the_dashboard_and_fires_when_a_node_is_kil
         &prometheus,
         &format!("sum(margay_commands_total) >= {answered}"),
     );
-    demand_data(&prometheus, "sum(margay_leaders) == 4");
-    demand_data(&prometheus, "sum(margay_elections_won_total) >= 4");
+    demand_data(&prometheus, "sum(margay_leaders) == 5");
+    demand_data(&prometheus, "sum(margay_elections_won_total) >= 5");
     demand_dashboard(&prometheus);
     demand_rules(&prometheus);
 

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 Run it with the new binary, before a node gets that. New operations, and new variants at the end of
-an enum, are admitted after `margay upgrade finalize`. Any other change is refused, with exit code 5."))]
+an enum, are admitted after `margay upgrade finalize`. Any other change is refused: exit code 5."))]
 pub(super) struct Check {
     /// Compare with the types in this file, and ask no cluster
     #[arg(long, value_name = "FILE")]

@@ -8,6 +8,7 @@ use margay_machine::{Answer, Apply, Commit, Context, Machine, Never, Residual, V
 use serde::{Deserialize, Serialize};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// A machine that stores the last `Order`.
 macro_rules! orders {
@@ -31,6 +32,8 @@ macro_rules! orders {
             impl Apply<Order> for Orders {
                 type Output = ();
                 fn apply(&mut self, commit: Commit<Order>, _: &mut Context<Self>) {
+                    let is_cursed = format!("{:?}", commit.command).contains("666");
+                    assert!(!is_cursed, "a cursed order");
                     self.0 = Some(commit.command)
                 }
             }
@@ -295,7 +298,7 @@ fn ten_changes_of_a_type_meet_machine_check_and_a_rolling_restart() {
 }
 
 #[test]
-fn a_query_that_panics_is_named() {
+fn a_query_that_panics_and_a_machine_that_has_stopped_are_named() {
     let cluster = Cluster::start(1);
     cluster.create_keyspace("orders", "cached", 1);
     let client = sync::Client::connect_with(&cluster.endpoints(), options(), PATIENCE).unwrap();
@@ -308,4 +311,17 @@ fn a_query_that_panics_is_named() {
             .any(|it| it.text == "query 1 of machine cached panicked: as it was asked to")
     };
     assert!((0..10).any(is_named));
+
+    let cursed = before::Order { from: 666, ..PAID };
+    assert!(
+        orders
+            .within(Duration::from_millis(500))
+            .call(&cursed)
+            .is_err()
+    );
+    let said = refusal(&cluster, &["query", "orders", "Last", "--timeout", "1s"]);
+    assert!(
+        said.contains("the machine has stopped") && said.contains("a cursed order"),
+        "{said}"
+    );
 }

@@ -1,6 +1,7 @@
 //! Finds keyspaces by name.
 
 use super::client_failure::{call_failure, client_failure};
+use super::machine_types::{machine_trouble, with_stop};
 use super::operator_failure::{Named, operator_failure};
 use super::polling::{attempts, retry};
 use crate::terminal::{Console, Globals, refused};
@@ -134,7 +135,15 @@ pub(crate) fn patiently<T>(
         find,
         |it| matches!(it, Err(ClientError::NoKeyspace(missing)) if missing == name),
     );
-    found.map_err(|error| call_failure(client.driver(), endpoints, error))
+    found.map_err(|error| {
+        // The first group tells which machine a keyspace has, unless that machine has stopped.
+        let map = client.driver().map();
+        let keyspace = named(&map.keyspaces, name)
+            .ok()
+            .filter(|_| error == ClientError::TimedOut);
+        let trouble = keyspace.and_then(|it| machine_trouble(endpoints, *it.groups.first()?));
+        with_stop(call_failure(client.driver(), endpoints, error), trouble)
+    })
 }
 
 /// Why a call of a ready machine in this keyspace has failed.

@@ -95,3 +95,13 @@ pub(crate) fn machine_trouble(endpoints: &[String], group: GroupId) -> Option<(C
         (has_stopped || code == Code::QueryPanicked).then(|| (code, reason.text.clone()))
     })
 }
+
+/// Adds to a failure that the machine has stopped, if that is its [trouble](machine_trouble).
+pub(crate) fn with_stop(failure: Failure, trouble: Option<(Code, String)>) -> Failure {
+    match trouble.filter(|(code, _)| *code != Code::QueryPanicked) {
+        Some((code, text)) => failure
+            .with("the machine has stopped", text)
+            .remedy(format!("margay explain {code}")),
+        None => failure,
+    }
+}

@@ -1,6 +1,6 @@
 //! The group that a call goes to, and the description of its machine.
 
-use crate::cluster::{call_failure, flaws_of, keyspaces, machine_trouble};
+use crate::cluster::{call_failure, flaws_of, keyspaces, machine_trouble, with_stop};
 use crate::terminal::{Console, Globals, Writing, argument_value, refused, text_of};
 use clap::Args;
 use margay_client::encoded::{AnyMachine, Until};
@@ -131,15 +131,13 @@ impl Connected {
             Some((Code::QueryPanicked, text)) if is_unknown => {
                 refused::because(text).remedy("margay explain M259")
             }
-            Some((code, text)) if code != Code::QueryPanicked => failure
-                .with("the machine has stopped", text)
-                .remedy(format!("margay explain {code}")),
-            Some(_) | None if is_unknown => {
+
+            None if is_unknown => {
                 let flaws = flaws_of(&self.endpoints, &self.machine).into_iter();
                 let failure = flaws.fold(failure, |all, it| all.with("flaw", it));
                 failure.remedy("margay upgrade status   shows whether an older version or older types are in force")
             }
-            Some(_) | None => failure,
+            Some(_) | None => with_stop(failure, trouble),
         }
     }
 }

@@ -18,12 +18,14 @@
 
 mod commands;
 mod inquiries;
+mod item_key;
 mod machine;
 mod operations;
 mod state;
 mod store;
 
-pub use inquiries::{DeadItems, Identify, ItemKey, ListDead};
+pub use inquiries::{DeadItems, Identify, IsSuspect, ListDead};
+pub use item_key::ItemKey;
 pub use machine::Queues;
 pub use operations::{
     Acknowledge, BATCH_ITEMS_MAX, Content, Delete, Extend, GiveBack, Item, LEASED_MAX, Limits,

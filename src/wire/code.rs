@@ -108,8 +108,8 @@ codes! {
         /// The command is larger than the group takes.
         CommandTooLarge = 6, "command too large";
         /// The machine has no such operation in the version in force, or its bytes do not decode.
-        BadOperation = 7, "unknown or malformed operation, or its version is not in force yet: \
-            see `margay upgrade status`";
+        BadOperation = 7, "unknown or malformed operation, or one that is nested too deeply, or its \
+            version is not in force yet: see `margay upgrade status`";
         /// No such group here.
         UnknownGroup = 8, "unknown group";
         /// The disks of a quorum are almost full.

@@ -213,7 +213,7 @@ fn demand_refusals_of_other_binaries(cluster: &mut Cluster) {
     };
     assert!((0..10_000).any(|_| is_refused(cluster)));
     assert!(cluster.log(1).contains("has `serde(tag)`"));
-    let alone = Cluster::start(1);
+    let mut alone = Cluster::start(1);
     let said = refusal(
         &alone,
         &["keyspace", "create", "pay", "--machine", "flawed"],
@@ -223,6 +223,24 @@ fn demand_refusals_of_other_binaries(cluster: &mut Cluster) {
             && said.contains("in command 1, `authors::types::flawed::Order` has `serde(tag)`"),
         "{said}"
     );
+
+    // All nodes have a change that breaks, so they cannot be compared with.
+    alone.create_keyspace("orders", "inserted", 1);
+    restart(&mut alone, 1, &["inserted"]);
+    let is_unfit = |_| {
+        alone
+            .node(1)
+            .status()
+            .unwrap()
+            .health
+            .iter()
+            .any(|it| it.code == 214)
+    };
+    assert!((0..10_000).any(is_unfit));
+    for words in [&["machine", "check"][..], &["upgrade", "finalize", "--yes"]] {
+        let said = refusal(&alone, words);
+        assert!(said.contains("cannot run keyspace orders"), "{said}");
+    }
 }
 
 #[test]

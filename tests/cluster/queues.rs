@@ -335,3 +335,33 @@ fn workers_run_in_parallel_and_stop_as_they_are_told() {
         assert_eq!(counts(&queue), [0, 0, 0]);
     }
 }
+
+/// The bad job ends all workers, as the kernel does when memory is gone.
+#[test]
+fn a_job_that_kills_parallel_workers_takes_its_neighbours_along_only_once() {
+    let cluster = start(&["tries_max=3"]);
+    let (queue, folder) = (jobs(&cluster), text(cluster.directory()));
+    shell(&cluster, "push jobs a bad b", 0);
+    let script = format!(
+        "cd {folder}; job=$(cat); \
+         if [ $job = bad ]; then touch strikes; sleep 600; fi; \
+         if [ $MARGAY_TRIES = 1 ]; then sleep 600; fi; sleep 0.3; [ ! -e strikes ] || sleep 600"
+    );
+    let strikes = cluster.directory().join("strikes");
+    for round in 0..3 {
+        let crew = work(&cluster, &["--parallel", "3", "--lease", "2s"], &script);
+        eventually("the bad job runs", || {
+            let is_ready = strikes.exists() && (round > 0 || counts(&queue)[1] == 3);
+            is_ready.then_some(()).ok_or(counts(&queue))
+        });
+        crew.signal(Signal::KILL);
+        drop(crew);
+        eventually("its leases end", || {
+            (counts(&queue)[1] == 0).then_some(()).ok_or(counts(&queue))
+        });
+        std::fs::remove_file(&strikes).unwrap();
+    }
+    work(&cluster, &["--parallel", "3", "--wait", "1s"], &script).demand_exit(0);
+    assert_eq!(counts(&queue), [0, 0, 1]);
+    assert_eq!(queue.dead(9).unwrap().unwrap()[0].bytes, b"bad");
+}

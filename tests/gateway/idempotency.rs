@@ -172,7 +172,7 @@ fn a_post_with_a_mistake_is_refused_and_leaves_its_key_free() {
     post(&gateway, "lock/commands/Acquire", "k", r#"{"name": "a"}"#).is_refusal(409, "WebSocket");
     let large = push(&"x".repeat(3 << 19));
     for _ in 0..2 {
-        post(&gateway, PUSH, "large", &large).is_refusal(413, "");
+        post(&gateway, PUSH, "k", &large).is_refusal(413, "");
     }
     let first = output(post(&gateway, PUSH, "k", &body));
     assert_eq!(output(post(&gateway, PUSH, "\"k\"", &body)), first);

@@ -8,7 +8,7 @@ use crate::calls::status::SessionState;
 use crate::clock::left;
 use crate::drivers::tokio::Call;
 use crate::encoded::{AnyMachine, Until, delivered};
-use crate::error::ClientError;
+use crate::error::{ClientError, SubmitError};
 use crate::strategy::IdempotencyKey;
 use margay_types::OperationId;
 use margay_wire::client::QueryLevel;
@@ -46,6 +46,17 @@ impl Session<AnyMachine> {
         bytes: Vec<u8>,
     ) -> Fate<Delivered<Reply>> {
         let driver = self.client.driver().with(|it| it.key = Some(key));
+        // Before the opening, which ties the key to this command.
+        let bytes_max = driver.command_bytes_max();
+        if bytes.len() > bytes_max {
+            return Fate::NotSent(
+                SubmitError::TooLarge {
+                    bytes: bytes.len(),
+                    bytes_max,
+                }
+                .into(),
+            );
+        }
         let until_ns = driver.deadline_ns();
         let session = match driver.open_in_turn(self.group).await {
             Ok(session) => session.within(left(until_ns)),

@@ -7,8 +7,8 @@ use crate::error::ClientError;
 use crate::queue_error::QueueError;
 use margay_machine::Command;
 use margay_resources::queue::{
-    Acknowledge, BATCH_ITEMS_MAX, Delete, Extend, GiveBack, Identify, Item, ItemKey, List,
-    ListDead, Purge, Push, Queues, Receipt, Refused, Retry, Summary, Taken,
+    Acknowledge, BATCH_ITEMS_MAX, Delete, Extend, GiveBack, Identify, IsSuspect, Item, ItemKey,
+    List, ListDead, Purge, Push, Queues, Receipt, Refused, Retry, Summary, Taken,
 };
 use margay_wire::Refusal;
 use margay_wire::client::QueryLevel;
@@ -199,6 +199,16 @@ public_calls!(
             let ended = taken.receipts().zip(&keys).filter(|(_, key)| key.is_none());
             let ended: Vec<Receipt> = ended.map(|(receipt, _)| receipt).collect();
             Option::from_iter(keys).ok_or(QueueError::LeaseEnded(ended))
+        }
+
+        /// Whether the last taker of an item may have died of it. A program with several takers runs such an item
+        /// alone, so that it takes no others with it again.
+        ///
+        /// # Errors
+        /// Its group has not answered.
+        pub async fn is_suspect(&self, receipt: Receipt) -> Result<bool, ClientError> {
+            let query = IsSuspect::new(receipt);
+            awaitable(self.shared.read(&query, QueryLevel::Linearizable)).await?.value()
         }
 
         /// Up to `count` dead items, the longest dead first. They stay as they are. `None` if there is no queue.

@@ -105,3 +105,31 @@ pub(crate) fn with_stop(failure: Failure, trouble: Option<(Code, String)>) -> Fa
         None => failure,
     }
 }
+
+/// The replicas whose binary cannot run their group: the node, the machine, and what the node says.
+pub(crate) fn unfit_replicas(
+    endpoints: &[String],
+    map: &Map,
+    deadline: Deadline,
+) -> Vec<(NodeId, String, String)> {
+    let Ok(survey) = Survey::of_group(endpoints, GroupId::SYSTEM, deadline) else {
+        return Vec::new();
+    };
+    let reasons = survey
+        .up()
+        .flat_map(|(node, status)| status.health.iter().map(|it| (node.node, it)));
+    reasons
+        .filter(|(_, it)| it.code == Code::UnfitBinary.number())
+        .filter_map(|(node, reason)| {
+            let group = reason.group?;
+            let keyspace = map.keyspaces.iter().find(|it| it.groups.contains(&group))?;
+            let text = format!(
+                "{} cannot run keyspace {}: {}",
+                node_names(map, [node]),
+                keyspace.name,
+                reason.text
+            );
+            Some((node, keyspace.machine.clone(), text))
+        })
+        .collect()
+}

@@ -50,7 +50,9 @@ pub(crate) use leader::ask_leader;
 pub(crate) use lines::ask_on_line;
 pub(crate) use logs::logs_of;
 pub(crate) use machine_offers::MachineOffers;
-pub(crate) use machine_types::{NodeTypes, flawed, flaws_of, machine_trouble, with_stop};
+pub(crate) use machine_types::{
+    NodeTypes, flawed, flaws_of, machine_trouble, unfit_replicas, with_stop,
+};
 pub(crate) use map::read_map;
 pub(crate) use named_node::{NamedNode, demand_one_machine, node_at, node_name, node_names};
 pub(crate) use operator_failure::{Named, operator_failure};

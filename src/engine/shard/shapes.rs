@@ -56,6 +56,7 @@ pub(crate) fn offers<S: Seams>(context: &ShardContext<S>) -> Vec<MachineTypes> {
         let (types, mut offer) = (registry.types(name)?, MachineTypes::default());
         (offer.name, offer.version) = (name.to_owned(), registry.version(name).ok()?);
         offer.flaws = types.flaws().iter().map(ToString::to_string).collect();
+        offer.options = registry.default_options(name);
         offer.obstacles = obstacles(context, name, offer.version);
         if let Some(fingerprint) = fingerprint(registry, name) {
             (offer.shape, offer.fingerprint) = (types.shape().to_vec(), fingerprint);

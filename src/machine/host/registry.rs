@@ -427,6 +427,26 @@ impl Registry {
         Ok(outcome.is_ok() && taken)
     }
 
+    /// The default options of the newest version. Empty if they cannot be written.
+    #[must_use]
+    pub fn default_options(&self, name: &str) -> Vec<u8> {
+        let settings = self
+            .version(name)
+            .and_then(|it| self.first_settings(name, &[], (Rules::NEWEST, it)));
+        let settings = settings.ok().flatten().unwrap_or_default();
+        Settings::decode(&settings).map_or_else(Vec::new, |it| it.options.to_vec())
+    }
+
+    /// Whether this binary has a version of a machine, and cannot read options that it has written.
+    #[must_use]
+    pub fn refuses_options(&self, name: &str, version: u32, bytes: &[u8]) -> bool {
+        let mut is_refused = false;
+        if let Some(machine) = self.lookup(name).ok().filter(|it| it.has(version)) {
+            let _ = (self.guard)(&mut || is_refused = (machine.new)(version, bytes).is_err());
+        }
+        is_refused
+    }
+
     /// Why a group of this version could not change its options so. `None` if it could, or only another binary knows.
     #[must_use]
     pub fn against_altering(

@@ -160,7 +160,12 @@ impl ThawedHost {
         let make = &mut || machine = residual.take().map(|it| restore(version, &options, it));
         (registry.guard)(make).map_err(|message| HostError::Panicked { message })?;
         let machine = machine.expect("a guard calls what it is given");
-        host.machine = Some(machine.map_err(|DecodeError| HostError::Checkpoint)?);
+        host.machine = Some(machine.map_err(|DecodeError| {
+            match registry.refuses_options(&name, version, &options) {
+                true => HostError::Options,
+                false => HostError::Checkpoint,
+            }
+        })?);
         if let Some(keeping) = &mut host.keeping {
             **keeping = Keeping::restored(parts.live);
         }

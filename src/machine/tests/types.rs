@@ -251,6 +251,14 @@ fn a_group_with_a_flaw_refuses_only_what_it_would_misread() {
     );
 }
 
+#[test]
+fn options_that_a_binary_cannot_read_are_told_from_a_damaged_state() {
+    everywhere!(Sound, Fine);
+    let registry = Registry::new().machine::<Sound>("sound");
+    assert!(!registry.refuses_options("sound", 1, &registry.default_options("sound")));
+    assert!(registry.refuses_options("sound", 1, &[0, 0]));
+}
+
 /// It takes the index for the serial number when it is rebuilt.
 struct Notes(kept::Map<u8, u64>);
 operations! { Notes { kept 1 u8; } }

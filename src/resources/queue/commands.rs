@@ -1,6 +1,6 @@
 //! What each command and query does.
 
-use crate::queue::inquiries::{Identify, ListDead};
+use crate::queue::inquiries::{Identify, IsSuspect, ListDead};
 use crate::queue::machine::{Fate, Queues};
 use crate::queue::operations::{
     Acknowledge, BATCH_ITEMS_MAX, Content, Delete, Extend, GiveBack, Item, LEASED_MAX, List,
@@ -45,6 +45,7 @@ operations! { Queues {
     query 2 List<'_>;
     query 3 Identify;
     query 4 ListDead<'_>;
+    query 5 IsSuspect;
     residual
 } }
 

@@ -1,34 +1,17 @@
-//! The queries about single items: their keys, and the dead ones.
+//! The queries about single items: their keys, the suspects, and the dead ones.
 
+use crate::queue::item_key::ItemKey;
 use crate::queue::machine::Queues;
 use crate::queue::operations::{BATCH_ITEMS_MAX, Item, Receipt};
 use crate::queue::store::{Key, Name};
 use alloc::vec::Vec;
-use core::fmt;
+
 use core::ops::Bound::Excluded;
 use margay_machine::{Answer, View};
 use serde::{Deserialize, Serialize};
 
 /// A page of dead items ends before it passes this size, but has at least one item.
 const PAGE_BYTES_MAX: usize = 512 << 10;
-
-/// Names one push of an item for good. Unlike its id, it does not repeat after a restore or a recovery, or in a
-/// keyspace that is created again. As text it is `ERA-ID`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct ItemKey {
-    /// The era of its keyspace in which it was pushed.
-    pub era: u32,
-    /// [`Item::id`].
-    pub id: u64,
-}
-
-impl fmt::Display for ItemKey {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}-{}", self.era, self.id)
-    }
-}
 
 /// Asks for the keys of up to 1,024 leased items. An item whose lease has ended has none. The whole answer is `None`
 /// while version 1 of the machine is in force.
@@ -47,6 +30,31 @@ impl Identify {
         Self {
             receipts: receipts.into_iter().collect(),
         }
+    }
+}
+
+/// Asks whether a leased item has returned without a word of its last taker, who may have died of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct IsSuspect {
+    /// The item.
+    pub receipt: Receipt,
+}
+
+impl IsSuspect {
+    /// Asks about this item.
+    #[must_use]
+    pub const fn new(receipt: Receipt) -> Self {
+        Self { receipt }
+    }
+}
+
+impl Answer<IsSuspect> for Queues {
+    type Output<'a> = bool;
+
+    fn answer(&self, query: IsSuspect, _: &View) -> bool {
+        self.notes.suspects.contains_key(&query.receipt.id)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Queues: who gets which item and when, and what stays in the log and in a checkpoint.
 
-use super::inquiries::{Identify, ListDead};
+use super::inquiries::{Identify, IsSuspect, ListDead};
 use super::machine::Queues;
 use super::operations::*;
 use super::state::Chore;
@@ -653,6 +653,7 @@ margay_machine::wire_snapshot! { published_bytes_stay for Queues {
     query List::new("a", 3) => "2: 01 61 03";
     query Identify::new([Receipt::new(7, 9)]) => "3: 01 07 09";
     query ListDead::new("a", 3) => "4: 01 61 03 00";
+    query IsSuspect::new(Receipt::new(7, 9)) => "5: 07 09";
     value Taken { fence: 7, items: vec![item()] } => "07 01 09 02 00 01 78";
     value Retried { moved: 1, left: 2 } => "01 02";
     value Content { bytes: b"x" } => "01 78";

@@ -2,7 +2,7 @@
 //!
 //! A forced recovery can lose the entry of a push, so a key in here may have no item.
 
-use crate::queue::inquiries::ItemKey;
+use crate::queue::item_key::ItemKey;
 use crate::queue::operations::BATCH_ITEMS_MAX;
 use crate::queue::store::{Key, Name};
 use core::cmp::Reverse;

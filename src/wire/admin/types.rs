@@ -16,6 +16,8 @@ pub struct MachineTypes {
     pub version: u32,
     /// Their encoded shape. Empty if it is too large for a group to remember.
     pub shape: Vec<u8>,
+    /// Its default options, as that version writes them.
+    pub options: Vec<u8>,
     /// What the encoding cannot carry, in words.
     pub flaws: Vec<String>,
     /// The flaws for which the version in force is not raised.

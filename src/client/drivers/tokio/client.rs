@@ -422,7 +422,7 @@ impl Client {
         not_reached(&self.endpoints, "the client was closed")
     }
 
-    pub(super) const fn command_bytes_max(&self) -> usize {
+    pub(crate) const fn command_bytes_max(&self) -> usize {
         self.options.command_bytes_max
     }
 

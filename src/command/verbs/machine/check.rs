@@ -1,6 +1,6 @@
 //! `margay machine check`: tells before a roll-out whether the types of this binary fit the data.
 
-use crate::cluster::{Named, NodeTypes, flawed, operator_failure};
+use crate::cluster::{Named, NodeTypes, flawed, operator_failure, unfit_replicas};
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_client::operator::{Deadline, ask_cluster, locate};
@@ -33,6 +33,8 @@ struct Saved {
     version: u32,
     /// In hexadecimal digits.
     shape: String,
+    /// The default options, likewise.
+    options: String,
 }
 
 /// The result, for programs.
@@ -60,17 +62,16 @@ impl Check {
         globals: &Globals,
         registry: &Registry,
     ) -> Outcome {
+        let mut breaks = BTreeSet::new();
         let older = match &self.against {
             Some(path) => read(path)?,
-            None if self.asks_cluster() => ask(globals)?,
+            None if self.asks_cluster() => ask(globals, registry, &mut breaks)?,
             None => BTreeSet::new(),
         };
         let gone = older
             .iter()
             .filter(|it| registry.version(&it.machine).is_err());
-        let mut breaks: BTreeSet<String> = gone
-            .map(|it| format!("{}: this binary does not have it", it.machine))
-            .collect();
+        breaks.extend(gone.map(|it| format!("{}: this binary does not have it", it.machine)));
         let own = || registry.names().filter(|it| registry.types(it).is_some());
         let machines = own()
             .map(|name| judge(registry, name, &older, &mut breaks))
@@ -98,6 +99,7 @@ impl Check {
                         name,
                         registry.version(name).ok()?,
                         registry.types(name)?.shape(),
+                        &registry.default_options(name),
                     ))
                 })
                 .collect();
@@ -111,24 +113,25 @@ impl Check {
 }
 
 impl Saved {
-    fn new(machine: &str, version: u32, shape: &[u8]) -> Self {
-        let shape = shape.iter().map(|it| format!("{it:02x}")).collect();
+    fn new(machine: &str, version: u32, shape: &[u8], options: &[u8]) -> Self {
+        let digits = |bytes: &[u8]| bytes.iter().map(|it| format!("{it:02x}")).collect();
         Self {
             machine: machine.to_owned(),
             version,
-            shape,
+            shape: digits(shape),
+            options: digits(options),
         }
     }
+}
 
-    /// Empty if it is damaged, which no comparison accepts.
-    fn shape(&self) -> Vec<u8> {
-        let byte = |at| u8::from_str_radix(self.shape.get(at..at + 2)?, 16).ok();
-        (0..self.shape.len())
-            .step_by(2)
-            .map(byte)
-            .collect::<Option<_>>()
-            .unwrap_or_default()
-    }
+/// Empty if the digits are damaged. No comparison accepts an empty shape.
+fn bytes_of(digits: &str) -> Vec<u8> {
+    let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+    (0..digits.len())
+        .step_by(2)
+        .map(byte)
+        .collect::<Option<_>>()
+        .unwrap_or_default()
 }
 
 fn judge(
@@ -153,7 +156,13 @@ fn judge(
         ));
     }
     for saved in older.iter().filter(|it| it.machine == name) {
-        let compared = types.compare(saved.version, &saved.shape());
+        let compared = types.compare(saved.version, &bytes_of(&saved.shape));
+        if registry.refuses_options(name, saved.version, &bytes_of(&saved.options)) {
+            breaks.insert(format!(
+                "{name}: the options of version {} cannot be read: implement `options_of`",
+                saved.version
+            ));
+        }
         breaks.extend(compared.breaks.iter().map(|it| format!("{name}: {it}")));
         verdict.is_compared = true;
         verdict.additions.extend(compared.additions);
@@ -168,8 +177,13 @@ fn read(path: &Path) -> Result<BTreeSet<Saved>, Failure> {
         .map_err(|it| refusal(format!("`machine check --save` has not written it: {it}")))
 }
 
-/// The types that the nodes have for the machines of their keyspaces.
-fn ask(globals: &Globals) -> Result<BTreeSet<Saved>, Failure> {
+/// The types that the nodes have for the machines of their keyspaces. They are no measure if a node has the types of
+/// this binary already, and cannot run a group with them: that is a break.
+fn ask(
+    globals: &Globals,
+    registry: &Registry,
+    breaks: &mut BTreeSet<String>,
+) -> Result<BTreeSet<Saved>, Failure> {
     let (endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
     let map = ask_cluster(&endpoints, &MapRequest, deadline)
         .map_err(|it| operator_failure(it, Named::WithEndpoints))?;
@@ -180,13 +194,22 @@ fn ask(globals: &Globals) -> Result<BTreeSet<Saved>, Failure> {
             .map(|(node, address)| (*node, address.as_str())),
         deadline.share(2),
     );
+    for (node, machine, text) in unfit_replicas(&endpoints, &map, deadline.share(2)) {
+        let own = registry.types(&machine).map(|it| it.shape());
+        if told
+            .of(&machine)
+            .any(|it| it.0 == node && Some(&*it.1.shape) == own)
+        {
+            breaks.insert(format!("{machine}: {text}"));
+        }
+    }
     let used = map
         .keyspaces
         .iter()
         .flat_map(|it| told.of(&it.machine))
         .filter(|it| !it.1.shape.is_empty());
     Ok(used
-        .map(|(_, it)| Saved::new(&it.name, it.version, &it.shape))
+        .map(|(_, it)| Saved::new(&it.name, it.version, &it.shape, &it.options))
         .collect())
 }
 

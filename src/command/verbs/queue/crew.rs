@@ -4,21 +4,24 @@ use super::super::lock::job::LOOK;
 use super::super::lock::signals::Signals;
 use crate::local::parent::own_program;
 use margay_engine::codes::{Code, Failure};
+use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsString;
 use std::io;
+use std::os::fd::AsRawFd;
 use std::process::Child;
 
 /// Runs this command line in so many workers, which share `runs`. Returns the exit code of the first that fails.
 pub(super) fn run(workers: u64, runs: u64) -> Result<i32, Failure> {
     let signals = Signals::catch();
     let shares = (0..workers).map(|number| runs / workers + u64::from(number < runs % workers));
-    let crew: io::Result<Vec<Child>> = shares.filter(|it| *it > 0).map(start).collect();
-    let mut crew = crew.map_err(|it| {
-        Failure::new(Code::KernelRefused)
-            .with("call", "start a worker")
-            .with("reason", it)
-    })?;
+    let floor = memfd_create("floor", MemfdFlags::CLOEXEC).map_err(|it| not_started(it.into()))?;
+    let path = format!("/proc/{}/fd/{}", std::process::id(), floor.as_raw_fd());
+    let crew: io::Result<Vec<Child>> = shares
+        .filter(|it| *it > 0)
+        .map(|it| start(it, &path))
+        .collect();
+    let mut crew = crew.map_err(not_started)?;
     let mut code = 0;
     while !crew.is_empty() {
         std::thread::sleep(LOOK);
@@ -43,7 +46,13 @@ pub(super) fn run(workers: u64, runs: u64) -> Result<i32, Failure> {
     Ok(code)
 }
 
-fn start(runs: u64) -> io::Result<Child> {
+pub(super) fn not_started(error: io::Error) -> Failure {
+    Failure::new(Code::KernelRefused)
+        .with("call", "start a worker")
+        .with("reason", error)
+}
+
+fn start(runs: u64, floor: &str) -> io::Result<Child> {
     let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();
     let command = words.split_off(
         words
@@ -57,7 +66,7 @@ fn start(runs: u64) -> io::Result<Child> {
     }
     own_program(&[])?
         .args(words)
-        .args(["--share", &runs.to_string()])
+        .args(["--share", &runs.to_string(), "--floor", floor])
         .args(command)
         .spawn()
 }

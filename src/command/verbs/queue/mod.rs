@@ -2,6 +2,7 @@
 
 mod crew;
 mod dead;
+mod floor;
 mod lease;
 mod list;
 mod place;

@@ -8,6 +8,7 @@
 
 use super::super::lock::job::{Job, LOOK, Stage, not_started};
 use super::super::lock::signals::{ENDING, Signals};
+use super::floor::Floor;
 use super::lease::{Lease, may_pass};
 use super::place::{Connected, Place, queue_name};
 use crate::terminal::{Console, Outcome, argument_value};
@@ -23,6 +24,7 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -33,13 +35,18 @@ const GRACE: Duration = Duration::from_secs(10);
 /// How long a worker that is told to stop waits for a take, in order to put its item back.
 const TAKE_PATIENCE: Duration = Duration::from_secs(5);
 
+/// How long a worker waits before it tries again to run an item alone.
+const POSTPONED: Duration = Duration::from_millis(200);
+
 /// Run a command for each item, which it gets on standard input
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The item is acknowledged if the command exits with 0, and given back otherwise. The command gets
 MARGAY_QUEUE, MARGAY_ITEM (the id), MARGAY_ITEM_KEY (which never repeats), MARGAY_TRIES and
 MARGAY_FENCE. It is killed before its item can return: if the cluster confirms nothing for --lease,
-or for ten seconds if that is shorter. SIGTERM and Ctrl-C end the work; see --on-stop.
+or for ten seconds if that is shorter. SIGTERM and Ctrl-C end the work. By --on-stop, the signal
+goes to all that the command has started, to the command alone, or to nobody: the command then
+finishes its item, unless a second signal comes.
 
 Exit codes: 0 when it is told to stop, or after --count or --wait; 126 or 127 if the command cannot
 be started.")]
@@ -56,16 +63,21 @@ pub(super) struct Work {
     #[arg(long, value_name = "TIME", value_parser = lease, default_value = "30s")]
     lease: Duration,
 
-    /// An item that has failed waits this long for its next try
+    /// A failed item waits this long
     #[arg(long, value_name = "TIME", value_parser = argument_value::time_or_zero, default_value = "1s")]
     retry_delay: Duration,
 
-    /// Double the delay with each try, up to this time [default: it stays]
+    /// Double the delay with each try, up to this time
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
     retry_delay_max: Option<Duration>,
 
-    /// Who gets a signal that this worker gets
-    #[arg(long, value_name = "HOW", default_value = "signal-all")]
+    /// signal-all, signal-command or finish
+    #[arg(
+        long,
+        value_name = "HOW",
+        default_value = "signal-all",
+        hide_possible_values = true
+    )]
     on_stop: OnStop,
 
     /// Run up to N commands at once
@@ -76,6 +88,10 @@ pub(super) struct Work {
     /// This is one of the workers of --parallel, with so many runs
     #[arg(long, hide = true)]
     share: Option<u64>,
+
+    /// The file by which those workers take turns
+    #[arg(long, hide = true)]
+    floor: Option<PathBuf>,
 
     /// Stop after N runs of the command [default: never]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
@@ -88,11 +104,8 @@ pub(super) struct Work {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum OnStop {
-    /// The command, and all that it has started
     SignalAll,
-    /// The command alone
     SignalCommand,
-    /// Nobody: the command finishes its item, unless a second signal comes
     Finish,
 }
 
@@ -108,6 +121,7 @@ struct Worker<'a> {
     connected: Connected<'a>,
     queue: Queue,
     signals: Signals,
+    floor: Option<Floor>,
     /// A signal has asked for the end.
     is_ending: bool,
 }
@@ -120,6 +134,8 @@ enum End {
     Killed(String),
     /// A signal or the end of the lease came before its start.
     NotStarted,
+    /// It must run alone, and other workers are busy.
+    Postponed,
 }
 
 impl Work {
@@ -138,6 +154,12 @@ impl Work {
             queue: connected.queues.queue(&self.queue),
             connected,
             signals: Signals::catch(),
+            floor: self
+                .floor
+                .as_deref()
+                .map(Floor::open)
+                .transpose()
+                .map_err(super::crew::not_started)?,
             is_ending: false,
         };
         let Some(error) = worker.run()? else {
@@ -190,6 +212,13 @@ impl Worker<'_> {
         let until = Deadline::after(self.work.wait.unwrap_or(Duration::MAX));
         let (mut has_warned, mut is_idle) = (false, false);
         while !self.note_signals() {
+            if let Some(floor) = &mut self.floor {
+                floor.leave();
+                if !is_idle && !floor.try_enter() {
+                    std::thread::sleep(LOOK);
+                    continue;
+                }
+            }
             let (lease, (sender, answer)) = (self.work.lease, channel());
             // A call of the client does not end for a signal. Only a wait for an item can be left behind.
             std::thread::spawn(move || {
@@ -216,7 +245,13 @@ impl Worker<'_> {
                 }
             };
             match taken {
-                Ok(Some(taken)) => return Ok(Some((taker, taken))),
+                Ok(Some(taken)) if self.try_admit(&taken) => return Ok(Some((taker, taken))),
+                // It is the next item of the others, too, so they begin no new ones.
+                Ok(Some(taken)) => {
+                    self.settle(&taken, &End::Postponed)?;
+                    self.floor.iter_mut().for_each(Floor::leave);
+                    std::thread::sleep(POSTPONED);
+                }
                 Ok(None) if !is_idle && until.left().is_none() => return Ok(None),
                 Ok(None) => is_idle = !is_idle,
                 // A large item has returned before it was fetched.
@@ -233,6 +268,18 @@ impl Worker<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Whether the other workers of `--parallel` leave room for this item.
+    fn try_admit(&mut self, taken: &Taken) -> bool {
+        let is_suspect = || {
+            taken
+                .receipts()
+                .any(|it| self.queue.is_suspect(it) == Ok(true))
+        };
+        self.floor
+            .as_mut()
+            .is_none_or(|floor| floor.admit(is_suspect()))
     }
 
     /// The key of the item; `Some(None)` while the machine has none. `None` if the item must go back.
@@ -352,7 +399,7 @@ impl Worker<'_> {
                 note("the command was not started, because its lease had ended");
                 (false, false)
             }
-            End::NotStarted | End::NotRunnable(_) => (false, false),
+            End::NotStarted | End::NotRunnable(_) | End::Postponed => (false, false),
         };
         loop {
             let settled = match (is_done, was_tried) {

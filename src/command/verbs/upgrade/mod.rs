@@ -7,6 +7,7 @@ mod report;
 
 use crate::cluster::{
     Named, NamedNode, NodeTypes, at_once, flawed, logs_of, node_name, node_names, operator_failure,
+    unfit_replicas,
 };
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::{Args, Subcommand};
@@ -296,13 +297,7 @@ impl Finalize {
         }
         let report = survey.report();
         demand_same_machines(&report)?;
-        let mut types = report
-            .machines
-            .iter()
-            .flat_map(|it| survey.types.of(&it.name));
-        if let Some((_, types)) = types.find(|it| !it.1.obstacles.is_empty()) {
-            return Err(flawed(&types.name, &types.obstacles).with("changed", "nothing"));
-        }
+        survey.demand_fit_machines(&report, &endpoints, deadline)?;
         if report.is_current {
             console.result(&report, |report| {
                 format!("{}\nnothing to raise", text(report))
@@ -374,6 +369,37 @@ fn unfinished(fact: &'static str, value: String) -> Failure {
 }
 
 impl Survey {
+    /// A raise cannot be undone, so it must not fix a flaw, or a binary that cannot run its groups.
+    fn demand_fit_machines(
+        &self,
+        report: &Report,
+        endpoints: &[String],
+        deadline: Deadline,
+    ) -> Result<(), Failure> {
+        let mut types = report
+            .machines
+            .iter()
+            .flat_map(|it| self.types.of(&it.name));
+        if let Some((_, types)) = types.find(|it| !it.1.obstacles.is_empty()) {
+            return Err(flawed(&types.name, &types.obstacles).with("changed", "nothing"));
+        }
+        let raised = report
+            .machines
+            .iter()
+            .filter(|it| it.in_force < it.offered || it.has_new_types);
+        let raised: Vec<&str> = raised.map(|it| it.name.as_str()).collect();
+        if raised.is_empty() {
+            return Ok(());
+        }
+        let unfit = unfit_replicas(endpoints, &self.map, deadline.share(2));
+        match unfit.into_iter().find(|it| raised.contains(&it.1.as_str())) {
+            Some((_, _, text)) => Err(refused::because(text)
+                .with("changed", "nothing")
+                .remedy("give the nodes a binary that runs all groups; see margay explain M214")),
+            None => Ok(()),
+        }
+    }
+
     fn lacking(&self, nodes: &[NodeId]) -> Failure {
         refused::about("nodes", node_names(&self.map, nodes.iter().copied()))
             .because("they do not offer these versions, or do not answer")

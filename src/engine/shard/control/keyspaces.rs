@@ -224,7 +224,7 @@ fn settings_of<S: Seams>(
         0 | 1 => in_force.unwrap_or(first),
         named => named,
     };
-    let is_known = (oldest..=in_force.unwrap_or(newest)).contains(&version);
+    let is_known = (oldest..=in_force.unwrap_or(newest).min(newest)).contains(&version);
     if !is_known || !context.registry.can_begin_with(&asked.machine, version) {
         return Err(KeyspaceRefusal::UnknownMachine);
     }

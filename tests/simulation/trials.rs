@@ -145,6 +145,8 @@ fn nodes_are_short_of_memory_under_all_faults() {
 fn options_change_under_all_faults() {
     let reports = demand_kept(&[Trial::Options], 2_000, 1..=8);
     assert!(reports.iter().map(|it| it.alterations).sum::<u64>() >= 10);
+    // The leader is on a node whose replica of group 0 is damaged.
+    demand_kept(&[], 5_000, [7_700_230]);
 }
 
 /// The node starts without its state, has no entry above the checkpoint, and is elected.

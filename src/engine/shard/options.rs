@@ -31,7 +31,8 @@ pub(crate) fn answer<S: Seams>(
     else {
         return Ok(Ok(in_force));
     };
-    if context.rules() < Rules::TRUST {
+    // A node whose replica of group 0 is damaged knows the rules only from its groups.
+    if context.rules().max(host.rules()) < Rules::TRUST {
         return Ok(Err(format!(
             "that needs rules {}; see `margay upgrade finalize`",
             Rules::TRUST

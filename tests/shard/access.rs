@@ -107,7 +107,7 @@ fn blank_requests() -> Vec<(Rank, Vec<u8>)> {
         let seen = [
             Kind::Status, Kind::Security, Kind::Timing, Kind::Logs, Kind::Kept, Kind::Chain,
             Kind::KnownNodes, Kind::ChangeList, Kind::KeyspaceList, Kind::Upgrade, Kind::Settings,
-            Kind::Quorums, Kind::Usage,
+            Kind::Quorums, Kind::Usage, Kind::Types,
         ];
         let rank = match (open.contains(kind), seen.contains(kind)) {
             (true, _) => Rank::Nobody,

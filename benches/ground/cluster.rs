@@ -374,8 +374,8 @@ impl Node {
             shard_count: 1,
         };
         // It is checked as the machines of users are.
-        let registry = margay_resources::ready_machines(Registry::new())
-            .machine_to_inspect::<margay_resources::bench::Bench>("bench")
+        let registry = Registry::new()
+            .machine_to_inspect::<Bench>("bench")
             .inspect()
             .machine::<margay_engine::admin::system::System>(admin::system::MACHINE);
         let mut shard = Shard::new(facts, registry, recovered, wires.clone(), clock.clone());

@@ -59,7 +59,7 @@ fn a_lost_entry_is_named_by_every_verb_and_then_given_up() {
     let shown: Value = serde_json::from_str(&shown).expect("JSON");
     assert_eq!(shown["live"]["entries"], 2, "{shown}");
     let entry = number(&shown["live"]["commands"][0]["oldest_index"]);
-    await_words(&cluster, ("upgrade status", 0), "1 (group 1)");
+    await_words(&cluster, ("upgrade status", 0), "2 (group 1)");
     // The second checkpoint says that the log has released the entry.
     (0..2).for_each(|_| age(&cluster));
 

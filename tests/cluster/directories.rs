@@ -301,5 +301,10 @@ fn a_node_whose_segments_are_deleted_stops() {
     node.pause();
     crate::harness::segments(node).for_each(|it| std::fs::remove_file(it).unwrap());
     node.resume();
+    // A new node may still be making its spares.
+    eventually("its end", || {
+        crate::harness::segments(node).for_each(|it| _ = std::fs::remove_file(it));
+        node.log().contains("M203").then_some(()).ok_or("it runs")
+    });
     demand_end(node, 22, &["M203", "*.segment"]);
 }

@@ -301,10 +301,18 @@ fn a_node_whose_segments_are_deleted_stops() {
     node.pause();
     crate::harness::segments(node).for_each(|it| std::fs::remove_file(it).unwrap());
     node.resume();
-    // A new node may still be making its spares.
-    eventually("its end", || {
-        crate::harness::segments(node).for_each(|it| _ = std::fs::remove_file(it));
-        node.log().contains("M203").then_some(()).ok_or("it runs")
-    });
-    demand_end(node, 22, &["M203", "*.segment"]);
+    demand_end(node, 22, &["M203", ".segment"]);
+}
+
+/// A spare that is made after the deletion must not hide it.
+#[test]
+fn a_node_whose_segments_are_deleted_stops_although_a_new_one_is_there() {
+    let mut cluster = Cluster::with_groups_on(1, &[1]);
+    let node = &mut cluster.nodes[0];
+    node.pause();
+    let segments: Vec<_> = crate::harness::segments(node).collect();
+    segments.iter().for_each(|it| fs::remove_file(it).unwrap());
+    fs::write(segments[0].with_file_name("spare.segment"), "").unwrap();
+    node.resume();
+    demand_end(node, 22, &["M203", ".segment"]);
 }

@@ -7,6 +7,7 @@ use super::helper::{Job, JobAnswer};
 use super::io::{Finished, Io};
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::host::memory;
+use crate::runtime::host::written_segments::WrittenSegment;
 use crate::runtime::kernel::operation::{Descriptor, Operation};
 use crate::runtime::kernel::ring::Product;
 use io_uring::types::Timespec;
@@ -27,7 +28,7 @@ use std::time::Duration;
 
 /// An open file of a [`RingDisk`].
 #[derive(Clone, Debug)]
-pub struct RingFile(Descriptor);
+pub struct RingFile(Descriptor, Rc<Path>);
 
 /// A durable write that waits for the loop.
 pub(crate) type QueuedWrite = (WriteToken, Operation);
@@ -37,6 +38,8 @@ pub(crate) type QueuedWrite = (WriteToken, Operation);
 pub struct RingDisk {
     io: Rc<Io>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
+    /// Where the last durable write went.
+    written: Rc<RefCell<Option<WrittenSegment>>>,
     /// `None` if the node has no other shard.
     budgets: Option<Arc<Budgets>>,
 }
@@ -47,6 +50,7 @@ impl RingDisk {
         Self {
             io,
             writes: Rc::default(),
+            written: Rc::default(),
             budgets,
         }
     }
@@ -77,6 +81,10 @@ impl Disk for RingDisk {
     type File = RingFile;
 
     fn write_durable(&self, file: &RingFile, offset_bytes: u64, bytes: Slice, token: WriteToken) {
+        let mut written = self.written.borrow_mut();
+        if !written.as_ref().is_some_and(|it| it.is(&file.1)) {
+            *written = Some(WrittenSegment::new(&file.1));
+        }
         let operation = Operation::WriteDurable {
             file: Rc::clone(&file.0),
             offset_bytes,
@@ -92,7 +100,7 @@ impl Disk for RingDisk {
         };
         self.open_flags(path, libc::O_RDWR | libc::O_DIRECT | creation)
             .await
-            .map(RingFile)
+            .map(|descriptor| RingFile(descriptor, path.into()))
     }
 
     async fn size_bytes(&self, file: &RingFile) -> io::Result<u64> {
@@ -191,6 +199,7 @@ impl Disk for RingDisk {
     }
 
     async fn remove(&self, path: &Path) -> io::Result<()> {
+        self.written.borrow_mut().take_if(|it| it.is(path));
         let path = path_of(path)?;
         self.run(Operation::Remove { path }).await
     }

@@ -7,12 +7,14 @@
 //!   <data>/lock                    the very file that is locked
 //!   <data>/manifest.a  .b          there
 //!   <data>/log-<id>/               the very folders that were there at first, their manifests, and any segment
+//!   <data>/log-<id>/<n>.segment    the one that is being written
 //! ```
 //!
-//! The first thing that is missing ends the watch, and the node with it. Single segments come and go while a node runs:
-//! recovery names one that is missing. An error that does not say that something is gone, such as one of the disk, says
-//! nothing here.
+//! The first thing that is missing ends the watch, and the node with it. A missing older segment does not: the state in
+//! memory may be its only copy, and recovery names the segment if it is still needed. An error that does not say that
+//! something is gone, such as one of the disk, says nothing here.
 
+use super::written_segments::WrittenSegment;
 use margay_engine::storage::manifest;
 use margay_engine::storage::segment::log_directory;
 use rustix::fs::{Stat, fstat, stat};
@@ -145,7 +147,7 @@ impl Expected {
             Ok(found) => identity(&found) != *known,
             Err(error) => says_gone(error),
         };
-        let is_gone = |path: &&PathBuf| stat(path.as_path()).is_err_and(says_gone);
+        let is_gone = |path: &Path| stat(path).is_err_and(says_gone);
         let other = self.same.iter().find(is_other).map(|(path, _)| path);
         // A file that is being renamed may be missed by one reading of its folder.
         let emptied = || {
@@ -153,8 +155,17 @@ impl Expected {
                 .iter()
                 .find(|it| has_no_segment(it) && has_no_segment(it))
         };
-        let missing = other.or_else(|| self.there.iter().find(is_gone)).cloned();
-        missing.or_else(|| Some(emptied()?.join("*.segment")))
+        let written = || {
+            self.logs
+                .iter()
+                .find_map(|it| WrittenSegment::missing_in(it, is_gone))
+        };
+        let missing = other
+            .or_else(|| self.there.iter().find(|it| is_gone(it)))
+            .cloned();
+        missing
+            .or_else(|| Some(emptied()?.join("*.segment")))
+            .or_else(written)
     }
 }
 

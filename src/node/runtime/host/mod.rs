@@ -17,3 +17,4 @@ pub mod service_manager;
 pub(crate) mod signal;
 pub mod survey;
 pub(crate) mod usage;
+pub(crate) mod written_segments;

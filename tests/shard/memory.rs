@@ -8,7 +8,8 @@ use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::MemoryUse;
 use margay_engine::limits::{
-    CLEANUP_TICKS, GROWTH_UNSEEN_TICKS, RELOAD_PAUSE_NS, TICK_NS, UNLOAD_TICKS,
+    CLEANUP_TICKS, FULL_MEMORY_HAND_OVER_NS, GROWTH_UNSEEN_TICKS, RELOAD_PAUSE_NS, TICK_NS,
+    UNLOAD_TICKS,
 };
 use margay_machine::TIMERS_PER_ENTRY_MAX;
 use margay_types::Index;
@@ -105,6 +106,20 @@ impl Stage {
             let told = self.try_to_write(bytes);
             assert!(matches!(told, Told::Done(_)), "{told:?}");
         }
+    }
+
+    /// Makes the state large, by the answers that another session keeps.
+    fn hoard(&mut self) -> Session {
+        let hoard = self.client.open_many(&mut self.world, 2)[1];
+        for sequence in 1..=30 {
+            let request = self
+                .client
+                .count(&mut self.world, hoard, (sequence, 1), 60_000);
+            self.client.wait(&mut self.world, request);
+        }
+        self.write(60, 200 << 10);
+        self.world.steps(100);
+        hoard
     }
 
     fn unload_follower(&mut self) {
@@ -254,20 +269,65 @@ fn a_leader_deletes_again_below_its_own_mark() {
     ));
 }
 
+/// Followers may be exhausted by a state that their leader just held. One of them must serve the deletions.
+#[test]
+fn a_follower_that_is_elected_while_it_is_exhausted_serves() {
+    let mut stage = Stage::new();
+    stage.write(3, 10);
+    stage.world.crash(stage.leader);
+    stage.world.steps(ticks(UNLOAD_TICKS / 2));
+    assert_eq!(leader_of(&mut stage.world, GROUP), None);
+    for step in [1, 2] {
+        set_percent(&mut stage.world, (stage.leader + step) % 3, 95);
+    }
+    let leader = stage
+        .world
+        .until("one leads", |world| leader_of(world, GROUP));
+    stage.world.steps(ticks(2 * UNLOAD_TICKS));
+    assert!(state(&mut stage.world, leader).is_some());
+    Client::connect(&mut stage.world, leader, 2).open(&mut stage.world);
+}
+
+/// Otherwise the state would grow until the full member must drop it, too.
+#[test]
+fn a_member_that_has_dropped_a_large_state_is_no_part_of_a_quorum_with_room() {
+    let mut stage = Stage::new();
+    let (leader, dropper) = (stage.leader, stage.follower);
+    let other = (dropper + 1) % 3;
+    let set = |stage: &mut Stage, place: usize, percent: u64| {
+        let usage = MemoryUse::new(percent * 200_000, 20_000_000);
+        stage.world.nodes[place].disk.set_memory(Some(usage));
+        stage.world.steps(10);
+    };
+    set(&mut stage, leader, 50);
+    stage.hoard();
+    stage.unload_follower();
+    let without_state = MemoryUse::new(0, 1 << 20);
+    stage.world.nodes[dropper]
+        .disk
+        .set_memory(Some(without_state));
+    stage.write(1, 10);
+
+    set(&mut stage, other, 91);
+    assert!(matches!(
+        stage.try_to_write(10),
+        Told::Refused(Refusal::NoSpace { .. })
+    ));
+    set(&mut stage, leader, 91);
+    set(&mut stage, other, 50);
+    stage
+        .world
+        .steps(ticks(FULL_MEMORY_HAND_OVER_NS / TICK_NS) + 50);
+    assert_eq!(state(&mut stage.world, dropper), None);
+    assert_eq!(leader_of(&mut stage.world, GROUP), Some(leader));
+}
+
 /// What the followers have dropped gives them room, but not for this state.
 #[test]
 fn a_large_state_that_only_its_leader_holds_does_not_grow() {
     let mut stage = Stage::new();
     let (leader, followers) = (stage.leader, [stage.follower, (stage.follower + 1) % 3]);
-    let hoard = stage.client.open_many(&mut stage.world, 2)[1];
-    for sequence in 1..=30 {
-        let request = stage
-            .client
-            .count(&mut stage.world, hoard, (sequence, 1), 60_000);
-        stage.client.wait(&mut stage.world, request);
-    }
-    stage.write(60, 200 << 10);
-    stage.world.steps(100);
+    let hoard = stage.hoard();
     for (place, limit_bytes) in [
         (leader, 20 << 20),
         (followers[0], 1 << 20),

@@ -121,12 +121,17 @@ impl Group {
 
     /// Hands over leadership because this log is full, if the group can continue without it.
     fn hand_over_if_full<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let lacks_state = |number| {
+            self.leader_state()
+                .is_some_and(|it| it.holders.lack(&self.replica, number))
+        };
         let has_space: Vec<ReplicaNumber> = self
             .replica
             .configuration()
             .members()
             .filter(|member| self.has_reported_space(context, member.node))
             .map(|member| member.number)
+            .filter(|number| !lacks_state(*number))
             .collect();
         if self
             .replica
@@ -187,7 +192,9 @@ impl Leader<'_> {
     fn may_have_space<S: Seams>(&self, context: &ShardContext<S>, number: ReplicaNumber) -> bool {
         self.routing().node_of(number).is_some_and(|node| {
             let is_up = context.peers.is_up(node, self.id());
-            is_up && context.peers.has_room(node, self.id()) != Some(false)
+            is_up
+                && context.peers.has_room(node, self.id()) != Some(false)
+                && !self.state.holders.lack(&self.replica, number)
         })
     }
 }

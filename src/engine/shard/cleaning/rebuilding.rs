@@ -160,7 +160,9 @@ impl Group {
             return Next::Never;
         };
         let is_waiting = rebuild.again_ns.is_some_and(|at_ns| context.now_ns < at_ns);
-        let next = if is_waiting || *rebuilds_left == 0 || context.memory.is_exhausted() {
+        let lacks_memory =
+            context.memory.is_exhausted() && self.must_wait_for_memory(&context.memory);
+        let next = if is_waiting || *rebuilds_left == 0 || lacks_memory {
             Next::Later
         } else if context.log.covered() < rebuild.after {
             Next::Soon

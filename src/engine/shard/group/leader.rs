@@ -222,6 +222,7 @@ impl Group {
                 sequencing,
                 commit,
             ));
+            self.review_memory_as_leader(context);
         }
     }
 

@@ -23,7 +23,8 @@ use crate::shard::group::{Group, Groups};
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
 use crate::storage::Disk;
-use margay_types::{GroupId, ShardId};
+use margay_raft::Replica;
+use margay_types::{GroupId, ReplicaNumber, ShardId};
 
 pub(crate) use unloading::Unloading;
 
@@ -183,6 +184,8 @@ impl Memory {
 pub(crate) struct Holders {
     /// The looks in a row that have found too few. One alone may have met a restart.
     misses: u8,
+    /// Does a member that drops the state gain much room?
+    is_large: bool,
 }
 
 impl Holders {
@@ -190,13 +193,26 @@ impl Holders {
         self.misses > 1
     }
 
-    const fn on_look(&mut self, is_alone: bool) {
+    /// Has the member dropped a large state? Then it has room again, but not for this group.
+    pub(crate) fn lack(&self, replica: &Replica, number: ReplicaNumber) -> bool {
+        self.is_large && has_no_machine(replica, number)
+    }
+
+    fn on_look(&mut self, replica: &Replica) {
+        let is_alone = !replica.is_true_of_quorum(|number| !self.lack(replica, number));
         self.misses = if is_alone {
             self.misses.saturating_add(1)
         } else {
             0
         };
     }
+}
+
+fn has_no_machine(leader: &Replica, number: ReplicaNumber) -> bool {
+    number != leader.number()
+        && leader
+            .progress()
+            .any(|it| it.number == number && !it.applies && it.honoured.is_some())
 }
 
 /// Each tick: looks at the memory, and acts on its marks.
@@ -271,11 +287,9 @@ fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) 
 /// The checkpoint of a state that has shrunk is renewed. Otherwise a restart would need the memory of the old state,
 /// and a member that has no room for that would never be offered the new one.
 fn note_size<S: Seams>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
-    // Members that have dropped a large state have room again, but not for this group.
-    let is_alone =
-        group.applies_alone() && group.memory_bytes() >= usage.limit_bytes / SHRUNK_SHARE;
+    group.weigh_state(&context.memory);
     if let Some(leader) = group.as_leader() {
-        leader.state.holders.on_look(is_alone);
+        leader.state.holders.on_look(&leader.replica);
         context.memory.has_lone_holder |= leader.state.holders.are_too_few();
     }
     let is_awaited = group.is_leading()
@@ -301,24 +315,27 @@ fn note_size<S: Seams>(group: &mut Group, context: &mut ShardContext<S>, usage: 
 }
 
 impl Group {
-    /// Does exhausted memory hold up this replica? A leader that serves has admitted nothing that grows since the node
-    /// was full, and must go on applying deletions.
+    /// Does exhausted memory hold up this replica? A leader goes on to the last mark, because somebody must serve
+    /// the deletions. A new one, too: to read a state in takes a little more than to hold it.
     pub(crate) fn must_wait_for_memory(&self, memory: &Memory) -> bool {
         self.id() != GroupId::SYSTEM
-            && (!self.has_applied_own_term() || memory.is_above(MEMORY_CRITICAL_PERCENT))
+            && (!self.is_leading() || memory.is_above(MEMORY_CRITICAL_PERCENT))
     }
 
-    /// Does it lead, while too many members for a quorum have said that they have no machine?
-    fn applies_alone(&self) -> bool {
-        let is_stopped = |number| {
-            self.replica
-                .progress()
-                .any(|it| it.number == number && !it.applies && it.honoured.is_some())
-        };
-        self.is_leading()
-            && !self
-                .replica
-                .is_true_of_quorum(|number| number == self.replica.number() || !is_stopped(number))
+    /// A new leader is held up only by the last mark.
+    pub(crate) fn review_memory_as_leader<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.weigh_state(&context.memory);
+        self.resume_applying(context);
+    }
+
+    fn weigh_state(&mut self, memory: &Memory) {
+        let is_large = self.is_leading()
+            && memory
+                .usage
+                .is_some_and(|it| self.memory_bytes() >= it.limit_bytes / SHRUNK_SHARE);
+        if let Some(leader) = self.as_leader() {
+            leader.state.holders.is_large = is_large;
+        }
     }
 
     /// About the memory of its state. A machine that is being rebuilt has only a part of that yet.

@@ -18,6 +18,9 @@ pub trait Encode {
 
     /// Writes the same bytes piece by piece. Implement it for types that may be large, so that the encoding of a state
     /// with a million entries is never in memory as a whole.
+    ///
+    /// # Panics
+    /// After a value whose bytes would be read as something else. So no checkpoint has such bytes.
     fn encode_to(&self, sink: &mut dyn Sink) {
         let mut bytes = Vec::new();
         self.encode(&mut bytes);
@@ -230,6 +233,10 @@ mod through_serde {
         fn encode_to(&self, sink: &mut dyn Sink) {
             let gathered = Vec::with_capacity(GATHERED_BYTES);
             postcard::serialize_with_flavor(self, Gather { sink, gathered }).expect(FAILED);
+            // Such bytes may read back as another state. This comes last: a sink may give up early on a large one.
+            if let Err(flaw) = self.retrace(&mut Trace::default()) {
+                panic!("{flaw}");
+            }
         }
 
         #[inline]

@@ -37,12 +37,17 @@ impl Host {
         Some(Settings::decode(&self.settings())?.encode_with_shape(Some(shape)))
     }
 
-    /// The gauges of the machine. `now` may be later than the last entry. A panic only ends the list.
+    /// The gauges of the machine. `now` may be later than the last entry. A panic leaves only
+    /// `gauges_panicked`.
     #[must_use]
     pub fn gauges(&self, now: LogTime) -> Gauges {
         let mut gauges = Gauges::at(now.max(self.log_time));
-        if let Some(machine) = &self.machine {
-            let _ = (self.guard)(&mut || machine.gauges(&mut gauges));
+        if let Some(machine) = &self.machine
+            && (self.guard)(&mut || machine.gauges(&mut gauges)).is_err()
+        {
+            // A sum that lacks a part would mislead.
+            gauges = Gauges::default();
+            gauges.add("gauges_panicked", 1.0);
         }
         gauges
     }

@@ -5,9 +5,9 @@
 
 use margay_machine::testing::{self, Drawn, Random, Workload};
 use margay_machine::{
-    Answer, Apply, ApplyKept, CommandHeader, Commit, Context, Decode, DecodeError, Encode, Host,
-    Keep, Limits, Live, Machine, Never, OperationId, Registry, Residual, Role, Types, View, guard,
-    kept, operations,
+    Answer, Apply, ApplyKept, CommandHeader, Commit, Context, Decode, DecodeError, Encode, Gauges,
+    Host, Keep, Limits, Live, LogTime, Machine, Never, OperationId, Registry, Residual, Role,
+    Types, View, guard, kept, operations,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
@@ -170,6 +170,34 @@ fn a_value_that_would_be_misread_is_not_encoded() {
     );
 }
 
+/// The samples miss this value. Without its `limit`, the bytes are those of another state.
+#[test]
+fn a_state_that_would_be_misread_is_no_checkpoint() {
+    types! {
+        struct Quota {
+            #[serde(skip_serializing_if = "is_usual")]
+            limit: u8,
+            used: Vec<u8>,
+        }
+    }
+    fn is_usual(limit: &u8) -> bool {
+        *limit == 42
+    }
+    let (state, mut bytes) = (
+        Quota {
+            limit: 42,
+            used: vec![1, 9],
+        },
+        Vec::new(),
+    );
+    let failure = guard::catch(&mut || state.encode_to(&mut bytes)).unwrap_err();
+    assert!(
+        failure.contains("`serde(skip_serializing_if)` on `limit`"),
+        "{failure}"
+    );
+    assert_eq!(Quota::decode(&bytes).unwrap().used, [9]);
+}
+
 /// Version 2 has another state, and can read the old one, but not write it.
 #[derive(Default)]
 struct Odd;
@@ -182,6 +210,10 @@ impl Machine for Odd {
     type Event = Never;
     fn new((): ()) -> Self {
         Self
+    }
+    fn gauges(&self, gauges: &mut Gauges) {
+        gauges.add("rules", 1.0);
+        panic!("before the rest of the rules");
     }
 }
 
@@ -249,6 +281,12 @@ fn a_group_with_a_flaw_refuses_only_what_it_would_misread() {
             .to_string()
             .contains("implement both `write_old` and `restore_old`")
     );
+}
+
+#[test]
+fn gauges_that_panic_say_only_that() {
+    let gauges = odd().gauges(LogTime::ZERO);
+    assert!(gauges.iter().map(|it| it.name).eq(["gauges_panicked"]));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Types that change between two binaries, and types that the encoding cannot carry.
 
-use crate::{PATIENCE, options};
+use crate::{Add, Old, PATIENCE, Sum, options};
 use margay::Server;
 use margay::testing::Cluster;
 use margay_client::{ClientError, QueryLevel, Refusal, sync};
@@ -97,6 +97,42 @@ orders!(grown {
 });
 orders!(flawed { #[serde(tag = "kind")] enum Order { Card, Cash } });
 
+/// The version after [`Old`]. It has other options, and lacks `options_of`.
+struct Forgetful;
+operations! { Forgetful { command 1 Add; residual } }
+
+impl Machine for Forgetful {
+    type Options = (u64, u64);
+    type Event = u64;
+    const VERSION: u32 = 2;
+    const VERSION_OLDEST: u32 = 1;
+
+    fn new(_: (u64, u64)) -> Self {
+        Self
+    }
+}
+
+impl Apply<Add> for Forgetful {
+    type Output = u64;
+
+    fn apply(&mut self, _: Commit<Add>, _: &mut Context<Self>) -> u64 {
+        0
+    }
+}
+
+impl Residual for Forgetful {
+    type Frozen = u64;
+    const FROZEN_SINCE: u32 = 1;
+
+    fn freeze(&self) -> u64 {
+        0
+    }
+
+    fn restore(_: (u64, u64), _: u64) -> Self {
+        Self
+    }
+}
+
 const PAID: before::Order = before::Order {
     from: 1,
     to: 2,
@@ -147,7 +183,14 @@ pub(crate) fn add_machines(server: Server) -> Server {
     }
     either!(server: appended extended renamed wrapped cached);
     either!(server: inserted removed swapped signed grown flawed);
-    server
+    let server = match changed.contains("forgetful") {
+        true => server.machine::<Forgetful>("forgetful"),
+        false => server.machine::<Old>("forgetful"),
+    };
+    match changed.contains("raised") {
+        true => server.machine::<Sum>("raised"),
+        false => server.machine::<Old>("raised"),
+    }
 }
 
 /// What a command says that fails.
@@ -243,6 +286,35 @@ fn demand_refusals_of_other_binaries(cluster: &mut Cluster) {
     }
 }
 
+/// A version that cannot read the options of the one before, and a version in force that the binary lacks.
+fn demand_refusals_of_other_versions(saved: &str) {
+    let change = |text| std::fs::write(changes(std::process::id()), text).unwrap();
+    change("raised");
+    let mut cluster = Cluster::start(1);
+    for name in ["forgetful", "raised"] {
+        cluster.create_keyspace(name, name, 1);
+    }
+    cluster.margay(&["upgrade", "finalize", "--yes"]);
+    change("raised forgetful");
+    for words in [
+        &["machine", "check"][..],
+        &["machine", "check", "--against", saved],
+    ] {
+        let said = refusal(&cluster, words);
+        assert!(
+            said.contains("forgetful: the options of version 1 cannot be read"),
+            "{said}"
+        );
+    }
+
+    restart(&mut cluster, 1, &[]);
+    refusal(
+        &cluster,
+        &["keyspace", "create", "late", "--machine", "raised"],
+    );
+    assert!(!cluster.margay(&["keyspace", "list"]).contains("late"));
+}
+
 #[test]
 fn ten_changes_of_a_type_meet_machine_check_and_a_rolling_restart() {
     let (file, refused) = (
@@ -309,6 +381,7 @@ fn ten_changes_of_a_type_meet_machine_check_and_a_rolling_restart() {
     );
 
     demand_refusals_of_other_binaries(&mut cluster);
+    demand_refusals_of_other_versions(&saved);
     [file, saved.into()]
         .into_iter()
         .try_for_each(std::fs::remove_file)

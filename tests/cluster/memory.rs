@@ -44,8 +44,10 @@ fn json(cluster: &Cluster, arguments: &[&str]) -> Value {
         .expect("the cluster does it")
 }
 
+const KEYED: &str = "Idempotency-Key: a\r\n";
+
 /// What a gateway answers to a put into the keyspace `kv`.
-fn put_at_gateway(cluster: &Cluster) -> String {
+fn put_at_gateway(cluster: &Cluster, headers: &str) -> String {
     let (http, body) = (Http::draw(), r#"{"key":"a","value":"b"}"#);
     let (parent, endpoints) = (
         std::process::id().to_string(),
@@ -65,7 +67,7 @@ fn put_at_gateway(cluster: &Cluster) -> String {
     let _gateway = Verb::of(cluster, crate::harness::margay(&words));
     http.says("/health", 200, "");
     let head = format!(
-        "POST /v1/kv/commands/Put HTTP/1.0\r\nContent-Length: {}",
+        "POST /v1/kv/commands/Put HTTP/1.0\r\n{headers}Content-Length: {}",
         body.len()
     );
     http.send(&format!("{head}\r\n\r\n{body}"))
@@ -137,7 +139,8 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
         margay_client::operator::full_nodes(&cluster.endpoints(), PATIENCE).expect("they answer");
     for said in [
         refusal(&cluster, &["kv", "put", "kv", "a", "b"]),
-        put_at_gateway(&cluster),
+        put_at_gateway(&cluster, ""),
+        put_at_gateway(&cluster, KEYED),
         full[0].to_string(),
     ] {
         assert!(
@@ -173,6 +176,10 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
     // The session that was refused does it.
     (0..count / 2).for_each(|key| filler.delete(key));
     assert!(filler.put(0, PATIENCE));
+    eventually("the refused key is not used up", || {
+        let said = put_at_gateway(&cluster, KEYED);
+        said.contains("200 OK").then_some(()).ok_or(said)
+    });
     assert!(cluster.nodes.iter().all(|it| it.is_running()));
     cluster.demand_agreement(GroupId::new(1));
 }

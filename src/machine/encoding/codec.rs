@@ -234,7 +234,9 @@ mod through_serde {
             let gathered = Vec::with_capacity(GATHERED_BYTES);
             postcard::serialize_with_flavor(self, Gather { sink, gathered }).expect(FAILED);
             // Such bytes may read back as another state. This comes last: a sink may give up early on a large one.
-            if let Err(flaw) = self.retrace(&mut Trace::default()) {
+            if self.retrace(&mut Trace::allowing_short_end()).is_err()
+                && let Err(flaw) = self.retrace(&mut Trace::default())
+            {
                 panic!("{flaw}");
             }
         }

@@ -198,6 +198,16 @@ fn a_state_that_would_be_misread_is_no_checkpoint() {
     assert_eq!(Quota::decode(&bytes).unwrap().used, [9]);
 }
 
+/// Its reader may be written for that. If it is not, it runs out of bytes.
+#[test]
+fn a_state_may_leave_out_its_very_last_field() {
+    types! { struct Short { a: u8, #[serde(skip_serializing_if = "Option::is_none")] b: Option<u8> } }
+    let (state, mut bytes) = (Short { a: 7, b: None }, Vec::new());
+    state.encode_to(&mut bytes);
+    assert_eq!(bytes, [7]);
+    assert!(guard::catch(&mut || (&state, 1).encode_to(&mut bytes)).is_err());
+}
+
 /// Version 2 has another state, and can read the old one, but not write it.
 #[derive(Default)]
 struct Odd;

@@ -11,9 +11,21 @@ pub struct Trace {
     pub(crate) enums: Vec<(&'static str, usize, &'static str)>,
     /// The name of each struct, with the number of its fields.
     pub(crate) structs: Vec<(&'static str, usize)>,
+    /// Whether a field may be skipped if nothing is written after it.
+    allows_short_end: bool,
+    /// The field that was skipped so.
+    skipped: Option<&'static str>,
 }
 
 impl Trace {
+    /// For a state. Its reader may take the end of the bytes for missing fields, and fails if it does not.
+    pub(crate) fn allowing_short_end() -> Self {
+        Self {
+            allows_short_end: true,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn recording() -> Self {
         Self {
             is_recording: true,
@@ -41,6 +53,9 @@ mod through_serde {
         /// Follows a value, or a part of one.
         #[inline]
         pub(crate) fn follow<T: Serialize + ?Sized>(&mut self, value: &T) -> Done {
+            if let Some(field) = self.skipped {
+                return Err(Flaw::new("", Cause::SkipIf { field }));
+            }
             value.serialize(self).map_err(|mut flaw| {
                 if flaw.type_name.is_empty() {
                     flaw.type_name = core::any::type_name::<T>();
@@ -204,7 +219,11 @@ mod through_serde {
                 } )+
 
                 $( fn $skip(&mut self, field: &'static str) -> Done {
-                    Err(Flaw::new("", Cause::SkipIf { field }))
+                    self.skipped = Some(field);
+                    match self.allows_short_end {
+                        true => Ok(()),
+                        false => Err(Flaw::new("", Cause::SkipIf { field })),
+                    }
                 } )?
 
                 #[inline]

@@ -337,10 +337,10 @@ mod tests {
     use std::pin::pin;
     use std::task::{self, Waker};
 
-    /// Omits a field that is `None`, so decoding fails: the format has no field names.
+    /// Writes a field that it does not read, so decoding fails: the format has no field names.
     #[derive(Clone, Serialize, Deserialize)]
     struct Skips {
-        #[serde(skip_serializing_if = "Option::is_none")]
+        #[serde(skip_deserializing)]
         note: Option<String>,
         numbers: shared::Map<u64, [u64; 4]>,
     }

@@ -187,6 +187,8 @@ fn no_group_is_filled_by_another_one_of_its_number() {
     world.isolate(1);
     world.start(0);
     let place = world.until("the others lead", |world| leader_among(world, [0, 2]));
+    // The same node may have answered the first creation.
+    world.answers.clear();
     create(&mut world, place, 1);
     world.until("the other keyspace leads", |world| {
         leader_among_of(world, [0, 2], GROUP)

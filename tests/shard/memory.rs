@@ -275,8 +275,6 @@ fn a_follower_that_is_elected_while_it_is_exhausted_serves() {
     let mut stage = Stage::new();
     stage.write(3, 10);
     stage.world.crash(stage.leader);
-    stage.world.steps(ticks(UNLOAD_TICKS / 2));
-    assert_eq!(leader_of(&mut stage.world, GROUP), None);
     for step in [1, 2] {
         set_percent(&mut stage.world, (stage.leader + step) % 3, 95);
     }

@@ -52,6 +52,11 @@ fn a_node_that_stops_hands_over_to_a_member_that_is_there() {
         }
         world.crash(dead);
         world.steps(40);
+        // An election of group 0 that this node wins meanwhile would be one more leadership to hand over.
+        world.until("group 0 has a leader", |world| {
+            leader_of(world, margay_types::GroupId::SYSTEM)
+        });
+        world.steps(10);
         world.shard(old).request_stop();
         world.steps(20);
         assert!(

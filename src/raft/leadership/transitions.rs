@@ -160,9 +160,14 @@ impl Replica {
             "term {} -> {term}",
             self.hard_state.term
         );
+        let had_first_timeout = self.hard_state.term == Term::ZERO && self.preferred.is_some();
         self.hard_state.term = term;
         self.hard_state.voted_for = voted_for;
         self.held.clear();
+        // The first election has timeouts of its own, with which the first failover would take several times as long.
+        if had_first_timeout {
+            self.restart_election_timer();
+        }
     }
 
     fn send_to_voters(&mut self, message: Message, effects: &mut Vec<Effect>) {

@@ -647,5 +647,29 @@ fn a_group_whose_preferred_member_is_dead_elects_another() {
     }
 }
 
+#[test]
+fn the_first_failover_takes_no_longer_than_later_ones() {
+    let longest = options().election_ticks_max.number();
+    for seed in 0..30 {
+        let mut group = Group::new(seed, &[1, 2, 3]);
+        for node in &mut group.nodes {
+            node.replica.prefer(number(1));
+        }
+        group.run_calmly(40);
+        group.isolate_leader();
+        let has_campaigned = |group: &mut Group| {
+            group.tick_all();
+            group
+                .nodes
+                .iter()
+                .any(|it| it.replica.term() > Term::new(1))
+        };
+        assert!(
+            (0..longest + 5).any(|_| has_campaigned(&mut group)),
+            "seed {seed}"
+        );
+    }
+}
+
 #[path = "slow_disks.rs"]
 mod slow_disks;

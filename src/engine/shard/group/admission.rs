@@ -71,8 +71,10 @@ impl Leader<'_> {
     fn lack_of_space<S: Seams>(&self, context: &ShardContext<S>) -> Option<Refusal> {
         let is_old =
             |at_ns: u64| context.now_ns.saturating_sub(at_ns) > PROPOSAL_MS_MAX * 1_000_000;
+        // Such members store an entry now and then, which may not be applied yet.
+        let commit = self.replica.commit_index();
         let waits_for_members = self.state.waiters.oldest_ns().is_some_and(is_old)
-            && self.replica.commit_index() == self.machine.host.applied_index()
+            && self.tail.last.since(commit) > commit.since(self.machine.host.applied_index())
             && !self.has_space_for_commands(context);
         (waits_for_members || context.log.room() >= Room::Hard).then_some(Refusal::NoSpace {
             retry_after_ms: NO_SPACE_RETRY_MS,

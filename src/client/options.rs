@@ -29,7 +29,8 @@ pub struct Options {
     pub session_timeout_ms: u32,
     /// Connections to each shard. Sessions are spread over them.
     pub connections_per_shard: u16,
-    /// A connection is given up when a request on it gets no answer for this long.
+    /// A connection is given up when a request on it gets no answer for this long. A silent leader is left
+    /// sooner if its group elects another one.
     pub silence_ns: u64,
     /// Delay before the first retry.
     pub retry_ns_min: u64,

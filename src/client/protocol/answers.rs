@@ -62,6 +62,7 @@ impl Protocol {
             Kind::Bind => self.on_bind_answer(connection, number, response)?,
             Kind::Close => self.on_close_answer(number, response),
             Kind::KeepAlive => self.on_keep_alive_answer(connection, response)?,
+            Kind::Map if number.is_probe() => self.on_probe_answer(connection, number, response),
             Kind::Map => self.on_map_answer(connection, number, response)?,
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! Manages the connections: dials, hellos, and bytes in both directions.
 
 use super::binding::LASTING_NS;
+use super::probes::PROBE_AFTER_NS;
 use super::{Dial, Protocol, Timer};
 use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
@@ -409,7 +410,7 @@ impl Protocol {
         link.asked_at_ns.get_or_insert(now_ns);
         let was_armed = core::mem::replace(&mut link.is_silence_armed, true);
         if !was_armed {
-            let due_ns = now_ns + self.options.silence_ns;
+            let due_ns = now_ns + self.options.silence_ns.min(PROBE_AFTER_NS);
             self.timers.insert((due_ns, Timer::Silence(connection)));
         }
     }

@@ -16,8 +16,9 @@
 //! `binding` (sessions find their leader), `answers` and `reaction` (what
 //! a response means), `overload`, `events`, `asking`, `queries` and `replies`, `readers` (sessions at followers),
 //! `renewing` (whether a session lives), `positions` (for tokens), `maps`, `contacts` (nodes come and go), `detours`
-//! (forwarded ports), `keyed` (sessions of idempotency keys) and `timers`. `number` packs into a request number what is
-//! needed to find the request of an answer. These files make the decisions; their data is in `state`.
+//! (forwarded ports), `keyed` (sessions of idempotency keys), `probes` (silent leaders) and `timers`. `number` packs
+//! into a request number what is needed to find the request of an answer. These files make the decisions; their data is
+//! in `state`.
 //!
 //! Invariants:
 //! * Commands of a session are sent and complete in the order of their numbers.
@@ -38,6 +39,7 @@ mod maps;
 mod number;
 mod overload;
 mod positions;
+mod probes;
 mod queries;
 mod reaction;
 mod readers;

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Kinds: bind, command, close, query, keep-alive, map, listen. With a sequence number, a bind is one for reading, and
-//! a keep-alive is a renewal. The sequence number of a listen is that of its binding.
+//! a keep-alive is a renewal. The sequence number of a listen is that of its binding. With a slot, a map is a
+//! probe.
 //!
 //! Only the low bits of generations and sequence numbers fit,
 //! which is enough: far fewer are in flight at a time. The slot of a query, however, may be reused hundreds of times

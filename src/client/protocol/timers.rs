@@ -6,6 +6,7 @@
 use super::Protocol;
 use super::completion::Completion;
 use super::number::{Kind, Number};
+use super::probes::{PROBE_AFTER_NS, PROBE_PAUSE_SHARE};
 use crate::protocol::keys::ConnectionId;
 use crate::protocol::state::session::Binding;
 use crate::protocol::state::timer::Timer;
@@ -101,17 +102,24 @@ impl Protocol {
                 link.is_silence_armed = is_awaited;
             }
             if is_awaited {
-                let due_ns = now_ns + silence_ns;
+                let due_ns = now_ns + silence_ns.min(PROBE_AFTER_NS);
                 self.timers.insert((due_ns, Timer::Silence(connection)));
             }
             return;
         };
-        let due_ns = asked_at_ns + silence_ns;
-        if due_ns > now_ns {
-            self.timers.insert((due_ns, Timer::Silence(connection)));
-        } else {
-            self.hang_up(connection, "no answer for too long");
+        let silent_ns = now_ns - asked_at_ns;
+        if silent_ns >= silence_ns {
+            return self.hang_up(connection, "no answer for too long");
         }
+        let mut next_ns = PROBE_AFTER_NS;
+        if silent_ns >= PROBE_AFTER_NS {
+            self.probe(connection);
+            next_ns = silent_ns + silent_ns / PROBE_PAUSE_SHARE;
+        }
+        self.timers.insert((
+            asked_at_ns + next_ns.min(silence_ns),
+            Timer::Silence(connection),
+        ));
     }
 
     /// Whether an answer is expected on a connection on which nothing more may be written. Bound sessions do not count,

@@ -113,6 +113,8 @@ pub(crate) struct Link {
     pub(crate) asked_at_ns: Option<u64>,
     /// Whether a silence timer exists for this connection.
     pub(crate) is_silence_armed: bool,
+    /// Counts the probes that its silences have caused.
+    pub(crate) probes: u16,
     /// The newest protocol that both sides support, known after the hellos.
     pub(crate) protocol: u16,
     /// Whether frames leave with checksums.
@@ -154,6 +156,7 @@ impl Link {
             ready_ns: 0,
             asked_at_ns: None,
             is_silence_armed: false,
+            probes: 0,
             protocol: 0,
             has_checksums: false,
             refused: None,

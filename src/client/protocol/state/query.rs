@@ -201,6 +201,12 @@ impl Queries {
         queries.any(|query| query.sent_on == Some(connection))
     }
 
+    /// The group of each query, and the connection on which it was sent.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (GroupId, Option<ConnectionId>)> {
+        let queries = self.slots.iter().filter_map(|(_, query)| query.as_ref());
+        queries.map(|query| (query.group, query.sent_on))
+    }
+
     /// All keys, in order of their slots.
     pub(crate) fn keys(&self) -> Vec<QueryKey> {
         (0_u32..)

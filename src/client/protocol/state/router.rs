@@ -192,9 +192,20 @@ impl Router {
     /// The node to ask for a group; `None` when there is no map or it lacks the group.
     pub(crate) fn target(&mut self, group: GroupId) -> Option<NodeId> {
         let route = self.routes.entry(group).or_default();
+
         let map = &self.map.as_ref()?.map;
         let leader = route.mapped_leader(Some(map));
         leader.or_else(|| route.member(Some(map), group, self.start))
+    }
+
+    /// Would the next request of a group go to this shard?
+    pub(crate) fn is_routed_to(&self, group: GroupId, node: NodeId, shard: ShardId) -> bool {
+        let target = |route: &Route| {
+            route
+                .mapped_leader(self.map())
+                .or_else(|| route.member(self.map(), group, self.start))
+        };
+        self.routes.get(&group).and_then(target) == Some(node) && self.shard(node, group) == shard
     }
 
     /// The members of a group; empty when there is no map or it lacks the group.

@@ -317,3 +317,63 @@ fn a_client_that_knows_a_successor_does_not_take_the_map_of_given_up_nodes() {
     }
     scene.demand_present_map();
 }
+
+#[test]
+fn a_frozen_leader_is_left_when_another_one_is_elected() {
+    for successor in [[2, 1, 3], [3, 1, 2]] {
+        let mut scene = Scene::new(&["n1"]);
+        let key = scene.open();
+        scene.frozen.insert("n1".to_owned());
+        scene.protocol.submit(key, ADD, u64::MAX, |_| {}).unwrap();
+        scene.pass(600);
+        assert_eq!(scene.connections_to("n1"), 2, "it still leads");
+        scene.move_group(&successor);
+        scene.pass(150);
+        let done = scene.protocol.next_completion();
+        assert!(
+            matches!(
+                done,
+                Some(Completion::Command {
+                    outcome: Outcome::Done(_),
+                    ..
+                })
+            ),
+            "{done:?}"
+        );
+    }
+}
+
+#[test]
+fn a_query_without_a_session_leaves_a_frozen_leader_too() {
+    let mut scene = Scene::new(&["n1"]);
+    scene.demand_answer();
+    scene.frozen.insert("n1".to_owned());
+    scene.protocol.ask(QUESTION, |_| {});
+    scene.move_group(&[2, 1, 3]);
+    scene.pass(500);
+    let done = scene.protocol.next_completion();
+    assert!(
+        matches!(
+            done,
+            Some(Completion::Query {
+                outcome: Outcome::Done(_),
+                ..
+            })
+        ),
+        "{done:?}"
+    );
+}
+
+#[test]
+fn a_slow_leader_gets_no_command_twice() {
+    let mut scene = Scene::new(&["n1"]);
+    let key = scene.open();
+    scene.frozen.insert("n1".to_owned());
+    scene.protocol.submit(key, ADD, u64::MAX, |_| {}).unwrap();
+    scene.pass(1_500);
+    scene.frozen.clear();
+    scene.pass(10);
+    assert!(scene.protocol.next_completion().is_some());
+    scene.demand_command(key);
+    assert_eq!(scene.dials.iter().filter(|it| *it == "n1").count(), 2);
+}

@@ -22,6 +22,8 @@ pub(super) struct Scene {
     /// Addresses at which a dial never ends. At all others without a host it is refused.
     pub(super) holes: BTreeSet<String>,
     pub(super) dials: Vec<String>,
+    /// Addresses whose process is stopped: the kernel accepts connections, and nothing is answered.
+    pub(super) frozen: BTreeSet<String>,
     pub(super) maps_asked: usize,
     now_ns: u64,
     leader: LeaderHint,
@@ -40,6 +42,7 @@ impl Scene {
             hosts: BTreeMap::new(),
             holes: BTreeSet::new(),
             dials: Vec::new(),
+            frozen: BTreeSet::new(),
             maps_asked: 0,
             now_ns: 0,
             leader: LeaderHint {
@@ -175,6 +178,9 @@ impl Scene {
     }
 
     fn serve(&mut self, connection: ConnectionId) {
+        if self.frozen.contains(&self.wires[&connection].0) {
+            return;
+        }
         let bytes = self.protocol.unsent(connection).to_vec();
         self.protocol.on_sent(connection, bytes.len());
         let (address, is_greeted) = self.wires.get_mut(&connection).expect("it is open");
@@ -254,6 +260,8 @@ impl Scene {
         } else if host.place.node != self.leader.node {
             let leader = Some(self.leader.node);
             write_refusal(out, request, head, &Refusal::NotLeader { leader, term });
+        } else if kind == FrameKind::Attach && frame.body[..16] == [0; 16] {
+            write_refusal(out, request, head, &Refusal::UnknownSession);
         } else if matches!(kind, FrameKind::Open | FrameKind::Attach) {
             let attached = Attached {
                 session: SessionId::new(50),

@@ -2,6 +2,7 @@
 //!
 //! A search compares a key with a dozen others. Most keys are so short that a call of `memcmp` takes longer than that.
 
+use core::borrow::Borrow;
 use core::cmp::Ordering;
 use zerocopy::{FromBytes, Immutable, KnownLayout, Unaligned};
 
@@ -17,6 +18,13 @@ impl Key {
     #[inline]
     pub(crate) fn of(bytes: &[u8]) -> &Self {
         Self::ref_from_bytes(bytes).expect("any bytes are a key")
+    }
+}
+
+impl Borrow<[u8]> for Key {
+    #[inline]
+    fn borrow(&self) -> &[u8] {
+        &self.0
     }
 }
 

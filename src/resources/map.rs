@@ -194,7 +194,7 @@ pub struct Found<'a> {
 /// The machine for keyspaces with keys and values.
 #[derive(Debug)]
 pub struct Map {
-    entries: shared::Map<SharedBytes, Versioned>,
+    entries: shared::BytesMap<SharedBytes, Versioned>,
     /// Size of the state, in bytes, as defined by [`entry_bytes`].
     state_bytes: u64,
     limits: Limits,
@@ -274,7 +274,7 @@ impl Map {
         let known = self.entries.get(Key::of(key))?;
         let version = known.version;
         self.state_bytes -= entry_bytes(key, known.value.borrow());
-        self.entries.remove(Key::of(key));
+        self.entries.take(Key::of(key));
         self.tell(key, None, context);
         Some(version)
     }

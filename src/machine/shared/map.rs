@@ -8,10 +8,10 @@ use crate::shared::together::TOGETHER_MAX;
 use crate::shared::tree::Tree;
 use alloc::borrow::ToOwned;
 use core::borrow::Borrow;
-use core::ops::{Bound, RangeBounds};
+use core::ops::RangeBounds;
 
 /// A map with fewer keys stays in the cache, and searching twice would only cost time.
-const PREFETCHED_KEYS_MIN: usize = 32_768;
+pub(super) const PREFETCHED_KEYS_MIN: usize = 32_768;
 
 /// A persistent map, ordered by key.
 ///
@@ -162,12 +162,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        let from = self.tree.iter_from(range.start_bound());
-        from.take_while(move |(key, _)| match range.end_bound() {
-            Bound::Included(last) => (*key).borrow() <= last,
-            Bound::Excluded(end) => (*key).borrow() < end,
-            Bound::Unbounded => true,
-        })
+        self.tree.range(range)
     }
 }
 
@@ -188,62 +183,22 @@ impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for Map<K, V> {
 }
 
 #[cfg(feature = "postcard")]
-mod through_serde {
-    use crate::encoding::trial;
-    use crate::shared::map::Map;
-    use core::fmt;
-    use core::marker::PhantomData;
-    use serde::de::{MapAccess, Visitor};
-    use serde::ser::SerializeMap;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    impl<K, V> Serialize for Map<K, V>
-    where
-        K: Ord + Clone + Serialize,
-        V: Clone + Serialize,
-    {
-        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            let mut pairs = serializer.serialize_map(Some(self.len()))?;
-            for (key, value) in self.iter() {
-                pairs.serialize_entry(key, value)?;
-            }
-            pairs.end()
-        }
+impl<K: Ord + Clone + serde::Serialize, V: Clone + serde::Serialize> serde::Serialize
+    for Map<K, V>
+{
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.tree.serialize(serializer)
     }
+}
 
-    struct Pairs<K, V>(PhantomData<(K, V)>);
-
-    impl<'de, K, V> Visitor<'de> for Pairs<K, V>
-    where
-        K: Ord + Clone + Deserialize<'de>,
-        V: Clone + Deserialize<'de>,
-    {
-        type Value = Map<K, V>;
-
-        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-            formatter.write_str("a map")
-        }
-
-        /// The announced length is not believed: the map grows by what is really there.
-        fn visit_map<A: MapAccess<'de>>(self, mut pairs: A) -> Result<Self::Value, A::Error> {
-            let mut map = Map::new();
-            while let Some((key, value)) = pairs.next_entry()? {
-                if !trial::is_under_way() {
-                    map.insert(key, value);
-                }
-            }
-            Ok(map)
-        }
-    }
-
-    impl<'de, K, V> Deserialize<'de> for Map<K, V>
-    where
-        K: Ord + Clone + Deserialize<'de>,
-        V: Clone + Deserialize<'de>,
-    {
-        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            deserializer.deserialize_map(Pairs(PhantomData))
-        }
+#[cfg(feature = "postcard")]
+impl<'de, K, V> serde::Deserialize<'de> for Map<K, V>
+where
+    K: Ord + Clone + serde::Deserialize<'de>,
+    V: Clone + serde::Deserialize<'de>,
+{
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Tree::deserialize(deserializer).map(|tree| Self { tree })
     }
 }
 

@@ -1,12 +1,25 @@
 //! Maps for the state of machines. Copying one takes constant time, or nearly, because the copy shares what does not
 //! change.
 
+mod bytes_map;
+mod guide;
 mod map;
 mod prefetch;
 pub(crate) mod session_map;
 mod together;
 mod tree;
+#[cfg(feature = "postcard")]
+mod tree_serde;
+mod walking;
 
+pub use bytes_map::BytesMap;
 pub use map::Map;
 pub use prefetch::{prefetch, prefetch_ends};
 pub(crate) use together::TOGETHER_MAX;
+
+/// Is this thread reading a checkpoint only to see that it can? The maps of this module then keep no entries. A large
+/// collection with a `Deserialize` of its own should do the same, or the state is in memory twice.
+#[must_use]
+pub fn is_on_trial() -> bool {
+    crate::encoding::trial::is_under_way()
+}

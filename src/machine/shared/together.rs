@@ -4,6 +4,7 @@
 //! takes one step in turn, and asks for the memory of its next one. So they all wait at the same time, and a plain
 //! search for one of the keys afterwards finds its way in the cache.
 
+use crate::shared::guide::{Guide, Upkeep};
 use crate::shared::prefetch::{prefetch, prefetch_ends};
 use crate::shared::tree::{Node, Tree};
 use core::borrow::Borrow;
@@ -38,7 +39,7 @@ fn narrow<T, Q: Ord + ?Sized>(nodes: &mut [&[T]], keys: &[&Q], key_of: impl Fn(&
     }
 }
 
-impl<K: Ord + Clone, V: Clone> Tree<K, V> {
+impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
     /// The values of the first [`TOGETHER_MAX`] keys.
     pub(crate) fn get_together<'k, Q>(
         &self,
@@ -47,6 +48,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized + 'k,
+        G: Guide<Q>,
     {
         let mut values = [None; TOGETHER_MAX];
         let Some(first) = keys.next().filter(|_| self.len() > 0) else {
@@ -64,8 +66,16 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         loop {
             for (at, node) in nodes[..count].iter().enumerate() {
                 match node {
-                    Node::Inner(children) => inner[at] = &children[..],
-                    Node::Leaf(entries) => leaves[at] = &entries[..],
+                    Node::Inner(children, guide) => {
+                        let near = Guide::<Q>::near(guide, keys[at], children.len() - 1);
+                        inner[at] = &children[near.start..=near.end];
+                    }
+                    Node::Leaf(entries, guide) => {
+                        let near = Guide::<Q>::near(guide, keys[at], entries.len());
+                        // A missing key is compared with a neighbour.
+                        let start = near.start.min(entries.len() - 1);
+                        leaves[at] = &entries[start..near.end.max(start + 1)];
+                    }
                 }
             }
             if !leaves[0].is_empty() {
@@ -78,6 +88,9 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
             }
         }
         narrow(&mut leaves[..count], keys, |entry| entry.0.borrow());
+        for found in &leaves[..count] {
+            prefetch_ends(found[0].0.borrow());
+        }
         for ((value, found), key) in values.iter_mut().zip(leaves).zip(keys) {
             *value = found[0].0.borrow().cmp(key).is_eq().then_some(&found[0].1);
         }

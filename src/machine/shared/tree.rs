@@ -12,50 +12,54 @@
 //! Invariants:
 //! * All leaves are equally deep, and only an empty tree has an empty node.
 //! * The key beside a node's first child is never looked at: whatever is below the second one belongs there.
+//! * The guide of a node is that of its keys: see `guide.rs`.
 
+use crate::shared::guide::{Guide, NODE_MAX, Upkeep};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
-use core::ops::Bound;
-use core::slice;
+use core::cmp::Ordering;
 
-/// Entries of a leaf, children of an inner node.
-const NODE_MAX: usize = 32;
 /// A node with fewer joins its neighbour, if both fit into one.
 const NODE_MIN: usize = NODE_MAX / 4;
 
 /// A tree with its size.
 #[derive(Clone, Debug)]
-pub(crate) struct Tree<K, V> {
-    pub(super) root: Arc<Node<K, V>>,
+pub(crate) struct Tree<K, V, G = ()> {
+    pub(super) root: Arc<Node<K, V, G>>,
     len: usize,
 }
 
 #[derive(Debug)]
-pub(super) enum Node<K, V> {
-    Leaf(Vec<(K, V)>),
-    Inner(Vec<Child<K, V>>),
+pub(super) enum Node<K, V, G> {
+    Leaf(Vec<(K, V)>, G),
+    /// Its guide leaves out the first child.
+    Inner(Vec<Child<K, V, G>>, G),
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Child<K, V> {
+pub(super) struct Child<K, V, G> {
     pub(super) from: K,
-    pub(super) node: Arc<Node<K, V>>,
+    pub(super) node: Arc<Node<K, V, G>>,
 }
 
 /// The result of an insertion.
-struct Inserted<K, V> {
+struct Inserted<K, V, G> {
     is_new: bool,
     /// The node was full: this one follows it.
-    split: Option<Child<K, V>>,
+    split: Option<Child<K, V, G>>,
 }
 
 /// A copy has room to grow: it is made because something changes.
-impl<K: Clone, V: Clone> Clone for Node<K, V> {
+impl<K: Clone, V: Clone, G: Clone> Clone for Node<K, V, G> {
     fn clone(&self) -> Self {
         match self {
-            Self::Leaf(entries) => Self::Leaf(with_room(entries.iter().cloned())),
-            Self::Inner(children) => Self::Inner(with_room(children.iter().cloned())),
+            Self::Leaf(entries, guide) => {
+                Self::Leaf(with_room(entries.iter().cloned()), guide.clone())
+            }
+            Self::Inner(children, guide) => {
+                Self::Inner(with_room(children.iter().cloned()), guide.clone())
+            }
         }
     }
 }
@@ -66,10 +70,10 @@ fn with_room<T>(items: impl Iterator<Item = T>) -> Vec<T> {
     roomy
 }
 
-impl<K: Ord + Clone, V: Clone> Tree<K, V> {
+impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
     pub(crate) fn new() -> Self {
         Self {
-            root: Arc::new(Node::Leaf(Vec::new())),
+            root: Arc::new(Node::leaf(Vec::new())),
             len: 0,
         }
     }
@@ -82,6 +86,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
+        G: Guide<Q>,
     {
         self.root.get(key)
     }
@@ -91,16 +96,17 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
+        G: Guide<Q>,
     {
         let mut node = Arc::make_mut(&mut self.root);
         loop {
             match node {
-                Node::Inner(children) => {
-                    let at = place_of(children, key);
+                Node::Inner(children, guide) => {
+                    let at = place_of(children, guide, key);
                     node = Arc::make_mut(&mut children[at].node);
                 }
-                Node::Leaf(entries) => {
-                    let at = find(entries, key).ok()?;
+                Node::Leaf(entries, guide) => {
+                    let at = find(entries, guide, key).ok()?;
                     return Some(&mut entries[at].1);
                 }
             }
@@ -115,7 +121,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
                 from: split.from.clone(),
                 node: Arc::clone(&self.root),
             };
-            self.root = Arc::new(Node::Inner(with_room([first, split].into_iter())));
+            self.root = Arc::new(Node::inner(with_room([first, split].into_iter())));
         }
     }
 
@@ -124,14 +130,15 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
+        G: Guide<Q>,
     {
         let value = Node::take(&mut self.root, key, false)?;
         self.len -= 1;
-        while let Node::Inner(children) = &*self.root
+        while let Node::Inner(children, _) = &*self.root
             && children.len() <= 1
         {
             let only = children.first().map(|only| Arc::clone(&only.node));
-            self.root = only.unwrap_or_else(|| Arc::new(Node::Leaf(Vec::new())));
+            self.root = only.unwrap_or_else(|| Arc::new(Node::leaf(Vec::new())));
         }
         Some(value)
     }
@@ -140,8 +147,8 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         let mut node = &*self.root;
         loop {
             match node {
-                Node::Inner(children) => node = &children.first()?.node,
-                Node::Leaf(entries) => return entries.first().map(|(key, value)| (key, value)),
+                Node::Inner(children, _) => node = &children.first()?.node,
+                Node::Leaf(entries, _) => return entries.first().map(|(key, value)| (key, value)),
             }
         }
     }
@@ -150,95 +157,49 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         let mut node = &*self.root;
         loop {
             match node {
-                Node::Inner(children) => node = &children.last()?.node,
-                Node::Leaf(entries) => return entries.last().map(|(key, value)| (key, value)),
-            }
-        }
-    }
-
-    pub(crate) fn iter_rev(&self) -> impl Iterator<Item = (&K, &V)> {
-        let (mut nodes, mut entries) = (Vec::from([&*self.root]), slice::Iter::default());
-        core::iter::from_fn(move || {
-            loop {
-                let last: Option<&(K, V)> = entries.next_back();
-                if let Some((key, value)) = last {
-                    return Some((key, value));
-                }
-                match nodes.pop()? {
-                    Node::Leaf(leaf) => entries = leaf.iter(),
-                    Node::Inner(children) => nodes.extend(children.iter().map(|it| &*it.node)),
-                }
-            }
-        })
-    }
-
-    #[inline]
-    pub(crate) fn iter(&self) -> Iter<'_, K, V> {
-        if let Node::Leaf(entries) = &*self.root {
-            let (entries, above) = (entries.iter(), Vec::new());
-            return Iter { entries, above };
-        }
-        let mut iter = Iter {
-            entries: [].iter(),
-            above: Vec::new(),
-        };
-        iter.enter(&self.root);
-        iter
-    }
-
-    /// From the first key that is not before `start` on.
-    pub(crate) fn iter_from<Q>(&self, start: Bound<&Q>) -> Iter<'_, K, V>
-    where
-        K: Borrow<Q>,
-        Q: Ord + ?Sized,
-    {
-        let (Bound::Included(key) | Bound::Excluded(key)) = start else {
-            return self.iter();
-        };
-        let mut above = Vec::new();
-        let mut node = &*self.root;
-        loop {
-            match node {
-                Node::Inner(children) => {
-                    let at = place_of(children, key);
-                    above.push(children[at + 1..].iter());
-                    node = &children[at].node;
-                }
-                Node::Leaf(entries) => {
-                    let at = match find(entries, key) {
-                        Ok(at) => at + usize::from(matches!(start, Bound::Excluded(_))),
-                        Err(at) => at,
-                    };
-                    let entries = entries[at..].iter();
-                    return Iter { entries, above };
-                }
+                Node::Inner(children, _) => node = &children.last()?.node,
+                Node::Leaf(entries, _) => return entries.last().map(|(key, value)| (key, value)),
             }
         }
     }
 }
 
 /// The child that a key belongs to. The last one is looked at first: keys often come in order.
-fn place_of<K, V, Q>(children: &[Child<K, V>], key: &Q) -> usize
+pub(super) fn place_of<K, V, G, Q>(children: &[Child<K, V, G>], guide: &G, key: &Q) -> usize
 where
     K: Borrow<Q>,
     Q: Ord + ?Sized,
+    G: Guide<Q>,
 {
-    let last = children.len() - 1;
-    if last == 0 || children[last].from.borrow() <= key {
-        return last;
+    let near = guide.near(key, children.len() - 1);
+    match children[1..][near.clone()].split_last() {
+        Some((last, rest)) if last.from.borrow() > key => {
+            near.start + rest.partition_point(|child| child.from.borrow() <= key)
+        }
+        Some(_) | None => near.end,
     }
-    children[1..last].partition_point(|child| child.from.borrow() <= key)
 }
 
 /// The position of a key in a leaf, or the position where it belongs.
-fn find<K, V, Q>(entries: &[(K, V)], key: &Q) -> Result<usize, usize>
+pub(super) fn find<K, V, G, Q>(entries: &[(K, V)], guide: &G, key: &Q) -> Result<usize, usize>
 where
     K: Borrow<Q>,
     Q: Ord + ?Sized,
+    G: Guide<Q>,
 {
-    match entries.last() {
-        Some((last, _)) if last.borrow() < key => Err(entries.len()),
-        Some(_) | None => entries.binary_search_by(|(known, _)| known.borrow().cmp(key)),
+    let near = guide.near(key, entries.len());
+    let Some(((last, _), rest)) = entries[near.clone()].split_last() else {
+        return Err(near.end);
+    };
+    match last.borrow().cmp(key) {
+        Ordering::Less => Err(near.end),
+        Ordering::Equal => Ok(near.end - 1),
+        Ordering::Greater => {
+            let found = rest.binary_search_by(|(known, _)| known.borrow().cmp(key));
+            found
+                .map(|at| near.start + at)
+                .map_err(|at| near.start + at)
+        }
     }
 }
 
@@ -253,6 +214,14 @@ fn count_leading<K, T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     let pairs = items.chunks_exact(2).filter(|pair| is_before(&pair[1]));
     let at = 2 * pairs.count();
     at + usize::from(items.get(at).is_some_and(&is_before))
+}
+
+fn guide_of_leaf<K, V, G: Upkeep<K>>(entries: &[(K, V)]) -> G {
+    G::of(entries.iter().map(|(key, _)| key))
+}
+
+fn guide_of_inner<K, V, G: Upkeep<K>>(children: &[Child<K, V, G>]) -> G {
+    G::of(children.iter().skip(1).map(|child| &child.from))
 }
 
 /// Puts an item in. A full node goes on in a new one, which is given.
@@ -272,11 +241,21 @@ fn put<T>(items: &mut Vec<T>, at: usize, item: T) -> Option<Vec<T>> {
     Some(next)
 }
 
-impl<K: Ord + Clone, V: Clone> Node<K, V> {
+impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
+    fn leaf(entries: Vec<(K, V)>) -> Self {
+        let guide = guide_of_leaf(&entries);
+        Self::Leaf(entries, guide)
+    }
+
+    fn inner(children: Vec<Child<K, V, G>>) -> Self {
+        let guide = guide_of_inner(&children);
+        Self::Inner(children, guide)
+    }
+
     fn len(&self) -> usize {
         match self {
-            Self::Leaf(entries) => entries.len(),
-            Self::Inner(children) => children.len(),
+            Self::Leaf(entries, _) => entries.len(),
+            Self::Inner(children, _) => children.len(),
         }
     }
 
@@ -285,23 +264,26 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
+        G: Guide<Q>,
     {
         let mut node = self;
         loop {
             match node {
-                Self::Inner(children) => node = &children[place_of(children, key)].node,
-                Self::Leaf(entries) => {
-                    let at = find(entries, key).ok()?;
+                Self::Inner(children, guide) => {
+                    node = &children[place_of(children, guide, key)].node
+                }
+                Self::Leaf(entries, guide) => {
+                    let at = find(entries, guide, key).ok()?;
                     return Some(&entries[at].1);
                 }
             }
         }
     }
 
-    fn insert(&mut self, key: K, value: V) -> Inserted<K, V> {
+    fn insert(&mut self, key: K, value: V) -> Inserted<K, V, G> {
         match self {
-            Self::Leaf(entries) => {
-                let at = match find(entries, &key) {
+            Self::Leaf(entries, guide) => {
+                let at = match find(entries, guide, &key) {
                     Ok(at) => {
                         entries[at].1 = value;
                         return Inserted {
@@ -311,24 +293,29 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
                     }
                     Err(at) => at,
                 };
+                let is_guided = entries.len() < NODE_MAX && guide.try_insert(at, &key);
                 let next = put(entries, at, (key, value));
+                if !is_guided {
+                    *guide = guide_of_leaf(entries);
+                }
                 let split = next.map(|entries| Child {
                     from: entries[0].0.clone(),
-                    node: Arc::new(Self::Leaf(entries)),
+                    node: Arc::new(Self::leaf(entries)),
                 });
                 Inserted {
                     is_new: true,
                     split,
                 }
             }
-            Self::Inner(children) => {
-                let at = place_of(children, &key);
+            Self::Inner(children, guide) => {
+                let at = place_of(children, guide, &key);
                 let mut inserted = Arc::make_mut(&mut children[at].node).insert(key, value);
                 if let Some(split) = inserted.split.take() {
                     let next = put(children, at + 1, split);
+                    *guide = guide_of_inner(children);
                     inserted.split = next.map(|children| Child {
                         from: children[0].from.clone(),
-                        node: Arc::new(Self::Inner(children)),
+                        node: Arc::new(Self::inner(children)),
                     });
                 }
                 inserted
@@ -341,6 +328,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
+        G: Guide<Q>,
     {
         // Nothing is copied for a key that is not there.
         if !is_found && Arc::strong_count(node) > 1 {
@@ -348,16 +336,27 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
             is_found = true;
         }
         match Arc::make_mut(node) {
-            Self::Leaf(entries) => {
+            Self::Leaf(entries, guide) => {
                 let order = |(known, _): &(K, V)| known.borrow().cmp(key);
-                let at = count_leading::<K, _>(entries, |entry| order(entry).is_lt());
+                let near = Guide::<Q>::near(guide, key, entries.len());
+                let at = near.start
+                    + count_leading::<K, _>(&entries[near], |entry| order(entry).is_lt());
                 entries.get(at).filter(|entry| order(entry).is_eq())?;
+                guide.remove(at);
                 Some(entries.remove(at).1)
             }
-            Self::Inner(children) => {
-                let at = count_leading::<K, _>(&children[1..], |it| it.from.borrow() <= key);
+            Self::Inner(children, guide) => {
+                let (count, near) = (
+                    children.len(),
+                    Guide::<Q>::near(guide, key, children.len() - 1),
+                );
+                let at = near.start
+                    + count_leading::<K, _>(&children[1..][near], |it| it.from.borrow() <= key);
                 let value = Self::take(&mut children[at].node, key, is_found)?;
                 settle(children, at);
+                if children.len() < count {
+                    *guide = guide_of_inner(children);
+                }
                 Some(value)
             }
         }
@@ -366,14 +365,18 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
     /// Merges the next node, whose keys begin at `from`, into this one.
     fn absorb(&mut self, from: K, next: Self) {
         match (self, next) {
-            (Self::Leaf(entries), Self::Leaf(behind)) => entries.extend(behind),
-            (Self::Inner(children), Self::Inner(mut behind)) => {
+            (Self::Leaf(entries, guide), Self::Leaf(behind, _)) => {
+                entries.extend(behind);
+                *guide = guide_of_leaf(entries);
+            }
+            (Self::Inner(children, guide), Self::Inner(mut behind, _)) => {
                 if let Some(first) = behind.first_mut() {
                     first.from = from;
                 }
                 children.extend(behind);
+                *guide = guide_of_inner(children);
             }
-            (Self::Leaf(_), Self::Inner(_)) | (Self::Inner(_), Self::Leaf(_)) => {
+            (Self::Leaf(..), Self::Inner(..)) | (Self::Inner(..), Self::Leaf(..)) => {
                 unreachable!("all leaves are equally deep")
             }
         }
@@ -381,7 +384,7 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
 }
 
 /// A child has lost an entry: if little is left of it, it becomes one with a neighbour.
-fn settle<K: Ord + Clone, V: Clone>(children: &mut Vec<Child<K, V>>, at: usize) {
+fn settle<K: Ord + Clone, V: Clone, G: Upkeep<K>>(children: &mut Vec<Child<K, V, G>>, at: usize) {
     let len = children[at].node.len();
     if len >= NODE_MIN {
         return;
@@ -405,228 +408,6 @@ fn settle<K: Ord + Clone, V: Clone>(children: &mut Vec<Child<K, V>>, at: usize) 
     node.absorb(next.from, Arc::unwrap_or_clone(next.node));
 }
 
-/// All entries in the order of their keys, from some place on.
-pub(crate) struct Iter<'a, K, V> {
-    entries: slice::Iter<'a, (K, V)>,
-    above: Vec<slice::Iter<'a, Child<K, V>>>,
-}
-
-impl<'a, K, V> Iter<'a, K, V> {
-    /// Goes down to the first leaf below a node.
-    fn enter(&mut self, mut node: &'a Node<K, V>) {
-        loop {
-            match node {
-                Node::Leaf(entries) => {
-                    self.entries = entries.iter();
-                    return;
-                }
-                Node::Inner(children) => {
-                    let mut children = children.iter();
-                    let Some(first) = children.next() else {
-                        return;
-                    };
-                    self.above.push(children);
-                    node = &first.node;
-                }
-            }
-        }
-    }
-}
-
-impl<'a, K, V> Iterator for Iter<'a, K, V> {
-    type Item = (&'a K, &'a V);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            if let Some((key, value)) = self.entries.next() {
-                return Some((key, value));
-            }
-            match self.above.last_mut()?.next() {
-                Some(child) => self.enter(&child.node),
-                None => _ = self.above.pop(),
-            }
-        }
-    }
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use alloc::collections::BTreeMap;
-    use proptest::prelude::*;
-
-    impl<K: Ord + Clone, V: Clone> Tree<K, V> {
-        /// Depth of the leaves; panics when the tree breaks its own rules.
-        fn check(&self) {
-            let count = self.root.check(None, None, true).1;
-            assert_eq!(count, self.len);
-        }
-    }
-
-    impl<K: Ord + Clone, V: Clone> Node<K, V> {
-        fn check(&self, from: Option<&K>, below: Option<&K>, is_root: bool) -> (usize, usize) {
-            assert!(self.len() <= NODE_MAX);
-            assert!(self.len() > 0 || is_root, "an empty node");
-            match self {
-                Self::Leaf(entries) => {
-                    assert!(entries.is_sorted_by(|(a, _), (b, _)| a < b));
-                    for (key, _) in entries {
-                        assert!(from.is_none_or(|from| from <= key));
-                        assert!(below.is_none_or(|below| key < below));
-                    }
-                    (0, entries.len())
-                }
-                Self::Inner(children) => {
-                    let (mut depth, mut count) = (None, 0);
-                    for (at, child) in children.iter().enumerate() {
-                        let from = if at == 0 { from } else { Some(&child.from) };
-                        let next = children.get(at + 1).map(|next| &next.from);
-                        let found = child.node.check(from, next.or(below), false);
-                        assert!(depth.is_none_or(|depth| depth == found.0));
-                        (depth, count) = (Some(found.0), count + found.1);
-                    }
-                    (depth.map_or(0, |depth| depth + 1), count)
-                }
-            }
-        }
-    }
-
-    /// Few keys, so that they meet; many steps, so that nodes split and join at several levels.
-    #[derive(Clone, Debug)]
-    enum Step {
-        Insert(u16, u32),
-        Change(u16, u32),
-        Remove(u16),
-        RemoveFrom(u16, u16),
-        Copy,
-    }
-
-    fn step() -> impl Strategy<Value = Step> {
-        let key = || 0..4_000_u16;
-        prop_oneof![
-            8 => (key(), any::<u32>()).prop_map(|(key, value)| Step::Insert(key, value)),
-            2 => (key(), any::<u32>()).prop_map(|(key, value)| Step::Change(key, value)),
-            2 => key().prop_map(Step::Remove),
-            1 => (key(), 0..400_u16).prop_map(|(from, count)| Step::RemoveFrom(from, count)),
-            1 => Just(Step::Copy),
-        ]
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(48))]
-        #[test]
-        fn it_does_what_a_plain_map_does_and_copies_stay_as_they_were(
-            filled in 0..3_000_u16,
-            steps in prop::collection::vec(step(), 1..400),
-        ) {
-            let mut tree: Tree<u16, u32> = Tree::new();
-            let mut plain = BTreeMap::new();
-            for key in 0..filled {
-                tree.insert(key, 0);
-                plain.insert(key, 0);
-            }
-            let mut copies = Vec::new();
-            for step in steps {
-                match step {
-                    Step::Insert(key, value) => {
-                        tree.insert(key, value);
-                        plain.insert(key, value);
-                    }
-                    Step::Change(key, value) => {
-                        let both = (tree.get_mut(&key), plain.get_mut(&key));
-                        prop_assert_eq!(both.0.is_some(), both.1.is_some());
-                        if let (Some(one), Some(other)) = both {
-                            (*one, *other) = (value, value);
-                        }
-                    }
-                    Step::Remove(key) => {
-                        prop_assert_eq!(tree.take(&key), plain.remove(&key));
-                    }
-                    Step::RemoveFrom(from, count) => {
-                        for key in from..from + count {
-                            prop_assert_eq!(tree.take(&key), plain.remove(&key));
-                        }
-                    }
-                    Step::Copy => copies.push((tree.clone(), plain.clone())),
-                }
-            }
-            copies.push((tree, plain));
-            for (tree, plain) in &copies {
-                tree.check();
-                prop_assert!(tree.iter().eq(plain.iter()));
-                prop_assert!(tree.iter_rev().eq(plain.iter().rev()));
-                prop_assert_eq!(tree.first(), plain.first_key_value());
-                prop_assert_eq!(tree.last(), plain.last_key_value());
-                for keys in Vec::from_iter(0..4_100).chunks(15) {
-                    let expected = keys.iter().map(|key| plain.get(key));
-                    let found = tree.get_together(keys.iter());
-                    prop_assert!(expected.eq(found[..keys.len()].iter().copied()));
-                }
-                for key in (0..4_100).step_by(37) {
-                    prop_assert_eq!(tree.get(&key), plain.get(&key));
-                    for start in [Bound::Included(&key), Bound::Excluded(&key)] {
-                        let expected = plain.range((start, Bound::Unbounded));
-                        prop_assert!(tree.iter_from(start).eq(expected));
-                    }
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn nothing_is_copied_to_remove_a_key_that_is_not_there() {
-        let mut tree: Tree<u32, ()> = Tree::new();
-        (0..10_000).for_each(|key| tree.insert(2 * key, ()));
-        let copy = tree.clone();
-        assert_eq!(tree.take(&7), None);
-        assert!(Arc::ptr_eq(&tree.root, &copy.root));
-    }
-
-    /// They are searched in another way than numbers.
-    #[test]
-    fn keys_that_own_memory_are_removed_in_any_order() {
-        let mut tree: Tree<Arc<u32>, u32> = Tree::new();
-        (0..3_000).for_each(|key| tree.insert(Arc::new(key), key));
-        for key in (0..3_000).map(|step| step * 1_237 % 3_000) {
-            assert_eq!([tree.take(&key), tree.take(&key)], [Some(key), None]);
-            tree.check();
-        }
-    }
-
-    /// An author may write the order of a key by hand, and derive its equality.
-    #[test]
-    fn the_order_alone_decides_which_key_is_removed() {
-        #[derive(Clone, PartialEq, Eq)]
-        struct Letter(char);
-        impl Ord for Letter {
-            fn cmp(&self, other: &Self) -> core::cmp::Ordering {
-                (self.0.to_ascii_lowercase()).cmp(&other.0.to_ascii_lowercase())
-            }
-        }
-        impl PartialOrd for Letter {
-            fn partial_cmp(&self, other: &Self) -> Option<core::cmp::Ordering> {
-                Some(self.cmp(other))
-            }
-        }
-        let mut tree = Tree::new();
-        tree.insert(Letter('a'), 1);
-        assert_eq!(tree.take(&Letter('A')), Some(1));
-    }
-
-    #[test]
-    fn keys_in_order_fill_their_nodes() {
-        let mut tree: Tree<u32, ()> = Tree::new();
-        for key in 0..10_000 {
-            tree.insert(key, ());
-        }
-        let mut leaves = 0;
-        let mut nodes = alloc::vec![&*tree.root];
-        while let Some(node) = nodes.pop() {
-            match node {
-                Node::Leaf(_) => leaves += 1,
-                Node::Inner(children) => nodes.extend(children.iter().map(|child| &*child.node)),
-            }
-        }
-        assert_eq!(leaves, 10_000_usize.div_ceil(NODE_MAX));
-    }
-}
+#[path = "tree_tests.rs"]
+mod tests;

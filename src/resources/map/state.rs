@@ -30,7 +30,7 @@ pub struct Versioned {
 /// The frozen state of a map. Nothing may follow it in its encoding.
 #[derive(Debug, Default)]
 pub struct State {
-    pub(super) entries: shared::Map<SharedBytes, Versioned>,
+    pub(super) entries: shared::BytesMap<SharedBytes, Versioned>,
     /// Not encoded. It is counted where the state is read, which is apart from the shard's thread.
     pub(super) state_bytes: u64,
     pub(super) watchers: Option<Watchers>,
@@ -58,7 +58,7 @@ impl<'de> Visitor<'de> for Parts {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<State, A::Error> {
-        let entries: shared::Map<SharedBytes, Versioned> =
+        let entries: shared::BytesMap<SharedBytes, Versioned> =
             parts.next_element()?.unwrap_or_default();
         // Reading one byte fails only at the end.
         let watchers = match parts.next_element().ok().flatten() {

@@ -1,0 +1,54 @@
+//! A tree is encoded as a map, whatever its guide is.
+
+use crate::encoding::trial;
+use crate::shared::guide::Upkeep;
+use crate::shared::tree::Tree;
+use core::fmt;
+use serde::de::{MapAccess, Visitor};
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
+    pub(super) fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error>
+    where
+        K: Serialize,
+        V: Serialize,
+    {
+        let mut pairs = serializer.serialize_map(Some(self.len()))?;
+        for (key, value) in self.iter() {
+            pairs.serialize_entry(key, value)?;
+        }
+        pairs.end()
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error>
+    where
+        K: Deserialize<'de>,
+        V: Deserialize<'de>,
+    {
+        deserializer.deserialize_map(Self::new())
+    }
+}
+
+impl<'de, K, V, G> Visitor<'de> for Tree<K, V, G>
+where
+    K: Ord + Clone + Deserialize<'de>,
+    V: Clone + Deserialize<'de>,
+    G: Upkeep<K>,
+{
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a map")
+    }
+
+    /// The announced length is not believed: the tree grows by what is really there.
+    fn visit_map<A: MapAccess<'de>>(mut self, mut pairs: A) -> Result<Self, A::Error> {
+        while let Some((key, value)) = pairs.next_entry()? {
+            if !trial::is_under_way() {
+                self.insert(key, value);
+            }
+        }
+        Ok(self)
+    }
+}

@@ -34,9 +34,12 @@ mod keys;
 mod leases;
 mod leasing;
 mod machine;
+mod past;
 mod queries;
 mod reading;
 mod room;
+mod sequence;
+mod stored;
 mod transaction;
 mod versions;
 
@@ -61,3 +64,5 @@ mod kv_tests;
 mod model_tests;
 #[cfg(test)]
 mod room_tests;
+#[cfg(test)]
+mod versions_tests;

@@ -6,11 +6,11 @@ use super::commands::{
 };
 use super::keys::Position;
 use super::machine::Kv;
+use super::past::Version;
 use super::queries::{
     At, Attached, Change, ChangePage, Changes, Check, Leases, Page, Pair, Range, Standing, Status,
     Value,
 };
-use super::versions::Version;
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -59,7 +59,7 @@ fn pair<'a>(key: &'a SharedBytes, version: &'a Version, value_bytes_max: Option<
     let bytes = VALUE_HEAD_BYTES_MAX.min(value_bytes_max.unwrap_or(0) as usize);
     Pair {
         key: key.borrow(),
-        position: version.position,
+        position: version.position(),
         created: version.created,
         version: version.number,
         lease: version.lease,
@@ -139,23 +139,22 @@ impl Answer<Changes<'_>> for Kv {
         history.check_position(query.from)?;
         let end = Position::after(history.revision().min(query.through)).max(query.from);
         let (mut changes, mut next, mut bytes) = (Vec::new(), end, 0);
-        let listed = versions
-            .changes(query.from)
-            .take_while(|(it, _)| **it < end);
+        let listed = versions.changes(query.from).take_while(|(it, _)| *it < end);
         for (visits, (position, key)) in listed.enumerate() {
             if visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX {
                 next = versions
-                    .skip(query.keys, *position, SKIP_VISITS_MAX)
+                    .skip(query.keys, position, SKIP_VISITS_MAX)
                     .min(end);
                 break;
             }
             if !query.keys.contains(key.borrow()) {
                 continue;
             }
-            let version = versions.made_at(key, *position);
+            let version = versions.made_at(key, position);
             let version = version.expect("a change above the floor has its version");
-            let previous = (query.has_previous && version.number != 1)
-                .then(|| versions.previous(key, *position))
+            let previous = query
+                .has_previous
+                .then(|| versions.replaced_by(version))
                 .flatten();
             let change = Change {
                 pair: pair(key, version, Some(query.value_bytes_max)),

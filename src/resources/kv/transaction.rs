@@ -4,7 +4,8 @@ use super::bounds::{KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, STEPS_MAX};
 use super::commands::{Committed, Compare, Field, Put, Refused, Relation, Step, Txn};
 use super::keys::{Keys, Position};
 use super::machine::Kv;
-use super::versions::{Version, version_bytes};
+use super::past::Version;
+use super::versions::version_bytes;
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -196,7 +197,7 @@ fn holds(compare: &Compare<'_>, version: Option<&Version>) -> bool {
     let order = match (compare.field, version) {
         (Field::Version(given), _) => number(|it| it.number, given),
         (Field::Created(given), _) => number(|it| it.created, given),
-        (Field::Modified(given), _) => number(|it| it.position.revision, given),
+        (Field::Modified(given), _) => number(|it| it.revision, given),
         (Field::Lease(given), _) => version.map_or(0, |it| it.lease).cmp(&given),
         (Field::Value(given), Some(version)) => version.value().cmp(given),
         (Field::Value(_), None) => return false,

@@ -1,18 +1,23 @@
 //! The keys with all their versions that are not reclaimed.
 //!
 //! Old versions and deletions stand apart from the living keys. So whatever works on the newest state, as all commands
-//! do, never has to step over history.
+//! do, never has to step over history. A put searches the living keys, and appends to two sequences.
+//!
+//! Invariants:
+//! * A change owns the version that it has replaced, and a deletion also its own version. The past has just the
+//!   versions that listed changes own, in their order.
+//! * A key is among the deleted ones if it does not live, and has a version in the past.
 
 use super::keys::{Keys, Position};
+use super::past::{Past, Version};
+use super::sequence::{Number, Sequence};
 use crate::key::Key;
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
-use core::cmp::Reverse;
 use core::iter;
 use core::mem;
-use core::ops::Bound::{Excluded, Included, Unbounded};
-use margay_machine::shared;
-use serde::{Deserialize, Serialize};
+use core::ops::Bound::{Included, Unbounded};
+use margay_machine::shared::BytesMap;
 
 /// Size of a version besides its key and value, with its entry in the list of changes. All replicas must agree on it,
 /// so it is a constant and not a measurement.
@@ -26,43 +31,48 @@ pub(super) const fn version_bytes(key_bytes: usize, value_bytes: usize) -> u64 {
     2 * key_bytes as u64 + value_bytes as u64 + VERSION_OVERHEAD_BYTES
 }
 
-/// What a change made of a key.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Version {
-    pub(super) position: Position,
-    pub(super) created: u64,
-    /// 0 for a deletion.
-    pub(super) number: u64,
-    pub(super) lease: i64,
-    pub(super) value: SharedBytes,
+fn bytes_of(key: &SharedBytes, version: &Version) -> u64 {
+    version_bytes(Borrow::<[u8]>::borrow(key).len(), version.value().len())
 }
 
-impl Version {
-    pub(super) fn value(&self) -> &[u8] {
-        self.value.borrow()
+/// A change of a key.
+#[derive(Clone, Debug)]
+pub(super) struct Listed {
+    revision: u64,
+    change: u32,
+    /// Where its versions begin in the past. They end where those of the next change begin.
+    pub(super) owns_from: Number,
+    pub(super) key: SharedBytes,
+}
+
+impl Listed {
+    pub(super) const fn new(position: Position, key: SharedBytes, owns_from: Number) -> Self {
+        Self {
+            revision: position.revision,
+            change: position.change,
+            owns_from,
+            key,
+        }
     }
 
-    pub(super) const fn is_deletion(&self) -> bool {
-        self.number == 0
-    }
-
-    fn bytes(&self, key: &[u8]) -> u64 {
-        version_bytes(key.len(), self.value().len())
+    pub(super) const fn position(&self) -> Position {
+        Position::new(self.revision, self.change)
     }
 }
 
-/// The versions of all keys.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// The versions of all keys. `stored` has their encoding.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Versions {
-    live: shared::Map<SharedBytes, Version>,
-    /// The newest version of a key comes first.
-    past: shared::Map<(SharedBytes, Reverse<Position>), Version>,
-    changes: shared::Map<Position, SharedBytes>,
-    live_bytes: u64,
-    past_bytes: u64,
+    pub(super) live: BytesMap<SharedBytes, Version>,
+    /// The last deletion of each key that does not live.
+    pub(super) deleted: BytesMap<SharedBytes, Number>,
+    pub(super) past: Past,
+    pub(super) changes: Sequence<Listed>,
+    pub(super) live_bytes: u64,
+    pub(super) past_bytes: u64,
     /// The part of `past_bytes` that the changes of the floor's own revision hold. It does not count towards the limit:
     /// only a later revision can free it, and a full store without keys could never make one.
-    floor_bytes: u64,
+    pub(super) floor_bytes: u64,
 }
 
 impl Versions {
@@ -84,23 +94,28 @@ impl Versions {
     }
 
     pub(super) fn past_count(&self) -> usize {
-        self.past.len()
+        self.past.len() as usize
     }
 
     /// Must be called when the floor has moved, before anything is reclaimed.
     pub(super) fn on_floor_moved(&mut self, floor: u64) {
-        let changes = self
-            .changes
-            .range(Position::new(floor, 0)..Position::after(floor));
-        let held = changes.flat_map(|(position, key)| {
-            let replaced = self.previous(key, *position).filter(|it| !it.is_deletion());
-            let deletion = self.made_at(key, *position).filter(|it| it.is_deletion());
-            replaced
-                .into_iter()
-                .chain(deletion)
-                .map(|it| it.bytes(key.borrow()))
+        let place = |position| self.changes.partition_point(|it| it.position() < position);
+        let places = place(Position::new(floor, 0))..place(Position::after(floor));
+        self.floor_bytes = places
+            .flat_map(|it| self.owned_at(it))
+            .map(|(key, it)| bytes_of(key, it))
+            .sum();
+    }
+
+    /// The versions that the change at this place owns, with their key.
+    fn owned_at(&self, place: u32) -> impl Iterator<Item = (&SharedBytes, &Version)> {
+        let [start, end] = [place, place + 1].map(|place| {
+            self.changes
+                .at(place)
+                .map_or(self.past.len(), |it| self.past.place_of(it.owns_from))
         });
-        self.floor_bytes = held.sum();
+        (start..end)
+            .filter_map(move |at| Some((&self.changes.at(place)?.key, &self.past.at(at)?.version)))
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Version> {
@@ -122,6 +137,51 @@ impl Versions {
         all.take_while(move |(key, _)| keys.contains((*key).borrow()))
     }
 
+    /// The version before a living one. That one may be so old that the number names a version of another key by now.
+    fn before_living(&self, version: &Version) -> Number {
+        let is_listed = self
+            .changes
+            .at(0)
+            .is_some_and(|first| first.position() <= version.position());
+        if is_listed && self.past.has(version.previous) {
+            version.previous
+        } else {
+            self.past.none()
+        }
+    }
+
+    /// Each key of a set that is or was there, with its living version, and its newest one in the past.
+    pub(super) fn all<'a: 'k, 'k>(
+        &'a self,
+        keys: Keys<'k>,
+        from: &'k [u8],
+    ) -> impl Iterator<Item = (&'a SharedBytes, Option<&'a Version>, Number)> {
+        let start = Key::of(keys.start().max(from));
+        let deleted = self.deleted.range::<Key>((Included(start), Unbounded));
+        let mut deleted = deleted
+            .take_while(move |(key, _)| keys.contains((*key).borrow()))
+            .peekable();
+        let mut living = self.living(keys, from).peekable();
+        iter::from_fn(move || {
+            match living.next_if(|(key, _)| deleted.peek().is_none_or(|other| *key < other.0)) {
+                Some((key, version)) => Some((key, Some(version), self.before_living(version))),
+                None => deleted.next().map(|(key, newest)| (key, None, *newest)),
+            }
+        })
+    }
+
+    /// The newest of a key's versions that is early enough.
+    fn newest<'a>(
+        &'a self,
+        live: Option<&'a Version>,
+        past: Number,
+        is_early: impl Fn(Position) -> bool + Copy,
+    ) -> Option<&'a Version> {
+        let is_meant = |it: &&Version| is_early(it.position());
+        live.filter(is_meant)
+            .or_else(|| self.past.search(past, is_early).last().filter(is_meant))
+    }
+
     /// Each key of a set that is or was there, with the version that it had before a position, if any.
     pub(super) fn before<'a: 'k, 'k>(
         &'a self,
@@ -129,68 +189,65 @@ impl Versions {
         from: &'k [u8],
         position: Position,
     ) -> impl Iterator<Item = (&'a SharedBytes, Option<&'a Version>)> {
-        let past_key = move |bound| {
-            let ((key, _), _) = self.past.range((bound, Unbounded)).next()?;
-            keys.contains(key.borrow()).then_some(key)
-        };
-        let mut past = past_key(Included((
-            SharedBytes::from(keys.start().max(from)),
-            Reverse(NEVER),
-        )));
-        let mut living = self.living(keys, from).peekable();
-        iter::from_fn(move || {
-            let live = living.next_if(|(key, _)| past.is_none_or(|past| *key <= past));
-            let key = live.map(|(key, _)| key).or(past)?;
-            let has_past = past == Some(key);
-            if has_past {
-                past = past_key(Excluded((key.clone(), Reverse(Position::default()))));
-            }
-            let version = match live {
-                Some((_, version)) if version.position < position => Some(version),
-                _ if has_past => self.previous(key, position),
-                _ => None,
-            };
-            Some((key, version.filter(|it| !it.is_deletion())))
+        self.all(keys, from).map(move |(key, live, past)| {
+            let version = self.newest(live, past, |it| it < position);
+            (key, version.filter(|it| !it.is_deletion()))
         })
     }
 
     /// The version that a change made.
     pub(super) fn made_at(&self, key: &SharedBytes, position: Position) -> Option<&Version> {
-        let live = self.live.get(key).filter(|it| it.position == position);
-        live.or_else(|| self.past.get(&(key.clone(), Reverse(position))))
+        let live = self.live.get(key);
+        let past = live
+            .map(|it| self.before_living(it))
+            .or_else(|| self.deleted.get(key).copied())?;
+        self.newest(live, past, |it| it <= position)
+            .filter(|it| it.position() == position)
     }
 
-    /// The newest of a key's past versions before a position. It may be a deletion.
-    pub(super) fn previous(&self, key: &SharedBytes, position: Position) -> Option<&Version> {
-        let after = Excluded((key.clone(), Reverse(position)));
-        let ((found, _), version) = self.past.range((after, Unbounded)).next()?;
-        (found == key).then_some(version)
+    /// The version that a listed change has replaced, given the one that it made.
+    pub(super) fn replaced_by(&self, version: &Version) -> Option<&Version> {
+        Some(&self.past.get(version.previous)?.version).filter(|it| !it.is_deletion())
     }
 
-    pub(super) fn changes(
-        &self,
-        from: Position,
-    ) -> impl Iterator<Item = (&Position, &SharedBytes)> {
-        self.changes.range(from..)
+    pub(super) fn changes(&self, from: Position) -> impl Iterator<Item = (Position, &SharedBytes)> {
+        let first = self.changes.partition_point(|it| it.position() < from);
+        (first..)
+            .map_while(|place| self.changes.at(place))
+            .map(|it| (it.position(), &it.key))
     }
 
     /// A position before which these keys have no change from `from` on. It is `from` itself if they have too many
     /// versions to tell.
     pub(super) fn skip(&self, keys: Keys<'_>, from: Position, visits_max: usize) -> Position {
-        let newest = (SharedBytes::from(keys.start()), Reverse(NEVER));
-        let past = self.past.range(newest..);
-        let past = past.take_while(|((key, _), _)| keys.contains(key.borrow()));
-        let living = self.living(keys, &[]).map(|(_, it)| it);
-        let mut versions = living
-            .chain(past.map(|(_, it)| it))
-            .map(|it| it.position)
-            .fuse();
-        let first = versions
+        let versions = self
+            .all(keys, &[])
+            .flat_map(|(_, live, past)| live.into_iter().chain(self.past.back_from(past)));
+        let mut positions = versions.map(Version::position);
+        let first = positions
             .by_ref()
             .take(visits_max)
             .filter(|it| *it >= from)
             .min();
-        versions.next().map_or(first.unwrap_or(NEVER), |_| from)
+        positions.next().map_or(first.unwrap_or(NEVER), |_| from)
+    }
+
+    fn list(&mut self, key: &SharedBytes, position: Position) {
+        let last = self.changes.last().map(Listed::position);
+        assert!(
+            last < Some(position),
+            "a change at {position:?} follows one at {last:?}"
+        );
+        self.changes
+            .push(Listed::new(position, key.clone(), self.past.end()));
+    }
+
+    /// Moves a version that has lived to the past.
+    fn retire(&mut self, key: &SharedBytes, mut version: Version) -> Number {
+        version.previous = self.before_living(&version);
+        self.live_bytes -= bytes_of(key, &version);
+        self.past_bytes += bytes_of(key, &version);
+        self.past.append(version)
     }
 
     /// Sets a key, and returns the lease that it had and the one that it has. `None` keeps what is there.
@@ -201,12 +258,17 @@ impl Versions {
         lease: Option<i64>,
         position: Position,
     ) -> (i64, i64) {
-        self.changes.insert(position, key.clone());
+        self.list(key, position);
         let known = self.live.get_mut(key);
         let old = known.as_deref();
         let old_lease = old.map_or(0, |it| it.lease);
         let version = Version {
-            position,
+            revision: position.revision,
+            change: position.change,
+            previous: match old {
+                Some(_) => self.past.end(),
+                None => self.deleted.take(key).unwrap_or(self.past.none()),
+            },
             created: old.map_or(position.revision, |it| it.created),
             number: old.map_or(0, |it| it.number) + 1,
             lease: lease.unwrap_or(old_lease),
@@ -216,12 +278,11 @@ impl Versions {
             },
         };
         let leases = (old_lease, version.lease);
-        self.live_bytes += version.bytes(key.borrow());
+        self.live_bytes += bytes_of(key, &version);
         match known {
             Some(known) => {
                 let old = mem::replace(known, version);
-                self.live_bytes -= old.bytes(key.borrow());
-                self.add_past(key, old);
+                self.retire(key, old);
             }
             None => self.live.insert(key.clone(), version),
         }
@@ -233,61 +294,49 @@ impl Versions {
         let Some(old) = self.live.take(key) else {
             return 0;
         };
+        self.list(key, position);
         let lease = old.lease;
-        self.live_bytes -= old.bytes(key.borrow());
-        self.add_past(key, old);
         let deletion = Version {
-            position,
+            revision: position.revision,
+            change: position.change,
+            previous: self.retire(key, old),
             created: 0,
             number: 0,
             lease: 0,
             value: [].as_slice().into(),
         };
-        self.add_past(key, deletion);
-        self.changes.insert(position, key.clone());
+        self.past_bytes += bytes_of(key, &deletion);
+        self.deleted.insert(key.clone(), self.past.append(deletion));
         lease
     }
 
     /// Whether a change before this revision is still listed.
     pub(super) fn has_changes_before(&self, revision: u64) -> bool {
         self.changes
-            .first()
-            .is_some_and(|(position, _)| position.revision < revision)
+            .at(0)
+            .is_some_and(|first| first.revision < revision)
     }
 
     /// Forgets up to `count` changes before a revision, with what only a read before them could see.
-    pub(super) fn reclaim(&mut self, revision: u64, count: usize) {
-        for _ in 0..count {
-            let first = self
+    pub(super) fn reclaim(&mut self, revision: u64, mut count: usize) {
+        while count > 0
+            && self.has_changes_before(revision)
+            && let Some(Listed { key, .. }) = self.changes.pop()
+        {
+            count -= 1;
+            let kept_from = self
                 .changes
-                .first()
-                .filter(|(it, _)| it.revision < revision);
-            let Some((position, key)) = first.map(|(position, key)| (*position, key.clone()))
-            else {
-                return;
-            };
-            self.changes.remove(&position);
-            if let Some(previous) = self.previous(&key, position) {
-                self.drop_past(&key, previous.position);
-            }
-            if self
-                .made_at(&key, position)
-                .is_some_and(Version::is_deletion)
+                .at(0)
+                .map_or(self.past.end(), |it| it.owns_from);
+            while let number = self.past.number_at(0)
+                && number != kept_from
+                && let Some(old) = self.past.pop()
             {
-                self.drop_past(&key, position);
+                self.past_bytes -= bytes_of(&key, &old.version);
+                if old.version.is_deletion() && self.deleted.get(&key) == Some(&number) {
+                    self.deleted.take(&key);
+                }
             }
-        }
-    }
-
-    fn add_past(&mut self, key: &SharedBytes, version: Version) {
-        self.past_bytes += version.bytes(key.borrow());
-        self.past
-            .insert((key.clone(), Reverse(version.position)), version);
-    }
-
-    fn drop_past(&mut self, key: &SharedBytes, position: Position) {
-        if let Some(version) = self.past.take(&(key.clone(), Reverse(position))) {
-            self.past_bytes -= version.bytes(key.borrow());
         }
     }
 }

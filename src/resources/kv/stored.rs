@@ -1,0 +1,226 @@
+//! The encoding of [`Versions`], which has no links:
+//!
+//! ```text
+//!   live      key -> version
+//!   past      (key, position) -> version        by key, and the newest version of a key first
+//!   changes   position -> key
+//!   three sizes
+//! ```
+//!
+//! The past is read in that order and then sorted in place, so that a start needs little more memory than the state.
+
+use super::keys::{Keys, Position};
+use super::past::{Old, Past, Version};
+use super::sequence::{Number, Sequence};
+use super::versions::{Listed, Versions};
+use crate::shared_bytes::SharedBytes;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use core::fmt;
+use margay_machine::shared::{self, BytesMap};
+use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
+use serde::ser::{SerializeMap, SerializeStruct};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+const NAME: &str = "Versions";
+const FIELDS: [&str; 6] = [
+    "live",
+    "past",
+    "changes",
+    "live_bytes",
+    "past_bytes",
+    "floor_bytes",
+];
+
+/// Writes what the function yields as a map of this length.
+struct Pairs<F>(u32, F);
+
+impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>, F: Fn() -> I> Serialize for Pairs<F> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (mut map, mut count) = (serializer.serialize_map(Some(self.0 as usize))?, 0);
+        for (key, value) in self.1() {
+            map.serialize_entry(&key, &value)?;
+            count += 1;
+        }
+        assert_eq!(count, self.0, "a version is out of reach");
+        map.end()
+    }
+}
+
+impl Serialize for Versions {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let past = || {
+            self.all(Keys::From(&[]), &[]).flat_map(|(key, _, newest)| {
+                self.past
+                    .back_from(newest)
+                    .map(move |it| ((key, it.position()), it))
+            })
+        };
+        let changes = || self.changes(Position::default());
+        let mut fields = serializer.serialize_struct(NAME, FIELDS.len())?;
+        fields.serialize_field(FIELDS[0], &self.live)?;
+        fields.serialize_field(FIELDS[1], &Pairs(self.past.len(), past))?;
+        fields.serialize_field(FIELDS[2], &Pairs(self.changes.len(), changes))?;
+        fields.serialize_field(FIELDS[3], &self.live_bytes)?;
+        fields.serialize_field(FIELDS[4], &self.past_bytes)?;
+        fields.serialize_field(FIELDS[5], &self.floor_bytes)?;
+        fields.end()
+    }
+}
+
+/// Reads a map, and gives each pair to the function. The trial of a checkpoint keeps none.
+struct Each<'a, K, V>(&'a mut dyn FnMut(K, V));
+
+impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> DeserializeSeed<'de> for Each<'_, K, V> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_map(self)
+    }
+}
+
+impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for Each<'_, K, V> {
+    type Value = ();
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a map")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut pairs: A) -> Result<(), A::Error> {
+        while let Some((key, value)) = pairs.next_entry()? {
+            if !shared::is_on_trial() {
+                self.0(key, value);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The position of the change that owns a version, and the place at which the version was read. A deletion is read
+/// before the version that it has replaced, and belongs behind it.
+type Owner = (u64, u32, Reverse<u32>);
+
+/// The past, as it is read.
+#[derive(Default)]
+struct Unsorted {
+    past: Past,
+    owners: Vec<Owner>,
+    last: Option<(SharedBytes, Position)>,
+}
+
+impl Unsorted {
+    fn push(&mut self, key: SharedBytes, version: Version, live: &BytesMap<SharedBytes, Version>) {
+        let newer = self
+            .last
+            .take()
+            .filter(|(last, _)| *last == key)
+            .map(|(_, it)| it);
+        let owner = match version.is_deletion() {
+            true => Some(version.position()),
+            false => newer.or_else(|| live.get(&key).map(Version::position)),
+        };
+        // No change has the first position, so a version without an owner is noticed.
+        let owner = owner.unwrap_or_default();
+        self.owners
+            .push((owner.revision, owner.change, Reverse(self.past.len())));
+        self.last = Some((key, version.position()));
+        self.past.push(Old::new(version));
+    }
+
+    /// Puts the versions in the order of their owners, one cycle of the permutation after the other.
+    fn sort(&mut self) -> Option<()> {
+        self.owners.sort_unstable();
+        for start in 0..self.past.len() {
+            let (mut place, first) = (start, self.past.at(start)?.clone());
+            loop {
+                let Reverse(source) =
+                    core::mem::replace(&mut self.owners[place as usize].2, Reverse(place));
+                if source == start || source == place {
+                    break;
+                }
+                *self.past.at_mut(place)? = self.past.at(source)?.clone();
+                place = source;
+            }
+            *self.past.at_mut(place)? = first;
+        }
+        Some(())
+    }
+}
+
+/// Gives each change its versions, and links those of each key. `None` if a version is left over.
+fn link(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
+    let Versions {
+        live,
+        deleted,
+        past,
+        changes,
+        ..
+    } = versions;
+    let mut next = 0;
+    for place in 0..changes.len() {
+        let listed = changes.at_mut(place)?;
+        listed.owns_from = past.number_at(next);
+        let is_owner = |it: &Owner| Position::new(it.0, it.1) == listed.position();
+        while owners.get(next as usize).is_some_and(is_owner) {
+            let (mut version, number) = (past.at(next)?.version.clone(), past.number_at(next));
+            version.previous = match live.get_mut(&listed.key) {
+                Some(living) => core::mem::replace(&mut living.previous, number),
+                None => {
+                    let previous = deleted.get(&listed.key).copied();
+                    deleted.insert(listed.key.clone(), number);
+                    previous.unwrap_or(Number::NONE)
+                }
+            };
+            *past.at_mut(next)? = past.linked(version);
+            next += 1;
+        }
+    }
+    (next == past.len()).then_some(())
+}
+
+struct Fields;
+
+impl<'de> Visitor<'de> for Fields {
+    type Value = Versions;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("the versions of a store")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Versions, A::Error> {
+        let missing = || A::Error::custom("a field is missing");
+        let live = fields.next_element()?.ok_or_else(missing)?;
+        let (mut read, mut changes) = (Unsorted::default(), Sequence::default());
+        let on_past =
+            &mut |(key, _): (SharedBytes, Position), version| read.push(key, version, &live);
+        fields
+            .next_element_seed(Each(on_past))?
+            .ok_or_else(missing)?;
+        let on_change =
+            &mut |position, key| _ = changes.push(Listed::new(position, key, Number::NONE));
+        fields
+            .next_element_seed(Each(on_change))?
+            .ok_or_else(missing)?;
+        let mut size = || fields.next_element()?.ok_or_else(missing);
+        let sorted = read.sort();
+        let mut versions = Versions {
+            live,
+            deleted: BytesMap::default(),
+            past: read.past,
+            changes,
+            live_bytes: size()?,
+            past_bytes: size()?,
+            floor_bytes: size()?,
+        };
+        let linked = sorted.and_then(|()| link(&mut versions, &read.owners));
+        linked
+            .map(|()| versions)
+            .ok_or_else(|| A::Error::custom("a version belongs to no change"))
+    }
+}
+
+impl<'de> Deserialize<'de> for Versions {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_struct(NAME, &FIELDS, Fields)
+    }
+}

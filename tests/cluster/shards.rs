@@ -178,3 +178,22 @@ fn keyspace_create_tells_of_idle_shards_and_its_advice_leaves_none() {
     let told = create("many --groups 16 --spread");
     assert!(!told.contains("shards"), "{told}");
 }
+
+#[test]
+fn every_shard_leads_its_share_and_the_list_shows_it() {
+    let cluster = Cluster::with_groups_on(17, &[2, 2, 2]);
+    // A first election that the preferred member loses on a busy host is put right after half a minute.
+    crate::harness::eventually("even leaders", || {
+        let listed = cluster.succeeds(&["group", "list", "-o", "json"]);
+        let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
+        let mut led = std::collections::BTreeMap::new();
+        for group in listed["groups"].as_array().unwrap() {
+            *led.entry((group["leader"].as_u64(), group["shard"].as_u64()))
+                .or_insert(0) += 1;
+        }
+        led.values()
+            .eq(&[3; 6])
+            .then_some(())
+            .ok_or(format!("{led:?}"))
+    });
+}

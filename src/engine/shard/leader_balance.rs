@@ -1,6 +1,6 @@
-//! Every group has a preferred leader, so that the leaders of many groups spread evenly over the nodes.
+//! Every group has a preferred leader, so that the leaders of many groups spread evenly over nodes and shards.
 //!
-//! * It depends only on the group's id and its voters, so all members agree on it.
+//! * It depends only on the group's id, its voters and their shards, so all members agree on it.
 //! * In the first election of a group, it campaigns first (`Replica::prefer`).
 //! * Any member can win later elections. Another leader hands over once the group has been stable for a while:
 //!
@@ -19,7 +19,7 @@ use crate::shard::context::ShardContext;
 use crate::shard::group::{Group, Groups};
 use crate::shard::links::seams::Seams;
 use margay_raft::{Member, Way};
-use margay_types::{GroupId, ReplicaNumber};
+use margay_types::{GroupId, ReplicaNumber, Rules};
 use margay_wire::admin::{GroupTransfer, Intent, Transferred};
 use margay_wire::refusal::Refusal;
 
@@ -68,11 +68,12 @@ impl Tenure {
     }
 }
 
-/// The preferred leader of a group among its voters. It is chosen by the digit sum of the group's id, in a base equal
-/// to the number of voters. So leaders are spread evenly even if the voters themselves were chosen by the id.
-pub(crate) fn preferred_position(group: GroupId, voter_count: usize) -> usize {
-    let mut rest = usize::try_from(group.number()).expect("32 bits fit");
-    let mut sum = 0;
+/// The preferred leader of a group among its voters, which have this many shards each. The groups of one shard take
+/// turns by the digit sum of their rank there, in a base equal to the number of voters. So leaders are spread evenly
+/// even if the voters themselves were chosen by the id. Each shard begins at another voter.
+pub(crate) fn preferred_position(group: GroupId, voter_count: usize, shard_count: usize) -> usize {
+    let id = usize::try_from(group.number()).expect("32 bits fit");
+    let (mut rest, mut sum) = (id / shard_count, id % shard_count);
     while voter_count > 1 && rest > 0 {
         sum += rest % voter_count;
         rest /= voter_count;
@@ -80,8 +81,19 @@ pub(crate) fn preferred_position(group: GroupId, voter_count: usize) -> usize {
     sum % voter_count.max(1)
 }
 
-fn preferred_among(group: GroupId, voters: &[Member]) -> Option<ReplicaNumber> {
-    let preferred = voters.get(preferred_position(group, voters.len()));
+/// The number of shards that all voters have. It is 1 if they differ, and while older binaries may take part: two
+/// replicas that prefer each other would hand over for ever.
+pub(crate) fn common_shard_count(rules: Rules, mut counts: impl Iterator<Item = usize>) -> usize {
+    let first = counts.next().filter(|_| rules >= Rules::TRUST).unwrap_or(1);
+    if counts.all(|it| it == first) {
+        first.max(1)
+    } else {
+        1
+    }
+}
+
+fn preferred_among(group: GroupId, voters: &[Member], shard_count: usize) -> Option<ReplicaNumber> {
+    let preferred = voters.get(preferred_position(group, voters.len(), shard_count));
     preferred.map(|member| member.number)
 }
 
@@ -126,8 +138,20 @@ impl Group {
     }
 
     /// The member that should lead. `None` if the replica does not know the voters yet.
-    pub(crate) fn preferred_leader(&self) -> Option<ReplicaNumber> {
-        preferred_among(self.id(), &self.replica.configuration().voters)
+    pub(crate) fn preferred_leader<S: Seams>(
+        &self,
+        context: &ShardContext<S>,
+    ) -> Option<ReplicaNumber> {
+        let voters = &self.replica.configuration().voters;
+        let shards_of = |it: &Member| match it.node == context.node {
+            true => usize::from(context.facts.shard_count),
+            false => usize::from(context.peers.shard_count(it.node)),
+        };
+        preferred_among(
+            self.id(),
+            voters,
+            common_shard_count(self.machine.host.rules(), voters.iter().map(shards_of)),
+        )
     }
 
     /// Hands leadership to the preferred leader, if this replica has led long enough and the other is fit. Returns
@@ -136,7 +160,7 @@ impl Group {
         let tick = context.alarms.tick();
         let is_due = self.is_leading() && self.tenure.is_over(tick, context.homing_ticks);
         let Some(preferred) = self
-            .preferred_leader()
+            .preferred_leader(context)
             .filter(|preferred| *preferred != self.replica.number())
         else {
             return false;
@@ -264,7 +288,8 @@ mod tests {
             for group in 1..=1_000_u16 {
                 let count = u16::try_from(node_count).unwrap();
                 let members = voters((0..replicas).map(|place| (group + place) % count));
-                let preferred = preferred_among(GroupId::new(u32::from(group)), &members).unwrap();
+                let preferred =
+                    preferred_among(GroupId::new(u32::from(group)), &members, 1).unwrap();
                 let member = members
                     .iter()
                     .find(|member| member.number == preferred)
@@ -282,7 +307,34 @@ mod tests {
     }
 
     #[test]
+    fn each_shard_of_each_node_leads_its_share_of_eight_groups_a_shard() {
+        for shards in 1..=64 {
+            let mut leaders = vec![[0; 3]; shards];
+            for id in 1..=8 * shards {
+                let group = GroupId::new(u32::try_from(id).unwrap());
+                leaders[id % shards][preferred_position(group, 3, shards)] += 1;
+            }
+            assert!(
+                leaders.as_flattened().iter().all(|it| (2..=3).contains(it)),
+                "{leaders:?}"
+            );
+            let of_nodes = [0, 1, 2].map(|node| leaders.iter().map(|it| it[node]).sum::<usize>());
+            assert!(
+                of_nodes.iter().all(|it| it.abs_diff(8 * shards / 3) <= 2),
+                "{of_nodes:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn shards_count_only_if_all_voters_have_as_many_and_know_the_rule() {
+        assert_eq!(common_shard_count(Rules::TRUST, [4, 4, 4].into_iter()), 4);
+        assert_eq!(common_shard_count(Rules::TRUST, [4, 8, 4].into_iter()), 1);
+        assert_eq!(common_shard_count(Rules::ACCESS, [4, 4, 4].into_iter()), 1);
+    }
+
+    #[test]
     fn a_group_without_voters_has_no_preferred_leader() {
-        assert_eq!(preferred_among(GroupId::new(7), &[]), None);
+        assert_eq!(preferred_among(GroupId::new(7), &[], 1), None);
     }
 }

@@ -139,6 +139,7 @@ impl Node {
             shards,
             counts,
             inventory: Inventory::default(),
+            leaders_by_shard: Vec::new(),
             usage: usage.unwrap_or_default(),
             up_seconds: since(self.started_ns).as_secs_f64(),
             clients_max: self.clients_max,
@@ -158,8 +159,10 @@ impl Node {
             .map(|(shard, _)| (shard, self.ask(shard, Shard::inventory)))
             .collect();
         let (mut inventory, mut answered) = (Inventory::default(), BTreeSet::new());
+        let mut leaders_by_shard = Vec::new();
         for (shard, answer) in asked {
             if let Ok(Ok(part)) = timeout(left(), answer).await {
+                leaders_by_shard.push((shard, part.leaders));
                 inventory.add(part);
                 answered.insert(shard);
             }
@@ -176,6 +179,7 @@ impl Node {
         }
         Snapshot {
             inventory,
+            leaders_by_shard,
             ..self.snapshot()
         }
     }

@@ -36,6 +36,8 @@ pub struct Snapshot {
     pub(super) counts: Counts,
     /// Of the shards that have answered. Empty except for metrics.
     pub(super) inventory: Inventory,
+    /// Of the shards that are in the inventory.
+    pub(super) leaders_by_shard: Vec<(margay_types::ShardId, u64)>,
     pub(super) usage: Usage,
     pub(super) up_seconds: f64,
     /// Of each shard.

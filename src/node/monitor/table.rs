@@ -115,6 +115,9 @@ metrics! {
         LEADERS: Gauge "leaders" [], "Leaders",
             "Groups that this node leads.",
             |it| one(it.inventory.leaders);
+        SHARD_LEADERS: Gauge "shard_leaders" ["shard"], "Leaders by shard",
+            "Groups that each shard of this node leads.",
+            shard_leaders;
         REPLICAS: Gauge "replicas" [], "Replicas",
             "Replicas on this node that take part in their groups.",
             |it| one(it.inventory.replicas);
@@ -253,6 +256,13 @@ fn by_shard(snapshot: &Snapshot, of: fn(&Pulse) -> u64) -> Series {
     let shards = snapshot.shards.iter().enumerate();
     let shards = shards.map(|(number, it)| labelled(number, it.pulse.as_ref().map_or(0, of)));
     shards.collect()
+}
+
+fn shard_leaders(snapshot: &Snapshot) -> Series {
+    let shards = snapshot.leaders_by_shard.iter();
+    shards
+        .map(|(shard, count)| labelled(shard.number(), *count))
+        .collect()
 }
 
 fn by_keyspace(snapshot: &Snapshot, of: fn(&KeyspaceInventory) -> Option<f64>) -> Series {

@@ -90,6 +90,7 @@ fn series_follow_keyspaces_and_not_groups() {
     assert!(with.contains("margay_keyspace_state_bytes{keyspace=\"orders\"} 500"));
     assert_eq!(with.lines().count(), without.lines().count() + 4, "{with}");
     http.measures("margay_leaders", |it| it == 43.0);
+    http.measures(r#"margay_shard_leaders{shard="0"}"#, |it| it > 0.0);
 
     cluster.succeeds(&["keyspace", "delete", "orders", "--yes"]);
     let after = http.measures("margay_replicas", |it| it == 3.0);

@@ -62,6 +62,8 @@ struct ReportGroup {
     voters: usize,
     voters_present: usize,
     members: Vec<u16>,
+    /// The shard of the leader.
+    shard: Option<u16>,
 }
 
 impl Group {
@@ -112,6 +114,10 @@ impl ReportGroup {
             lag_entries: lags.max().unwrap_or_default(),
             voters: group.voters().count(),
             voters_present: group.voters_present().count(),
+            shard: group
+                .leader
+                .and_then(|it| survey.map.node(it))
+                .map(|it| it.shard_of(group.group).number()),
             members: members.map(|member| member.node.number()).collect(),
         }
     }
@@ -120,7 +126,7 @@ impl ReportGroup {
 fn text(report: &Report) -> String {
     let header = [
         "GROUP", "KEYSPACE", "MACHINE", "STATE", "LEADER", "TERM", "COMMIT", "LAG", "VOTERS",
-        "SESSIONS",
+        "SESSIONS", "SHARD",
     ];
     table(&header, report.groups.iter().map(row))
 }
@@ -139,6 +145,7 @@ fn row(group: &ReportGroup) -> Vec<String> {
         group.lag_entries.to_string(),
         format!("{} of {}", group.voters_present, group.voters),
         summary.sessions.to_string(),
+        group.shard.map_or(UNTOLD.to_owned(), |it| it.to_string()),
     ]
 }
 
@@ -187,6 +194,7 @@ mod tests {
                 "2",
                 "of",
                 "2",
+                "0",
                 "0"
             ]
         );

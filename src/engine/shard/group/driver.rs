@@ -159,7 +159,7 @@ impl Group {
     fn on_new_life<S: Seams>(&mut self, context: &mut ShardContext<S>, member: ReplicaNumber) {
         self.advance_ticks(context);
         self.replica.on_new_life(member);
-        if self.preferred_leader() == Some(member) {
+        if self.preferred_leader(context) == Some(member) {
             self.tenure.restart(context.alarms.tick());
         }
         self.touch(context);

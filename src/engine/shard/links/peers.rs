@@ -92,13 +92,15 @@ impl Peers {
 
     /// The shard that has a group on a node.
     pub(crate) fn peer_of(&self, node: NodeId, group: GroupId) -> PeerId {
-        let mut known = self.shards.iter();
-        let count = known.find(|(known, _)| *known == node);
-        let count = count.map_or(1, |(_, count)| *count);
         PeerId {
             node,
-            shard: group.shard(count),
+            shard: group.shard(self.shard_count(node)),
         }
+    }
+
+    pub(crate) fn shard_count(&self, node: NodeId) -> u16 {
+        let known = self.shards.iter().find(|(known, _)| *known == node);
+        known.map_or(1, |(_, count)| *count)
     }
 
     /// A node reported the newest rules that it knows.

@@ -85,7 +85,7 @@ impl<S: Seams> Shard<S> {
             group.on_stopped(&mut self.context, stopped);
         }
         group.count_ticks_from(self.context.alarms.tick());
-        if let Some(preferred) = group.preferred_leader() {
+        if let Some(preferred) = group.preferred_leader(&self.context) {
             group.replica.prefer(preferred);
         }
         group.begin_healing(&mut self.context);

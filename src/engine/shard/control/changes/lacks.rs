@@ -80,7 +80,7 @@ impl Driver {
         context: &ShardContext<S>,
         offers: &Offers,
     ) -> Layout {
-        let mut layout = self.layout(context.log.groups_max());
+        let mut layout = self.layout(context.log.groups_max(), context.rules());
         for (group, node) in self.slotless.keys() {
             layout.bar(*group, *node, Lack::Slot);
         }

@@ -5,7 +5,8 @@
 
 use super::mirror::Mirror;
 use crate::limits::GROUPS_PER_NODE_MAX;
-use crate::shard::leader_balance::preferred_position;
+use crate::shard::leader_balance::{common_shard_count, preferred_position};
+use margay_types::Rules;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{Members, NodeRow, NodeState};
 use std::collections::BTreeMap;
@@ -74,6 +75,7 @@ type Burden = (usize, usize, usize);
 pub(super) struct Layout {
     hosts: Vec<Host>,
     shard_groups_max: usize,
+    rules: Rules,
     lacks: BTreeMap<(GroupId, NodeId), Lack>,
 }
 
@@ -83,6 +85,7 @@ impl Layout {
         mirror: &Mirror,
         liveness: impl Fn(NodeId) -> Liveness,
         shard_groups_max: usize,
+        rules: Rules,
     ) -> Self {
         let mut rows: Vec<&NodeRow> = mirror.rows().iter().collect();
         rows.sort_by_key(|row| (row.node, row.is_gone()));
@@ -105,12 +108,14 @@ impl Layout {
         let mut layout = Self {
             hosts: rows.iter().enumerate().map(host).collect(),
             shard_groups_max,
+            rules,
             lacks: BTreeMap::new(),
         };
         for placement in mirror.all() {
             let (group, voters) = (placement.group, &placement.actual.voters);
             layout.shift(group, &Members::default(), &placement.wanted.members);
-            if let Some((_, leader)) = voters.get(preferred_position(group, voters.len())) {
+            let nodes: Vec<NodeId> = voters.iter().map(|it| it.1).collect();
+            if let Some(leader) = nodes.get(layout.preferred(group, &nodes)) {
                 layout.count_leader(group, *leader);
             }
         }
@@ -257,7 +262,7 @@ impl Layout {
         nodes.sort_unstable();
         // Where all groups have the same nodes, their ids spread the leaders.
         if self.founders().count() > count {
-            let preferred = preferred_position(group, count);
+            let preferred = self.preferred(group, &nodes);
             let leads = |at: &usize| {
                 let host = self.host(nodes[*at]);
                 let leads = host.map(|host| (host.liveness, host.shards[host.shard_of(group)].1));
@@ -274,9 +279,17 @@ impl Layout {
     pub(super) fn count_first(&mut self, group: GroupId, nodes: &[NodeId]) {
         let members = Members::new(nodes.to_vec(), Vec::new());
         self.shift(group, &Members::default(), &members);
-        if let Some(leader) = nodes.get(preferred_position(group, nodes.len())) {
+        if let Some(leader) = nodes.get(self.preferred(group, nodes)) {
             self.count_leader(group, *leader);
         }
+    }
+
+    /// Which of these voters should lead.
+    fn preferred(&self, group: GroupId, voters: &[NodeId]) -> usize {
+        let counts = voters
+            .iter()
+            .map(|it| self.host(*it).map_or(1, |host| host.shards.len()));
+        preferred_position(group, voters.len(), common_shard_count(self.rules, counts))
     }
 
     fn count_leader(&mut self, group: GroupId, node: NodeId) {

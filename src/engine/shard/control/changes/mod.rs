@@ -128,14 +128,14 @@ impl Driver {
         Ok(driver)
     }
 
-    fn layout(&self, shard_groups_max: usize) -> Layout {
+    fn layout(&self, shard_groups_max: usize, rules: Rules) -> Layout {
         let liveness = |node| {
             let mut rows = self.mirror.rows().iter();
             let row = rows.find(|row| row.node == node && !row.is_gone());
             let heard = row.and_then(|row| self.heard.get(&row.incarnation));
             heard.map_or(Liveness::Down, |it| it.1)
         };
-        Layout::new(&self.mirror, liveness, shard_groups_max)
+        Layout::new(&self.mirror, liveness, shard_groups_max, rules)
     }
 
     fn advance<S: Seams>(

@@ -98,7 +98,12 @@ impl Sample {
         let read = Revision::new(self.history.clone(), Index::new(9));
         mirror.take(read, list, self.placements[0].actual.clone());
         let liveness = |node| self.silent.get(&node).copied().unwrap_or(Liveness::Live);
-        let layout = Layout::new(&mirror, liveness, self.shard_groups_max);
+        let layout = Layout::new(
+            &mirror,
+            liveness,
+            self.shard_groups_max,
+            margay_types::Rules::NEWEST,
+        );
         (mirror, layout)
     }
 

@@ -4,7 +4,8 @@
 use crate::terminal::counted;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::Cores;
-use margay_node::runtime::{HostCores, ShardPlacement};
+use margay_node::runtime::{HostCores, ShardPlacement, physical_core};
+use std::collections::BTreeSet;
 
 /// Why the configured cores do not fit this host or this directory.
 #[derive(Debug, PartialEq, Eq)]
@@ -49,7 +50,7 @@ pub(crate) fn placements(
             demand_count(*count, made_for)?;
             return Ok(vec![ShardPlacement::Anywhere; *count]);
         }
-        Cores::Auto => return automatic(host, made_for),
+        Cores::Auto => return automatic(host, made_for, physical_core),
         Cores::List(list) => list,
     };
     if let Some(core) = list.iter().find(|core| !(host.can_pin)(**core)) {
@@ -70,20 +71,31 @@ pub(crate) fn placements(
     Ok(list.iter().copied().map(ShardPlacement::Core).collect())
 }
 
-/// The placement for `auto`. A directory keeps its number of shards, whatever has become of the host.
-fn automatic(host: &HostCores, made_for: Option<usize>) -> Result<Vec<ShardPlacement>, Misplaced> {
-    let usable = host.allowed.len().min(host.quota);
+/// The placement for `auto`: one shard for each physical core. A directory keeps its number of shards, whatever has
+/// become of the host, and takes the second threads of cores only if it must.
+fn automatic(
+    host: &HostCores,
+    made_for: Option<usize>,
+    core_of: fn(usize) -> usize,
+) -> Result<Vec<ShardPlacement>, Misplaced> {
+    let mut cores = BTreeSet::new();
+    let (first, second): (Vec<usize>, Vec<usize>) = host
+        .allowed
+        .iter()
+        .partition(|it| cores.insert(core_of(**it)));
+    let usable = first.len().min(host.quota);
     let count = made_for.unwrap_or((usable - usable / CORES_PER_HELPER_CORE).min(SHARDS_MAX));
     demand_count(count, made_for)?;
     // With a quota the cores are shared, and each container would pin its shards to the same ones.
-    let own = host
-        .allowed
-        .get(..count)
-        .filter(|_| usable == host.allowed.len());
-    Ok(match own {
-        Some(cores) => cores.iter().copied().map(ShardPlacement::Core).collect(),
-        None => vec![ShardPlacement::Anywhere; count],
-    })
+    if count > host.allowed.len() || host.quota < host.allowed.len() {
+        return Ok(vec![ShardPlacement::Anywhere; count]);
+    }
+    Ok(first
+        .into_iter()
+        .chain(second)
+        .take(count)
+        .map(ShardPlacement::Core)
+        .collect())
 }
 
 /// Why a node that can start will be slower than its operator expects.
@@ -98,6 +110,18 @@ pub(crate) fn crowding(cores: &Cores, host: &HostCores, shard_count: usize) -> O
         return Some(format!(
             "{shard_count} shards share the time of {}",
             counted(usable, "core")
+        ));
+    }
+    let unused = host
+        .isolated
+        .iter()
+        .filter(|core| !host.allowed.contains(core) && (host.can_pin)(**core));
+    if *cores == Cores::Auto
+        && let count @ 1.. = unused.count()
+    {
+        return Some(format!(
+            "`auto` leaves {} unused: name them in --cores",
+            counted(count, "isolated core")
         ));
     }
     let is_confined = host.allowed.iter().all(|core| host.isolated.contains(core));
@@ -144,6 +168,18 @@ fn demand_count(count: usize, made_for: Option<usize>) -> Result<(), Misplaced> 
 mod tests {
     use super::*;
 
+    /// Not with the topology of the host that runs the tests.
+    fn placements(
+        cores: &Cores,
+        host: &HostCores,
+        made_for: Option<usize>,
+    ) -> Result<Vec<ShardPlacement>, Misplaced> {
+        match cores {
+            Cores::Auto => automatic(host, made_for, |thread| thread),
+            Cores::List(_) | Cores::Anywhere(_) => super::placements(cores, host, made_for),
+        }
+    }
+
     /// A host of 7 cores, of which the process runs on these.
     fn host(allowed: &[usize]) -> HostCores {
         HostCores {
@@ -167,6 +203,27 @@ mod tests {
             assert_eq!(placements(&Cores::Auto, &host, made_for), Ok(pinned));
             assert_eq!(crowding(&Cores::Auto, &host, shards), None);
         }
+    }
+
+    #[test]
+    fn auto_takes_one_thread_of_each_core_before_any_second_one() {
+        let host = host(&Vec::from_iter(0..8));
+        let pinned =
+            |cores: &[usize]| Ok(cores.iter().copied().map(ShardPlacement::Core).collect());
+        assert_eq!(automatic(&host, None, |it| it % 4), pinned(&[0, 1, 2, 3]));
+        assert_eq!(automatic(&host, None, |it| it & !1), pinned(&[0, 2, 4, 6]));
+        assert_eq!(
+            automatic(&host, Some(5), |it| it & !1),
+            pinned(&[0, 2, 4, 6, 1])
+        );
+    }
+
+    #[test]
+    fn auto_tells_of_isolated_cores_that_it_leaves_unused() {
+        let mut host = host(&[0, 1]);
+        host.isolated = vec![5, 6, 7];
+        let told = crowding(&Cores::Auto, &host, 2).unwrap();
+        assert!(told.contains("2 isolated cores"), "{told}");
     }
 
     #[test]

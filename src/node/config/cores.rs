@@ -12,7 +12,7 @@ const ANYWHERE: &str = "anywhere:";
 /// Which cores get a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cores {
-    /// Seven in eight of the cores that the process has time for.
+    /// Seven in eight of the physical cores that the process has time for.
     Auto,
     /// This number of shards, not pinned: for several nodes on one machine.
     Anywhere(usize),

@@ -60,7 +60,8 @@ pub(super) const FILE_OVERRIDDEN: Explanation = Explanation {
 
 pub(super) const CORES_CROWDED: Explanation = Explanation {
     meaning: "The node has more shards than cores, or than the quota of its control group pays for. Or the whole \
-              process is confined to isolated cores, between which the kernel moves no thread.",
+              process is confined to isolated cores, between which the kernel moves no thread. Or the host has \
+              isolated cores, which `--cores auto` does not take.",
     danger: "None for data. Shards wait for the processor, so commands are slow and leaders may change.",
     done: "Runs with the number of shards that its directory has.",
     remedy: "Give the node more cores or a higher quota, or replace it by a node with fewer shards. Name isolated \

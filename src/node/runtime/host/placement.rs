@@ -75,6 +75,13 @@ pub fn allowed_cores() -> Vec<usize> {
     }
 }
 
+/// The physical core of a hardware thread, named by its first thread. Without a topology, each is a core of its own.
+#[must_use]
+pub fn physical_core(thread: usize) -> usize {
+    let siblings = listed(&format!("cpu{thread}/topology/thread_siblings_list"));
+    siblings.first().copied().unwrap_or(thread)
+}
+
 fn listed(name: &str) -> Vec<usize> {
     let list = fs::read_to_string(format!("/sys/devices/system/cpu/{name}"));
     parse_core_list(list.unwrap_or_default().trim()).unwrap_or_default()

@@ -88,7 +88,7 @@ const fn remedy(fact: Fact) -> &'static str {
         Fact::Isolated => {
             "name the same cores in isolcpus= and in --cores, and set no CPUAffinity="
         }
-        Fact::SiblingThreads => "boot with nosmt, or keep the siblings of the shards' cores idle",
+        Fact::SiblingThreads => "name one thread of each core in --cores, and keep the others idle",
         Fact::NetworkInterrupts => "move them to a core that --cores leaves out; mind irqbalance",
         Fact::NetworkLocal | Fact::DiskLocal => "choose --cores on the NUMA node of the device",
         Fact::FileSystem | Fact::DirectIo => "put the data directory on another file system",

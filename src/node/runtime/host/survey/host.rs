@@ -71,7 +71,9 @@ impl Host {
             }
             Fact::SiblingThreads => each(cores, |core| {
                 let threads = root.list(&cores::file(*core, "topology/thread_siblings_list"))?;
-                Ok(answer(threads.len() > 1))
+                Ok(answer(
+                    threads.iter().any(|it| it != core && cores.contains(it)),
+                ))
             }),
             Fact::NetworkInterrupts => one(network_interrupts(root, cores)?.len().to_string()),
             Fact::NetworkLocal => self.locality(&network_cards(root)?),

@@ -1,10 +1,11 @@
 //! Follows the store for all watchers of a door.
 
-use super::pull::{Pulled, pull};
+use super::pull::{OMITTED, Pulled, VALUE_HEAD_BYTES, key_of, pull};
 use super::ring::Ring;
 use crate::Budget;
 use crate::etcd::failure::{NO_LEADER, Result, TOO_LARGE};
 use crate::etcd::limits::{CATCH_UPS_MAX, PULL_SHARE, RING_SHARE, WATCH_ROOM_SHARE};
+use crate::etcd::protocol::messages::Event;
 use crate::etcd::store::Store;
 use crate::room::Room;
 use margay_client::{EventError, Session};
@@ -21,9 +22,9 @@ const POLL: Duration = Duration::from_secs(1);
 /// The pause after a failure.
 pub(in crate::etcd) const RETRY: Duration = Duration::from_millis(100);
 
-/// The hub gets this much of every value, and asks for the rest only if the key is watched. Otherwise it could not keep
-/// up with writers of long values.
-const VALUE_HEAD_BYTES: u32 = 512;
+/// What the hub gets of every value while most long ones are watched, as in Kubernetes. Their rest would cost two more
+/// round trips.
+const WATCHED_HEAD_BYTES: u32 = 32 << 10;
 
 pub(in crate::etcd) struct Hub {
     /// Pays for the events that streams have taken.
@@ -92,7 +93,8 @@ impl Hub {
     async fn listen(&self, store: &Store) -> Result<()> {
         let session = store.sessions().reads.open().await?;
         let (_, mut events) = session.call_and_listen(&Listen(true)).await?;
-        self.catch_up(&session).await?;
+        let mut head_bytes = VALUE_HEAD_BYTES;
+        self.catch_up(&session, &mut head_bytes).await?;
         loop {
             tokio::select! {
                 biased;
@@ -108,17 +110,17 @@ impl Hub {
                 self.ring().skip_to(0);
                 return Ok(());
             }
-            self.catch_up(&session).await?;
+            self.catch_up(&session, &mut head_bytes).await?;
         }
     }
 
-    async fn catch_up(&self, session: &Session<Kv>) -> Result<()> {
+    async fn catch_up(&self, session: &Session<Kv>, head_bytes: &mut u32) -> Result<()> {
         // No watcher that holds room can stop the hub.
         let room = Room::new(self.pull_bytes_max);
         loop {
             let head = self.ring().head();
             let mut query = Changes::new(Keys::From(&[]), Position::after(head));
-            (query.has_previous, query.value_bytes_max) = (true, VALUE_HEAD_BYTES);
+            (query.has_previous, query.value_bytes_max) = (true, *head_bytes);
             let is_wanted = |key: &[u8]| self.ring().is_watched(key);
             let pulled = pull(session, query, &mut room.share(), is_wanted).await;
             let mut ring = self.ring();
@@ -133,6 +135,8 @@ impl Hub {
                     through,
                     revision,
                 }) => {
+                    *head_bytes = head_bytes_after(&events, |key| ring.is_watched(key))
+                        .unwrap_or(*head_bytes);
                     ring.extend(events, through);
                     if through >= revision {
                         return Ok(());
@@ -144,5 +148,59 @@ impl Hub {
                 Err(failure) => return Err(failure),
             }
         }
+    }
+}
+
+/// How much of each value to get after these events. `None` if none of them is long.
+fn head_bytes_after(events: &[Event], is_watched: impl Fn(&[u8]) -> bool) -> Option<u32> {
+    let is_long = |event: &&Event| {
+        let mut pairs = event.kv.iter().chain(&event.prev_kv);
+        event.kind == OMITTED || pairs.any(|it| it.value.len() > VALUE_HEAD_BYTES as usize)
+    };
+    let votes = events
+        .iter()
+        .filter(is_long)
+        .map(|it| if is_watched(key_of(it)) { 1 } else { -1 });
+    let balance: i64 = votes.reduce(|sum, vote| sum + vote)?;
+    Some(if balance >= 0 {
+        WATCHED_HEAD_BYTES
+    } else {
+        VALUE_HEAD_BYTES
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use crate::etcd::protocol::messages::KeyValue;
+
+    #[test]
+    fn long_values_come_whole_while_most_are_watched() {
+        let after = |puts: &[(&'static str, usize)]| {
+            let event = |(key, bytes): &(&'static str, usize)| {
+                let pair = KeyValue {
+                    key: (*key).into(),
+                    value: vec![0; *bytes].into(),
+                    ..KeyValue::default()
+                };
+                Event {
+                    kv: Some(pair),
+                    ..Event::default()
+                }
+            };
+            head_bytes_after(&puts.iter().map(event).collect::<Vec<_>>(), |key| {
+                key == b"watched"
+            })
+        };
+        assert_eq!(after(&[("watched", 512), ("other", 512)]), None);
+        assert_eq!(
+            after(&[("watched", 4_096), ("other", 9), ("other", 9)]),
+            Some(WATCHED_HEAD_BYTES)
+        );
+        assert_eq!(
+            after(&[("watched", 4_096), ("other", 513), ("other", 513)]),
+            Some(VALUE_HEAD_BYTES)
+        );
     }
 }

@@ -14,6 +14,10 @@ pub(super) const DELETE: i32 = 1;
 /// The kind of an event that has only key and revision, because nobody wanted its long values. No client gets one.
 pub(super) const OMITTED: i32 = -1;
 
+/// The hub gets this much of every value, and asks for the rest only if the key is watched. Otherwise it could not keep
+/// up with writers of long values.
+pub(super) const VALUE_HEAD_BYTES: u32 = 512;
+
 /// A pull takes no further revision once it has this much.
 const PULL_BYTES_MAX: usize = 4 << 20;
 
@@ -72,8 +76,12 @@ pub(super) async fn pull(
                 break;
             }
             last = revision;
-            let is_cut = pairs(change).any(|it| (it.value.len() as u64) < it.value_bytes);
-            let is_omitted = is_cut && !is_wanted(change.pair.key);
+            let is_long = pairs(change).any(|it| it.value_bytes > VALUE_HEAD_BYTES.into());
+            let is_omitted = is_long && !is_wanted(change.pair.key);
+            if is_omitted {
+                // A large revision has more pages of them.
+                query.value_bytes_max = VALUE_HEAD_BYTES;
+            }
             let value_bytes = |pair: &Pair<'_>| match is_omitted {
                 true => 0,
                 false => usize::try_from(pair.value_bytes).unwrap_or(usize::MAX),

@@ -16,6 +16,10 @@ use tokio::sync::Notify;
 /// One look at the ring ends with the revision in which it has passed this many events.
 const LOOKED_AT_MAX: usize = 8_192;
 
+/// A watcher with more events than this looks for them in the ring. The others are told where theirs are, or one
+/// revision for thousands of them would cost each a look at all its events.
+const NOTED_MAX: usize = 8;
+
 pub(super) struct Watcher {
     pub(super) request: WatchCreateRequest,
     pub(super) start: u64,
@@ -37,11 +41,30 @@ impl Watcher {
     }
 }
 
+/// The events that a watcher has not been handed.
+struct Owed {
+    /// The first revision that may have one.
+    from: u64,
+    /// The numbers of all of them, if those are known.
+    noted: Option<Vec<usize>>,
+}
+
+impl Owed {
+    const fn unknown(from: u64) -> Self {
+        Self { from, noted: None }
+    }
+
+    /// Returns whether it still knows all its events.
+    fn note(&mut self, number: usize) -> bool {
+        self.noted.take_if(|it| it.len() == NOTED_MAX);
+        self.noted.as_mut().map(|it| it.push(number)).is_some()
+    }
+}
+
 #[derive(Default)]
 struct Stream {
     watchers: BTreeMap<i64, Arc<Watcher>>,
-    /// The first revision that may have events which a watcher has not been handed.
-    owed: BTreeMap<i64, u64>,
+    owed: BTreeMap<i64, Owed>,
     wake: Arc<Notify>,
 }
 
@@ -58,6 +81,8 @@ pub(super) enum Due {
 #[derive(Default)]
 pub(super) struct Ring {
     events: VecDeque<Event>,
+    /// The number of the oldest event.
+    oldest_number: usize,
     bytes: usize,
     /// The ring has all events from `first` through `head`.
     first: u64,
@@ -65,7 +90,7 @@ pub(super) struct Ring {
     streams: BTreeMap<u64, Stream>,
     opened: u64,
     all: Index,
-    /// A watcher leaves it when an event is found for it, so that the further events of a large revision cost nothing.
+    /// A watcher leaves it when its events are no longer noted, so that the rest of a large revision costs nothing.
     index: Index,
     watcher_count: usize,
     watched_bytes: usize,
@@ -158,7 +183,7 @@ impl Ring {
         }
         let stream = self.streams.entry(stream).or_default();
         if watcher.start <= self.head {
-            stream.owed.insert(id, watcher.start);
+            stream.owed.insert(id, Owed::unknown(watcher.start));
         }
         stream.watchers.insert(id, Arc::new(watcher));
         true
@@ -190,10 +215,15 @@ impl Ring {
                 if let Some(stream) = self.streams.get_mut(&number)
                     && let Some(watcher) = stream.watchers.get(&id).filter(|it| it.wants(&event))
                 {
-                    let request = &watcher.request;
-                    self.index
-                        .remove(&request.key, &request.range_end, (number, id));
-                    stream.owed.entry(id).or_insert(revision_of(&event));
+                    let owed = stream.owed.entry(id).or_insert(Owed {
+                        from: revision_of(&event),
+                        noted: Some(Vec::new()),
+                    });
+                    if !owed.note(self.oldest_number + self.events.len()) {
+                        let request = &watcher.request;
+                        self.index
+                            .remove(&request.key, &request.range_end, (number, id));
+                    }
                     stream.wake.notify_one();
                 }
             }
@@ -205,6 +235,7 @@ impl Ring {
             && let Some(oldest) = self.events.pop_front()
         {
             self.bytes -= event_bytes(&oldest);
+            self.oldest_number += 1;
             self.first = revision_of(&oldest) + 1;
         }
     }
@@ -220,8 +251,9 @@ impl Ring {
                 stream
                     .owed
                     .entry(*id)
-                    .or_insert(watcher.start.max(self.head + 1));
+                    .or_insert(Owed::unknown(watcher.start.max(self.head + 1)));
             }
+            stream.owed.values_mut().for_each(|it| it.noted = None);
             stream.wake.notify_one();
         }
         (self.events, self.bytes) = (VecDeque::new(), 0);
@@ -237,19 +269,19 @@ impl Ring {
         share: &mut Share,
     ) -> Option<(i64, Arc<Watcher>, Due)> {
         let found = self.streams.get(&stream)?;
-        let (&id, &from) = found
+        let (&id, owed) = found
             .owed
             .range((Excluded(last), Unbounded))
             .chain(&found.owed)
             .next()?;
-        let watcher = Arc::clone(found.watchers.get(&id)?);
+        let (watcher, from) = (Arc::clone(found.watchers.get(&id)?), owed.from);
         if from < self.first {
             return Some((id, watcher, Due::Behind(from)));
         }
-        let start = self.events.partition_point(|it| revision_of(it) < from);
+
         let (mut events, mut bytes, mut through) = (Vec::new(), 0, self.head);
         let mut revision = from;
-        for (looked_at, event) in self.events.range(start..).enumerate() {
+        for (looked_at, event) in self.candidates(owed).enumerate() {
             if revision_of(event) > revision
                 && (bytes > SMALL_BYTES_MAX / 2 || looked_at > LOOKED_AT_MAX)
             {
@@ -275,13 +307,26 @@ impl Ring {
         Some((id, watcher, Due::Events(events, through)))
     }
 
+    /// The events among which are all that a watcher is owed. The ring has their revisions.
+    fn candidates(&self, owed: &Owed) -> impl Iterator<Item = &Event> + use<'_> {
+        let start = match owed.noted {
+            Some(_) => self.events.len(),
+            None => self
+                .events
+                .partition_point(|it| revision_of(it) < owed.from),
+        };
+        let noted = owed.noted.clone().into_iter().flatten();
+        let noted = noted.map(|number| &self.events[number - self.oldest_number]);
+        noted.chain(self.events.range(start..))
+    }
+
     /// A watcher has its events up to this revision, which is not after the head.
     pub(super) fn hand_over(&mut self, (number, id): WatcherId, through: u64) {
         let Some(stream) = self.streams.get_mut(&number) else {
             return;
         };
         if through < self.head {
-            stream.owed.insert(id, through + 1);
+            stream.owed.insert(id, Owed::unknown(through + 1));
         } else if let Some(watcher) = stream.watchers.get(&id) {
             stream.owed.remove(&id);
             self.index.insert(
@@ -360,17 +405,38 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_that_is_owed_something_is_not_looked_at_until_it_is_served() {
+    fn a_watcher_that_is_owed_much_is_not_looked_at_until_it_is_served() {
         let (mut ring, value) = (Ring::default(), Bytes::new());
         let stream = ring.open().0;
         assert!(ring.add((stream, 0), watcher("a", 2), 1));
-        for _ in 0..2 {
-            put(&mut ring, "a", &value);
-            assert_eq!(ring.index.near(b"a").count(), 0);
-            put(&mut ring, "a", &value);
+        for count in [NOTED_MAX + 2, NOTED_MAX, 1, NOTED_MAX + 1] {
+            for _ in 0..count {
+                put(&mut ring, "a", &value);
+                put(&mut ring, "b", &value);
+            }
+            assert_eq!(
+                ring.index.near(b"a").count(),
+                usize::from(count <= NOTED_MAX)
+            );
             let due = take(&mut ring, stream);
-            assert!(matches!(due, Some((0, _, Due::Events(all, _))) if all.len() == 2));
+            assert!(matches!(due, Some((0, _, Due::Events(all, _))) if all.len() == count));
         }
+    }
+
+    #[test]
+    fn a_watcher_with_few_events_looks_at_no_others_also_after_older_ones_were_dropped() {
+        let (mut ring, value) = (Ring::within(10_000), Bytes::from(vec![0; 100]));
+        let stream = ring.open().0;
+        assert!(ring.add((stream, 0), watcher("a", 2), 1));
+        for (key, count) in [("b", 500), ("a", 1), ("b", 10), ("a", 1), ("b", 10)] {
+            (0..count).for_each(|_| put(&mut ring, key, &value));
+        }
+        assert!(ring.oldest_number > 0);
+        let looked_at = ring.candidates(&ring.streams[&stream].owed[&0]);
+        assert!(looked_at.map(revision_of).eq([502, 513]));
+        assert!(
+            matches!(take(&mut ring, stream), Some((0, _, Due::Events(all, 523))) if all.len() == 2)
+        );
     }
 
     #[test]

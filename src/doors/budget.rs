@@ -8,6 +8,8 @@ const CALL_BYTES: usize = 128 << 10;
 const KEPT_SHARE: u64 = 8;
 const KEPT_MIN: u64 = 32;
 const KEPT_MAX: u64 = 1_024;
+/// Each further thread keeps these, for its runtime and its two clients.
+const KEPT_BY_THREAD: u64 = 16;
 
 /// The memory that callers can make a door or a gateway use. Its process needs about 128 MiB more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,10 +54,12 @@ impl Budget {
         most.min(self.bytes / CALL_BYTES)
     }
 
-    /// The same for connections, each of which also needs a descriptor.
-    pub(crate) fn connections(self, most: usize) -> usize {
+    /// The same for connections, each of which also needs a descriptor. So many threads have clients of their own.
+    pub(crate) fn connections(self, most: usize, threads: usize) -> usize {
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let left = descriptors.saturating_sub((descriptors / KEPT_SHARE).clamp(KEPT_MIN, KEPT_MAX));
+        let kept = (descriptors / KEPT_SHARE).clamp(KEPT_MIN, KEPT_MAX);
+        let left =
+            descriptors.saturating_sub(kept + threads.saturating_sub(1) as u64 * KEPT_BY_THREAD);
         self.calls(most)
             .min(usize::try_from(left).unwrap_or(usize::MAX))
             .max(1)

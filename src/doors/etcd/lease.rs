@@ -133,7 +133,7 @@ pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) 
         // A lease whose client has gone must not be prolonged after an outage.
         batch.retain(|(_, answer): &Renewal| !answer.is_closed());
         let renew = Renew(batch.iter().map(|(id, _)| *id).collect());
-        let renewed = store.sessions().renewals.call(&renew).await;
+        let renewed = store.renewals().call(&renew).await;
         let renewed = renewed.map_err(Failure::from).and_then(|it| Ok(it?));
         for (at, (_, answer)) in batch.drain(..).enumerate() {
             let one = renewed.as_ref().map_err(Failure::clone);

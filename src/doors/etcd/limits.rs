@@ -50,6 +50,14 @@ pub(super) const IDLE: Duration = Duration::from_secs(300);
 /// With a small budget or few descriptors, fewer. Further connections are closed.
 pub(super) const CONNECTIONS_MAX: usize = 16_384;
 
+/// Threads that serve connections. A setting of more gets this many.
+pub(super) const THREADS_MAX: usize = 64;
+/// The same by default. One group answers all of them, so more gain little.
+pub(super) const THREADS_DEFAULT_MAX: usize = 8;
+
+/// What a connection gathers for one write.
+pub(super) const GATHERED_BYTES_MAX: usize = 16 << 10;
+
 /// Streams of one HTTP/2 connection. Its client waits before it opens more.
 pub(super) const CONNECTION_STREAMS_MAX: u32 = 8_192;
 

@@ -52,6 +52,11 @@ impl Metrics {
             "Calls that failed, by gRPC's code",
             self.failures.clone(),
         );
+        registry.register(
+            "thread_calls",
+            "Calls, by the thread of their connection",
+            store.threads.calls(),
+        );
         let mut gauge = |name: &str, help: &str, value: u64| {
             registry.register(name, help, ConstGauge::new(value.cast_signed()));
         };

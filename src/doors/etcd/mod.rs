@@ -2,12 +2,13 @@
 //!
 //! ```text
 //!   server ── routes ──┬── txn, range ──────┐
-//!                │     ├── lease ───────────┼── store: three clients, for writes, renewals and reads
+//!                │     ├── lease ───────────┼── store ── sessions: for renewals, and for each thread
 //!            protocol  ├── watch, election ─┤
 //!                      └── maintenance ─────┘
 //! ```
 //!
-//! Watches have one thread, and all else another. Several doors can serve one keyspace, and any of them may be killed.
+//! Connections are spread over `threads`, and watches have one of their own. Several doors can serve one keyspace, and
+//! any of them may be killed.
 
 mod election;
 mod failure;
@@ -18,10 +19,11 @@ mod metrics;
 mod probes;
 mod protocol;
 mod range;
-
 mod routes;
 mod server;
+mod sessions;
 mod store;
+mod threads;
 mod txn;
 mod validation;
 mod watch;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use margay_client::{QueryLevel, Session};
 use margay_resources::kv::{At, Kv, Pair, Position, Range, Refused, Value};
 use std::cmp::Ordering;
+use std::sync::atomic::Ordering::Relaxed;
 
 const BY_KEY: i32 = 0;
 const BY_VERSION: i32 = 1;
@@ -140,16 +141,23 @@ impl<'a> Scan<'a> {
             Some(_) => self.store.scans.acquire().await.ok(),
             None => None,
         };
-        let mut level = self.level;
+        let (mut level, read_before) = (self.level, self.store.newest_read.load(Relaxed));
         let answer = loop {
             let answer = sessions.reads.ask(&query, level).await?;
             // The session that reads may not have seen what the one that writes has.
-            if level == QueryLevel::Linearizable || self.at == At::Now || answer.value()?.is_ok() {
+            // Nor what that of another thread has read.
+            let is_fit = answer
+                .value()?
+                .is_ok_and(|it| self.at != At::Now || it.revision >= read_before);
+            if level == QueryLevel::Linearizable || is_fit {
                 break answer;
             }
             level = QueryLevel::Linearizable;
         };
         let page = answer.value()??;
+        if page.revision > read_before {
+            self.store.newest_read.fetch_max(page.revision, Relaxed);
+        }
         for pair in page.pairs.iter().filter(|it| passes(request, it)) {
             self.passed += 1;
             if self.is_sorted() || self.passed <= self.limit() {

@@ -85,12 +85,14 @@ impl Routes {
     ) -> Self {
         let budget = store.settings.budget;
         let calls_max = budget.calls(CALLS_MAX);
+        let places =
+            Places::new(budget.connections(CONNECTIONS_MAX, store.threads.handles().count()));
         let calls = || Arc::new(Semaphore::new(calls_max));
         Self {
             store,
             decoder,
             calls_max,
-            places: Places::new(budget.connections(CONNECTIONS_MAX)),
+            places,
             hub: Hub::new(budget),
             unread: Unread::default(),
             watching,
@@ -125,6 +127,7 @@ impl Routes {
                 "requests of browsers are refused\n",
             );
         }
+        self.store.threads.note_call();
         let dialect = match text(CONTENT_TYPE.as_str())
             .is_some_and(|it| it.starts_with("application/grpc"))
         {

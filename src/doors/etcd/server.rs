@@ -1,10 +1,13 @@
 //! Accepts connections, and runs what a door does besides its calls.
 
 use super::lease;
-use super::limits::{CONNECTION_STREAMS_MAX, IDLE, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL};
+use super::limits::{
+    CONNECTION_STREAMS_MAX, GATHERED_BYTES_MAX, IDLE, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL,
+};
 use super::protocol::Lenient;
 use super::routes::{Connection, Routes};
 use super::store::{Settings, Store};
+use super::threads::Threads;
 use crate::decoding::Decoder;
 use crate::listening::Activity;
 use crate::listening::{self, PAUSE, new_runtime, new_thread};
@@ -20,16 +23,18 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::{fmt, io};
-use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufWriter};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 /// A door that has found its keyspace.
 pub struct Door {
     store: Store,
     runtime: Runtime,
+    /// The other threads end with these.
+    _running: Vec<oneshot::Sender<()>>,
 }
 
 impl fmt::Debug for Door {
@@ -47,15 +52,18 @@ impl Door {
     /// # Errors
     /// `NoKeyspace` unless the keyspace exists, runs `kv` and has one group. Otherwise as the client's `connect`.
     pub fn connect(settings: Settings) -> Result<Self, ClientError> {
-        let runtime = new_runtime().map_err(|error| ClientError::NotReached {
-            addresses: settings.addresses.clone(),
-            reason: error.to_string(),
-        })?;
-        let store = runtime.block_on(Box::pin(Store::connect(settings)))?;
-        Ok(Self { store, runtime })
+        let runtime = new_runtime().map_err(|error| settings.not_reached(&error))?;
+        let (threads, running) = Threads::start(runtime.handle().clone(), settings.threads)
+            .map_err(|error| settings.not_reached(&error))?;
+        let store = runtime.block_on(Box::pin(Store::connect(settings, threads)))?;
+        Ok(Self {
+            store,
+            runtime,
+            _running: running,
+        })
     }
 
-    /// Serves on this thread until `should_stop` says so. Calls that are under way then are cut off.
+    /// Serves, also on this thread, until `should_stop` says so. Calls that are under way then are cut off.
     ///
     /// # Errors
     /// If the listener cannot be used.
@@ -104,6 +112,8 @@ async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, rout
         .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(IDLE)
+        // Otherwise a large answer would be copied into a buffer that no budget counts.
+        .writev(true)
         .max_buf_size(2 * SMALL_BYTES_MAX);
     let window_bytes = u32::try_from(MESSAGE_BYTES_MAX / 2).expect("it is small");
     builder
@@ -123,12 +133,13 @@ async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, rout
         handshakes.as_ref().map_or(IDLE, |_| HANDSHAKE_TIME),
     );
     let greet = move |socket| {
-        greet(
-            builder.clone(),
-            socket,
-            handshakes.clone(),
-            Arc::clone(&routes),
-        )
+        let (builder, handshakes, routes) =
+            (builder.clone(), handshakes.clone(), Arc::clone(&routes));
+        async move {
+            let there = Arc::clone(&routes);
+            let greet = move |socket| Box::pin(greet(builder, socket, handshakes, there));
+            routes.store.threads.serve(socket, greet).await
+        }
     };
     listening::accept(listener, places, patience, greet).await;
 }
@@ -178,9 +189,10 @@ async fn converse(
             Ok::<_, Infallible>(response)
         }
     });
+    let socket = Lenient::new(BufWriter::with_capacity(GATHERED_BYTES_MAX, socket));
     tokio::select! {
         () = places.displace(&activity) => {}
-        _ = builder.serve_connection(TokioIo::new(Lenient::new(socket)), service) => {}
+        _ = builder.serve_connection(TokioIo::new(socket), service) => {}
         () = hang_up.notified() => {}
     }
 }

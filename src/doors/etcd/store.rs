@@ -3,24 +3,25 @@
 use super::failure::{Failure, NO_SPACE, Result};
 use super::limits::{LEADERLESS, ROOM_SHARE, SCANS_MAX};
 use super::protocol::messages::ResponseHeader;
+use super::sessions::{Contact, DoorSessions, Sessions};
+use super::threads::{self, Threads};
 use crate::Budget;
 use crate::full_nodes::FullNodes;
 use crate::room::Room;
-use margay_client::{Client, ClientError, Conclusion, Options, QueryLevel, Session};
+use margay_client::{ClientError, Conclusion, QueryLevel, Session};
 use margay_resources::kv::{Kv, Standing, Status};
-use margay_types::ClusterId;
+use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use tokio::time::error::Elapsed;
 
 use std::time::Duration;
-use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The pause between two looks at the store.
 const LOOK: Duration = Duration::from_millis(500);
-
-/// Renewals leave a silent leader after this time, so that they reach the next one before the shortest lease ends.
-const RENEWAL_SILENCE_NS: u64 = 500_000_000;
 
 /// What a door serves, and how.
 #[derive(Clone, Debug)]
@@ -43,6 +44,8 @@ pub struct Settings {
     pub tls: Option<Arc<margay_tls::Store>>,
     /// The memory for all that its callers cause.
     pub budget: Budget,
+    /// The threads that serve connections, from 1 to 64. By default, half of the processors, and at most 8.
+    pub threads: usize,
 }
 
 impl Settings {
@@ -58,57 +61,15 @@ impl Settings {
             timeout: margay_client::options::TIMEOUT,
             tls: None,
             budget: Budget::default(),
+            threads: threads::default_count(),
         }
     }
-}
 
-/// Each session has a client and so a connection of its own: no scan or large write is ahead of a renewal.
-pub(super) struct Sessions {
-    pub(super) writes: Session<Kv>,
-    pub(super) renewals: Session<Kv>,
-    pub(super) reads: Session<Kv>,
-    clients: [Client; 3],
-    cluster: ClusterId,
-    /// How the store stood when they were opened.
-    first: Standing,
-}
-
-impl Sessions {
-    async fn open(settings: &Settings) -> std::result::Result<Self, ClientError> {
-        let open = |options| async move {
-            let (addresses, limit) = (&settings.addresses, settings.timeout);
-            let client = match &settings.cluster {
-                Some(cluster) => Client::connect_to(cluster, addresses, options, limit).await?,
-                None => Client::connect_with(addresses, options, limit).await?,
-            };
-            Ok::<_, ClientError>((client.session::<Kv>(&settings.keyspace).await?, client))
-        };
-        let usual = Options::default();
-        let hasty = Options {
-            silence_ns: RENEWAL_SILENCE_NS,
-            ..usual
-        };
-        let (writes, renewals, reads) = tokio::try_join!(open(usual), open(hasty), open(usual))?;
-        let first = reads
-            .0
-            .ask(&Status, QueryLevel::Linearizable)
-            .await?
-            .value()?;
-        if i64::try_from(first.revision).is_err() {
-            let why =
-                "the revision of the keyspace is above 2^63, which etcd's clients cannot read";
-            return Err(ClientError::NoKeyspace(why.to_owned()));
+    pub(super) fn not_reached(&self, reason: &dyn Display) -> ClientError {
+        ClientError::NotReached {
+            addresses: self.addresses.clone(),
+            reason: reason.to_string(),
         }
-        let cluster = reads.1.driver().refresh_map().await?.cluster;
-        Ok(Self {
-            // A client that was told of a timeout may have written something else since.
-            writes: writes.0.giving_up(),
-            renewals: renewals.0.giving_up(),
-            reads: reads.0,
-            clients: [writes.1, renewals.1, reads.1],
-            cluster,
-            first,
-        })
     }
 }
 
@@ -117,10 +78,10 @@ pub(super) struct Store {
     pub(super) settings: Settings,
     pub(super) room: Room,
     pub(super) scans: Semaphore,
-    /// The session has one place for the first piece of a large write.
-    pub(super) staging: Mutex<()>,
-
-    sessions: watch::Sender<Arc<Sessions>>,
+    /// The highest revision that a range was read at. No later one may be older, at whichever thread.
+    pub(super) newest_read: AtomicU64,
+    pub(super) threads: Threads,
+    sessions: watch::Sender<Arc<DoorSessions>>,
     /// The last answer; `None` while the store has no leader.
     standing: watch::Sender<Option<Standing>>,
     pub(super) member_id: u64,
@@ -128,23 +89,36 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) async fn connect(settings: Settings) -> std::result::Result<Self, ClientError> {
-        let sessions = Sessions::open(&settings).await?;
-        let standing = sessions.first;
+    pub(super) async fn connect(
+        settings: Settings,
+        threads: Threads,
+    ) -> std::result::Result<Self, ClientError> {
+        let sessions =
+            DoorSessions::open(Contact::open(&settings).await?, &settings, &threads).await?;
+        let standing = sessions.renewals.first;
         Ok(Self {
             member_id: member_id(settings.advertise.first().unwrap_or(&settings.keyspace)),
             room: Room::new(settings.budget.bytes() / ROOM_SHARE),
             full_nodes: FullNodes::new(&settings.addresses),
             settings,
             scans: Semaphore::new(SCANS_MAX),
-            staging: Mutex::new(()),
-
+            newest_read: AtomicU64::new(0),
+            threads,
             sessions: watch::Sender::new(Arc::new(sessions)),
             standing: watch::Sender::new(Some(standing)),
         })
     }
 
+    /// Those of this thread.
     pub(super) fn sessions(&self) -> Arc<Sessions> {
+        self.sessions.borrow().of_this_thread()
+    }
+
+    pub(super) fn renewals(&self) -> Session<Kv> {
+        self.sessions.borrow().renewals.session.clone()
+    }
+
+    fn all_sessions(&self) -> Arc<DoorSessions> {
         Arc::clone(&self.sessions.borrow())
     }
 
@@ -158,7 +132,7 @@ impl Store {
 
     pub(super) fn header(&self, revision: u64) -> Option<ResponseHeader> {
         Some(ResponseHeader {
-            cluster_id: self.sessions.borrow().first.id,
+            cluster_id: self.sessions.borrow().renewals.first.id,
             member_id: self.member_id,
             revision: revision.cast_signed(),
             raft_term: 1,
@@ -187,7 +161,11 @@ impl Store {
     /// What is full, with its figures, if that is the reason of this failure.
     pub(super) async fn describe_lack_of_space(&self, failure: &Failure) -> Option<String> {
         if failure.are_nodes_full {
-            return Some(self.full_nodes.describe(&self.sessions().clients[2]).await);
+            return Some(
+                self.full_nodes
+                    .describe(self.sessions().reading_client())
+                    .await,
+            );
         }
         let (standing, keyspace) = (
             self.standing().filter(|_| *failure == NO_SPACE)?,
@@ -201,9 +179,9 @@ impl Store {
 
     /// Looks at the store for ever. It asks beside the renewals, so that a queue of reads is not taken for an outage.
     pub(super) async fn observe(&self) {
-        let (mut revision, mut told) = (self.sessions().first.revision, None);
+        let (mut revision, mut told) = (self.all_sessions().renewals.first.revision, None);
         loop {
-            let session = self.sessions().renewals.within(LEADERLESS);
+            let session = self.renewals().within(LEADERLESS);
             let answer = session.ask(&Status, QueryLevel::Linearizable).await;
             let standing = answer.and_then(|it| it.value());
             let had_leader = self
@@ -240,18 +218,18 @@ impl Store {
         conclusion: Conclusion,
         seen: u64,
     ) -> std::result::Result<(), String> {
-        let (known, mut settings) = (self.sessions(), self.settings.clone());
+        let (all, mut settings) = (self.all_sessions(), self.settings.clone());
+        let known = &all.renewals;
         // The nodes of the start may all have left.
-        if let Ok(map) = known.clients[1].within(LOOK).driver().refresh_map().await {
+        if let Ok(map) = known.client.within(LOOK).driver().refresh_map().await {
             let addresses = map.nodes.into_iter().map(|it| it.address);
             settings.addresses = addresses
                 .chain([settings.addresses])
                 .collect::<Vec<_>>()
                 .join(",");
         }
-        let found = timeout(LEADERLESS, Sessions::open(&settings)).await;
-        let found = found.map_err(|_| "no leader answers; `margay health` says why".to_owned())?;
-        let found = found.map_err(|error| error.to_string())?;
+        let found = timeout(LEADERLESS, Contact::open(&settings)).await;
+        let found = opened(found)?;
         if found.cluster != known.cluster && settings.cluster.is_none() {
             return Err(
                 "another cluster has taken the addresses; restart the door if it is to serve that"
@@ -264,8 +242,14 @@ impl Store {
                  that number, or restart all clients and then the door"
             ));
         }
-        let place = |it: &Sessions| (it.cluster, it.reads.group(), it.first.id);
-        if place(&found) != place(&known) || conclusion == Conclusion::Refused {
+        if found.place() != known.place() || conclusion == Conclusion::Refused {
+            let found = opened(
+                timeout(
+                    LEADERLESS,
+                    DoorSessions::open(found, &settings, &self.threads),
+                )
+                .await,
+            )?;
             tracing::info!("the door has found its keyspace anew; all streams begin again");
             self.sessions.send_replace(Arc::new(found));
         }
@@ -273,14 +257,16 @@ impl Store {
     }
 
     pub(super) async fn close(&self) {
-        let [a, b, c] = self
-            .sessions()
-            .clients
-            .clone()
-            .map(|it| it.within(LOOK).close());
-        // Sessions that stay open end by their timeout.
-        let _ = tokio::join!(a, b, c);
+        self.all_sessions().close(LOOK).await;
     }
+}
+
+/// What was opened in time, or why it was not.
+fn opened<T>(
+    result: std::result::Result<std::result::Result<T, ClientError>, Elapsed>,
+) -> std::result::Result<T, String> {
+    let answered = result.map_err(|_| "no leader answers; `margay health` says why".to_owned())?;
+    answered.map_err(|error| error.to_string())
 }
 
 /// The id of the door with this URL. All doors agree on it.

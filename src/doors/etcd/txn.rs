@@ -122,7 +122,8 @@ async fn run_in_pieces(store: &Store, txn: &Txn<'_>) -> Result<Committed> {
     let mut bytes = Vec::new();
     txn.encode(&mut bytes);
     let (first, rest) = bytes.split_at(bytes.len() / 2);
-    let (_turn, sessions) = (store.staging.lock().await, store.sessions());
+    let sessions = store.sessions();
+    let _turn = sessions.staging.lock().await;
     let ticket = sessions.writes.call(&Stage(first)).await??;
     Ok(sessions.writes.call(&Staged(ticket, rest)).await??)
 }

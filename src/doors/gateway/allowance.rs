@@ -43,7 +43,7 @@ impl Allowance {
         let sockets_max = SOCKETS_MAX.min(budget.bytes() / 2 / OUTPUT_BYTES_MAX);
         Ok(Self {
             budget,
-            places: Places::new(budget.connections(CONNECTIONS_MAX)),
+            places: Places::new(budget.connections(CONNECTIONS_MAX, 1)),
             decoder: Decoder::start()?,
             full_nodes: FullNodes::new(endpoints),
             room: Room::new(budget.bytes() / 8 * 3),

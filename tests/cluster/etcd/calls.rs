@@ -184,3 +184,34 @@ fn the_line_for_curl_that_dev_prints_works_when_pasted() {
     dev.tell(Signal::TERM);
     assert_eq!(dev.wait().code(), Some(0), "{}", dev.printed());
 }
+
+#[test]
+fn connections_are_spread_over_the_threads_and_see_each_others_writes() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    let clients = [(); 6].map(|()| Grpc::connect(&door));
+    for client in &clients {
+        client.put("a", "small");
+    }
+    // Each takes two commands, through the one place for a first piece that its session has.
+    let large = "v".repeat(1_400_000);
+    let mut revisions = std::thread::scope(|scope| {
+        let puts = clients
+            .each_ref()
+            .map(|it| scope.spawn(|| it.put("a", &large)));
+        puts.map(|it| it.join().unwrap())
+    });
+    revisions.sort_unstable();
+    assert_eq!(revisions[5], 13);
+    assert!(door.get("a")["kvs"][0]["value"] == base64(&large));
+    for thread in 0..3 {
+        let metrics = door.http.send("GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        let name = format!("margay_etcd_thread_calls_total{{thread=\"{thread}\"}} ");
+        let calls = metrics
+            .lines()
+            .find_map(|it| it.strip_prefix(&name))
+            .unwrap();
+        assert!(calls.parse::<u64>().unwrap() >= 2, "{metrics}");
+    }
+    door.stop();
+}

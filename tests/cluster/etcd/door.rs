@@ -55,7 +55,9 @@ impl Door {
     pub(super) fn start_with(cluster: &Cluster, endpoints: &[String], options: &[&str]) -> Self {
         let (http, parent) = (Http::draw(), std::process::id().to_string());
         let mut command = margay(&["--parent", &parent, "etcd", "--listen", &http.address]);
-        command.args(["--progress-interval", "100ms"]).args(options);
+        command
+            .args(["--progress-interval", "100ms", "--threads", "3"])
+            .args(options);
         command.args(["-e", &endpoints.join(",")]);
         let process = Verb::of(cluster, command);
         let door = Self { process, http };

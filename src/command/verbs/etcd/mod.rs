@@ -78,6 +78,7 @@ pub(super) fn open(
         settings.cluster = cluster.map(str::to_owned);
         settings.tls = tls.cloned();
         settings.budget = budget;
+        settings.threads = options.threads.map_or(settings.threads, usize::from);
         settings.advertise.clone_from(&options.advertise);
         settings.progress_interval = options
             .progress_interval

@@ -34,6 +34,10 @@ pub(crate) struct DoorOptions {
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
     pub(super) progress_interval: Option<Duration>,
 
+    /// Threads for calls [default: half the processors, up to 8]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
+    pub(super) threads: Option<u8>,
+
     #[command(flatten)]
     pub(crate) admission: Admission,
 
@@ -81,6 +85,7 @@ impl DoorOptions {
             ("--listen", self.listen.map(|it| it.to_string())),
             ("--keyspace", self.keyspace.clone()),
             ("--advertise", advertise),
+            ("--threads", self.threads.map(|it| it.to_string())),
             ("--progress-interval", interval.map(|it| it.to_string())),
             (
                 "--memory-budget",

@@ -67,8 +67,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
         Pin::new(&mut self.socket).poll_write_vectored(context, slices)
     }
 
+    /// Otherwise the HTTP/2 library makes a system call for each answer above 256 bytes, instead of gathering them.
     fn is_write_vectored(&self) -> bool {
-        true
+        false
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

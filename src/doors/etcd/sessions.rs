@@ -1,0 +1,141 @@
+//! The sessions of a door in its keyspace. Each has a client, and so a connection of its own: no scan or large write is
+//! ahead of a renewal.
+
+use super::store::Settings;
+use super::threads::{self, Threads};
+use futures_util::future::{join_all, try_join_all};
+use margay_client::{Client, ClientError, Options, QueryLevel, Session};
+use margay_resources::kv::{Kv, Standing, Status};
+use margay_types::{ClusterId, GroupId};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+
+/// Renewals leave a silent leader after this time, so that they reach the next one before the shortest lease ends.
+const RENEWAL_SILENCE_NS: u64 = 500_000_000;
+
+/// A session, and which store it has found.
+pub(super) struct Contact {
+    pub(super) session: Session<Kv>,
+    pub(super) client: Client,
+    pub(super) cluster: ClusterId,
+    /// How the store stood when it was opened.
+    pub(super) first: Standing,
+}
+
+impl Contact {
+    /// Opens the session for renewals, which also finds out whether the store answers.
+    pub(super) async fn open(settings: &Settings) -> Result<Self, ClientError> {
+        let hasty = Options {
+            silence_ns: RENEWAL_SILENCE_NS,
+            ..Options::default()
+        };
+        let mut contact = Self::open_with(settings, hasty).await?;
+        contact.session = contact.session.giving_up();
+        Ok(contact)
+    }
+
+    async fn open_with(settings: &Settings, options: Options) -> Result<Self, ClientError> {
+        let (addresses, limit) = (&settings.addresses, settings.timeout);
+        let client = match &settings.cluster {
+            Some(cluster) => Client::connect_to(cluster, addresses, options, limit).await?,
+            None => Client::connect_with(addresses, options, limit).await?,
+        };
+        let session = client.session::<Kv>(&settings.keyspace).await?;
+        let first = session
+            .ask(&Status, QueryLevel::Linearizable)
+            .await?
+            .value()?;
+        if i64::try_from(first.revision).is_err() {
+            let why =
+                "the revision of the keyspace is above 2^63, which etcd's clients cannot read";
+            return Err(ClientError::NoKeyspace(why.to_owned()));
+        }
+        let cluster = client.driver().refresh_map().await?.cluster;
+        Ok(Self {
+            session,
+            client,
+            cluster,
+            first,
+        })
+    }
+
+    /// What tells its store from another one of the same name.
+    pub(super) fn place(&self) -> (ClusterId, GroupId, u64) {
+        (self.cluster, self.session.group(), self.first.id)
+    }
+}
+
+/// The sessions of one thread.
+pub(super) struct Sessions {
+    pub(super) writes: Session<Kv>,
+    pub(super) reads: Session<Kv>,
+    /// `writes` has one place for the first piece of a large write.
+    pub(super) staging: Mutex<()>,
+    clients: [Client; 2],
+}
+
+impl Sessions {
+    pub(super) const fn reading_client(&self) -> &Client {
+        &self.clients[1]
+    }
+
+    async fn open(
+        settings: Settings,
+        place: (ClusterId, GroupId, u64),
+    ) -> Result<Arc<Self>, ClientError> {
+        let open = || Contact::open_with(&settings, Options::default());
+        let (writes, reads) = tokio::try_join!(open(), open())?;
+        if [writes.place(), reads.place()] != [place; 2] {
+            // As if it were not there yet, so that the caller tries again.
+            return Err(ClientError::NoKeyspace(settings.keyspace));
+        }
+        Ok(Arc::new(Self {
+            // A client that was told of a timeout may have written something else since.
+            writes: writes.session.giving_up(),
+            reads: reads.session,
+            staging: Mutex::new(()),
+            clients: [writes.client, reads.client],
+        }))
+    }
+}
+
+/// All sessions of a door. They are in the same store.
+pub(super) struct DoorSessions {
+    pub(super) renewals: Contact,
+    by_thread: Vec<Arc<Sessions>>,
+}
+
+impl DoorSessions {
+    /// Each thread opens its own, because a client runs where it was connected.
+    pub(super) async fn open(
+        renewals: Contact,
+        settings: &Settings,
+        threads: &Threads,
+    ) -> Result<Self, ClientError> {
+        let place = renewals.place();
+        let opened = threads.handles().map(|thread| {
+            let task = thread.spawn(Sessions::open(settings.clone(), place));
+            async {
+                task.await
+                    .unwrap_or_else(|error| Err(settings.not_reached(&error)))
+            }
+        });
+        let by_thread = try_join_all(opened).await?;
+        Ok(Self {
+            renewals,
+            by_thread,
+        })
+    }
+
+    pub(super) fn of_this_thread(&self) -> Arc<Sessions> {
+        Arc::clone(&self.by_thread[threads::own_number()])
+    }
+
+    /// Sessions that are not closed in time end by their timeout.
+    pub(super) async fn close(&self, time: Duration) {
+        let clients = self.by_thread.iter().flat_map(|it| &it.clients);
+        let clients = clients.chain([&self.renewals.client]);
+        join_all(clients.map(|it| it.within(time).close())).await;
+    }
+}

@@ -72,6 +72,7 @@ pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Verb, Failure> {
     let sense = match &verb {
         Verb::Run(run) => run.contradiction(),
         Verb::Sweep(sweep) => sweep.contradiction(),
+        Verb::Etcd(etcd) => etcd.load.contradiction(),
         Verb::Compare(_) | Verb::Report(_) | Verb::Floor(_) => Ok(()),
     };
     match (

@@ -12,6 +12,8 @@
 //!
 //!   studies ──> several runs: sweeps over rates, pairs of servers, comparisons, and pages with pictures
 //!
+//!   etcd ──> a load on etcd's API, of a door or of etcd itself
+//!
 //!   host::floor ──> the latency of the disk and the network without Margay
 //! ```
 //!
@@ -19,6 +21,7 @@
 //! reveals a command that was lost, applied twice or swapped.
 
 mod command_line;
+mod etcd;
 mod options;
 mod run;
 mod studies;
@@ -55,6 +58,7 @@ fn main() -> ExitCode {
         Verb::Compare(options) => studies::compare::execute(options),
         Verb::Report(options) => studies::page::execute(options),
         Verb::Floor(options) => floor::execute(options),
+        Verb::Etcd(options) => etcd::execute(&options.load, options.output),
     });
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,15 +1,17 @@
 //! The command line: verbs, options, and checks for options that contradict each other.
 
 use crate::plan::condition::{Condition, Metric};
+use crate::plan::etcd::{self, Etcd};
 use crate::plan::fault::Fault;
 use crate::plan::rate::{Arrival, Rate};
+use crate::plan::reads::{Level, Readers};
 use crate::plan::target::Target;
 use crate::plan::tls::TlsOptions;
 use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
-use margay_client::ReadFrom;
+
 use margay_client::input::{Endpoint, size, time};
 use margay_resources::bench::SEQUENCE_BYTES;
-use margay_wire::client::QueryLevel;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -52,6 +54,7 @@ pub(crate) enum Verb {
     Compare(Compare),
     Report(Page),
     Floor(Floor),
+    Etcd(EtcdRun),
 }
 
 /// The format of the result.
@@ -61,68 +64,6 @@ pub(crate) enum Output {
     Table,
     /// One JSON object, for programs.
     Json,
-}
-
-/// The consistency of reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Level {
-    /// Sees every operation that was completed before the read started.
-    Linearizable,
-    /// Currently the same as `linearizable`.
-    Bounded,
-    /// Sees all earlier commands of its own session.
-    Sequential,
-    /// Never sees an older state than its session has seen before.
-    Causal,
-}
-
-impl Level {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Linearizable => "linearizable",
-            Self::Bounded => "bounded",
-            Self::Sequential => "sequential",
-            Self::Causal => "causal",
-        }
-    }
-
-    pub(crate) const fn query_level(self) -> QueryLevel {
-        match self {
-            Self::Linearizable => QueryLevel::Linearizable,
-            Self::Bounded => QueryLevel::BoundedLinearizable,
-            Self::Sequential => QueryLevel::Sequential,
-            Self::Causal => QueryLevel::Causal,
-        }
-    }
-}
-
-/// The members that reads are sent to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Readers {
-    /// The leader of each group.
-    Leader,
-    /// The followers of each group, in turn.
-    Followers,
-    /// All members, in turn.
-    Any,
-}
-
-impl Readers {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Leader => "leader",
-            Self::Followers => "followers",
-            Self::Any => "any",
-        }
-    }
-
-    pub(crate) const fn read_from(self) -> ReadFrom {
-        match self {
-            Self::Leader => ReadFrom::Leader,
-            Self::Followers => ReadFrom::Followers,
-            Self::Any => ReadFrom::Any,
-        }
-    }
 }
 
 /// Put a cluster under load; without --endpoints, start one for the run
@@ -273,6 +214,18 @@ pub(crate) struct Sweep {
 
     #[command(flatten)]
     pub(crate) run: Run,
+}
+
+/// Put load on etcd's API: on a door of Margay, on etcd, or on both in turns
+#[derive(Args, Clone, Debug, PartialEq)]
+#[command(after_help = etcd::HELP)]
+pub(crate) struct EtcdRun {
+    #[command(flatten)]
+    pub(crate) load: Etcd,
+
+    /// Format of the result
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
 }
 
 /// Compare two sets of runs, with 95 % intervals
@@ -506,7 +459,11 @@ mod tests {
             .verb
         {
             Verb::Run(run) => Ok(run),
-            Verb::Sweep(_) | Verb::Compare(_) | Verb::Report(_) | Verb::Floor(_) => {
+            Verb::Sweep(_)
+            | Verb::Compare(_)
+            | Verb::Report(_)
+            | Verb::Floor(_)
+            | Verb::Etcd(_) => {
                 unreachable!("`run` was typed")
             }
         }

@@ -146,7 +146,7 @@ fn demand_valid(report: &Report) -> Result<(), Failure> {
             .with("not sent", generator.unsent_count)
             .remedy(remedy));
     }
-    if let Some(stalled_s) = report.client_stalled_s
+    if let Some(stalled_s) = report.distorting_stall_s()
         && !report.cluster.spawned
     {
         let title = "the run is invalid: the generator was suspended";
@@ -182,6 +182,16 @@ pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Te
         if options.is_other_group_count(cluster.groups().len()) {
             let line = "note    the keyspace exists already, so --groups has no effect";
             console.stage(line);
+        }
+        let (groups, shards) = (cluster.groups().len(), facts.shards);
+        if groups < shards * cluster.map().nodes.len() && shards > 1 && !options.target.is_kv() {
+            let remedy = format!(
+                "take a new --keyspace, --groups {} and as many --clients",
+                8 * shards
+            );
+            console.stage(&format!(
+                "note    with {groups} groups, some shards lead none: {remedy}"
+            ));
         }
         return Ok(Testbed {
             cluster,
@@ -302,7 +312,7 @@ fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>)
         schema: SCHEMA,
         margay: Margay::parse(&facts.version),
         host: Host::of(cluster.directory()),
-        cluster: topology(cluster, facts),
+        cluster: topology(cluster, facts, options),
         workload: shape(options),
         server_cpu_us_per_operation: per_operation(load.server_cpu),
         client_cpu_us_per_operation: per_operation(load.client_cpu),
@@ -349,13 +359,17 @@ fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>)
     }
 }
 
-fn topology(cluster: &Cluster, facts: &NodeFacts) -> Topology {
+fn topology(cluster: &Cluster, facts: &NodeFacts, options: &Run) -> Topology {
     Topology {
         spawned: cluster.processes().is_some(),
         nodes: cluster.map().nodes.len(),
         shards: facts.shards,
         groups: cluster.groups().len(),
         machine: cluster.machine(),
+        tls: match cluster.processes() {
+            Some(_) => options.tls.is_for_started_nodes(),
+            None => options.tls.is_chosen(),
+        },
     }
 }
 
@@ -496,5 +510,19 @@ mod tests {
         let failure = demand_valid(&report).expect_err("it measured itself");
         assert_eq!(failure.exit().number(), 11);
         assert!(failure.to_string().contains("2.0 s"), "{failure}");
+        report
+            .operations
+            .write
+            .as_mut()
+            .unwrap()
+            .latency_us
+            .as_mut()
+            .unwrap()
+            .max = 9.7e6;
+        assert_eq!(
+            demand_valid(&report),
+            Ok(()),
+            "the cluster was down for much longer"
+        );
     }
 }

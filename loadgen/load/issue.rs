@@ -10,7 +10,7 @@ use crate::checks::repeat_link::Repeated;
 use crate::failure::{Exit, Failure};
 use crate::load::pacer::{Pacer, QUEUE_MAX, QueueFull};
 use crate::load::worker::Worker;
-use crate::options::Readers;
+use crate::plan::reads::Readers;
 use crate::plan::workload::Kind;
 use margay_client::protocol::Question;
 use margay_machine::{Command, CommandHeader, Encode, Query};

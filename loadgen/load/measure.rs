@@ -144,7 +144,7 @@ impl Worker<'_> {
 }
 
 /// The name under which `/proc` shows a thread to itself.
-const THIS_THREAD: &str = "thread-self";
+pub(crate) const THIS_THREAD: &str = "thread-self";
 
 /// The time between two readings, if both exist.
 pub(crate) fn used(after: Option<Duration>, before: Option<Duration>) -> Option<Duration> {

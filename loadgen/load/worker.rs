@@ -20,7 +20,8 @@ use crate::load::gate::Gate;
 use crate::load::keys::Keys;
 use crate::load::pacer::Pacer;
 use crate::load::queues::{Phase, Queues};
-use crate::options::{Readers, Run};
+use crate::options::Run;
+use crate::plan::reads::Readers;
 use crate::plan::schedule::Schedule;
 use crate::plan::workload::{Workload, mix};
 use crate::reports::report_text;
@@ -57,7 +58,7 @@ const REPEATS_TIME: Duration = Duration::from_secs(5);
 const CLOSE_TIME: Duration = Duration::from_secs(5);
 
 /// How late the kernel may wake a thread that waits for a time. The kernel's default is 50 microseconds.
-const TIMER_SLACK_NS: u64 = 1;
+pub(crate) const TIMER_SLACK_NS: u64 = 1;
 
 /// Some clients of one cluster, and the thread that drives them.
 #[derive(Debug)]

@@ -168,7 +168,7 @@ impl Target {
     }
 }
 
-fn key_count(text: &str) -> Result<u32, &'static str> {
+pub(crate) fn key_count(text: &str) -> Result<u32, &'static str> {
     let count = rate(text).ok().and_then(|it| u32::try_from(it).ok());
     let count = count.filter(|it| (1..=KEYS_MAX).contains(it));
     count.ok_or("write a number from 1 to 100M, such as 5000, 200k or 1M")

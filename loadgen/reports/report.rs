@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 /// The version of the layout.
 pub(crate) const SCHEMA: u32 = 1;
 
+/// A pause of the generator below this share of the longest latency has not caused it.
+const STALL_SHARE_MIN: f64 = 0.25;
+
 /// The whole report of a run.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Report {
@@ -108,6 +111,9 @@ pub(crate) struct Topology {
     pub(crate) shards: usize,
     pub(crate) groups: usize,
     pub(crate) machine: &'static str,
+    /// Whether the generator was told to use TLS; absent if not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) tls: bool,
 }
 
 /// The load that the user asked for.
@@ -373,6 +379,15 @@ impl Report {
     /// shows.
     pub(crate) fn is_limited_by_generator(&self) -> bool {
         self.client_busy.is_some_and(|busy| busy > BUSY_MAX)
+    }
+
+    /// How long the generator was suspended, if that is a good part of the longest latency. In an outage of the
+    /// cluster, a short pause explains nothing.
+    pub(crate) fn distorting_stall_s(&self) -> Option<f64> {
+        let latencies = self.operations.kinds().filter_map(|it| it.latency_us);
+        let longest_s = latencies.map(|it| it.max / 1e6).fold(0.0, f64::max);
+        self.client_stalled_s
+            .filter(|it| *it >= longest_s * STALL_SHARE_MIN)
     }
 
     /// The report as one JSON object.

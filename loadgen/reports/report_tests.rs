@@ -30,6 +30,7 @@ pub(crate) fn report() -> Report {
         margay: Margay::parse("0.1.0 (4be1c02)"),
         host: host(),
         cluster: Topology {
+            tls: false,
             spawned: true,
             nodes: 3,
             shards: 1,

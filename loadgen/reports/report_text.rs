@@ -20,9 +20,15 @@ pub(crate) fn head(margay: &Margay, host: &Host) -> String {
     let commit = margay.commit.as_deref();
     let commit = commit.map(|commit| format!(" ({commit})"));
     let mut line = format!(
-        "margay {}{}  kernel {}  {}",
+        "margay {}{}  {}kernel {}  {}",
         margay.version,
         commit.unwrap_or_default(),
+        // Only a host whose nodes were started for the run has their disk.
+        if host.disk.is_none() {
+            "generator's "
+        } else {
+            ""
+        },
         host.kernel,
         core_count(host)
     );
@@ -141,7 +147,7 @@ pub(crate) fn remarks(report: &Report) -> Vec<String> {
             busy * 100.0
         ));
     }
-    if let Some(stalled_s) = report.client_stalled_s {
+    if let Some(stalled_s) = report.distorting_stall_s() {
         remarks.push(format!(
             "limit    the generator was suspended for {stalled_s:.1} s: it caused the longest latencies"
         ));

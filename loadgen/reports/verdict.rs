@@ -75,7 +75,7 @@ fn generator_limits(report: &Report) -> Vec<String> {
     if let Some(busy) = above(report.client_busy, BUSY_MAX) {
         limits.push(format!("a thread of the generator used {busy} of a core"));
     }
-    if let Some(stalled_s) = report.client_stalled_s {
+    if let Some(stalled_s) = report.distorting_stall_s() {
         limits.push(format!("the generator was suspended for {stalled_s:.1} s"));
     }
     let mut latencies = report.operations.kinds().filter_map(|it| it.latency_us);

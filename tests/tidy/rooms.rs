@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 61] = [
+const ROOMS: [Room; 62] = [
     room("command", "build", &[]),
     room("command", "arguments", &["help", "verbs", "terminal"]),
     room("command", "help", &[]),
@@ -183,6 +183,13 @@ const ROOMS: [Room; 61] = [
         "loadgen",
         "reports",
         &["servers", "host", "latency", "plan", "options", "*"],
+    ),
+    room(
+        "loadgen",
+        "etcd",
+        &[
+            "load", "reports", "servers", "latency", "plan", "options", "*",
+        ],
     ),
     room("loadgen", "checks", &["servers", "options", "*"]),
     room("loadgen", "servers", &["plan", "options", "*"]),

@@ -6,6 +6,7 @@
 //! * `calls` — keys, leases and refusals, and the door of `dev`.
 //! * `elections` — the services for locks and elections.
 //! * `watches` — watchers that are behind, idle, or do not read.
+//! * `loadgen` — the load generator as their client.
 //! * `outages` — killed leaders and doors, a lost quorum, and a restore.
 
 mod door;
@@ -14,5 +15,6 @@ mod grpc;
 mod bounds;
 mod calls;
 mod elections;
+mod loadgen;
 mod outages;
 mod watches;

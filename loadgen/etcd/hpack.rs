@@ -1,0 +1,146 @@
+//! As much of HPACK (RFC 7541) as a generator needs: it writes a few constant fields, and reads only why a call failed.
+
+/// `:method: POST` and `:scheme: http` in the static table.
+const POST_HTTP: [u8; 2] = [0x83, 0x86];
+/// The index of the newest field of the dynamic table.
+const NEWEST: usize = 62;
+
+/// The characters of the Huffman code by the length of their codes, from 5 bits on. The code is canonical, so that
+/// determines it. No error of etcd has a rarer character.
+const CHARACTERS: [&str; 8] = [
+    "012aceiost",
+    " %-./3456789=A_bdfghlmnpru",
+    ":BCDEFGHIJKLMNOPQRSTUVWYjkqvwxyz",
+    "&*,;XZ",
+    "",
+    "!\"()?",
+    "'+|",
+    "#>",
+];
+
+/// Writes each field whole once, and then as its index, as the clients of etcd do. Its few fields never fill the table.
+#[derive(Debug, Default)]
+pub(super) struct Encoder {
+    values: Vec<&'static str>,
+}
+
+impl Encoder {
+    pub(super) fn write_request(&mut self, path: &'static str, out: &mut Vec<u8>) {
+        out.extend(POST_HTTP);
+        let fields = [
+            (":path", path),
+            (":authority", "etcd"),
+            ("content-type", "application/grpc"),
+            ("te", "trailers"),
+        ];
+        let small =
+            |number: usize| u8::try_from(number).expect("names, values and the table are short");
+        for (name, value) in fields {
+            if let Some(age) = self.values.iter().rev().position(|it| *it == value) {
+                out.push(0x80 | small(NEWEST + age));
+                continue;
+            }
+            self.values.push(value);
+            out.push(0x40);
+            for text in [name, value] {
+                out.push(small(text.len()));
+                out.extend(text.as_bytes());
+            }
+        }
+    }
+}
+
+/// The longest value that a block spells out. In the block that ends a failed call, that is the message, unless an
+/// earlier call had the same one.
+pub(super) fn longest_value(mut block: &[u8]) -> Option<String> {
+    let mut values = Vec::new();
+    while let Some(first) = block.first() {
+        let (index_bits, has_value) = match first.leading_zeros() {
+            0 => (7, false),
+            1 => (6, true),
+            2 => (5, false),
+            _ => (4, true),
+        };
+        let index = take_number(&mut block, index_bits)?;
+        if has_value {
+            if index == 0 {
+                take_text(&mut block)?;
+            }
+            values.push(take_text(&mut block)?);
+        }
+    }
+    values.retain(|it| !it.starts_with("application/"));
+    values
+        .into_iter()
+        .max_by_key(String::len)
+        .map(|it| it.replace("%20", " "))
+}
+
+fn take_number(bytes: &mut &[u8], bits: u32) -> Option<usize> {
+    let mask = (1 << bits) - 1;
+    let mut number = usize::from(*bytes.split_off_first()?) & mask;
+    if number < mask {
+        return Some(number);
+    }
+    for shift in [0, 7, 14] {
+        let byte = bytes.split_off_first()?;
+        number += usize::from(byte & 0x7f) << shift;
+        if byte & 0x80 == 0 {
+            return Some(number);
+        }
+    }
+    None
+}
+
+fn take_text(bytes: &mut &[u8]) -> Option<String> {
+    let is_coded = bytes.first()? & 0x80 != 0;
+    let len = take_number(bytes, 7)?;
+    let text = bytes.split_off(..len)?;
+    Some(if is_coded {
+        decoded(text)
+    } else {
+        String::from_utf8_lossy(text).into_owned()
+    })
+}
+
+/// It ends at the padding, or at a rare character.
+fn decoded(bytes: &[u8]) -> String {
+    let mut bits = bytes
+        .iter()
+        .flat_map(|byte| (0..8).rev().map(move |at| usize::from(byte >> at & 1)));
+    let character = || {
+        // How far the bits so far are beyond the codes that are shorter.
+        let mut place = (0..4).try_fold(0, |place, _| Some(2 * place + bits.next()?))?;
+        for characters in CHARACTERS {
+            place = 2 * place + bits.next()?;
+            match characters.as_bytes().get(place) {
+                Some(found) => return Some(char::from(*found)),
+                None => place -= characters.len(),
+            }
+        }
+        None
+    };
+    std::iter::from_fn(character).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first request of RFC 7541, C.4.
+    #[test]
+    fn a_coded_value_is_read_and_a_cut_one_is_not() {
+        let block = b"\x82\x86\x84\x41\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff";
+        assert_eq!(longest_value(block).as_deref(), Some("www.example.com"));
+        assert!((0..block.len()).all(|len| longest_value(&block[..len]).is_none()));
+    }
+
+    #[test]
+    fn a_field_is_spelt_out_once() {
+        let (mut encoder, mut first, mut later) = (Encoder::default(), Vec::new(), Vec::new());
+        encoder.write_request("/etcdserverpb.KV/Put", &mut first);
+        encoder.write_request("/etcdserverpb.KV/Put", &mut later);
+        assert_eq!(longest_value(&first).unwrap(), "/etcdserverpb.KV/Put");
+        assert_eq!(later, [0x83, 0x86, 0xc1, 0xc0, 0xbf, 0xbe]);
+    }
+}

@@ -1,0 +1,355 @@
+//! The client's side of gRPC on one connection of HTTP/2 (RFC 9113): bytes in, bytes and messages out.
+//!
+//! A general library costs as much for a call as a door does, and would be half of what is measured.
+
+use super::hpack::{self, Encoder};
+use std::collections::{BTreeMap, VecDeque};
+
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const HEAD_BYTES: usize = 9;
+/// What both sides take without being asked.
+const FRAME_BYTES_MAX: usize = 1 << 14;
+const FIRST_WINDOW_BYTES: u32 = 65_535;
+/// What this side lets the other send. Half of it is given back at once.
+const WINDOW_BYTES: u32 = 1 << 30;
+/// A flag and a length come before each message of gRPC.
+const PREFIX_BYTES: usize = 5;
+
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RESET: u8 = 3;
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+const GO_AWAY: u8 = 7;
+const WINDOW_UPDATE: u8 = 8;
+
+const END_STREAM: u8 = 1;
+const ACK: u8 = 1;
+const END_HEADERS: u8 = 4;
+const PADDED: u8 = 8;
+const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
+
+/// The kind of a frame, its flags and its stream.
+type Head = (u8, u8, u32);
+
+/// What a call brings.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Arrival<'a> {
+    /// The answer of a call that has ended, or the next message of one that stays open.
+    Message(&'a [u8]),
+    /// The call has ended without an answer, perhaps for this reason.
+    Failure(Option<String>),
+}
+
+#[derive(Debug)]
+struct Stream<Tag> {
+    tag: Tag,
+    stays_open: bool,
+    received: Vec<u8>,
+    taken_bytes: u32,
+}
+
+/// A connection whose calls each have a `Tag`.
+#[derive(Debug)]
+pub(super) struct Connection<Tag> {
+    /// What the socket should send.
+    pub(super) out: Vec<u8>,
+    /// Frames that wait for the window, in their order.
+    held: VecDeque<Vec<u8>>,
+    window_bytes: usize,
+    taken_bytes: u32,
+    /// The beginning of a frame.
+    partial: Vec<u8>,
+    is_greeted: bool,
+    next_id: u32,
+    streams: BTreeMap<u32, Stream<Tag>>,
+    encoder: Encoder,
+    scratch: Vec<u8>,
+}
+
+fn write_frame(out: &mut Vec<u8>, (kind, flags, id): Head, payload: &[u8]) {
+    let len = u32::try_from(payload.len()).expect("a frame is small");
+    out.extend(&len.to_be_bytes()[1..]);
+    out.extend([kind, flags]);
+    out.extend(id.to_be_bytes());
+    out.extend(payload);
+}
+
+/// Counts received bytes, and opens the window again in time.
+fn take_window(taken_bytes: &mut u32, bytes: u32, id: u32, out: &mut Vec<u8>) {
+    *taken_bytes += bytes;
+    if *taken_bytes > WINDOW_BYTES / 2 {
+        write_frame(
+            out,
+            (WINDOW_UPDATE, 0, id),
+            &std::mem::take(taken_bytes).to_be_bytes(),
+        );
+    }
+}
+
+fn first_message(bytes: &[u8]) -> Option<&[u8]> {
+    let ([_, len @ ..], rest) = bytes.split_first_chunk::<PREFIX_BYTES>()?;
+    rest.get(..u32::from_be_bytes(*len) as usize)
+}
+
+impl<Tag: Copy> Connection<Tag> {
+    pub(super) fn new() -> Self {
+        let mut out = PREFACE.to_vec();
+        write_frame(
+            &mut out,
+            (SETTINGS, 0, 0),
+            &[&INITIAL_WINDOW_SIZE[..], &WINDOW_BYTES.to_be_bytes()].concat(),
+        );
+        write_frame(
+            &mut out,
+            (WINDOW_UPDATE, 0, 0),
+            &(WINDOW_BYTES - FIRST_WINDOW_BYTES).to_be_bytes(),
+        );
+        Self {
+            out,
+            held: VecDeque::new(),
+            window_bytes: FIRST_WINDOW_BYTES as usize,
+            taken_bytes: 0,
+            partial: Vec::new(),
+            is_greeted: false,
+            next_id: 1,
+            streams: BTreeMap::new(),
+            encoder: Encoder::default(),
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Begins a call with one request.
+    pub(super) fn call(
+        &mut self,
+        path: &'static str,
+        request: &impl prost::Message,
+        tag: Tag,
+        stays_open: bool,
+    ) {
+        let (id, mut bytes) = (self.next_id, std::mem::take(&mut self.scratch));
+        self.next_id += 2;
+        self.streams.insert(
+            id,
+            Stream {
+                tag,
+                stays_open,
+                received: Vec::new(),
+                taken_bytes: 0,
+            },
+        );
+        bytes.clear();
+        self.encoder.write_request(path, &mut bytes);
+        self.send((HEADERS, END_HEADERS, id), &bytes);
+        bytes.clear();
+        bytes.push(0);
+        bytes.extend(
+            u32::try_from(request.encoded_len())
+                .expect("a request is small")
+                .to_be_bytes(),
+        );
+        request.encode(&mut bytes).expect("a vector grows");
+        let mut pieces = bytes.chunks(FRAME_BYTES_MAX).peekable();
+        while let Some(piece) = pieces.next() {
+            let is_last = pieces.peek().is_none() && !stays_open;
+            self.send((DATA, END_STREAM * u8::from(is_last), id), piece);
+        }
+        self.scratch = bytes;
+    }
+
+    fn send(&mut self, head: Head, payload: &[u8]) {
+        let cost_bytes = if head.0 == DATA { payload.len() } else { 0 };
+        if self.held.is_empty() && cost_bytes <= self.window_bytes {
+            self.window_bytes -= cost_bytes;
+            return write_frame(&mut self.out, head, payload);
+        }
+        write_frame(
+            self.held
+                .push_back_mut(Vec::with_capacity(HEAD_BYTES + payload.len())),
+            head,
+            payload,
+        );
+    }
+
+    fn on_window(&mut self, bytes: u32) {
+        self.window_bytes += bytes as usize;
+        let cost_bytes = |frame: &[u8]| {
+            if frame[3] == DATA {
+                frame.len() - HEAD_BYTES
+            } else {
+                0
+            }
+        };
+        while let Some(frame) = self
+            .held
+            .pop_front_if(|it| cost_bytes(it) <= self.window_bytes)
+        {
+            self.window_bytes -= cost_bytes(&frame);
+            self.out.extend(frame);
+        }
+    }
+
+    /// Takes bytes of the server. An error says why the connection is of no more use.
+    pub(super) fn receive(
+        &mut self,
+        bytes: &[u8],
+        mut deliver: impl FnMut(Tag, Arrival<'_>),
+    ) -> Result<(), String> {
+        let mut all = std::mem::take(&mut self.partial);
+        all.extend(bytes);
+        let mut rest = &all[..];
+        while let Some((&[a, b, c, kind, flags, ref id @ ..], behind)) =
+            rest.split_first_chunk::<HEAD_BYTES>()
+        {
+            let len = u32::from_be_bytes([0, a, b, c]);
+            if len as usize > FRAME_BYTES_MAX || (!self.is_greeted && kind != SETTINGS) {
+                return Err("it does not speak gRPC without TLS".to_owned());
+            }
+            let Some((payload, behind)) = behind.split_at_checked(len as usize) else {
+                break;
+            };
+            (rest, self.is_greeted) = (behind, true);
+            match u32::from_be_bytes(*id) {
+                0 => self.on_own_frame(kind, flags, payload)?,
+                id => self.on_stream_frame((kind, flags, id), payload, &mut deliver),
+            }
+            take_window(
+                &mut self.taken_bytes,
+                len * u32::from(kind == DATA),
+                0,
+                &mut self.out,
+            );
+        }
+        all.drain(..all.len() - rest.len());
+        self.partial = all;
+        match self.next_id < WINDOW_BYTES * 2 - (1 << 20) {
+            true => Ok(()),
+            false => {
+                Err("a connection has made a billion calls: take more --connections".to_owned())
+            }
+        }
+    }
+
+    fn on_own_frame(&mut self, kind: u8, flags: u8, payload: &[u8]) -> Result<(), String> {
+        match kind {
+            SETTINGS if flags & ACK == 0 => write_frame(&mut self.out, (SETTINGS, ACK, 0), &[]),
+            PING if flags & ACK == 0 => write_frame(&mut self.out, (PING, ACK, 0), payload),
+            WINDOW_UPDATE => self.on_window(
+                payload
+                    .first_chunk()
+                    .map_or(0, |it| u32::from_be_bytes(*it)),
+            ),
+            GO_AWAY => {
+                let told = String::from_utf8_lossy(payload.get(8..).unwrap_or_default());
+                return Err(format!("it has ended the connection {told}")
+                    .trim_end()
+                    .to_owned());
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_stream_frame(
+        &mut self,
+        (kind, flags, id): Head,
+        mut payload: &[u8],
+        deliver: &mut impl FnMut(Tag, Arrival<'_>),
+    ) {
+        let Some(stream) = self
+            .streams
+            .get_mut(&id)
+            .filter(|_| matches!(kind, DATA | HEADERS | RESET))
+        else {
+            return;
+        };
+        let len = u32::try_from(payload.len()).expect("a frame is small");
+        if kind != RESET && flags & PADDED != 0 {
+            let padding = payload.split_off_first().map_or(0, |it| usize::from(*it));
+            payload = &payload[..payload.len().saturating_sub(padding)];
+        }
+        if kind == DATA {
+            stream.received.extend(payload);
+            take_window(&mut stream.taken_bytes, len, id, &mut self.out);
+            while stream.stays_open
+                && let Some(message) = first_message(&stream.received)
+            {
+                deliver(stream.tag, Arrival::Message(message));
+                stream.received.drain(..PREFIX_BYTES + message.len());
+            }
+        }
+        if kind == RESET || flags & END_STREAM != 0 {
+            let arrival = match first_message(&stream.received) {
+                Some(message) => Arrival::Message(message),
+                None if kind == HEADERS => Arrival::Failure(hpack::longest_value(payload)),
+                None => Arrival::Failure(Some("the call was cut off".to_owned())),
+            };
+            deliver(stream.tag, arrival);
+            self.streams.remove(&id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frames(all: &[(Head, &[u8])]) -> Vec<u8> {
+        let mut out = Vec::new();
+        for (head, payload) in all {
+            write_frame(&mut out, *head, payload);
+        }
+        out
+    }
+
+    #[test]
+    fn messages_and_failures_arrive_however_the_bytes_are_cut() {
+        let bytes = frames(&[
+            ((SETTINGS, 0, 0), b""),
+            ((DATA, 0, 1), b"\0\0\0\0\x02a"),
+            ((DATA, PADDED, 5), b"\x01\0\0\0\0\x01x\0\0\0\0\x01y\0"),
+            ((DATA, 0, 1), b"b"),
+            ((HEADERS, END_STREAM, 3), b"\0\x01m\x04full"),
+            ((HEADERS, END_STREAM, 1), b"\xbe"),
+        ]);
+        for piece_bytes in 1..bytes.len() {
+            let (mut connection, mut seen) = (Connection::new(), Vec::new());
+            for tag in 0..3 {
+                connection.call("/a", &(), tag, tag == 2);
+            }
+            for piece in bytes.chunks(piece_bytes) {
+                connection
+                    .receive(piece, |tag, it| seen.push(format!("{tag} {it:?}")))
+                    .unwrap();
+            }
+            assert_eq!(
+                seen,
+                [
+                    "2 Message([120])",
+                    "2 Message([121])",
+                    "1 Failure(Some(\"full\"))",
+                    "0 Message([97, 98])"
+                ]
+            );
+        }
+    }
+
+    #[test]
+    fn requests_wait_for_the_window() {
+        let mut connection = Connection::new();
+        (0..2).for_each(|_| connection.call("/a", &vec![0_u8; 60_000], (), false));
+        assert!(connection.out.len() < 65_535);
+        let update = frames(&[
+            ((SETTINGS, 0, 0), b""),
+            ((WINDOW_UPDATE, 0, 0), &60_000_u32.to_be_bytes()),
+        ]);
+        connection.receive(&update, |(), _| {}).unwrap();
+        assert!(connection.out.len() > 120_000 && connection.held.is_empty());
+    }
+
+    #[test]
+    fn another_protocol_is_named() {
+        let told = Connection::<()>::new().receive(b"HTTP/1.1 400 Bad Request", |(), _| {});
+        assert!(told.unwrap_err().contains("does not speak gRPC"));
+    }
+}

@@ -1,0 +1,213 @@
+//! What the generator knows of one store, and which answers cannot be right.
+//!
+//! * A write gets a revision of its own, above all that were acknowledged when it was sent.
+//! * A read gets a value of its key, no older than the last write that was acknowledged when it was sent.
+//! * Only one transaction replaces a given version.
+//! * A watcher gets rising revisions, and as many as there were puts (see `round`).
+//! * At the end, each key has its last write. A key with a lease is gone.
+
+use super::keys::origin;
+use super::messages::Pair;
+use crate::plan::etcd::{Etcd, Op};
+use std::collections::BTreeMap;
+
+/// Says what is wrong with an answer.
+pub(super) type Judged = Result<(), String>;
+
+/// The newest version of a key that is known.
+#[derive(Clone, Copy, Debug, Default)]
+struct Version {
+    revision: u64,
+    began_ns: u64,
+    /// A write has failed, and may have been applied all the same.
+    is_unsure: bool,
+}
+
+/// A set of revisions, which mostly follow each other.
+#[derive(Debug, Default)]
+struct Revisions(BTreeMap<u64, u64>);
+
+impl Revisions {
+    /// Returns whether it is new.
+    fn insert(&mut self, revision: u64) -> bool {
+        let (word, bit) = (
+            self.0.entry(revision / 64).or_default(),
+            1 << (revision % 64),
+        );
+        std::mem::replace(word, *word | bit) & bit == 0
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Ledger {
+    keys: Vec<Version>,
+    are_leased: bool,
+    newest: u64,
+    made: Revisions,
+    replaced: Revisions,
+    checked_count: u64,
+}
+
+impl Ledger {
+    pub(super) fn new(options: &Etcd) -> Self {
+        Self::of(options.keys, options.op == Op::Lease)
+    }
+
+    fn of(key_count: u32, are_leased: bool) -> Self {
+        Self {
+            keys: vec![Version::default(); key_count as usize],
+            are_leased,
+            newest: 0,
+            made: Revisions::default(),
+            replaced: Revisions::default(),
+            checked_count: 0,
+        }
+    }
+
+    /// The highest revision of a write that was acknowledged.
+    pub(super) const fn newest(&self) -> u64 {
+        self.newest
+    }
+
+    pub(super) fn revision_of(&self, key: u32) -> u64 {
+        self.keys[key as usize].revision
+    }
+
+    pub(super) const fn checked_count(&self) -> u64 {
+        self.checked_count
+    }
+
+    pub(super) fn written(&self) -> Vec<u32> {
+        let all = (0..).zip(&self.keys);
+        all.filter(|(_, it)| it.revision > 0)
+            .map(|(key, _)| key)
+            .collect()
+    }
+
+    fn learn(&mut self, key: u32, revision: u64, began_ns: u64) {
+        let known = &mut self.keys[key as usize];
+        if revision > known.revision {
+            (known.revision, known.began_ns) = (revision, began_ns);
+        }
+        self.checked_count += 1;
+    }
+
+    /// A write is acknowledged. It was sent when [`Self::newest`] was `floor`.
+    pub(super) fn on_write(
+        &mut self,
+        (key, began_ns): (u32, u64),
+        floor: u64,
+        revision: u64,
+    ) -> Judged {
+        self.learn(key, revision, began_ns);
+        self.newest = self.newest.max(revision);
+        if revision <= floor {
+            return Err(format!(
+                "a write got revision {revision}, after {floor} was acknowledged"
+            ));
+        }
+        self.made
+            .insert(revision)
+            .then_some(())
+            .ok_or_else(|| format!("two writes got revision {revision}"))
+    }
+
+    pub(super) fn on_failed_write(&mut self, key: u32) {
+        self.keys[key as usize].is_unsure = true;
+    }
+
+    /// A transaction has replaced the version of this revision.
+    pub(super) fn on_replaced(&mut self, revision: u64) -> Judged {
+        self.replaced
+            .insert(revision)
+            .then_some(())
+            .ok_or_else(|| format!("two transactions replaced revision {revision}"))
+    }
+
+    /// A read is answered. It was sent when the key was known to have the revision `floor`.
+    pub(super) fn on_read(&mut self, key: u32, floor: u64, pair: Option<&Pair>) -> Judged {
+        let found = pair.and_then(|it| Some((it.mod_revision, origin(&it.value)?)));
+        let Some((revision, (_, began_ns))) = found.filter(|(_, (own, _))| *own == key) else {
+            return Err(format!("key {key} is missing, or has the value of another"));
+        };
+        self.learn(key, revision, began_ns);
+        (revision >= floor).then_some(()).ok_or_else(|| {
+            format!("a read got revision {revision} of key {key}, after {floor} was acknowledged")
+        })
+    }
+
+    /// A key is read when nothing is under way any more.
+    pub(super) fn on_read_back(&mut self, key: u32, pair: Option<&Pair>) -> Judged {
+        let known = self.keys[key as usize];
+        let found = pair.map(|it| (it.mod_revision, origin(&it.value)));
+        let expected = (!self.are_leased).then_some((known.revision, Some((key, known.began_ns))));
+        match (known.is_unsure, self.are_leased) {
+            (true, true) => Ok(()),
+            (true, false) => self.on_read(key, known.revision, pair),
+            (false, _) if found == expected => Ok(()),
+            (false, true) => Err(format!("key {key} has outlived its lease")),
+            (false, false) => Err(format!(
+                "key {key} does not have its last write, of revision {}",
+                known.revision
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pair(key: u32, began_ns: u64, mod_revision: u64) -> Pair {
+        Pair {
+            mod_revision,
+            value: [&key.to_le_bytes()[..], &began_ns.to_le_bytes()].concat(),
+        }
+    }
+
+    #[test]
+    fn each_wrong_answer_is_named() {
+        let mut ledger = Ledger::of(2, false);
+        assert_eq!(
+            (ledger.on_write((0, 7), 0, 6), ledger.on_write((0, 8), 0, 5)),
+            (Ok(()), Ok(()))
+        );
+        assert_eq!(
+            (
+                ledger.on_replaced(5),
+                ledger.on_read_back(0, Some(&pair(0, 7, 6)))
+            ),
+            (Ok(()), Ok(()))
+        );
+        for (judged, cause) in [
+            (ledger.on_write((1, 9), 0, 5), "two writes"),
+            (ledger.on_write((1, 9), 6, 4), "after 6"),
+            (ledger.on_replaced(5), "two transactions"),
+            (
+                ledger.on_read(0, 6, Some(&pair(0, 8, 5))),
+                "revision 5 of key 0",
+            ),
+            (ledger.on_read(0, 6, Some(&pair(1, 7, 6))), "of another"),
+            (ledger.on_read(0, 6, None), "missing"),
+            (ledger.on_read_back(0, Some(&pair(0, 8, 6))), "last write"),
+            (
+                Ledger::of(1, true).on_read_back(0, Some(&pair(0, 8, 6))),
+                "outlived",
+            ),
+        ] {
+            assert!(
+                judged.as_ref().is_err_and(|it| it.contains(cause)),
+                "{judged:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_write_that_failed_may_have_been_applied() {
+        let mut ledger = Ledger::of(1, false);
+        ledger.on_write((0, 7), 0, 6).unwrap();
+        ledger.on_failed_write(0);
+        assert!(ledger.on_read_back(0, Some(&pair(0, 5, 5))).is_err());
+        assert_eq!(ledger.on_read_back(0, Some(&pair(0, 8, 9))), Ok(()));
+    }
+}

@@ -1,0 +1,67 @@
+//! How and where a load reads.
+
+use clap::ValueEnum;
+use margay_client::ReadFrom;
+use margay_wire::client::QueryLevel;
+
+/// The consistency of reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Level {
+    /// Sees every operation that was completed before the read started.
+    Linearizable,
+    /// Currently the same as `linearizable`.
+    Bounded,
+    /// Sees all earlier commands of its own session.
+    Sequential,
+    /// Never sees an older state than its session has seen before.
+    Causal,
+}
+
+impl Level {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Linearizable => "linearizable",
+            Self::Bounded => "bounded",
+            Self::Sequential => "sequential",
+            Self::Causal => "causal",
+        }
+    }
+
+    pub(crate) const fn query_level(self) -> QueryLevel {
+        match self {
+            Self::Linearizable => QueryLevel::Linearizable,
+            Self::Bounded => QueryLevel::BoundedLinearizable,
+            Self::Sequential => QueryLevel::Sequential,
+            Self::Causal => QueryLevel::Causal,
+        }
+    }
+}
+
+/// The members that reads are sent to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Readers {
+    /// The leader of each group.
+    Leader,
+    /// The followers of each group, in turn.
+    Followers,
+    /// All members, in turn.
+    Any,
+}
+
+impl Readers {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Followers => "followers",
+            Self::Any => "any",
+        }
+    }
+
+    pub(crate) const fn read_from(self) -> ReadFrom {
+        match self {
+            Self::Leader => ReadFrom::Leader,
+            Self::Followers => ReadFrom::Followers,
+            Self::Any => ReadFrom::Any,
+        }
+    }
+}

@@ -50,9 +50,9 @@ impl Encoder {
     }
 }
 
-/// The longest value that a block spells out. In the block that ends a failed call, that is the message, unless an
-/// earlier call had the same one.
-pub(super) fn longest_value(mut block: &[u8]) -> Option<String> {
+/// The values in words that a block spells out. In the block that ends a failed call, the message is among them, unless
+/// an earlier call had the same one.
+pub(super) fn words(mut block: &[u8]) -> Option<String> {
     let mut values = Vec::new();
     while let Some(first) = block.first() {
         let (index_bits, has_value) = match first.leading_zeros() {
@@ -69,11 +69,8 @@ pub(super) fn longest_value(mut block: &[u8]) -> Option<String> {
             values.push(take_text(&mut block)?);
         }
     }
-    values.retain(|it| !it.starts_with("application/"));
-    values
-        .into_iter()
-        .max_by_key(String::len)
-        .map(|it| it.replace("%20", " "))
+    values.retain(|it| !it.starts_with("application/") && it.parse::<u64>().is_err());
+    (!values.is_empty()).then(|| values.join("; ").replace("%20", " "))
 }
 
 fn take_number(bytes: &mut &[u8], bits: u32) -> Option<usize> {
@@ -131,8 +128,8 @@ mod tests {
     #[test]
     fn a_coded_value_is_read_and_a_cut_one_is_not() {
         let block = b"\x82\x86\x84\x41\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff";
-        assert_eq!(longest_value(block).as_deref(), Some("www.example.com"));
-        assert!((0..block.len()).all(|len| longest_value(&block[..len]).is_none()));
+        assert_eq!(words(block).as_deref(), Some("www.example.com"));
+        assert!((0..block.len()).all(|len| words(&block[..len]).is_none()));
     }
 
     #[test]
@@ -140,7 +137,10 @@ mod tests {
         let (mut encoder, mut first, mut later) = (Encoder::default(), Vec::new(), Vec::new());
         encoder.write_request("/etcdserverpb.KV/Put", &mut first);
         encoder.write_request("/etcdserverpb.KV/Put", &mut later);
-        assert_eq!(longest_value(&first).unwrap(), "/etcdserverpb.KV/Put");
+        assert_eq!(
+            words(&first).unwrap(),
+            "/etcdserverpb.KV/Put; etcd; trailers"
+        );
         assert_eq!(later, [0x83, 0x86, 0xc1, 0xc0, 0xbf, 0xbe]);
     }
 }

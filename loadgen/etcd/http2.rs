@@ -281,7 +281,7 @@ impl<Tag: Copy> Connection<Tag> {
         if kind == RESET || flags & END_STREAM != 0 {
             let arrival = match first_message(&stream.received) {
                 Some(message) => Arrival::Message(message),
-                None if kind == HEADERS => Arrival::Failure(hpack::longest_value(payload)),
+                None if kind == HEADERS => Arrival::Failure(hpack::words(payload)),
                 None => Arrival::Failure(Some("the call was cut off".to_owned())),
             };
             deliver(stream.tag, arrival);

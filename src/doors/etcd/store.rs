@@ -167,10 +167,11 @@ impl Store {
                     .await,
             );
         }
-        let (standing, keyspace) = (
-            self.standing().filter(|_| *failure == NO_SPACE)?,
-            &self.settings.keyspace,
-        );
+        if *failure != NO_SPACE {
+            return None;
+        }
+        // The last look may be from before the writes that have filled it.
+        let (standing, keyspace) = (self.status().await.ok()?, &self.settings.keyspace);
         Some(format!(
             "keyspace {keyspace} holds {} of {} bytes",
             standing.bytes, standing.bytes_max

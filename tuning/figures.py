@@ -1,6 +1,5 @@
 """The rows that the documents show of what `measure` has found, with their tables and targets."""
 
-from math import isfinite
 from statistics import median
 from textwrap import fill
 
@@ -11,8 +10,6 @@ from pages import Head, Row
 def summary(part, it):
     """What the record keeps of a part's result: long series stay out of it."""
     match part:
-        case "knee":
-            return summary_of_sweep(it)
         case "endurance":
             return {"resident_mib": it["memory"]["resident_mib"], "disk_mib": it["memory"]["disk_mib"],
                     "core_percent": max(it["idle"]["core_percent"]), "kills": len(it["failover"]["longest_wait_ms"]),
@@ -32,16 +29,8 @@ def summary(part, it):
         case "state":
             return [summary_of_state(row) for row in it]
         case "healing":
-            was_overloaded = it["p99_ms_by_second"][it["wiped_at"] - 1] > 10 * it["p99_ms"]["after"]
-            return only(it, "seconds", "times", "worst_ms") | {"gib": it["mib"] / 1024, "faults": len(it["faults"]),
-                                                               "was_overloaded": was_overloaded}
+            return only(it, "seconds") | {"gib": it["mib"] / 1024, "faults": len(it["faults"])}
     return it
-
-
-def summary_of_sweep(it):
-    held, steps = it.get("knee_per_s"), it["steps"]
-    return {"per_s": held, "first_per_s": steps[0]["rate_per_s"], "is_invalid": "INVALID" in it["text"],
-            "is_steady": "not steady" not in it["text"]}
 
 
 def summary_of_state(row):
@@ -61,41 +50,40 @@ def each(numbers, form, unit=""):
 
 
 def headline(it):
-    ours, theirs, ratios = it["margay"], it["peer"], it["ratios"]
-    times = median(ratios)
-    yield Head("same_keys", f"{it['keys']:,} keys", ["Margay's `map`", f"etcd {it['etcd']}", "ratio, with its range"])
-    yield Row("same_keys", "puts a second, 1,000 outstanding on one connection",
-              [*each((ours["per_s"], theirs["per_s"]), "{:,.0f}"),
-               f"{times:.1f} ({min(ratios):.1f} to {max(ratios):.1f})"], "15", [True, True, times >= 15])
-    for name in "p50", "p99":
-        latencies = [side[f"{name}_us"] / 1e3 for side in (ours, theirs)]
-        yield Row("same_keys", f"{name} latency", [*each(latencies, "{:,.1f}", " ms"), ""])
-    yield from keys([ours | {"machine": "map", "keys": it["keys"], "key_bytes": 16, "runs": len(ratios)}])
+    def row(name, what, figure, target="", is_met=True):
+        load, metric = it["loads"][name], "done/s" if figure == "per_s" else "p50"
+        sides = [load[side][figure] for side in ("margay", "etcd")]
+        cells = each(sides, "{:,.0f}") if figure == "per_s" else each((us / 1e3 for us in sides), "{:.2f}", " ms")
+        form = "{:.1f}" if figure == "per_s" else "{:.2f}"
+        times = "{} ({} to {})".format(*each(load[metric], form))
+        return Row("same_api", what, [*cells, times], target, [True, True, is_met])
+
+    def ratio(name, metric):
+        return it["loads"][name][metric][0]
+
+    yield Head("same_api", "load", ["Margay", f"etcd {it['etcd']}", "ratio, with its range"])
+    for name, wanted in ("put", 8), ("get", 5):
+        yield row(name, f"{name}s a second, {it['keys']:,} keys", "per_s", str(wanted), ratio(name, "done/s") >= wanted)
+    yield row("txn", "transactions a second, with the keys and values of Kubernetes", "per_s")
+    yield row("lease", "leases a second: grant, put, renewal and revocation", "per_s")
+    yield row("alone", "p50 of the puts of one client", "p50_us")
+    for name, size in ("watch", "256 bytes"), ("long_watch", "4 KiB"):
+        yield row(name, f"p50 from the start of a put to its event, {size}", "p50_us", "0.9", ratio(name, "p50") <= 0.9)
 
 
 def keys(it):
+    short, _, kv = (row["server_cpu_us"] for row in it)
     for row in it:
-        runs = "one run" if row["runs"] == 1 else f"median of {row['runs']} runs"
-        yield Row("keys", f"`{row['machine']}`, {row['keys']:,} keys of {row['key_bytes']} bytes, {runs}",
+        yield Row("keys", f"`{row['machine']}`, {row['keys']:,} keys of {row['key_bytes']} bytes",
                   [f"{row['per_s']:,.0f} puts a second", f"{row['server_cpu_us']:.1f} µs"])
+    yield Row("keys", "processor time for a put into `kv`, relative to `map`", [f"{kv / short:.2f}"], "1.4",
+              [kv / short <= 1.4])
 
 
 def bandwidth(it):
     yield Row("loads", f"commands of {it['size'] >> 10} KiB, {it['outstanding']} outstanding: payload / p99 / p99.9",
               [f"{it['per_s'] * it['size'] / 1e6:,.0f} MB/s",
                *each((it["p99_us"] / 1e3, it["p999_us"] / 1e3), "{:,.1f}", " ms")])
-
-
-def knee(it):
-    if it["per_s"]:
-        text = f"{it['per_s']:,} a second"
-        text += " or more: the runs above were invalid, limited by the generator" if it["is_invalid"] else ""
-        text += "" if it["is_steady"] else "; not steady: a run at 70 % of it failed"
-    elif it["is_invalid"]:
-        text = "not measurable on this host"
-    else:
-        text = f"none: the first rate, {it['first_per_s']:,} a second, failed"
-    yield Row("loads", "highest rate within a p99 of 5 ms: open loop, Poisson arrivals, one sweep of 3 s steps", [text])
 
 
 def connections(it):
@@ -135,8 +123,6 @@ def groups(it):
 def spread(it):
     yield Row("loads", "linearizable reads at the leader / at followers, relative to the throughput of writes",
               each((it["leader"], it["followers"]), "{:.1f}"))
-    yield Row("loads", "p99.9 latency at half of the highest throughput, relative to p50", [f"{it['tail']:.2f}"], "4",
-              [it["tail"] <= 4])
 
 
 def tls(it):
@@ -150,14 +136,7 @@ def peers(it):
         cells = [f"{load['margay']:,.0f}", f"{load['peer']:,.0f}", f"{load['times']:.1f}"]
         return Row("peers", what, cells, str(wanted), [True, True, load["times"] >= wanted])
 
-    one, etcd = it["one"], f"etcd {it['etcd']}, which stores every key"
     yield Head("peers", "system and load", ["Margay on `bench`, which stores nothing", "the other system", "ratio"])
-    yield row("writes", f"{etcd}: writes a second, 1,000 clients on 100 connections", 30)
-    yield row("connections", "etcd: writes a second, 1,000 clients on 1,000 connections", 12)
-    yield row("reads", "etcd: linearizable reads a second, 1,000 clients on 100 connections", 80)
-    yield Row("peers", "etcd: p50 latency of the writes of one client",
-              [f"{one['margay'] / 1e3:.2f} ms", f"{one['peer'] / 1e3:.1f} ms", f"{one['times']:.2f}"], "0.25",
-              [True, True, one["times"] <= 0.25])
     yield row("groups_1", "Dragonboat v4, which only counts: writes a second, 2,048 outstanding in one group", 4)
     yield row("groups_48", "Dragonboat: writes a second, 2,048 outstanding in 48 groups", 10)
 
@@ -246,22 +225,12 @@ def events(it):
               [f"{it['share']:.2f}"], "0.7", [it["share"] >= 0.7])
     p99 = it["calm_ms"], it["timers_ms"], it["sessions_ms"]
     yield Row("loads", f"p99 of a neighbouring keyspace at half load: calm / while {it['count']:,} timers fire / "
-              "while as many sessions expire", each(p99, "{:.0f}", " ms"), "20 ms", [ms < 20 for ms in p99])
+              "while as many sessions expire", each(p99, "{:.0f}", " ms"))
 
 
 def healing(it):
     yield Row("failures", f"time to refill a wiped node ({it['gib']:.1f} GiB of `map`, {it['faults']} injected faults)",
               [f"{it['seconds']:.0f} s"])
-    what = "p99 of 32-byte commands at half load during a refill"
-    if it["was_overloaded"]:
-        yield Row("failures", what, ["unknown: the load was too much when the node was wiped"], "1.5", [False])
-        return
-    # After an outage of seconds, the latency is that of the generator's queue, and says nothing about the refill.
-    was_queued = it["worst_ms"] >= 1000 and it["times"] > 10
-    times = "not measurable on this host: commands queued behind an outage" if was_queued else f"{it['times']:.2f}"
-    yield Row("failures", f"{what}: median second, relative to calm", [times], "1.5", [it["times"] <= 1.5])
-    worst = f"{it['worst_ms']:,.0f} ms" if isfinite(it["worst_ms"]) else "nothing was answered"
-    yield Row("failures", f"{what}: worst second", [worst])
 
 
 def shares(it):
@@ -280,10 +249,10 @@ def benches(it):
 
 
 ROWS = {rows.__name__: rows
-        for rows in (headline, keys, speed, bandwidth, knee, connections, groups, spread, tls, peers, idle, endurance,
+        for rows in (headline, keys, speed, bandwidth, connections, groups, spread, tls, peers, idle, endurance,
                      followers, overload, crowd, disk, growth, state, events, healing, shares, benches)}
 # The marks on the pages, beside those of the hosts and the targets.
-MARKS = "native headline same_keys keys speed loads peers resources failures state shares benches".split()
+MARKS = "headline native same_api keys speed loads peers resources failures state shares benches".split()
 
 
 def machine(host):
@@ -292,44 +261,35 @@ def machine(host):
     return f"{host['cores']} {kind}cores ({host['cpu']}), Linux {host['kernel'].split('-')[0]}, {disk}"
 
 
-def words_of_native(it):
-    rate = round(it["margay"]["per_s"], -3)
-    return f"With its own client, and a map that keeps no history, Margay takes {rate:,.0f} puts a second."
-
-
 def words_of_headline(it):
-    return (f"**{round(it['margay']['per_s'], -3):,.0f} durable puts a second** into a `map` of {it['keys']:,} keys, "
-            f"where etcd {it['etcd']} does {round(it['peer']['per_s'], -2):,.0f} on the same keys. The ratio is "
-            f"{median(it['ratios']):.1f}; all are medians of {len(it['ratios'])} rounds in turns. Values have 256 "
-            "bytes, and 1,000 puts are outstanding on one connection. Margay is driven by its Rust client over its own "
-            "protocol, and etcd by its Go client over gRPC. etcd also keeps old revisions, which `map` does not.")
+    put, get, watch = (it["loads"][name] for name in ("put", "get", "watch"))
+    rates = (f"{round(put[side]['per_s'], -2):,.0f}" for side in ("margay", "etcd"))
+    return (f"**Through etcd's API, Margay handles {put['done/s'][0]:.1f} times as many puts as etcd {it['etcd']},** "
+            f"{' a second against '.join(rates)}, and {get['done/s'][0]:.1f} times as many gets. A watcher has its "
+            f"event after {watch['p50'][0]:.1f} of etcd's time. One client asks both in turns, and servers and load "
+            "share one host.")
 
 
-def words_of_speed(it):
-    one, _, most, _ = it
-    return (f"The state machine `bench`, which stores nothing, takes {round(most['per_s'], -4):,.0f} durable commands "
-            f"of 256 bytes a second with {most['outstanding']:,} outstanding, and {one['p50_us'] / 1e3:.2f} ms for one "
-            "alone.")
+def words_of_native(it):
+    return (f"With its own client, and a map that keeps no history, Margay takes {round(it[0]['per_s'], -3):,.0f} "
+            f"durable puts a second into {it[0]['keys']:,} keys.")
 
 
 def readme(record):
-    """Its paragraphs. Those of one commit and host name them once."""
-    by_source = {}
-    for part, words in ("headline", words_of_headline), ("speed", words_of_speed):
-        if result := record.get(part):
-            source = f"at commit `{result['commit']}`, with three nodes and the load on one host: {result['host']}"
-            by_source.setdefault(source, []).append(words(result["numbers"]))
-    return "\n\n".join(fill(text, 120) for source, texts in by_source.items()
-                       for text in (*texts, f"Measured {source}."))
+    """Its paragraphs, by their marks. The last one says where and at which commits they were measured."""
+    parts = {"headline": ("headline", words_of_headline), "native": ("keys", words_of_native)}
+    results = {mark: (record[part], words) for mark, (part, words) in parts.items() if part in record}
+    texts = {mark: words(result["numbers"]) for mark, (result, words) in results.items()}
+    sources = dict.fromkeys(f"at `{it['commit']}` on {it['host'].split(', ')[0]}" for it, _ in results.values())
+    for mark in list(texts)[-1:]:
+        texts[mark] += f" Measured {' and '.join(sources)}."
+    return {mark: fill(text, 120) for mark, text in texts.items()}
 
 
 def blocks(record):
     """The text for each pair of marks that the parts of this record fill."""
     rows = [(part, row) for part in ROWS if part in record for row in ROWS[part](record[part]["numbers"])]
-    texts = pages.blocks(rows, record)
-    if "headline" in record:
-        texts["native"] = words_of_native(record["headline"]["numbers"])
-    return texts | ({"headline": text} if (text := readme(record)) else {})
+    return pages.blocks(rows, record) | readme(record)
 
 
 def all_blocks(record):

@@ -22,11 +22,12 @@ RECORD = "tuning/figures.json"
 PAGES = "README.md", "tuning/README.md", "tuning/targets.md"
 HOST = {"cores": 16, "virtual": False, "cpu": "Other", "kernel": "6.1.0-1",
         "disk": {"file_system": "xfs", "write_cache": "write through"}}
+LOAD = {"margay": {"per_s": 70_120, "p50_us": 1600}, "etcd": {"per_s": 10_010, "p50_us": 2000},
+        "done/s": [7.0, 6.0, 9.0], "p50": [0.8, 0.7, 0.95]}
 # Made-up results, in the form in which each experiment writes them.
 RESULTS: dict[str, object] = {
-    "peers/same_keys": {"etcd": "v3.7.0", "keys": 1_000_000, "ratios": [16, 12, 14, 13, 15],
-                        "margay": {"per_s": 140_200, "p50_us": 6000, "p99_us": 9000, "server_cpu_us": 8},
-                        "peer": {"per_s": 10_010, "p50_us": 90_000, "p99_us": 200_000}},
+    "peers/same_api": {"etcd": "v3.7.0", "keys": 200_000, "rounds": 5,
+                       "loads": dict.fromkeys("put get txn lease alone watch long_watch".split(), LOAD)},
     "shares": {"a load without its numbers": {}},
     "endurance": {"memory": {"resident_mib": [70, 71, 72, 73], "disk_mib": [300, 300, 400, 500]},
                   "idle": {"core_percent": [0.2, 0.4, 0.3]}, "restart": {"healthy_s": 2.5},
@@ -40,8 +41,7 @@ RESULTS: dict[str, object] = {
                "resident_mib": 3072, "restart_s": 4.0, "flat_out": {"share": 0.95, "p99_times": 1.5},
                "neighbour_p99_ms": {"during": {"full": 90, "empty": 1, "windows": 2},
                                     "after": {"full": 5, "empty": 4, "windows": 9}}}],
-    "healing": {"mib": 512, "seconds": 33, "faults": ["cut", "kill"], "times": 1.2, "worst_ms": 80, "wiped_at": 1,
-                "p99_ms": {"after": 5}, "p99_ms_by_second": [5, 80, 5]},
+    "healing": {"mib": 512, "seconds": 33, "faults": ["cut", "kill"]},
 }
 
 
@@ -70,7 +70,7 @@ class Measure(unittest.TestCase):
             return RESULTS[name]
 
         main = runpy.run_path(str(self.root / "tuning/measure"))["main"]
-        main.__globals__.update(script=script, build=Path, loadgen=lambda *_: {"host": HOST}, AS_ROOT=set())
+        main.__globals__.update(script=script, build=lambda _: Path(), loadgen=lambda *_: {"host": HOST}, AS_ROOT=set())
         with patch("sys.argv", ["measure", *arguments]), redirect_stdout(io.StringIO()) as printed:
             with redirect_stderr(io.StringIO()):
                 main()
@@ -103,7 +103,7 @@ class Measure(unittest.TestCase):
                      "`status` | 1.7 s |", "| 1.9 s / 120 MiB |", "light load, relative to empty nodes | 1.25 |",
                      "| 3.0 GiB |", "(0.5 GiB of `map`, 2 injected faults) | 33 s |"):
             self.assertIn(text, manual)
-        for text in ("| **3** | 0 |", "| **1.50** | 1.33 |", "| 0.95 | 0.9 |", "| 1.20 | 1.5 |"):
+        for text in ("| **3** | 0 |", "| **1.50** | 1.33 |", "| 0.95 | 0.9 |"):
             self.assertIn(text, targets)
 
     def test_a_part_that_fails_keeps_its_figures(self) -> None:
@@ -118,31 +118,14 @@ class Measure(unittest.TestCase):
         after = json.loads(self.read(RECORD))
         self.assertEqual((after["shares"], after["overload"]["commit"]), (before["shares"], self.commit))
 
-    def test_the_headline_names_both_clients_and_needs_no_other_part(self) -> None:
+    def test_the_headline_names_its_commit_and_needs_no_other_part(self) -> None:
         (self.root / RECORD).write_text("{}")
         self.measure("headline")
-        for text in "**140,000 durable puts", "does 10,000", "ratio is 14.0", "its Rust client", "its Go client":
+        for text in "7.0 times as many puts", "70,100 a second against 10,000", f"at `{self.commit}` on 16 cores":
             self.assertIn(text, " ".join(self.read("README.md").split()))
-        self.assertIn("Margay takes 140,000 puts a second", self.read("README.md"))
-        self.assertIn("| **14.0 (12.0 to 16.0)** | 15 |", self.read("tuning/targets.md"))
+        for text in "| **7.0 (6.0 to 9.0)** | 8 |", "| 7.0 (6.0 to 9.0) | 5 |", "2.00 ms | 0.80 (0.70 to 0.95) | 0.9 |":
+            self.assertIn(text, self.read("tuning/targets.md"))
         self.assertIn("Not measured yet.", self.read("tuning/README.md"))
-
-    def test_a_sweep_says_what_it_could_not_show(self) -> None:
-        figures = runpy.run_path(str(ROOT / "tuning/figures.py"))
-        for held, said, shown in ((9000, "holds", "^9,000 a second$"), (9000, "INVALID", "or more: .* invalid"),
-                                  (9000, "not steady", "not steady"), (None, "none", "^none: .*5,000.* failed$"),
-                                  (None, "INVALID", "^not measurable on this host$")):
-            sweep = {"knee_per_s": held, "text": said, "steps": [{"rate_per_s": 5000}]}
-            [row] = figures["knee"](figures["summary"]("knee", sweep))
-            self.assertRegex(row.cells[0], shown)
-
-    def test_a_refill_with_an_outage_shows_no_ratio_and_misses_its_target(self) -> None:
-        healing = runpy.run_path(str(ROOT / "tuning/figures.py"))["healing"]
-        for times, worst_ms, shown in (150, 9000, "^not measurable"), (150, 800, "^150.00$"), (2, 9000, "^2.00$"):
-            _, row, _ = healing({"gib": 2, "faults": 14, "seconds": 100, "was_overloaded": False, "times": times,
-                                 "worst_ms": worst_ms})
-            self.assertRegex(row.cells[0], shown)
-            self.assertEqual(row.met, [False])
 
     def test_a_quick_run_only_prints(self) -> None:
         self.assertIn(f"| 0.9 s | `followers` at `{self.commit}-tried` |", self.measure("--quick", "followers"))

@@ -1,15 +1,14 @@
 #!/usr/bin/env python3
-"""How Margay compares with etcd and Dragonboat, on the same disk in the same minutes.
+"""How Margay compares with Dragonboat, on the same disk in the same minutes; and what starts etcd for same_api.py.
 
     cargo build --release -p margay -p loadgen
     tuning/peers/compare.py --binaries target/release
 
-Each system gets three new nodes on loopback with its default settings, and durable writes of 256 bytes. etcd is driven
-by its own `benchmark`, which has no warm-up. It stores keys in a database, and a read returns 256 bytes, while Margay's
-`bench` machine only counts and hashes, and returns a count. Both are asked at their leader. Dragonboat is a library, so
-its proposers run inside its leaders (dragonboat.go): they have no connections and no sessions.
+Each system gets three new nodes on loopback with its default settings, and durable writes of 256 bytes. Both
+machines only count. Dragonboat is a library, so its proposers run inside its leaders (dragonboat.go): they have no
+connections and no sessions.
 
-The first run builds the peers in target/peers. That needs Go and its module registry, and takes some minutes.
+The first run builds Dragonboat in target/peers. That needs Go and its module registry, and takes some minutes.
 """
 
 import json
@@ -38,19 +37,11 @@ MODULES = {
     "etcd": {name: (JUDGE / name).read_text() for name in ("go.mod", "go.sum")},
     "dragonboat": {"go.mod": f"module peer\n\ngo 1.24\n\nrequire github.com/lni/dragonboat/v4 {DRAGONBOAT}\n"},
 }
-PUT = ["put", "--key-size=8", "--sequential-keys", "--val-size=256"]
-# Clients, connections, what they do, and about as many operations as etcd does in a second on two cores.
-ETCD_LOADS = {
-    "one": (1, 1, PUT, 500),
-    "writes": (1000, 100, PUT, 12_000),
-    "connections": (1000, 1000, PUT, 8_000),
-    "reads": (1000, 100, ["range", "key", "--consistency=l"], 15_000),
-}
 DRAGONBOAT_GROUPS = 1, 48
 PROPOSERS, IN_FLIGHT = 2048, 16
 START_SECONDS_MAX = 60
-# What the reads ask for, in Base64: `key`, with 256 bytes.
-KEY, VALUE = "a2V5", "eHh4" * 85 + "eA=="
+# `key`, in Base64.
+KEY = "a2V5"
 
 
 def build(name):
@@ -131,26 +122,12 @@ def etcd_members():
     def commands_in(directory):
         for at in range(3):
             client, peer = f"http://{served[at]}", f"http://{linked[at]}"
-            yield [BUILT / "etcd", "serve", "--name", f"n{at}", "--data-dir", directory / str(at),
+            yield [BUILT / "etcd", "--name", f"n{at}", "--data-dir", directory / str(at),
                    "--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer,
                    "--initial-advertise-peer-urls", peer, "--initial-cluster", members, "--log-level", "error"]
 
     with running(commands_in):
         yield served
-
-
-def etcd(seconds):
-    def measured(clients, connections, what, per_s):
-        said = run_to_end([BUILT / "etcd", "benchmark", *what, f"--endpoints={leader(served)}", "--precise",
-                           f"--clients={clients}", f"--conns={connections}", f"--total={per_s * seconds}"])
-        rate, p50 = re.search(r"Requests/sec:\s+([\d.]+)", said), re.search(r"\b50% in ([\d.]+) secs", said)
-        if not rate or not p50 or "Error distribution" in said:
-            sys.exit(f"etcd's benchmark failed:\n{said[-2000:]}")
-        return {"per_s": float(rate[1]), "p50_us": float(p50[1]) * 1e6}
-
-    with etcd_members() as served:
-        ask(leader(served), "kv/put", {"key": KEY, "value": VALUE})
-        return {name: measured(*load) for name, load in ETCD_LOADS.items()}
 
 
 def line_of(node, pattern):
@@ -186,10 +163,6 @@ def margay(options, shape):
 def one_round(options):
     """For each load, the numbers of the peer and those of Margay."""
     pairs = {}
-    for name, theirs in etcd(options.seconds).items():
-        clients, connections, what, _ = ETCD_LOADS[name]
-        shape = f"--groups 1 --clients {clients} --in-flight 1 --connections {connections}"
-        pairs[name] = theirs, margay(options, shape + (" --reads 1" if "range" in what else ""))
     for groups in DRAGONBOAT_GROUPS:
         shape = f"--groups {groups} --clients {PROPOSERS // IN_FLIGHT} --in-flight {IN_FLIGHT}"
         pairs[f"groups_{groups}"] = dragonboat(groups, options.seconds), margay(options, shape)
@@ -201,17 +174,15 @@ def main():
     parser.add_argument("--rounds", type=int, default=3, help="the one with the median ratio counts")
     parser.add_argument("--seconds", type=int, default=3, help="of each run, roughly")
     options = parser.parse_args()
-    for name in MODULES:
-        build(name)
+    build("dragonboat")
     rounds = [one_round(options) for _ in range(options.rounds)]
     rows = {}
     for name in rounds[0]:
-        pairs, key = [it[name] for it in rounds], "p50_us" if name == "one" else "per_s"
+        pairs, key = [it[name] for it in rounds], "per_s"
         each = [{"peer": theirs[key], "margay": ours[key], "times": ours[key] / theirs[key]} for theirs, ours in pairs]
         row = rows[name] = sorted(each, key=lambda it: it["times"])[len(each) // 2]
-        peer = "etcd" if name in ETCD_LOADS else "Dragonboat"
-        print(f"{name}, {key}: {peer} {row['peer']:,.0f}, Margay {row['margay']:,.0f}, {row['times']:.2f} times")
-    keep(options, {"etcd": ETCD} | rows)
+        print(f"{name}, {key}: Dragonboat {row['peer']:,.0f}, Margay {row['margay']:,.0f}, {row['times']:.2f} times")
+    keep(options, rows)
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ pub mod kv;
 pub mod lock;
 pub mod map;
 pub mod options;
+mod pairs;
 pub mod queue;
 mod shared_bytes;
 

@@ -9,6 +9,7 @@ use alloc::sync::Arc;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt;
+use margay_machine::shared::{is_on_trial, prefetch};
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -37,6 +38,13 @@ impl SharedBytes {
             return own.copy_from_slice(new);
         }
         *self = new.into();
+    }
+
+    /// Begins to fetch bytes that are not stored in place.
+    pub(crate) fn prefetch(&self) {
+        if let Place::Elsewhere(bytes) = &self.0 {
+            prefetch(&**bytes);
+        }
     }
 
     fn bytes(&self) -> &[u8] {
@@ -141,7 +149,8 @@ impl<'de> Deserialize<'de> for SharedBytes {
             }
 
             fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Self::Value, E> {
-                Ok(bytes.into())
+                // The trial of a checkpoint drops them at once.
+                Ok(if is_on_trial() { &[] } else { bytes }.into())
             }
         }
 

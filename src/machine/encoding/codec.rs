@@ -88,6 +88,7 @@ mod through_serde {
     use super::{
         Arena, Decode, DecodeError, Encode, Flaw, Sampler, Sink, Stop, Stream, Trace, Vec,
     };
+    use crate::encoding::trial;
     use postcard::de_flavors;
     use postcard::ser_flavors::Flavor;
 
@@ -234,7 +235,7 @@ mod through_serde {
             let gathered = Vec::with_capacity(GATHERED_BYTES);
             postcard::serialize_with_flavor(self, Gather { sink, gathered }).expect(FAILED);
             // Such bytes may read back as another state. This comes last: a sink may give up early on a large one.
-            if self.retrace(&mut Trace::allowing_short_end()).is_err()
+            if trial::run(|| self.retrace(&mut Trace::allowing_short_end())).is_err()
                 && let Err(flaw) = self.retrace(&mut Trace::default())
             {
                 panic!("{flaw}");

@@ -19,6 +19,8 @@ pub(crate) use together::TOGETHER_MAX;
 
 /// Is this thread reading a checkpoint only to see that it can? The maps of this module then keep no entries. A large
 /// collection with a `Deserialize` of its own should do the same, or the state is in memory twice.
+///
+/// It is also true while a state that was just written is searched for fields that it has left out.
 #[must_use]
 pub fn is_on_trial() -> bool {
     crate::encoding::trial::is_under_way()

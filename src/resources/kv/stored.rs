@@ -13,13 +13,14 @@ use super::keys::{Keys, Position};
 use super::past::{Old, Past, Version};
 use super::sequence::{Number, Sequence};
 use super::versions::{Listed, Versions};
+use crate::pairs::Pairs;
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::fmt;
 use margay_machine::shared::{self, BytesMap};
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
-use serde::ser::{SerializeMap, SerializeStruct};
+use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 const NAME: &str = "Versions";
@@ -32,35 +33,36 @@ const FIELDS: [&str; 6] = [
     "floor_bytes",
 ];
 
-/// Writes what the function yields as a map of this length.
-struct Pairs<F>(u32, F);
-
-impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>, F: Fn() -> I> Serialize for Pairs<F> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (mut map, mut count) = (serializer.serialize_map(Some(self.0 as usize))?, 0);
-        for (key, value) in self.1() {
-            map.serialize_entry(&key, &value)?;
-            count += 1;
-        }
-        assert_eq!(count, self.0, "a version is out of reach");
-        map.end()
-    }
-}
-
 impl Serialize for Versions {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let past = || {
-            self.all(Keys::From(&[]), &[]).flat_map(|(key, _, newest)| {
-                self.past
-                    .back_from(newest)
-                    .map(move |it| ((key, it.position()), it))
-            })
+        let live = Pairs {
+            count: self.live.len(),
+            pairs: || self.live.iter(),
+            prefetch: |key: &&SharedBytes, version: &&Version| {
+                key.prefetch();
+                version.value.prefetch();
+            },
         };
-        let changes = || self.changes(Position::default());
+        let past = Pairs {
+            count: self.past_count(),
+            pairs: || {
+                self.all(Keys::From(&[]), &[]).flat_map(|(key, _, newest)| {
+                    self.past
+                        .back_from(newest)
+                        .map(move |it| ((key, it.position()), it))
+                })
+            },
+            prefetch: |_: &(&SharedBytes, Position), version: &&Version| version.value.prefetch(),
+        };
+        let changes = Pairs {
+            count: self.changes.len() as usize,
+            pairs: || self.changes(Position::default()),
+            prefetch: |_: &Position, key: &&SharedBytes| key.prefetch(),
+        };
         let mut fields = serializer.serialize_struct(NAME, FIELDS.len())?;
-        fields.serialize_field(FIELDS[0], &self.live)?;
-        fields.serialize_field(FIELDS[1], &Pairs(self.past.len(), past))?;
-        fields.serialize_field(FIELDS[2], &Pairs(self.changes.len(), changes))?;
+        fields.serialize_field(FIELDS[0], &live)?;
+        fields.serialize_field(FIELDS[1], &past)?;
+        fields.serialize_field(FIELDS[2], &changes)?;
         fields.serialize_field(FIELDS[3], &self.live_bytes)?;
         fields.serialize_field(FIELDS[4], &self.past_bytes)?;
         fields.serialize_field(FIELDS[5], &self.floor_bytes)?;

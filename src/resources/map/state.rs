@@ -4,6 +4,7 @@
 //! piece, however large it is.
 
 use super::watchers::Watchers;
+use crate::pairs::Pairs;
 use crate::shared_bytes::SharedBytes;
 use core::borrow::Borrow;
 use core::fmt;
@@ -41,9 +42,17 @@ const WATCHERS: u8 = 1;
 
 impl Serialize for State {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let entries = Pairs {
+            count: self.entries.len(),
+            pairs: || self.entries.iter(),
+            prefetch: |key: &&SharedBytes, known: &&Versioned| {
+                key.prefetch();
+                known.value.prefetch();
+            },
+        };
         match &self.watchers {
-            Some(watchers) => (&self.entries, WATCHERS, watchers).serialize(serializer),
-            None => self.entries.serialize(serializer),
+            Some(watchers) => (entries, WATCHERS, watchers).serialize(serializer),
+            None => entries.serialize(serializer),
         }
     }
 }

@@ -82,7 +82,8 @@ pub(crate) fn delivered(fate: Fate, receipt: Option<Awaited<bool>>) -> Fate<Deli
 
 /// The bytes of an operation. No node could tell that they are read as another one, so they are refused here.
 pub(crate) fn encoded(operation: &impl Encode) -> Result<Vec<u8>, ClientError> {
-    let mut bytes = Vec::new();
+    // Most queries fit, and most commands up to their value.
+    let mut bytes = Vec::with_capacity(128);
     let written = operation.try_encode(&mut bytes);
     written
         .map(|()| bytes)

@@ -1,7 +1,7 @@
 //! How a session or a query is carried out: where it reads, how fresh it is, and how it learns that it lives.
 
 use margay_machine::{Open, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
-use margay_types::{ClientId, NodeId, Overflow};
+use margay_types::{ClientId, Index, NodeId, Overflow};
 use std::time::Duration;
 
 /// The replica that answers queries and sends events. Commands always go to the leader.
@@ -46,6 +46,8 @@ pub struct Strategy {
     pub renewal: Option<Renewal>,
     /// A `Causal` or `Sequential` query reflects all that was committed this long before it was asked.
     pub staleness_max: Option<Duration>,
+    /// A query waits briefly for an entry after this index, unless it has a bound on staleness.
+    pub after: Option<Index>,
     /// The session stands for this key, and the other choices do not count.
     pub(crate) key: Option<IdempotencyKey>,
 }

@@ -174,6 +174,9 @@ const _: () = assert!(
 
 // Checkpoints.
 
+/// A state above this share of a segment is read after the start, so that other groups need not wait for it.
+/// Test: `a_small_group_answers_while_the_machine_of_a_large_one_is_built`.
+pub const BUILT_LATER_SHARE: u64 = 32;
 /// Size of one chunk of a checkpoint's stream.
 pub const CHECKPOINT_CHUNK_BYTES: usize = 256 * KIB;
 const _: () = assert!(CHECKPOINT_CHUNK_BYTES + 4 * KIB <= RECORD_BYTES_MAX);
@@ -268,6 +271,9 @@ const _: () = assert!(
 /// How long a read may wait. Then its client is asked to try again: `NotReady`.
 /// Test: `a_read_waits_so_long_and_no_longer`.
 pub const WAITING_READ_MS: u64 = 1_000;
+/// How long a query may wait for a later entry. Then it is answered at the next visit of its group, before its client
+/// begins to doubt the node. Test: `a_query_can_wait_for_the_next_entry`.
+pub const LATER_QUERY_MS: u64 = 100;
 /// Most committed entries that a follower may lack or not have applied. Beyond that it sends its readers away.
 /// Test: `a_follower_that_falls_far_behind_sends_its_readers_away`.
 pub const READER_LAG_ENTRIES_MAX: u64 = 65_536;
@@ -382,6 +388,8 @@ pub const FEED_ENTRIES_MIN: u64 = 16 * 1024;
 /// A feed ends when the follower lacks no more than this many entries. It then gets them like all others.
 pub const FEED_ENTRIES_LEFT: u64 = 1024;
 
+/// The pause between two looks for the files of the segments. Test: `a_deleted_segment_is_written_again_from_memory`.
+pub const SEGMENT_FILES_NS: u64 = 5_000_000_000;
 /// Every segment of a log is read again within this time: a week.
 pub const CHECK_PERIOD_NS: u64 = 7 * 24 * 3_600 * 1_000_000_000;
 

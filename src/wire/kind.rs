@@ -228,6 +228,8 @@ kinds! {
         RecentQuery = 0x020E, Client;
         /// Asks to which history a replica belongs (`client::Identify`). Since protocol 7.
         Identify = 0x020F, Client;
+        /// A query that waits briefly for a later entry (`client::LaterQuery`). Since protocol 11.
+        LaterQuery = 0x0210, Client;
         /// Lists the sessions of a group (`admin::SessionListRequest`). Since protocol 9.
         SessionList = 0x043C, Operator;
         /// Ends a session (`admin::SessionExpire`). Since protocol 9.

@@ -20,8 +20,8 @@ use margay_wire::admin::{
 };
 use margay_wire::admin::{GroupOptions, OptionsChange, OptionsRequest};
 use margay_wire::client::{
-    Attach, Attached, ClientRequest, Close, Command, Identify, Listen, LooseCommand, Open,
-    QueryLevel, Receipt, RecentQuery, Renew,
+    Attach, Attached, ClientRequest, Close, Command, Identify, LaterQuery, Listen, LooseCommand,
+    Open, QueryLevel, Receipt, RecentQuery, Renew,
 };
 use margay_wire::frame::{AnyKind, Sender, header};
 use margay_wire::{Refusal, Splitter};
@@ -251,6 +251,7 @@ fn clients_requests(client: &Client, attached: Attached) -> Vec<(Rank, Vec<u8>)>
         frame(|out, number| Receipt::new(listen, Index::ZERO, NodeId::new(0)).write(out, number)),
         frame(|out, number| query.write(out, number)),
         frame(|out, number| RecentQuery::new(query, 100).write(out, number)),
+        frame(|out, number| LaterQuery::new(query, Index::ZERO).write(out, number)),
         frame(|out, number| Identify::new(group, Index::ZERO).write(out, number)),
         frame(|out, number| Renew::new(attachment, true).write(out, number)),
         command(SKIP, &[]),
@@ -259,10 +260,8 @@ fn clients_requests(client: &Client, attached: Attached) -> Vec<(Rank, Vec<u8>)>
     all.push((Rank::Writer, command(OperationId::new(1), &[0, 0])));
     let loose = frame(|out, number| LooseCommand { group, payload }.write(out, number));
     all.push((Rank::Writer, loose));
-    all.push((
-        Rank::Reader,
-        frame(|out, number| Close { attachment }.write(out, number)),
-    ));
+    let close = frame(|out, number| Close { attachment }.write(out, number));
+    all.push((Rank::Reader, close));
     all
 }
 

@@ -56,7 +56,10 @@ impl Scene {
 
     /// `meanwhile` happens after the copy is made, while all nodes run.
     pub(crate) fn play_with(meanwhile: impl FnOnce(&mut World)) -> Self {
-        let mut world = formed(3, 1);
+        Self::play_in(formed(3, 1), meanwhile)
+    }
+
+    pub(crate) fn play_in(mut world: World, meanwhile: impl FnOnce(&mut World)) -> Self {
         let leader = world.until("a leader", |world| leader_of(world, GROUP));
         let [forgetful, away] = [1, 2].map(|more| (leader + more) % 3);
         world.steps(2 * SECOND);

@@ -1,6 +1,7 @@
 //! Options that an operator changes.
 
 use crate::client::{Client, GROUP, Session, Told, formed, formed_by, keyspace, leader_of};
+use crate::forgetting::health;
 use crate::histories::ask;
 use crate::memory::until_equal;
 use crate::world::World;
@@ -92,6 +93,11 @@ fn altered_options_outlive_a_checkpoint() {
     let full = put(&mut world, (&mut client, session), 41, b"b").unwrap_err();
     assert_eq!(full.state_bytes_max, 300 << 10);
     until_equal(&mut world);
+    assert_eq!(
+        health(&mut world, follower),
+        [],
+        "it has not gone another way"
+    );
 
     alter(&mut world, leader, limit(1 << 20)).unwrap();
     put(&mut world, (&mut client, session), 42, b"b").unwrap();

@@ -348,6 +348,57 @@ fn a_replica_answers_within_a_bound_on_staleness_only_as_long_as_it_knows_that()
 }
 
 #[test]
+fn a_query_can_wait_for_the_next_entry() {
+    let mut world = formed(3, 1);
+    let [_, follower, _] = roles(&mut world);
+    let mut writer = writer(&mut world);
+    let readers = [
+        Caller::open(
+            &mut world,
+            Program::numbered(1, 50_000),
+            Strategy::default(),
+        ),
+        Caller::at(&mut world, 2, follower),
+    ];
+    let mut count = 0;
+    for mut reader in readers {
+        for level in [Sequential, Linearizable] {
+            let query = reader.ask(Linearizable);
+            let mut later = Strategy::default();
+            later.after = Some(reader.answer(&mut world, query).0);
+            let query = reader.ask_as(Some(reader.key), level, later);
+            reader.steps(&mut world, 4);
+            assert!(!reader.has_answer(query));
+            writer.count(&mut world);
+            count += 1;
+            assert!(reader.until(&mut world, |it| it.has_answer(query)) <= 1);
+            assert_eq!(reader.counted(&mut world, query), count);
+
+            later.after = Some(Index::new(u64::MAX));
+            let query = reader.ask_as(Some(reader.key), level, later);
+            let ticks = reader.until(&mut world, |it| it.has_answer(query));
+            assert!((10..=23).contains(&ticks), "{ticks}");
+            assert_eq!(reader.counted(&mut world, query), count);
+        }
+    }
+}
+
+#[test]
+fn an_older_server_answers_at_once_instead_of_waiting() {
+    let mut world = formed(3, 1);
+    let mut program = Program::new(5_000);
+    program.rules = Rules::ACCESS;
+    let (mut reader, mut later) = (
+        Caller::open(&mut world, program, Strategy::default()),
+        Strategy::default(),
+    );
+    later.after = Some(Index::new(u64::MAX));
+    let query = reader.ask_as(Some(reader.key), Sequential, later);
+    assert!(reader.until(&mut world, |it| it.has_answer(query)) < 5);
+    assert_eq!(reader.counted(&mut world, query), 0);
+}
+
+#[test]
 fn older_servers_serve_all_at_the_leader() {
     let mut world = formed(3, 1);
     let mut program = Program::new(5_000);

@@ -1,7 +1,11 @@
 //! Data that the disk cannot read.
 
 use crate::client::{Client, GROUP, Told, formed, group, leader_of};
-use crate::world::{World, log_options};
+use crate::forgetting::health;
+use crate::memory::until_equal;
+use crate::world::{World, log_options, offsets_of};
+use margay_engine::limits::{SEGMENT_FILES_NS, TICK_NS};
+use margay_engine::storage::record::RecordView;
 use margay_engine::storage::segment::segment_path;
 use std::path::Path;
 
@@ -62,4 +66,46 @@ fn a_replica_that_cannot_read_what_it_must_apply_stops_and_says_why() {
     assert!(stopped.contains("unreadable sector"), "{stopped}");
     let request = client.count(&mut world, session, (11, 1), 0);
     assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+}
+
+/// The node goes on with its open file, and would miss the segment only at its next start.
+#[test]
+fn a_deleted_segment_is_written_again_from_memory() {
+    for nodes in [1, 3] {
+        let mut world = formed(nodes, 1);
+        let leader = leader_of(&mut world, GROUP).unwrap();
+        let mut client = Client::connect(&mut world, leader, 1);
+        let session = client.open(&mut world);
+        for sequence in 1..=10 {
+            let request = client.count_large(&mut world, session, sequence, 200 << 10);
+            assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        }
+        // All files but the one with the last command, which is being written: spares, too.
+        let disk = world.nodes[leader].disk.clone();
+        let request = client.count_large(&mut world, session, 11, 333);
+        client.wait(&mut world, request);
+        let last = group(&mut world, leader, GROUP).unwrap().last;
+        let has_last = |bytes: Vec<u8>| {
+            let mut records =
+                offsets_of(GROUP, &bytes).filter_map(|at| RecordView::parse(&bytes[at..]).ok());
+            records.any(|it| it.entry().is_some() && it.index() == last)
+        };
+        let paths = (0..30).map(|number| segment_path(Path::new("data/log-0"), number));
+        let others = paths.filter(|path| disk.bytes(path).is_ok_and(|it| !has_last(it)));
+        assert!(others.map(|path| disk.lose_file(&path).unwrap()).count() > 2);
+        world.steps(usize::try_from(SEGMENT_FILES_NS / TICK_NS).unwrap() + 300);
+        let news = world.shard(leader).take_news();
+        assert!(news.iter().any(|it| it.text.contains("of the log is gone")));
+        for sequence in 12..=40 {
+            let request = client.count_large(&mut world, session, sequence, 200 << 10);
+            assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+        }
+        world.crash(leader);
+        world.start(leader);
+        world.until("a leader", |world| leader_of(world, GROUP));
+        if nodes == 3 {
+            until_equal(&mut world);
+        }
+        assert_eq!(health(&mut world, leader), []);
+    }
 }

@@ -55,12 +55,10 @@ impl<M: Machine> Session<M> {
     }
 
     /// The session has ended. Fails unless another one may take its place.
-    pub(super) async fn forget(&self, ended: &driver::Session) -> Result<(), ClientError> {
+    pub(super) async fn forget(&self, ended: SessionKey) -> Result<(), ClientError> {
         self.end_of_own().map_or(Ok(()), Err)?;
-        self.client
-            .sessions()
-            .forget(self.group, ended.key(), self.client.driver().timeout())
-            .await;
+        let (sessions, patience) = (self.client.sessions(), self.client.driver().timeout());
+        Box::pin(sessions.forget(self.group, ended, patience)).await;
         Ok(())
     }
 

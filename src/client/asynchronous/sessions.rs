@@ -29,6 +29,21 @@ impl Sessions {
         until_ns: u64,
     ) -> Result<Session, ClientError> {
         let place = self.place(group);
+        if let Ok(held) = place.try_lock()
+            && let Some(session) = &*held
+        {
+            return Ok(session.within(left(until_ns)));
+        }
+        // Boxed, so that the futures of all other calls need no room for it.
+        Box::pin(Self::open_in(place, client, group, until_ns)).await
+    }
+
+    async fn open_in(
+        place: Place,
+        client: &Client,
+        group: GroupId,
+        until_ns: u64,
+    ) -> Result<Session, ClientError> {
         let held = timeout(left(until_ns), place.lock()).await;
         let mut held = held.map_err(|_| ClientError::TimedOut)?;
         if let Some(session) = &*held {

@@ -114,7 +114,9 @@ public_calls!(
             loop {
                 let session = self.open_until(until_ns).await?;
                 match self.listen(&session).await {
-                    Err(ClientError::Submit(SubmitError::NotOpen)) => self.forget(&session).await?,
+                    Err(ClientError::Submit(SubmitError::NotOpen)) => {
+                        self.forget(session.key()).await?
+                    }
                     events => return events,
                 }
             }
@@ -134,14 +136,14 @@ public_calls!(
             let until_ns = self.client.driver().deadline_ns();
             let _turn = self.turn(bytes.len(), until_ns)?;
             loop {
-                let session = self.open_until(until_ns).await?;
+                let session = self.open_until(until_ns).await?.key();
                 let fate = self
-                    .send_query(Some(session.key()), Q::OPERATION, level, bytes, until_ns)
+                    .send_query(Some(session), Q::OPERATION, level, bytes, until_ns)
                     .await;
                 if !fate.has_no_session() || until_ns <= now_ns() {
                     return fate.into_result().map(Answered::new);
                 }
-                self.forget(&session).await?;
+                self.forget(session).await?;
                 bytes = encoded(query)?;
             }
         }
@@ -239,7 +241,7 @@ impl<M: Machine> Session<M> {
             if !fate.has_no_session() || until_ns <= now_ns() {
                 return fate;
             }
-            bytes = match self.forget(&session).await.and_then(|()| encode()) {
+            bytes = match self.forget(session.key()).await.and_then(|()| encode()) {
                 Ok(bytes) => bytes,
                 Err(error) => return Fate::NotSent(error),
             };

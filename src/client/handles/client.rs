@@ -220,7 +220,7 @@ impl Client {
         self.with(|strategy| strategy.renewal = Some(renewal))
     }
 
-    fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
+    pub(super) fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
         Self {
             driver: self.driver.with(change),
             ..self.clone()

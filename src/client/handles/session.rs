@@ -6,7 +6,7 @@ use crate::error::ClientError;
 use core::fmt;
 use core::marker::PhantomData;
 use margay_machine::Machine;
-use margay_types::GroupId;
+use margay_types::{GroupId, Index};
 use margay_wire::Refusal;
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,6 +74,16 @@ impl<M: Machine> Session<M> {
     #[must_use]
     pub fn no_staler_than(&self, age: Duration) -> Self {
         self.through(self.client.no_staler_than(age))
+    }
+
+    /// A handle to the same session whose queries wait until the group has applied an entry after `index`, which is
+    /// usually that of the last answer. Asking again and again then follows a machine as fast as events do.
+    ///
+    /// If no entry comes, the answer comes after 0.1 to 0.2 seconds all the same. It comes at once from a node of an
+    /// older version, and with a bound on staleness. So pause if the index of a quick answer has not moved.
+    #[must_use]
+    pub fn after(&self, index: Index) -> Self {
+        self.through(self.client.with(|strategy| strategy.after = Some(index)))
     }
 
     fn through(&self, client: Client) -> Self {

@@ -25,7 +25,10 @@ impl Protocol {
     ) -> QueryKey {
         let age_ms = |age: Duration| u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
         let form = strategy.staleness_max.map(age_ms);
-        let form = form.map_or(Form::Query, Form::Recent);
+        let form = form
+            .map(Form::Recent)
+            .or(strategy.after.map(Form::Later))
+            .unwrap_or(Form::Query);
         self.ask_with(question, form, strategy.read_at, encode)
     }
 

@@ -12,7 +12,9 @@ use crate::strategy::ReadAt;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, NodeId, Rules, SequenceNumber};
 use margay_wire::Refusal;
-use margay_wire::client::{Attachment, Identify, LooseCommand, Query, QueryLevel, RecentQuery};
+use margay_wire::client::{
+    Attachment, Identify, LaterQuery, LooseCommand, Query, QueryLevel, RecentQuery,
+};
 
 /// The present destination of a query.
 enum Route {
@@ -90,6 +92,7 @@ impl Protocol {
         seen: Index,
     ) {
         let has_readers = self.speaks(connection, Rules::READERS);
+        let can_wait = self.speaks(connection, Rules::TRUST);
         let has_events = has_readers || self.speaks(connection, Rules::EVENTS);
         let Some(query) = self.queries.get_mut(key) else {
             return;
@@ -100,7 +103,9 @@ impl Protocol {
             Form::Loose if !has_events => None,
             Form::Identify(_) if !has_readers => None,
             Form::Recent(_) if !has_readers => Some(QueryLevel::Linearizable),
-            Form::Query | Form::Recent(_) | Form::Loose | Form::Identify(_) => Some(query.level),
+            Form::Query | Form::Recent(_) | Form::Later(_) | Form::Loose | Form::Identify(_) => {
+                Some(query.level)
+            }
         };
         let Some(level) = level else {
             return self.finish_query_refused(key, Refusal::VersionRefused);
@@ -123,7 +128,8 @@ impl Protocol {
             Form::Recent(age_ms) if has_readers => {
                 RecentQuery::new(asked, age_ms).write(out, number)
             }
-            Form::Query | Form::Recent(_) => asked.write(out, number),
+            Form::Later(index) if can_wait => LaterQuery::new(asked, index).write(out, number),
+            Form::Query | Form::Recent(_) | Form::Later(_) => asked.write(out, number),
             Form::Loose => LooseCommand {
                 group,
                 payload: &payload,

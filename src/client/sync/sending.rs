@@ -38,8 +38,8 @@ impl<M: Machine> Session<M> {
     }
 
     /// The session has ended. Fails unless another one may take its place.
-    pub(super) async fn forget(&self, ended: &Opened) -> Result<(), ClientError> {
-        self.client.sessions().forget(self.group, ended.key());
+    pub(super) async fn forget(&self, ended: SessionKey) -> Result<(), ClientError> {
+        self.client.sessions().forget(self.group, ended);
         self.end_of_own().map_or(Ok(()), Err)
     }
 

@@ -9,6 +9,7 @@
 //! A replica counts as leader only if it says so itself. What others say about the leader may be outdated.
 
 use super::survey::Survey;
+use margay_machine::Stopped;
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Term};
 use margay_wire::admin::{GroupStatus, Keyspace, MapGroup, MemberStatus, MemberType, ReplicaRole};
 use serde::Serialize;
@@ -168,7 +169,12 @@ impl<'a> GroupOverview<'a> {
     /// Whether the machine of any replica has stopped.
     pub(crate) fn has_stopped_replica(&self) -> bool {
         let mut told = self.members.iter().filter_map(|member| member.told);
-        told.any(|replica| replica.stopped.is_some())
+        told.any(|replica| {
+            replica
+                .stopped
+                .as_ref()
+                .is_some_and(|it| !it.ends_with(Stopped::BEING_BUILT))
+        })
     }
 }
 

@@ -66,6 +66,7 @@ pub struct Shard<S: Seams> {
     pub(crate) membership: Membership,
     pub(crate) tombstones: Tombstones,
     pub(crate) repairs: Repairs,
+    pub(crate) builds: checkpoint::Builds,
     pub(crate) health: Health,
     pub(crate) twins: Twins,
     pub(crate) balancer: Balancer,
@@ -115,6 +116,7 @@ impl<S: Seams> Shard<S> {
             tombstones: Tombstones::default(),
             changes: Changes::default(),
             repairs: Repairs::new(recovered.found.damaged),
+            builds: checkpoint::Builds::default(),
             health: Health::new(context.now_ns),
             context,
             balancer: Balancer::default(),
@@ -192,11 +194,9 @@ impl<S: Seams> Shard<S> {
                 if let Err(error) = &result {
                     self.context.on_unread(error);
                 }
-                let group = self.groups.get_mut(&id);
-                let Some(group) = group.filter(|it| it.replica.number() == replica) else {
-                    return;
-                };
-                group.on_loaded(&mut self.context, purpose, result);
+                self.with_replica(id, replica, |it, context| {
+                    it.on_loaded(context, purpose, result)
+                });
             }
             ColdDone::Encoded {
                 group: id,
@@ -215,9 +215,7 @@ impl<S: Seams> Shard<S> {
                 group: id,
                 replica,
                 result,
-            } => {
-                self.with_replica(id, replica, |it, context| it.on_rebuilt(context, result));
-            }
+            } => self.with_replica(id, replica, |it, context| it.on_rebuilt(context, result)),
             ColdDone::Lent {
                 peer,
                 missing,
@@ -237,6 +235,10 @@ impl<S: Seams> Shard<S> {
                 replica,
                 result,
             } => self.with_replica(id, replica, |it, context| it.on_reloaded(context, result)),
+            ColdDone::Built { group: id, result } => {
+                self.builds.on_read(groups, context, id, result)
+            }
+            ColdDone::SegmentsGone(segments) => self.repairs.on_segments_gone(context, &segments),
             ColdDone::DiskRoom(to, bytes) => {
                 let question = self.health.on_disk_room(bytes);
                 self.survey_for(vec![to], question);

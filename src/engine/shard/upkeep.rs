@@ -133,6 +133,7 @@ impl<S: Seams> Shard<S> {
             .follow_own_row(groups, context, &self.nodes, repairs, &self.membership);
         changes.drive(&mut SystemGroup::of(groups, context));
         repairs.scrub_if_due(context);
+        self.builds.tend(groups, context);
         checkpoint::end_pins(groups, context);
         cleaning::look_at_kept_entries(groups, context);
         self.visit_groups();

@@ -59,6 +59,21 @@ const AWAITS_STATE: &str = "its state has not arrived yet";
 const LACKS_MEMORY: &str = "its state is not in memory";
 
 impl Stopped {
+    /// The message of a host that was made [`Host::being_built`].
+    pub const BEING_BUILT: &str = "its machine is being built from its checkpoint";
+
+    /// Is the node still reading the state, after its start?
+    #[must_use]
+    pub fn is_being_built(&self) -> bool {
+        self.reason == StopReason::Refused && self.message == Self::BEING_BUILT
+    }
+
+    /// Does the replica get a machine by itself, if nothing goes wrong?
+    #[must_use]
+    pub fn is_passing(&self) -> bool {
+        self.awaits_state() || self.is_being_built()
+    }
+
     /// Is this a new replica that only waits for the state of the others?
     #[must_use]
     pub fn awaits_state(&self) -> bool {
@@ -254,6 +269,12 @@ impl Host {
     #[must_use]
     pub fn without_memory(machine: &str, applied: Index) -> Self {
         Self::waiting(machine, applied, LACKS_MEMORY)
+    }
+
+    /// The host of a group whose checkpoint is still being read.
+    #[must_use]
+    pub fn being_built(machine: &str, applied: Index) -> Self {
+        Self::waiting(machine, applied, Stopped::BEING_BUILT)
     }
 
     fn waiting(machine: &str, applied: Index, message: &str) -> Self {

@@ -37,6 +37,16 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
             );
         } else if shard.pulse.as_ref().is_some_and(|it| it.is_disk_hung) {
             find(Code::DiskHangs, format!("shard {number} waits for a write"));
+        } else if let Some(count) = shard
+            .pulse
+            .as_ref()
+            .map(|it| it.unbuilt)
+            .filter(|it| *it > 0)
+        {
+            find(
+                Code::NodeRecovering,
+                format!("shard {number} builds the machines of large groups, {count} more"),
+            );
         }
     }
     if snapshot.pulses().any(|pulse| pulse.is_stopping) {
@@ -88,6 +98,7 @@ mod tests {
             state: Some(NodeState::Active),
             is_stopping: false,
             is_disk_hung: false,
+            unbuilt: 0,
             peers: [(NodeId::new(2), ("n2:7400".to_owned(), false))].into(),
             counts: Counts::default(),
             expiry_seconds: None,
@@ -126,6 +137,7 @@ mod tests {
         let unready = |change, code| assert_eq!(verdict(change, 0), (true, vec![code]));
         unready(|it| it.is_disk_hung = true, Code::DiskHangs);
         unready(|it| it.is_stopping = true, Code::NodeStopping);
+        unready(|it| it.unbuilt = 1, Code::NodeRecovering);
         unready(|it| it.formation = Formation::Blank, Code::NotFormed);
         unready(
             |it| it.state = Some(NodeState::Joining),

@@ -240,7 +240,12 @@ impl Agreement {
                 && self.flipped.contains(&place)
         };
         let is_excused = |it: &&Stopped| {
-            may_stop || is_unheard(it) || is_unborn(it) || is_damaged(it) || it.lacks_memory()
+            may_stop
+                || is_unheard(it)
+                || is_unborn(it)
+                || is_damaged(it)
+                || it.lacks_memory()
+                || it.is_being_built()
         };
         let stopped = view.stopped.filter(|it| !is_excused(it));
         if let Some(stopped) = stopped.filter(|it| !may_stop_with(it)) {
@@ -306,10 +311,14 @@ impl Agreement {
             *seen = Seen::of(number);
         }
         let agreed = self.groups.entry(view.group).or_default();
-        // A state that was dropped for lack of memory begins again at its checkpoint.
-        let is_unloaded = view.stopped.is_some_and(Stopped::lacks_memory);
+        // A state that was dropped for lack of memory, or is not read yet, begins again at its checkpoint.
+        let is_unloaded = view
+            .stopped
+            .is_some_and(|it| it.lacks_memory() || it.is_being_built());
         if is_unloaded {
             seen.applied = Index::ZERO;
+        }
+        if view.stopped.is_some_and(Stopped::lacks_memory) {
             self.unloaded.insert((place, view.group));
         }
         let commit = view.replica.commit_index();

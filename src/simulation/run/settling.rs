@@ -147,7 +147,7 @@ impl World {
                 if view
                     .as_ref()
                     .and_then(|it| it.stopped)
-                    .is_some_and(|it| it.lacks_memory())
+                    .is_some_and(|it| it.lacks_memory() || it.is_being_built())
                 {
                     left.push(format!(
                         "node {place} has no state of group {group} in memory"

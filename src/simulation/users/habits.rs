@@ -1,6 +1,7 @@
 //! What differs from client to client: the pace of its clock, and the strategies of its sessions and queries.
 
 use margay_client::{ReadAt, Renewal, Strategy};
+use margay_types::Index;
 use margay_types::{NodeId, Random};
 use std::time::Duration;
 
@@ -53,6 +54,8 @@ pub(crate) fn draw_strategy(random: &mut Random, node_count: usize) -> Strategy 
     };
     let staleness = Duration::from_millis(*random.pick(&STALENESS_MS));
     strategy.staleness_max = random.chance(1, 3).then_some(staleness);
+    let index = Index::new(random.below(2_000));
+    strategy.after = random.chance(1, 8).then_some(index);
     strategy
 }
 

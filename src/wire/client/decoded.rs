@@ -1,7 +1,7 @@
 //! Everything that a client sends about sessions and groups, in one type.
 
 use super::event::{Listen, listen};
-use super::reading::{Identify, Receipt, RecentQuery, Renew};
+use super::reading::{Identify, LaterQuery, Receipt, RecentQuery, Renew};
 use super::request::{
     Attach, Attachment, Close, Command, LooseCommand, Open, Query, attach, close, command,
     loose_command, open_with_overflow, query,
@@ -42,6 +42,8 @@ pub enum ClientRequest<'a> {
     RecentQuery(RecentQuery<'a>),
     /// Asks to which history a replica belongs.
     Identify(Identify),
+    /// A query that waits briefly for a later entry.
+    LaterQuery(LaterQuery<'a>),
 }
 
 impl<'a> ClientRequest<'a> {
@@ -73,6 +75,7 @@ impl<'a> ClientRequest<'a> {
             AnyKind::Receipt => Receipt::read(body).map(Self::Receipt),
             AnyKind::RecentQuery => RecentQuery::read(body).map(Self::RecentQuery),
             AnyKind::Identify => Identify::read(body).map(Self::Identify),
+            AnyKind::LaterQuery => LaterQuery::read(body).map(Self::LaterQuery),
             other => Err(other.unexpected()),
         }
     }
@@ -88,6 +91,7 @@ impl<'a> ClientRequest<'a> {
             | Self::Identify(Identify { group, .. })
             | Self::Query(Query { group, .. }) => Some(*group),
             Self::RecentQuery(recent) => Some(recent.query.group),
+            Self::LaterQuery(later) => Some(later.query.group),
             Self::Command(_)
             | Self::Listen(_)
             | Self::KeepAlive(_)
@@ -114,6 +118,7 @@ impl<'a> ClientRequest<'a> {
             | Self::Query(_)
             | Self::ReaderAttach(_)
             | Self::RecentQuery(_)
+            | Self::LaterQuery(_)
             | Self::Identify(_)
             | Self::KeepAlive(_) => None,
         }

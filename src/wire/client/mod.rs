@@ -22,7 +22,7 @@ mod token;
 
 pub use decoded::ClientRequest;
 pub use event::{Event, Listen, event, listen};
-pub use reading::{Identify, Identity, Receipt, RecentQuery, Renew};
+pub use reading::{Identify, Identity, LaterQuery, Receipt, RecentQuery, Renew};
 pub use request::{
     Attach, Attachment, Close, Command, KeepAlive, KeepAliveItem, LooseCommand, Open, Query,
     QueryLevel, attach, close, command, keep_alive, loose_command, open, open_with_overflow, query,

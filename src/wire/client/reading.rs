@@ -6,6 +6,7 @@
 //!   ReaderListen  │ as Listen │
 //!   Receipt       │ attachment u32 │ binding u32 │ received u64 │ lost u64 │ node u16 │ zero 6 │
 //!   RecentQuery   │ age ms u32 │ zero u32 │ as Query ...
+//!   LaterQuery    │ after u64 │ as Query ...
 //!   Identify      │ group u32 │ zero u32 │ index u64 │
 //!   Identity      │ stamp u64 │ recovery number u32 │ zero u32 │ name of the machine ...    (answer to Identify)
 //! ```
@@ -50,6 +51,17 @@ pub struct RecentQuery<'a> {
     pub query: Query<'a>,
     /// The bound.
     pub age_ms_max: u32,
+}
+
+/// A query that is answered as soon as an entry after an index is applied. If none comes within a fraction of a second,
+/// it is answered like any other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LaterQuery<'a> {
+    /// The query.
+    pub query: Query<'a>,
+    /// The index.
+    pub after: Index,
 }
 
 /// Asks a replica for its [`Identity`]. The index in the head of the answer is below this one only if a quorum has
@@ -200,6 +212,29 @@ impl<'a> RecentQuery<'a> {
     }
 }
 
+impl<'a> LaterQuery<'a> {
+    /// A query that waits for an entry after this index.
+    #[must_use]
+    pub const fn new(query: Query<'a>, after: Index) -> Self {
+        Self { query, after }
+    }
+
+    /// Appends the frame.
+    pub fn write(&self, out: &mut Vec<u8>, request: u64) {
+        let mut frame = FrameWriter::begin(out, AnyKind::LaterQuery, request);
+        frame
+            .body()
+            .extend_from_slice(U64::new(self.after.number()).as_bytes());
+        self.query.write_body(frame.body());
+        frame.finish();
+    }
+
+    pub(super) fn read(body: &'a [u8]) -> Result<Self, WireError> {
+        let (after, rest) = take::<U64>("query", body)?;
+        Ok(Self::new(query(rest)?, Index::new(after.get())))
+    }
+}
+
 impl Identify {
     /// The question for a group that should have reached `index`.
     #[must_use]
@@ -287,17 +322,20 @@ mod tests {
         let renew = Renew::new(attachment, true);
         let receipt = Receipt::new(listen, Index::new(8), NodeId::new(9));
         let recent = RecentQuery::new(query, 250);
+        let later = LaterQuery::new(query, Index::new(10));
         let identify = Identify::new(query.group, query.seen);
         let mut out = Vec::new();
         renew.write(&mut out, 1);
         receipt.write(&mut out, 1);
         recent.write(&mut out, 1);
+        later.write(&mut out, 1);
         identify.write(&mut out, 1);
         listen.write_as_reader(&mut out, 1);
         let wanted = [
             ClientRequest::Renew(renew),
             ClientRequest::Receipt(receipt),
             ClientRequest::RecentQuery(recent),
+            ClientRequest::LaterQuery(later),
             ClientRequest::Identify(identify),
             ClientRequest::ReaderListen(listen),
         ];

@@ -6,6 +6,7 @@ use crate::error::ClientError;
 use core::future::Future;
 use core::pin::Pin;
 use core::task::{Context, Poll, ready};
+use std::sync::Arc;
 
 /// A command or a query in flight. As a future, it resolves to the reply.
 ///
@@ -20,12 +21,12 @@ pub struct Call {
     answered: Awaited<Fate>,
     /// The error if the task ends without an answer, which means that the call was not sent. `None` once the final
     /// result was returned.
-    orphaned: Option<ClientError>,
+    orphaned: Option<Arc<ClientError>>,
 }
 
 impl Call {
     /// Creates a call and the sender of its result. `orphaned` is the error when the task ends without an answer.
-    pub(super) fn new(orphaned: ClientError) -> (Answer<Fate>, Self) {
+    pub(super) fn new(orphaned: Arc<ClientError>) -> (Answer<Fate>, Self) {
         let (answer, answered) = pair();
         let orphaned = Some(orphaned);
         (answer, Self { answered, orphaned })
@@ -33,7 +34,7 @@ impl Call {
 
     /// A call that was refused before it reached the task.
     pub(crate) fn refused(error: ClientError) -> Self {
-        let (_, call) = Self::new(error);
+        let (_, call) = Self::new(Arc::new(error));
         call
     }
 
@@ -63,7 +64,7 @@ impl Call {
             return Poll::Ready(fate);
         }
         let orphaned = self.orphaned.take().expect("a call has one end");
-        Poll::Ready(answered.unwrap_or(Fate::NotSent(orphaned)))
+        Poll::Ready(answered.unwrap_or_else(|| Fate::NotSent(Arc::unwrap_or_clone(orphaned))))
     }
 }
 

@@ -35,7 +35,8 @@ use tokio::sync::mpsc::error::TrySendError;
 #[derive(Clone, Debug)]
 pub struct Client {
     requests: mpsc::Sender<Request>,
-    endpoints: Arc<[String]>,
+    /// The error of calls when the task has ended.
+    ended: Arc<ClientError>,
     options: Options,
     timeout_ns: u64,
     /// Its renewal applies only to sessions that the program has as its own.
@@ -95,7 +96,7 @@ impl Client {
         tokio::spawn(Driver::new(protocol, queue, desk, timeout_ns).run());
         let client = Self {
             requests,
-            endpoints: endpoints.into(),
+            ended: Arc::new(not_reached(endpoints, "the client was closed")),
             options,
             timeout_ns,
             strategy: Strategy::default(),
@@ -139,7 +140,7 @@ impl Client {
         let deadline_ns = self.deadline_ns();
         let turn = self.asks.wait(bytes.len(), deadline_ns).await;
         let turn = turn.ok_or(ClientError::TimedOut)?;
-        let (answer, call) = Call::new(self.ended());
+        let (answer, call) = self.new_call();
         let command = Command {
             operation,
             bytes,
@@ -352,7 +353,7 @@ impl Client {
 
     /// Asks a query. It is in the queue when this returns.
     pub(super) fn ask(&self, question: Question, bytes: Vec<u8>) -> Call {
-        let (answer, call) = Call::new(self.ended());
+        let (answer, call) = self.new_call();
         let request = Request::Ask {
             question,
             strategy: self.strategy,
@@ -385,7 +386,7 @@ impl Client {
             level,
             deadline_ns,
         };
-        let (answer, call) = Call::new(self.ended());
+        let (answer, call) = self.new_call();
         let request = Request::Ask {
             question,
             strategy: self.strategy,
@@ -406,9 +407,19 @@ impl Client {
     }
 
     /// Puts a request into the queue, and waits for room if necessary.
-    pub(super) async fn post_in_turn(&self, request: Request) -> Result<(), ClientError> {
-        let sent = self.requests.send(request).await;
-        sent.map_err(|_| self.ended())
+    pub(super) fn post_in_turn(
+        &self,
+        request: Request,
+    ) -> impl Future<Output = Result<(), ClientError>> {
+        // There is nearly always room, and the future of each call would otherwise hold two more copies of its request.
+        let waiting = self.requests.try_send(request).err();
+        let waiting = waiting.map(|it| Box::pin(self.requests.send(it.into_inner())));
+        async move {
+            match waiting {
+                Some(sending) => sending.await.map_err(|_| self.ended()),
+                None => Ok(()),
+            }
+        }
     }
 
     fn not_taken<T>(&self, error: &TrySendError<T>) -> ClientError {
@@ -419,7 +430,11 @@ impl Client {
     }
 
     pub(super) fn ended(&self) -> ClientError {
-        not_reached(&self.endpoints, "the client was closed")
+        ClientError::clone(&self.ended)
+    }
+
+    pub(super) fn new_call(&self) -> (Answer<Fate>, Call) {
+        Call::new(Arc::clone(&self.ended))
     }
 
     pub(crate) const fn command_bytes_max(&self) -> usize {

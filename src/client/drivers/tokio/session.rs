@@ -196,7 +196,7 @@ impl Session {
             let bytes = bytes.len();
             return Err(SubmitError::TooLarge { bytes, bytes_max }.into());
         }
-        let (answer, call) = Call::new(self.client.ended());
+        let (answer, call) = self.client.new_call();
         let session = self.hold.key;
         let command = Command {
             operation,

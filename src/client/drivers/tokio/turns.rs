@@ -34,13 +34,19 @@ impl Turns {
     pub(super) async fn wait(&self, bytes: usize, deadline_ns: u64) -> Option<Room> {
         let places = bytes.div_ceil(PLACE_BYTES).clamp(1, WAITING_COMMANDS_MAX);
         let places = u32::try_from(places).expect("a small limit");
+        if let Ok(permit) = Arc::clone(&self.0).try_acquire_many_owned(places) {
+            return Some(Some(Arc::new(permit)));
+        }
         let now_ns = now_ns();
         let left_ns = turn_until_ns(now_ns, deadline_ns).saturating_sub(now_ns);
         let left = Duration::from_nanos(left_ns);
-        let permit = timeout(left, Arc::clone(&self.0).acquire_many_owned(places))
-            .await
-            .ok()?
-            .ok()?;
+        let permit = Box::pin(timeout(
+            left,
+            Arc::clone(&self.0).acquire_many_owned(places),
+        ))
+        .await
+        .ok()?
+        .ok()?;
         Some(Some(Arc::new(permit)))
     }
 

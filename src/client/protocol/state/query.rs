@@ -46,6 +46,8 @@ pub(crate) enum Form {
     Query,
     /// A query with a bound on staleness, in milliseconds.
     Recent(u32),
+    /// A query that waits briefly for an entry after this index.
+    Later(Index),
     /// A command of level `None`.
     Loose,
     /// The question to which history the group belongs, and whether it has reached this index.

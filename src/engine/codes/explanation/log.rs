@@ -54,7 +54,8 @@ pub(super) const DIRECTORY_GONE: Explanation = Explanation {
 
 pub(super) const DAMAGE_FOUND: Explanation = Explanation {
     meaning: "Margay reads every segment of the log again at least once a week. One is not as it was written: the \
-              disk has lost or changed data, or the memory of this computer is faulty.",
+              disk has lost or changed data, or the memory of this computer is faulty. Or somebody has deleted the \
+              file of a segment, which shows within seconds.",
     danger: "None while the node runs: its replicas have everything in memory. If it restarts before the repair is \
              done, they lack what was damaged.",
     done: "Each group with data in that segment writes its state again, elsewhere, and gets damaged entries that \
@@ -245,8 +246,8 @@ pub(super) const MEMBER_BEHIND: Explanation = Explanation {
     meaning: "A node answers, but lacks entries that were committed seconds ago. It was away and is catching up, or \
               its disk is slower than those of the others. The text gives the number of entries and, if it is \
               catching up, the time that is left. Or the state that its leader sent cannot be used there; the text \
-              has the reason. Or a machine is being rebuilt from the entries that it keeps, as after each start: its \
-              replica votes and stores, but serves no client yet.",
+              has the reason. Or a machine is being built from a large checkpoint, or from the entries that it \
+              keeps, as after each start: its replica votes and stores, but serves no client yet.",
     danger: "Until it has caught up, it cannot replace another member. In a cluster of three, do not stop another \
              node before that: commands would have to wait for this one.",
     done: "Sends the missing entries, at a pace that leaves room for clients.",

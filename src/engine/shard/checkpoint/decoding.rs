@@ -1,4 +1,4 @@
-//! Reads a checkpoint that came from another replica, apart from the shard's loop.
+//! Reads a checkpoint apart from the shard's loop.
 //!
 //! ```text
 //!   log ── chunks ──> a thread: opening, state ──> Arrived ──> the shard makes the machine of it, which is quick
@@ -69,8 +69,10 @@ pub(crate) enum NotRead {
     GivenUp,
     /// The state does not fit into the memory that is left.
     NoMemory,
-    /// The bytes cannot be read back, or this binary cannot run what they say.
+    /// The bytes cannot be read back.
     Bad(String),
+    /// This binary cannot run what they say.
+    Unfit(HostError),
 }
 
 /// Reads the whole checkpoint.
@@ -145,7 +147,7 @@ fn decode(
         opening.ok_or_else(|| NotRead::Bad("its beginning cannot be read".to_owned()))?;
     let mut state = Stream::new(std::iter::once(head).chain(chunks));
     let host = ThawedHost::read(registry, &mut state);
-    let host = host.map_err(|error| NotRead::Bad(error.to_string()))?;
+    let host = host.map_err(NotRead::Unfit)?;
     Ok(DecodedState { opening, host })
 }
 

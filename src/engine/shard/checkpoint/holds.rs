@@ -180,8 +180,11 @@ impl Group {
         let Some(leader) = self.as_leader() else {
             return HoldStage::NotLeader;
         };
-        if leader.machine.stopped.is_some() {
-            HoldStage::Stopped
+        if let Some(stopped) = &leader.machine.stopped {
+            match stopped.is_being_built() {
+                true => HoldStage::Busy,
+                false => HoldStage::Stopped,
+            }
         } else if context.log.room() > Room::Free || context.pins.left() == 0 {
             HoldStage::NoRoom
         } else if is_writing {

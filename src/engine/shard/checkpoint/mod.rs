@@ -15,6 +15,7 @@
 //! The member writes the chunks beside its present state, and switches with one record. It asks for what it lacks, so a
 //! stream goes on after a lost connection, and with another leader that has the same checkpoint.
 
+mod builds;
 mod decoding;
 mod digest;
 mod encoders;
@@ -50,6 +51,7 @@ use margay_types::Index;
 use outgoing::{Latecomers, Outgoing};
 use writing::Writing;
 
+pub(crate) use builds::Builds;
 pub(crate) use decoding::{DecodedState, NotRead};
 pub(crate) use encoding::Piece;
 pub(crate) use format::Stream;

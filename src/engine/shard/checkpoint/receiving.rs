@@ -48,13 +48,17 @@ impl Group {
         let stopped = self.machine.stopped.as_deref();
         let is_refused = stopped.is_some_and(|stopped| stopped.reason == StopReason::Refused);
         // A new replica may wait for nothing but the state.
-        let is_refused = is_refused && !self.awaits_state() && !self.is_unloaded();
+        let is_refused =
+            is_refused && !self.awaits_state() && !self.is_unloaded() && !self.is_being_built();
         let is_refused = is_refused || self.has_mixed_histories();
         match self.replica.refill_at(at) {
             Some(Refill::Replaces) => !is_refused,
             Some(Refill::Keeps) => {
                 let is_behind = stopped.is_some_and(|stopped| at.index >= stopped.index);
-                !is_refused && is_behind && at.index >= self.checkpoints.newest
+                !is_refused
+                    && is_behind
+                    && !self.is_being_built()
+                    && at.index >= self.checkpoints.newest
             }
             None => false,
         }
@@ -91,6 +95,10 @@ impl Group {
             it.index > at.index && (it.reason != StopReason::Refused || it.lacks_memory())
         });
         self.machine.triggers.needs_newer_state = is_old;
+        if is_old {
+            // In a quiet group nothing else would make this replica ask for one.
+            context.upkeep.add(self.id());
+        }
         if !self.would_use(at) {
             return;
         }
@@ -136,7 +144,7 @@ impl Group {
             if self.machine.stopped.is_none() {
                 return !is_short;
             }
-            if self.is_unloaded() && self.may_own_state_fit(context) {
+            if self.is_being_built() || (self.is_unloaded() && self.may_own_state_fit(context)) {
                 return false;
             }
         }
@@ -319,6 +327,10 @@ impl Group {
             Ok(_) => self.drop_incoming(context),
             Err(NotRead::Bad(reason)) => {
                 self.on_useless_state(context, &reason);
+                self.drop_incoming(context);
+            }
+            Err(NotRead::Unfit(error)) => {
+                self.on_useless_state(context, &error.to_string());
                 self.drop_incoming(context);
             }
             Err(NotRead::NoMemory) => self.on_state_too_large(context),

@@ -127,6 +127,7 @@ impl Group {
                 None if !self.machine.host.is_closed() => RestoreStage::Open,
                 None if self.has_applied_own_term() => RestoreStage::Ready,
                 None => RestoreStage::Filled,
+                Some(stopped) if stopped.is_being_built() => RestoreStage::Filled,
                 Some(stopped) => RestoreStage::Failed(stopped.to_string()),
             };
         }

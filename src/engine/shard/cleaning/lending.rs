@@ -37,7 +37,7 @@ impl Lendings {
 }
 
 impl Group {
-    pub(super) fn send_kept<S: Seams>(
+    pub(crate) fn send_kept<S: Seams>(
         &self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,

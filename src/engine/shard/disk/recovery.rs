@@ -1,6 +1,7 @@
 //! Turns what storage recovered into what a shard starts with: reads the checkpoint and the last log time of every
 //! group.
 
+use crate::limits::BUILT_LATER_SHARE;
 use crate::shard::checkpoint::Stream;
 use crate::shard::membership::Description;
 use crate::storage::payload::Created;
@@ -80,8 +81,9 @@ pub struct RecoveredReplica {
     pub(crate) raft: margay_raft::Recovered,
     /// The machine's host part of the checkpoint. `None` if the group has only its birth.
     pub(crate) host: Option<VecDeque<Vec<u8>>>,
-    /// There was no memory for the checkpoint, so `host` has only its beginning.
+    /// `host` has only the beginning of the checkpoint: there was no memory for the rest, or that is read later.
     pub(crate) is_cut: bool,
+    pub(crate) is_built_later: bool,
     pub(crate) checkpoint_bytes: u64,
     pub(crate) log_time_max: LogTime,
 }
@@ -161,7 +163,7 @@ impl RecoveredReplicas {
                     format!("entries {} to {}: {reason}", range.start(), range.end())
                 }
             };
-            let base = read_base(log, &group).await.ok();
+            let base = read_base(log, &group, Extent::Whole).await.ok();
             let members = base.as_ref().and_then(|base| {
                 let known = (base.configuration.0, base.configuration.1.clone());
                 let all = configurations_from(group.group, known, &group.configurations);
@@ -204,6 +206,29 @@ pub(crate) struct Base {
     checkpoint_bytes: u64,
 }
 
+/// How much of a checkpoint is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    Opening,
+    Whole,
+}
+
+impl Extent {
+    /// Without group 0 a node can do nothing. A state that cannot fit has its own way to get a machine.
+    fn of<D: Disk>(log: &Log<D>, found: &RecoveredGroup) -> Self {
+        let bytes = found
+            .checkpoint
+            .as_ref()
+            .map_or(0, |it| it.pointer.stream_bytes);
+        let is_large = bytes > log.segment_bytes() / BUILT_LATER_SHARE;
+        let may_fit = room_for_states(log.disk(), found.group) > bytes;
+        match is_large && may_fit && found.group != GroupId::SYSTEM {
+            true => Self::Opening,
+            false => Self::Whole,
+        }
+    }
+}
+
 /// Reads a replica that storage found whole. The log is needed only to make the future.
 pub(crate) fn read_group<D: Disk>(
     log: &Log<D>,
@@ -212,7 +237,8 @@ pub(crate) fn read_group<D: Disk>(
     let group = found.group;
     let checkpoint = found.checkpoint.as_ref().map(|it| it.pointer.at);
     let checkpoint = checkpoint.unwrap_or(Position::ZERO);
-    let base = read_base(log, found);
+    let extent = Extent::of(log, found);
+    let base = read_base(log, found, extent);
     let last_entry = last_log_time(log, group, checkpoint.index, found.last.index);
     let changes = found.configurations.clone();
     let term_runs = found.term_runs.iter().map(|run| TermRun {
@@ -245,6 +271,7 @@ pub(crate) fn read_group<D: Disk>(
             },
             host: base.host,
             is_cut: base.is_cut,
+            is_built_later: extent == Extent::Opening,
             checkpoint_bytes: base.checkpoint_bytes,
             log_time_max,
         })
@@ -254,11 +281,13 @@ pub(crate) fn read_group<D: Disk>(
 fn read_base<D: Disk>(
     log: &Log<D>,
     found: &RecoveredGroup,
+    extent: Extent,
 ) -> impl Future<Output = Result<Base, ReplicaError>> + use<D> {
     let (group, own) = (found.group, found.identity);
     let created = found.created.as_ref().map(|(created, _)| created.clone());
     let checkpoint = found.checkpoint.as_ref();
-    let stream = checkpoint.map(|it| (read_stream(log, group, it), it.pointer.stream_bytes));
+    let stream =
+        checkpoint.map(|it| (read_stream(log, group, it, extent), it.pointer.stream_bytes));
     async move {
         let Some((stream, stream_bytes)) = stream else {
             return Base::of_birth(group, created);
@@ -357,6 +386,7 @@ fn read_stream<D: Disk>(
     log: &Log<D>,
     group: GroupId,
     checkpoint: &FoundCheckpoint,
+    extent: Extent,
 ) -> impl Future<Output = Result<VecDeque<Vec<u8>>, ReplicaError>> + use<D> {
     let pointer = checkpoint.pointer;
     let at = (group, pointer.at.index);
@@ -365,9 +395,10 @@ fn read_stream<D: Disk>(
     let (stored, disk): (Vec<_>, D) = (stored.collect(), log.disk().clone());
     async move {
         let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
-        let may_fit = room_for_states(&disk, group) > pointer.stream_bytes;
+        let is_wanted =
+            extent == Extent::Whole && room_for_states(&disk, group) > pointer.stream_bytes;
         for chunk in stored {
-            if chunks.len() >= OPENING_CHUNKS && !(may_fit && room_for_states(&disk, group) > 0) {
+            if chunks.len() >= OPENING_CHUNKS && !(is_wanted && room_for_states(&disk, group) > 0) {
                 chunks.truncate(OPENING_CHUNKS);
                 return Ok(chunks);
             }

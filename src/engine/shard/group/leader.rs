@@ -21,6 +21,7 @@ use crate::shard::group::events::listeners::{Listeners, Way};
 use crate::shard::group::freeing::Freeing;
 use crate::shard::group::lease::RoundStarts;
 use crate::shard::group::machine::MachineInstance;
+use crate::shard::group::machine::refusal_for;
 use crate::shard::group::members::{Members, Routing};
 use crate::shard::group::renewals::Renewals;
 use crate::shard::group::{Group, LogTail};
@@ -152,7 +153,7 @@ impl Group {
         let loading = self.loading;
         let leader = self.leading()?;
         match (&leader.machine.stopped, loading) {
-            (Some(_), _) => Err(Refusal::StoppedMachine),
+            (Some(stopped), _) => Err(refusal_for(stopped)),
             (None, Loading::Rebuilding | Loading::Paused) => Err(Refusal::NotReady {
                 retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
             }),

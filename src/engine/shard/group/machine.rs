@@ -3,7 +3,7 @@
 //! A replica gets another instance when it installs the state of a member, or goes back to its own checkpoint. What
 //! must not outlive the old one belongs in [`MachineInstance`], so that nobody has to remember to reset it.
 
-use crate::limits::DROPPED_AT_ONCE_BYTES_MAX;
+use crate::limits::{DROPPED_AT_ONCE_BYTES_MAX, NOT_READY_RETRY_MS};
 use crate::shard::checkpoint::Triggers;
 use crate::shard::context::ShardContext;
 use crate::shard::divergence::OwnChain;
@@ -83,6 +83,16 @@ impl MachineInstance {
     }
 }
 
+/// What a client is told by a replica that has no machine.
+pub(crate) fn refusal_for(stopped: &Stopped) -> Refusal {
+    match stopped.is_being_built() {
+        true => Refusal::NotReady {
+            retry_after_ms: NOT_READY_RETRY_MS,
+        },
+        false => Refusal::StoppedMachine,
+    }
+}
+
 /// A leader whose machine has stopped hands over leadership as soon as another member can take it.
 impl Task for MachineInstance {
     fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
@@ -95,6 +105,14 @@ impl Task for MachineInstance {
 }
 
 impl Group {
+    /// Does the replica wait for its large state to be read, after the start?
+    pub(crate) fn is_being_built(&self) -> bool {
+        self.machine
+            .stopped
+            .as_ref()
+            .is_some_and(|it| it.is_being_built())
+    }
+
     /// Goes on with another host, which has not stopped.
     pub(crate) fn replace_host<S: Seams>(
         &mut self,
@@ -119,7 +137,7 @@ impl Group {
     /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
     /// on other replicas; the next leader of the group knows the outcome.
     pub(crate) fn on_stopped<S: Seams>(&mut self, context: &mut ShardContext<S>, stopped: Stopped) {
-        if !stopped.awaits_state() {
+        if !stopped.is_passing() {
             context.news.tell(News::of_stopped(self.id(), &stopped));
         }
         self.stop_serving(context, stopped);

@@ -9,14 +9,19 @@
 //! A bound on staleness needs an index that a quorum has confirmed within that time. If there is none, the query asks
 //! for one like a linearizable one, and the next queries share it.
 //!
+//! A query may also ask for an entry that does not exist yet. Its answer then leaves with that of the next command, so a
+//! client follows a machine without polling and without events.
+//!
 //! A query is answered from the current state as soon as its index is applied. A query that waits too long is refused,
 //! so that the client can try another node.
 
 use crate::limits::{
-    MAP_CONFIRMATION_MS, MAP_CONFIRMATION_MS_MAX, OVERLOADED_RETRY_MS, WAITING_READ_MS,
+    LATER_QUERY_MS, MAP_CONFIRMATION_MS, MAP_CONFIRMATION_MS_MAX, OVERLOADED_RETRY_MS,
+    WAITING_READ_MS,
 };
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
+use crate::shard::group::machine::refusal_for;
 use crate::shard::group::reads::Question;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
@@ -30,6 +35,16 @@ use margay_wire::refusal::Refusal;
 /// What this node's clock may show for each millisecond of a bound on staleness. The rest allows for a slow clock.
 const AGE_NS_PER_MS: u64 = 900_000;
 
+/// What a query wants of the state, besides its level.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Wish {
+    Nothing,
+    /// It must have all that was committed so many milliseconds ago.
+    Recent(u32),
+    /// It should have an entry after this one.
+    Later(Index),
+}
+
 impl Group {
     /// A query. If it has a session, that was checked when the session was attached.
     pub(crate) fn on_query<S: Seams>(
@@ -38,7 +53,7 @@ impl Group {
         to: Requester,
         session: Option<SessionId>,
         query: &Query<'_>,
-        age_ms_max: Option<u32>,
+        wish: Wish,
     ) {
         if !self.reads.has_room(query.payload.len()) {
             let refusal = Refusal::Overloaded {
@@ -65,12 +80,19 @@ impl Group {
         } else {
             seen
         };
+        let wait_ms = context.timing.wait_ms(WAITING_READ_MS);
+        let (age_ms_max, after, wait_ms) = match wish {
+            Wish::Nothing => (None, None, wait_ms),
+            Wish::Recent(age_ms) => (Some(age_ms), None, wait_ms),
+            Wish::Later(index) => (None, Some(index), LATER_QUERY_MS),
+        };
         let question = Question {
             to,
             session,
             operation: query.operation,
             payload: query.payload.to_vec(),
             index: seen,
+            after,
             issued: match query.level {
                 QueryLevel::Causal => SequenceNumber::new(0),
                 QueryLevel::Sequential
@@ -78,7 +100,7 @@ impl Group {
                 | QueryLevel::Linearizable => query.issued,
             },
             arrived_ns: context.now_ns,
-            deadline_ns: context.now_ns + context.timing.wait_ms(WAITING_READ_MS) * 1_000_000,
+            deadline_ns: context.now_ns + wait_ms * 1_000_000,
         };
         self.reads.bytes += question.payload.len();
         match query.level {
@@ -118,7 +140,7 @@ impl Group {
         let read = self.reads.next_id();
         self.reads
             .confirmed
-            .insert((question.index, read), question);
+            .insert((question.first_index(), read), question);
         self.touch(context);
     }
 
@@ -138,8 +160,8 @@ impl Group {
         let (_, stamp) = self.identity.description().origin();
         let host = &self.machine.host;
         let payload = Identity::new(stamp, self.recovery_number(), host.type_name()).encode();
-        if self.machine.stopped.is_some() {
-            return Err(Refusal::StoppedMachine);
+        if let Some(stopped) = &self.machine.stopped {
+            return Err(refusal_for(stopped));
         }
         if index <= host.applied_index() {
             context.answer(to, self.head(), &payload);

@@ -1,6 +1,8 @@
 //! Queries to a machine that wait, and their answers.
 
-use crate::limits::{NOT_READY_RETRY_MS, WAITING_READ_BYTES_MAX, WAITING_READS_MAX};
+use crate::limits::{
+    NOT_READY_RETRY_MS, WAITING_READ_BYTES_MAX, WAITING_READ_MS, WAITING_READS_MAX,
+};
 use crate::shard::context::ShardContext;
 use crate::shard::group::{Group, answers};
 use crate::shard::health::News;
@@ -9,13 +11,16 @@ use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::{Freshness, Purpose, Requester};
 use crate::shard::upkeep::Task;
-use margay_machine::{Host, Outcome, QueryError};
+use margay_machine::{Host, Outcome, QueryError, Stopped};
 use margay_raft::ReadId;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, OperationId, SequenceNumber, SessionId, Term};
 use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
+
+/// Most answers then take one allocation.
+const USUAL_OUTPUT_BYTES: usize = 512;
 
 /// A query and its requester.
 #[derive(Debug)]
@@ -26,6 +31,8 @@ pub(crate) struct Question {
     pub(super) payload: Vec<u8>,
     /// The machine must have applied this index.
     pub(super) index: Index,
+    /// Until the deadline, it waits for an entry after this one, too.
+    pub(super) after: Option<Index>,
     /// The session's commands must be applied up to this one.
     pub(super) issued: SequenceNumber,
     pub(super) arrived_ns: u64,
@@ -41,10 +48,17 @@ impl Question {
             operation: OperationId::new(0),
             payload: Vec::new(),
             index: Index::ZERO,
+            after: None,
             issued: SequenceNumber::new(0),
             arrived_ns: now_ns,
             deadline_ns: now_ns + wait_ms * 1_000_000,
         }
+    }
+
+    /// The first index at which it can be answered.
+    pub(super) fn first_index(&self) -> Index {
+        let later = self.after.map_or(0, |it| it.number().saturating_add(1));
+        self.index.max(Index::new(later))
     }
 
     fn is_due(&self, host: &Host) -> bool {
@@ -116,7 +130,8 @@ impl Reads {
         if let Some(mut question) = self.unconfirmed.remove(&read) {
             self.confirmed_last = self.confirmed_last.max(Some((question.arrived_ns, index)));
             question.index = question.index.max(index);
-            self.confirmed.insert((question.index, read), question);
+            self.confirmed
+                .insert((question.first_index(), read), question);
         }
     }
 
@@ -133,7 +148,10 @@ impl Reads {
         term: Term,
         context: &mut ShardContext<S>,
     ) -> bool {
-        if self.confirmed.is_empty() || host.next_to_reinstate().is_some() {
+        if self.confirmed.is_empty()
+            || host.next_to_reinstate().is_some()
+            || host.stopped().is_some_and(Stopped::is_being_built)
+        {
             return true;
         }
         let behind = (host.applied_index().next(), ReadId(0));
@@ -167,6 +185,23 @@ impl Reads {
             }
         }
         true
+    }
+
+    /// Queries that have waited in vain for a later entry become plain ones. Returns whether there were any.
+    fn end_waits(&mut self, now_ns: u64, deadline_ns: u64) -> bool {
+        let is_over = |it: &Question| it.after.is_some() && it.deadline_ns <= now_ns;
+        let plain = |it: &mut Question| (it.after, it.deadline_ns) = (None, deadline_ns);
+        self.unconfirmed
+            .values_mut()
+            .filter(|it| is_over(it))
+            .for_each(plain);
+        let ended: Vec<_> = self.confirmed.extract_if(.., |_, it| is_over(it)).collect();
+        let has_any = !ended.is_empty();
+        for ((_, read), mut question) in ended {
+            plain(&mut question);
+            self.confirmed.insert((question.index, read), question);
+        }
+        has_any
     }
 
     /// Refuses the queries that have waited too long.
@@ -232,6 +267,13 @@ impl Task for Reads {
     }
 
     fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        let wait_ns = context.timing.wait_ms(WAITING_READ_MS) * 1_000_000;
+        if group
+            .reads
+            .end_waits(context.now_ns, context.now_ns + wait_ns)
+        {
+            group.touch(context);
+        }
         group.reads.expire(group.head(), context);
         group.ask_for_maps(context);
     }
@@ -318,7 +360,7 @@ fn answer<S: Seams>(host: &Host, term: Term, context: &mut ShardContext<S>, ques
         index: host.applied_index(),
         events,
     };
-    let mut output = Vec::new();
+    let mut output = Vec::with_capacity(USUAL_OUTPUT_BYTES);
     match host.answer(
         question.operation,
         &question.payload,

@@ -75,7 +75,7 @@ impl News {
 
     /// The machine of a group stopped applying.
     pub(crate) fn of_stopped(group: GroupId, stopped: &Stopped) -> Self {
-        if stopped.awaits_state() {
+        if stopped.is_passing() {
             let (code, group) = (Code::MemberBehind, Some(group));
             let text = stopped.message.clone();
             return Self { code, group, text };
@@ -308,6 +308,17 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
                 "segment {} of the log is damaged; what it held is written again, from memory",
                 segment.number
             ),
+        }
+    }
+
+    /// The file of a segment that is in use was deleted.
+    pub(crate) fn of_missing_segment(segment: SegmentName) -> Self {
+        Self {
+            text: format!(
+                "the file of segment {} of the log is gone; what it held is written again, from memory",
+                segment.number
+            ),
+            ..Self::of_damaged_segment(segment)
         }
     }
 

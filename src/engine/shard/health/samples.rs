@@ -24,6 +24,8 @@ pub struct Pulse {
     pub state: Option<NodeState>,
     pub is_stopping: bool,
     pub is_disk_hung: bool,
+    /// Large states whose machines are not built yet.
+    pub unbuilt: usize,
     /// The other nodes, each with its address and whether it is heard. Only the first shard tells them.
     pub peers: BTreeMap<NodeId, (String, bool)>,
     pub counts: Counts,
@@ -111,7 +113,7 @@ impl Inventory {
         let mut sessions = 0;
         self.replicas += 1;
         let stopped = group.machine.stopped.as_ref();
-        self.stopped += u64::from(stopped.is_some_and(|it| !it.awaits_state()));
+        self.stopped += u64::from(stopped.is_some_and(|it| !it.is_passing()));
         let commit = replica.commit_index().number();
         self.apply_lag += commit.saturating_sub(host.applied_index().number());
         if let Some(state) = group.leader_state() {
@@ -167,6 +169,7 @@ impl<S: Seams> Shard<S> {
             state: context.nodes.state_of(context.node),
             is_stopping: self.is_stopping(),
             is_disk_hung: self.health.disk_watch.reason(&self.context).is_some(),
+            unbuilt: self.builds.count(),
             peers: peers.collect(),
             counts: context.meters.counts().clone(),
             turns: self.turns,

@@ -112,7 +112,7 @@ impl SpaceForecast {
         // A machine that waits for its state keeps no entries. The log grows by that state, and then no more.
         let stopped = groups.iter().filter_map(|(id, group)| {
             let stopped = group.machine.stopped.as_ref()?;
-            (!stopped.awaits_state()).then_some(id)
+            (!stopped.is_passing()).then_some(id)
         });
         let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
         let kept = damaged.chain(stopped).map(Keeper::Group);

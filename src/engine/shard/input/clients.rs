@@ -3,6 +3,7 @@
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::events::listeners::Way;
+use crate::shard::group::queries::Wish;
 use crate::shard::journal;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::principal::{Origin, Principal};
@@ -153,7 +154,7 @@ impl<S: Seams> Shard<S> {
                     let taken = self.on_loose_command(to, command);
                     taken.map_err(|refusal| self.tombstones.send_on(group, refusal))
                 }
-                ClientRequest::Query(query) => self.on_query(to, query, None),
+                ClientRequest::Query(query) => self.on_query(to, query, Wish::Nothing),
                 ClientRequest::Open(open, overflow) => self.on_open(to, open, overflow),
                 ClientRequest::Attach(attach) => self.on_attach(to, attach),
                 ClientRequest::KeepAlive(items) => self.on_keep_alive(to, items),
@@ -162,7 +163,10 @@ impl<S: Seams> Shard<S> {
                 ClientRequest::ReaderAttach(attach) => self.on_reader_attach(to, attach),
                 ClientRequest::ReaderListen(listen) => self.on_listen(to, Way::Reader, listen),
                 ClientRequest::Receipt(receipt) => self.on_receipt(to, receipt),
-                ClientRequest::RecentQuery(it) => self.on_query(to, it.query, Some(it.age_ms_max)),
+                ClientRequest::RecentQuery(it) => {
+                    self.on_query(to, it.query, Wish::Recent(it.age_ms_max))
+                }
+                ClientRequest::LaterQuery(it) => self.on_query(to, it.query, Wish::Later(it.after)),
                 ClientRequest::Identify(identify) => self.on_identify(to, identify),
                 // Clippy names a request that has no arm.
                 _ => Err(Refusal::BadRequest),
@@ -232,22 +236,12 @@ impl<S: Seams> Shard<S> {
         group.on_identify(context, to, identify.index)
     }
 
-    fn on_query(
-        &mut self,
-        to: Requester,
-        query: Query<'_>,
-        age_ms_max: Option<u32>,
-    ) -> Result<(), Refusal> {
-        let taken = self.try_query(to, query, age_ms_max);
+    fn on_query(&mut self, to: Requester, query: Query<'_>, wish: Wish) -> Result<(), Refusal> {
+        let taken = self.try_query(to, query, wish);
         taken.map_err(|refusal| self.tombstones.send_on(query.group, refusal))
     }
 
-    fn try_query(
-        &mut self,
-        to: Requester,
-        query: Query<'_>,
-        age_ms_max: Option<u32>,
-    ) -> Result<(), Refusal> {
+    fn try_query(&mut self, to: Requester, query: Query<'_>, wish: Wish) -> Result<(), Refusal> {
         let session = if query.attachment == AttachmentNumber::NONE {
             None
         } else {
@@ -258,7 +252,7 @@ impl<S: Seams> Shard<S> {
         };
         let (group, context) = self.group_of_clients(query.group)?;
         context.meters.on_query();
-        group.on_query(context, to, session, &query, age_ms_max);
+        group.on_query(context, to, session, &query, wish);
         if let Some(session) = session {
             group.on_heard(context, session);
         }

@@ -74,6 +74,9 @@ impl<S: Seams> Shard<S> {
         group.on_live_set_found(&mut self.context, live);
         group.on_new_machine(&mut self.context);
         self.add_group(group);
+        if found.is_built_later {
+            self.builds.add(id, found.checkpoint_bytes);
+        }
     }
 
     /// Adds a replica to the shard, and starts its time and its upkeep.
@@ -155,13 +158,16 @@ fn recovered_host<S: Seams>(
     };
     let state = pieces.map(|it| Stream::new(it.into_iter().take_while(has_room)));
     let (machine, commit) = (&found.created.machine, found.raft.commit_index);
-    let host = match host_of(&context.registry, &found.created, &found.description, state) {
-        _ if was_cut.get() => Host::without_memory(machine, commit),
-        Ok(host) => {
+    let made = (!found.is_built_later)
+        .then(|| host_of(&context.registry, &found.created, &found.description, state));
+    let host = match made {
+        None => Host::being_built(machine, commit),
+        Some(_) if was_cut.get() => Host::without_memory(machine, commit),
+        Some(Ok(host)) => {
             let live = host.live().cloned().unwrap_or_default();
             return (host, Some(live));
         }
-        Err(error) => Host::refused(machine, commit, &error),
+        Some(Err(error)) => Host::refused(machine, commit, &error),
     };
     // Without a machine, the replica must not free its entries.
     (

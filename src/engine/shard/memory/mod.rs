@@ -19,6 +19,7 @@ use crate::limits::{
     PROPOSAL_BYTES_MAX, SHRINK_TICKS, UNLOAD_TICKS,
 };
 use crate::shard::context::ShardContext;
+use crate::shard::group::leader::LeaderState;
 use crate::shard::group::{Group, Groups};
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
@@ -186,6 +187,8 @@ pub(crate) struct Holders {
     misses: u8,
     /// Does a member that drops the state gain much room?
     is_large: bool,
+    /// The members that were making their machines at the last look. They have dropped nothing.
+    builders: Vec<ReplicaNumber>,
 }
 
 impl Holders {
@@ -195,10 +198,12 @@ impl Holders {
 
     /// Has the member dropped a large state? Then it has room again, but not for this group.
     pub(crate) fn lack(&self, replica: &Replica, number: ReplicaNumber) -> bool {
-        self.is_large && has_no_machine(replica, number)
+        self.is_large && has_no_machine(replica, number) && !self.builders.contains(&number)
     }
 
-    fn on_look(&mut self, replica: &Replica) {
+    fn on_look(&mut self, replica: &Replica, is_building: impl Fn(ReplicaNumber) -> bool) {
+        let members = replica.progress().map(|it| it.number);
+        self.builders = members.filter(|it| is_building(*it)).collect();
         let is_alone = !replica.is_true_of_quorum(|number| !self.lack(replica, number));
         self.misses = if is_alone {
             self.misses.saturating_add(1)
@@ -289,7 +294,8 @@ fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) 
 fn note_size<S: Seams>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
     group.weigh_state(&context.memory);
     if let Some(leader) = group.as_leader() {
-        leader.state.holders.on_look(&leader.replica);
+        let LeaderState { holders, kept, .. } = &mut *leader.state;
+        holders.on_look(&leader.replica, |it| kept.is_rebuilding(it, context.now_ns));
         context.memory.has_lone_holder |= leader.state.holders.are_too_few();
     }
     let is_awaited = group.is_leading()

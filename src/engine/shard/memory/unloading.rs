@@ -237,6 +237,7 @@ impl Group {
                 .restore(&context.registry)
                 .map_err(|it| it.to_string()),
             Err(NotRead::Bad(reason)) => Err(reason),
+            Err(NotRead::Unfit(error)) => Err(error.to_string()),
             Err(NotRead::NoMemory) => return,
             Ok(_) | Err(NotRead::GivenUp) => {
                 return self.unloading.attempts.get_or_insert_default().own = None;
@@ -253,7 +254,8 @@ impl Group {
         }
     }
 
-    fn load_host<S: Seams>(
+    /// Goes on with a machine that was made from the own checkpoint.
+    pub(crate) fn load_host<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
         base: Option<(Host, (Index, Configuration))>,

@@ -1,11 +1,11 @@
 //! Reads every segment of the log again within [`CHECK_PERIOD_NS`]. So damage is found while the replicas still
-//! have the data in memory.
+//! have the data in memory. A segment whose file was deleted counts as damaged, and is found within seconds.
 //!
 //! ```text
 //!   segment ──>      read, slowly ──> damaged? ──> its groups take checkpoints ──> unused: it is written anew
 //! ```
 
-use crate::limits::CHECK_PERIOD_NS;
+use crate::limits::{CHECK_PERIOD_NS, SEGMENT_FILES_NS};
 use crate::shard::context::ShardContext;
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
@@ -21,6 +21,8 @@ pub(super) struct Scrub {
     /// When the next one is read. 0 before the first look.
     next_ns: u64,
     is_under_way: bool,
+    /// When the files are looked for next. Never, while a look is under way.
+    files_ns: u64,
 }
 
 /// One way through the segments that the log had at its beginning. Later ones wait for the next pass: a busy log would
@@ -60,6 +62,26 @@ impl Repairs {
             self.scrub.next_ns = now_ns + scrub_pause_ns(context);
         } else if self.scrub.next_ns <= now_ns {
             self.scrub_next(context);
+        }
+        if self.scrub.files_ns <= now_ns {
+            self.scrub.files_ns = u64::MAX;
+            let (missing, inbox) = (context.log.find_missing(), context.cold.clone());
+            let look = async move { inbox.push(ColdDone::SegmentsGone(missing.await)) };
+            context.log.disk().spawn(Box::pin(look));
+        }
+    }
+
+    /// The files of the segments were looked for.
+    pub(crate) fn on_segments_gone<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        segments: &[SegmentName],
+    ) {
+        self.scrub.files_ns = context.now_ns + SEGMENT_FILES_NS;
+        for segment in segments {
+            if context.log.on_missing(*segment) {
+                context.news.tell(News::of_missing_segment(*segment));
+            }
         }
     }
 

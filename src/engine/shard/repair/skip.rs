@@ -14,6 +14,7 @@ use crate::shard::checkpoint::{DecodedState, NotRead};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
+use crate::shard::group::machine::refusal_for;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::{ColdDone, LoadFor};
 use crate::shard::upkeep::Task;
@@ -236,6 +237,9 @@ impl Leader<'_> {
         let Some(stopped) = self.machine.stopped.as_deref() else {
             return Ok(SkipState::Runs(self.machine.host.applied_index()));
         };
+        if stopped.is_being_built() {
+            return Err(refusal_for(stopped));
+        }
         let Some(failed) = self.machine.host.failed_callback() else {
             return Ok(SkipState::Stopped(stopped.to_string()));
         };

@@ -139,6 +139,8 @@ pub(crate) enum ColdDone<D: Disk> {
         /// Is it as it was written? `None` if nobody can say.
         is_intact: Option<bool>,
     },
+    /// The files of these segments are gone.
+    SegmentsGone(Vec<SegmentName>),
     /// An encoder has the next piece of a checkpoint.
     Encoded {
         /// The group of the checkpoint.
@@ -165,6 +167,11 @@ pub(crate) enum ColdDone<D: Disk> {
     Reloaded {
         group: GroupId,
         replica: ReplicaNumber,
+        result: Result<Box<DecodedState>, NotRead>,
+    },
+    /// A large checkpoint was read after the start.
+    Built {
+        group: GroupId,
         result: Result<Box<DecodedState>, NotRead>,
     },
     /// An operator has asked what the node uses, and its log takes this many bytes before it is full.

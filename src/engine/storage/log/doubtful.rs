@@ -5,9 +5,11 @@
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::names::SegmentName;
+use crate::storage::format::segment::segment_number;
 use crate::storage::log::Log;
 use crate::storage::memory::group_log::GroupLog;
 use margay_types::GroupId;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -45,6 +47,32 @@ impl<D: Disk> Log<D> {
             last_sequence: segment.live.last_sequence.min(covered),
             _pin: Rc::clone(&segment.pin),
         })
+    }
+
+    /// Finds the segments and spares that have no file. An open file outlives its name, so nothing else fails before
+    /// the next start. One that is removed meanwhile may be among them.
+    pub fn find_missing(&self) -> impl Future<Output = Vec<SegmentName>> + use<D> {
+        let used = self.segments.iter().filter(|it| !it.live.is_held);
+        let mut names: Vec<SegmentName> = used.map(|it| it.live.name).collect();
+        names.extend(self.spares.state().borrow().ready_names());
+        let (disk, directory) = (self.disk.clone(), self.spares.directory().to_owned());
+        async move {
+            let Ok(files) = disk.list(&directory).await else {
+                return Vec::new();
+            };
+            let there: BTreeSet<u32> = files.iter().filter_map(|it| segment_number(it)).collect();
+            names.retain(|it| !there.contains(&it.number));
+            names
+        }
+    }
+
+    /// The file of a segment was deleted. Returns whether that is news about data.
+    pub fn on_missing(&mut self, name: SegmentName) -> bool {
+        let was_doubtful = self.is_doubtful(name);
+        self.spares.state().borrow_mut().on_gone(name);
+        self.spares.wake();
+        self.doubt(name);
+        !was_doubtful && self.is_doubtful(name)
     }
 
     /// Data in this segment is damaged. It must not be needed any more.

@@ -23,6 +23,7 @@ use crate::storage::memory::index::IndexItem;
 use margay_types::{GroupId, Index};
 use std::collections::VecDeque;
 use std::rc::Rc;
+use xxhash_rust::xxh3::Xxh3;
 
 /// Entries read from disk: whole records in index order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -151,18 +152,30 @@ pub struct ChunkReader<D: Disk> {
     at: Index,
     number: u32,
     left: VecDeque<Span<D::File>>,
+    /// The hash of the chunks so far, and that which the pointer has for all.
+    hashes: Option<(Box<Xxh3>, [u8; 16])>,
 }
 
 impl<D: Disk> ChunkReader<D> {
     /// The next chunk; `None` after the last.
     ///
     /// # Errors
-    /// If it cannot be read, or another record is in its place.
+    /// If it cannot be read, or another record is in its place. The last one also fails if the chunks are not those
+    /// that the pointer names.
     pub async fn next(&mut self) -> Option<Result<Vec<u8>, StorageError>> {
         let span = self.left.pop_front()?;
         let number = self.number;
         self.number += 1;
-        Some(read_chunk(&self.disk, (self.group, self.at), number, &span).await)
+        let read = read_chunk(&self.disk, (self.group, self.at), number, &span).await;
+        if let (Ok(chunk), Some((hash, whole))) = (&read, &mut self.hashes) {
+            hash.update(chunk);
+            if self.left.is_empty() && hash.digest128().to_le_bytes() != *whole {
+                return Some(Err(
+                    Picked::one(self.group, self.at, &span).misplaced(self.at)
+                ));
+            }
+        }
+        Some(read)
     }
 }
 
@@ -297,6 +310,7 @@ impl<D: Disk> Log<D> {
             disk: self.disk.clone(),
             group,
             at: next.map_or(Index::ZERO, |next| next.at),
+            hashes: None,
             number: 0,
             left: chunks.map(|place| self.record_span(*place)).collect(),
         }
@@ -312,6 +326,9 @@ impl<D: Disk> Log<D> {
             disk: self.disk.clone(),
             group,
             at: checkpoint.pointer.filter(|_| is_durable)?.at.index,
+            hashes: checkpoint
+                .pointer
+                .map(|it| (Box::default(), it.stream_hash)),
             number: 0,
             left: chunks.map(|place| self.record_span(*place)).collect(),
         })

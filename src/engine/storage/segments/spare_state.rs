@@ -28,6 +28,8 @@ pub(crate) struct SpareState<F> {
     pub(super) entries: BTreeMap<u32, SegmentEntry>,
     pub(super) ready: VecDeque<SpareSegment<F>>,
     freed: VecDeque<FreedSegment<F>>,
+    /// Segments in use whose files were deleted. They are not used again.
+    gone: BTreeSet<u32>,
     wanted: usize,
     segments_max: usize,
     /// How many segments the disk had room for when it was last asked, with those that were listed then.
@@ -88,6 +90,7 @@ impl<F: Clone> SpareState<F> {
             outrun_switches: 0,
             ready: ready.into(),
             freed: VecDeque::new(),
+            gone: BTreeSet::new(),
             wanted,
             segments_max,
             segments_possible: usize::MAX,
@@ -177,6 +180,24 @@ impl<F: Clone> SpareState<F> {
         self.is_stale = true;
     }
 
+    pub(crate) fn ready_names(&self) -> impl Iterator<Item = SegmentName> {
+        self.ready.iter().map(|it| it.name)
+    }
+
+    /// The file of a segment was deleted. A spare is given up at once, and another segment when it is freed.
+    pub(crate) fn on_gone(&mut self, name: SegmentName) {
+        if let Some(at) = self
+            .ready
+            .iter()
+            .position(|it| it.name.number == name.number)
+        {
+            self.ready.remove(at);
+            self.forget(&[name.number]);
+        } else if self.entries.contains_key(&name.number) {
+            self.gone.insert(name.number);
+        }
+    }
+
     /// Takes back a segment that is no longer needed.
     pub(crate) fn free(&mut self, segment: FreedSegment<F>) {
         self.freed.push_back(segment);
@@ -239,6 +260,10 @@ impl<F: Clone> SpareState<F> {
             return Some(Step::List);
         }
         if let Some(freed) = self.freed.pop_front_if(|freed| is_unpinned(freed)) {
+            if self.gone.remove(&freed.name.number) {
+                self.entries.remove(&freed.name.number);
+                return Some(Step::List);
+            }
             return Some(Step::Recycle(freed));
         }
         // A new segment comes first, unless it may need the room of this one.

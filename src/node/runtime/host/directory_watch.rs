@@ -11,7 +11,7 @@
 //! ```
 //!
 //! The first thing that is missing ends the watch, and the node with it. A missing older segment does not: the state in
-//! memory may be its only copy, and recovery names the segment if it is still needed. An error that does not say that
+//! memory may be its only copy, so the scrub has it written again. An error that does not say that
 //! something is gone, such as one of the disk, says nothing here.
 
 use super::written_segments::WrittenSegment;

@@ -1,0 +1,194 @@
+//! The machines of large states are built after the start.
+
+use crate::client::{Client, GROUP, Told, formed, leader_of};
+use crate::forgetting::{SECOND, Scene, health, standing};
+use crate::memory::{state, until_equal};
+use crate::world::World;
+use margay_engine::codes::Code;
+use margay_engine::limits::MemoryUse;
+use margay_engine::storage::payload::ChunkHeader;
+use margay_engine::storage::record::RecordView;
+use margay_machine::Stopped;
+use margay_raft::Standing;
+use margay_types::GroupId;
+use margay_wire::Refusal;
+use margay_wire::client::{Query, QueryLevel};
+
+const SMALL: GroupId = GroupId::new(2);
+
+/// Gives `GROUP` a checkpoint of megabytes, by the answers that a session keeps.
+fn enlarge(world: &mut World) {
+    let leader = leader_of(world, GROUP).unwrap();
+    let mut client = Client::connect(world, leader, 7);
+    let sessions = client.open_many(world, 2);
+    for sequence in 1..=30 {
+        let request = client.count(world, sessions[1], (sequence, 1), 60_000);
+        assert!(matches!(client.wait(world, request), Told::Done(_)));
+    }
+    for sequence in 1..=60 {
+        let request = client.count_large(world, sessions[0], sequence, 200 << 10);
+        assert!(matches!(client.wait(world, request), Told::Done(_)));
+    }
+    world.steps(SECOND);
+}
+
+fn is_being_built(world: &mut World, place: usize) -> bool {
+    let view = world.shard(place).replicas().find(|it| it.group == GROUP);
+    view.unwrap().stopped.is_some_and(Stopped::is_being_built)
+}
+
+fn codes(world: &mut World, place: usize) -> Vec<u16> {
+    let reasons = health(world, place).into_iter();
+    reasons
+        .filter(|it| it.group == Some(GROUP))
+        .map(|it| it.code)
+        .collect()
+}
+
+/// Three nodes, and the place of a follower that has just started again.
+fn restarted(before_start: impl FnOnce(&mut World, usize)) -> (World, usize) {
+    let mut world = formed(3, 1);
+    enlarge(&mut world);
+    let follower = (leader_of(&mut world, GROUP).unwrap() + 1) % 3;
+    world.crash(follower);
+    before_start(&mut world, follower);
+    world.start(follower);
+    assert!(is_being_built(&mut world, follower));
+    (world, follower)
+}
+
+#[test]
+fn a_small_group_answers_while_the_machine_of_a_large_one_is_built() {
+    let mut world = formed(1, 2);
+    enlarge(&mut world);
+    world.crash(0);
+    world.start(0);
+    let mut client = Client::connect(&mut world, 0, 1);
+    let mut ask = |world: &mut World, group| {
+        let query = Query {
+            group,
+            ..client.question(QueryLevel::Linearizable, &[])
+        };
+        let request = client.ask(world, &query);
+        client.wait(world, request)
+    };
+    while !matches!(ask(&mut world, SMALL), Told::Done(_)) {}
+    assert!(is_being_built(&mut world, 0));
+    assert_eq!(world.shard(0).pulse().unbuilt, 1);
+    assert_eq!(world.shard(0).inventory().stopped, 0);
+    assert_eq!(codes(&mut world, 0), [Code::MemberBehind.number()]);
+
+    let mut late = Client::connect(&mut world, 0, 2);
+    let request = late.send_open(&mut world, 5_000);
+    let told = late.wait(&mut world, request);
+    assert!(
+        matches!(told, Told::Refused(Refusal::NotReady { .. })),
+        "{told:?}"
+    );
+    let told = ask(&mut world, GROUP);
+    assert!(
+        matches!(&told, Told::Done(count) if count[..] == [90]),
+        "{told:?}"
+    );
+    assert_eq!(world.shard(0).pulse().unbuilt, 0);
+    assert_eq!(health(&mut world, 0), []);
+}
+
+#[test]
+fn a_replica_whose_machine_is_built_stores_entries_and_is_sent_no_state() {
+    let (mut world, follower) = restarted(|_, _| ());
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    world.nodes[follower].holds_tasks = true;
+    world.crash(3 - leader - follower);
+    world.carried_bytes.clear();
+    let mut client = Client::connect(&mut world, leader, 1);
+    let session = client.open(&mut world);
+    world.steps(2 * SECOND);
+    let request = client.count(&mut world, session, (1, 1), 0);
+    assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    assert!(is_being_built(&mut world, follower));
+    world.nodes[follower].holds_tasks = false;
+    world.until("it has applied all", |world| {
+        (state(world, follower) == state(world, leader)).then_some(())
+    });
+    assert!(world.carried_bytes[&(leader, follower)] < 100 << 10);
+}
+
+/// They have dropped nothing, so the leader has no reason to stop the growth of the state.
+#[test]
+fn members_whose_machines_are_built_do_not_count_as_lacking_memory() {
+    let (mut world, follower) = restarted(|_, _| ());
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let other = 3 - leader - follower;
+    world.nodes[leader]
+        .disk
+        .set_memory(Some(MemoryUse::new(3 << 20, 20 << 20)));
+    world.crash(other);
+    world.start(other);
+    for place in [follower, other] {
+        world.nodes[place].holds_tasks = true;
+    }
+    let mut client = Client::connect(&mut world, leader, 1);
+    let session = client.open(&mut world);
+    for sequence in 1..=8 {
+        world.steps(SECOND / 2);
+        let request = client.count(&mut world, session, (sequence, 1), 0);
+        let told = client.wait(&mut world, request);
+        assert!(matches!(told, Told::Done(_)), "{told:?}");
+    }
+    assert!(is_being_built(&mut world, follower) && is_being_built(&mut world, other));
+}
+
+#[test]
+fn proof_of_an_older_disk_in_a_group_without_its_machine_fences_the_others() {
+    let mut world = formed(3, 1);
+    enlarge(&mut world);
+    let Scene {
+        mut world,
+        forgetful,
+        ..
+    } = Scene::play_in(world, |_| ());
+    world.start(forgetful);
+    world.nodes[forgetful].holds_tasks = true;
+    world.steps(SECOND);
+    assert!(is_being_built(&mut world, forgetful));
+    for group in [GROUP, GroupId::SYSTEM] {
+        assert_eq!(standing(&world, forgetful, group), Some(Standing::Fenced));
+    }
+}
+
+#[test]
+fn a_checkpoint_that_cannot_be_read_after_the_start_is_named_and_replaced() {
+    let (mut world, follower) = restarted(|_, _| ());
+    let is_chunk = |it: &RecordView<'_>| ChunkHeader::parse(it).is_some();
+    world.nodes[follower].damage_all(GROUP, is_chunk);
+    world.until("it says why", |world| {
+        let reasons = health(world, follower);
+        reasons
+            .iter()
+            .any(|it| it.text.contains("its checkpoint cannot be read"))
+            .then_some(())
+    });
+    until_equal(&mut world);
+}
+
+#[test]
+fn a_large_state_without_its_machine_or_without_memory_gets_that_reason() {
+    let (mut world, follower) = restarted(|world, place| world.nodes[place].has_counter = false);
+    world.steps(SECOND);
+    assert_eq!(codes(&mut world, follower), [Code::UnfitBinary.number()]);
+
+    let (mut world, follower) = restarted(|_, _| ());
+    world.nodes[follower]
+        .disk
+        .set_memory(Some(MemoryUse::new(99 << 20, 100 << 20)));
+    world.steps(SECOND);
+    assert_eq!(
+        codes(&mut world, follower),
+        [Code::StateDoesNotFit.number()]
+    );
+    world.nodes[follower]
+        .disk
+        .set_memory(Some(MemoryUse::new(9 << 20, 100 << 20)));
+    until_equal(&mut world);
+}

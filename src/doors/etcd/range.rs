@@ -8,7 +8,7 @@ use super::validation::{Operation, keys};
 use crate::room::Share;
 use bytes::Bytes;
 use margay_client::{QueryLevel, Session};
-use margay_resources::kv::{At, Kv, Pair, Position, Range, Refused, Value};
+use margay_resources::kv::{At, Kv, Page, Pair, Position, Range, Refused, Value};
 use std::cmp::Ordering;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -138,7 +138,7 @@ impl<'a> Scan<'a> {
         (query.at, query.from, query.pairs_max) = (self.at, &from, self.wanted());
         query.has_values = !request.keys_only || request.sort_target == BY_VALUE;
         let _turn = match self.revision {
-            Some(_) => self.store.scans.acquire().await.ok(),
+            Some(_) => Box::pin(self.store.scans.acquire()).await.ok(),
             None => None,
         };
         let (mut level, read_before) = (self.level, self.store.newest_read.load(Relaxed));
@@ -146,10 +146,8 @@ impl<'a> Scan<'a> {
             let answer = sessions.reads.ask(&query, level).await?;
             // The session that reads may not have seen what the one that writes has.
             // Nor what that of another thread has read.
-            let is_fit = answer
-                .value()?
-                .is_ok_and(|it| self.at != At::Now || it.revision >= read_before);
-            if level == QueryLevel::Linearizable || is_fit {
+            let is_fit = |page: Page<'_>| self.at != At::Now || page.revision >= read_before;
+            if level == QueryLevel::Linearizable || answer.value()?.is_ok_and(is_fit) {
                 break answer;
             }
             level = QueryLevel::Linearizable;

@@ -16,12 +16,15 @@ use super::{election, probes, range, txn};
 use crate::decoding::Decoder;
 use crate::listening::Places;
 use crate::room::Share;
+use futures_util::FutureExt;
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, ORIGIN};
+use hyper::header::{CONTENT_TYPE, HeaderValue, ORIGIN};
 use hyper::{Method, Request, Response, StatusCode};
 use margay_client::clock::now_ns;
+use std::future::ready;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -104,55 +107,69 @@ impl Routes {
         }
     }
 
-    pub(super) async fn respond(
+    /// Begins a call. Its future is small and has nothing of the request's head, because thousands are under way.
+    pub(super) fn respond(
         self: Arc<Self>,
         request: Request<Incoming>,
         connection: Connection,
-    ) -> Response<Body> {
+    ) -> impl Future<Output = Response<Body>> {
+        let is_grpc = |it: &HeaderValue| it.as_bytes().starts_with(b"application/grpc");
+        let dialect = match request.headers().get(CONTENT_TYPE).is_some_and(is_grpc) {
+            true => Dialect::Grpc,
+            false => Dialect::Json,
+        };
+        let answer = self.begin(request, connection, dialect);
+        async move {
+            let failure = match answer.await {
+                Ok(response) => return response,
+                Err(failure) => failure,
+            };
+            Box::pin(self.refuse(dialect, &failure)).await
+        }
+    }
+
+    fn begin(
+        self: &Arc<Self>,
+        request: Request<Incoming>,
+        connection: Connection,
+        dialect: Dialect,
+    ) -> Answer {
         let (head, body) = request.into_parts();
-        let text = |name: &str| head.headers.get(name).and_then(|it| it.to_str().ok());
         if head.method != Method::POST {
-            return match head.uri.path() {
+            return Box::pin(ready(Ok(match head.uri.path() {
                 "/metrics" => {
                     protocol::plain(StatusCode::OK, metrics::CONTENT_TYPE, self.metrics_text())
                 }
                 _ => probes::answer(&head.uri, self.store.standing().is_some()),
-            };
+            })));
         }
         // Else any page that is open in a browser on this host could write to a door on loopback.
         if head.headers.contains_key(ORIGIN) {
-            return protocol::plain(
+            let text = "requests of browsers are refused\n";
+            return Box::pin(ready(Ok(protocol::plain(
                 StatusCode::FORBIDDEN,
                 "text/plain",
-                "requests of browsers are refused\n",
-            );
+                text,
+            ))));
         }
         self.store.threads.note_call();
-        let dialect = match text(CONTENT_TYPE.as_str())
-            .is_some_and(|it| it.starts_with("application/grpc"))
-        {
-            true => Dialect::Grpc,
-            false => Dialect::Json,
-        };
+        let wish = head
+            .headers
+            .iter()
+            .find(|(name, _)| matches!(name.as_str(), "hasleader" | "grpc-metadata-hasleader"));
+        let needs_leader = wish.is_some_and(|(_, value)| value == "true");
+        if needs_leader && self.store.standing().is_none() {
+            return Box::pin(ready(Err(NO_LEADER)));
+        }
+        let share = self.store.room.share_of_copies(dialect.copies());
         let call = Call {
-            routes: Arc::clone(&self),
+            routes: Arc::clone(self),
             connection,
             dialect,
-            inlet: Inlet::new(
-                body,
-                dialect,
-                self.store.room.share_of_copies(dialect.copies()),
-            ),
-            needs_leader: text("hasleader").or(text("grpc-metadata-hasleader")) == Some("true"),
+            inlet: Inlet::new(body, dialect, share),
+            needs_leader,
         };
-        let response = match call.needs_leader && self.store.standing().is_none() {
-            true => Err(NO_LEADER),
-            false => call.route(head.uri.path()).await,
-        };
-        match response {
-            Ok(response) => response,
-            Err(failure) => Box::pin(self.refuse(dialect, &failure)).await,
-        }
+        call.route(head.uri.path())
     }
 
     /// Clients match the words of a failure, so the cause of a lack of space has a header of its own.
@@ -272,12 +289,17 @@ impl Call {
             "Auth/AuthStatus" | "auth/status" => {
                 Box::pin(self.single("AuthStatus", maintenance::nothing))
             }
-            _ => Box::pin(std::future::ready(Err(maintenance::not_offered(path)))),
+            _ => Box::pin(ready(Err(maintenance::not_offered(path)))),
         }
     }
 
     async fn request<Q: Message>(&mut self) -> Result<Q> {
-        timeout(STALL, self.inlet.only(&self.routes.decoder))
+        let mut request = pin!(self.inlet.only(&self.routes.decoder));
+        // Nearly every request has come with its head, and needs no timer.
+        if let Some(request) = request.as_mut().now_or_never() {
+            return request;
+        }
+        Box::pin(timeout(STALL, request))
             .await
             .map_err(|_| TIMED_OUT)?
     }
@@ -297,7 +319,8 @@ impl Call {
             return Err(TOO_MANY);
         }
         let mut share = routes.store.room.share_of_copies(self.dialect.copies());
-        let answer = serve(&routes.store, self.request().await?, &mut share).await;
+        let request = self.request().await?;
+        let answer = serve(&routes.store, request, &mut share).await;
 
         routes
             .metrics

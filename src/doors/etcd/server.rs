@@ -1,10 +1,8 @@
 //! Accepts connections, and runs what a door does besides its calls.
 
 use super::lease;
-use super::limits::{
-    CONNECTION_STREAMS_MAX, GATHERED_BYTES_MAX, IDLE, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL,
-};
-use super::protocol::Lenient;
+use super::limits::{CONNECTION_STREAMS_MAX, IDLE, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL};
+use super::protocol::{Lenient, gather};
 use super::routes::{Connection, Routes};
 use super::store::{Settings, Store};
 use super::threads::Threads;
@@ -23,7 +21,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::{fmt, io};
-use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufWriter};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
@@ -189,10 +187,10 @@ async fn converse(
             Ok::<_, Infallible>(response)
         }
     });
-    let socket = Lenient::new(BufWriter::with_capacity(GATHERED_BYTES_MAX, socket));
+    let serve = |socket| builder.serve_connection(TokioIo::new(Lenient::new(socket)), service);
     tokio::select! {
         () = places.displace(&activity) => {}
-        _ = builder.serve_connection(TokioIo::new(socket), service) => {}
+        () = gather(socket, serve) => {}
         () = hang_up.notified() => {}
     }
 }

@@ -4,7 +4,7 @@
 //! door has no use for the value, so each of its bytes becomes an `X`, and no length changes. Its entry in the table of
 //! headers can only get smaller, so the server keeps all entries that the client refers to.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -57,19 +57,6 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.socket).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write_vectored(context, slices)
-    }
-
-    /// Otherwise the HTTP/2 library makes a system call for each answer above 256 bytes, instead of gathering them.
-    fn is_write_vectored(&self) -> bool {
-        false
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -3,7 +3,9 @@
 //! A `oneof` stands here as its fields, and messages of one layout share a type: the wire is the same.
 
 use super::json::{Json, is_name_of};
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
+use prost::encoding::{DecodeContext, WireType};
+use prost::{DecodeError, Message};
 use serde_json::{Map, Value};
 
 /// Declares messages. A field has its tag, its name, its name in JSON if that differs, its type, its encoding, and for
@@ -174,7 +176,7 @@ messages! {
         5 compact_revision: i64 = (int64);
         6 cancel_reason: String = (string);
         7 fragment: bool = (bool);
-        11 events: Vec<Event> = (message, repeated);
+        11 events: Vec<EncodedEvent> = (message, repeated);
     }
     LeaseGrantRequest {
         1 ttl as "TTL": i64 = (int64);
@@ -264,6 +266,63 @@ messages! {
         9 db_size_in_use as "dbSizeInUse": i64 = (int64);
         11 storage_version as "storageVersion": String = (string);
         12 db_size_quota as "dbSizeQuota": i64 = (int64);
+    }
+}
+
+/// The bytes of an [`Event`]. It is encoded once, and each response that carries it copies them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(in crate::etcd) struct EncodedEvent(Bytes);
+
+impl EncodedEvent {
+    pub(in crate::etcd) fn of(event: &Event) -> Self {
+        Self(event.encode_to_vec().into())
+    }
+
+    /// Only its first fields, which take so many bytes.
+    pub(in crate::etcd) fn cut(mut self, bytes: usize) -> Self {
+        self.0.truncate(bytes);
+        self
+    }
+
+    pub(in crate::etcd) fn decoded(&self) -> Event {
+        Event::decode(self.0.clone()).expect("the door has encoded it")
+    }
+}
+
+impl Message for EncodedEvent {
+    fn encode_raw(&self, out: &mut impl BufMut) {
+        out.put_slice(&self.0);
+    }
+
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire: WireType,
+        bytes: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        let mut event = self.decoded();
+        event.merge_field(tag, wire, bytes, context)?;
+        *self = Self::of(&event);
+        Ok(())
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.0.len()
+    }
+
+    fn clear(&mut self) {
+        self.0.clear();
+    }
+}
+
+impl Json for EncodedEvent {
+    fn write(&self) -> Value {
+        self.decoded().write()
+    }
+
+    fn read(value: &Value) -> Result<Self, String> {
+        Event::read(value).map(|it| Self::of(&it))
     }
 }
 

@@ -1,6 +1,7 @@
 //! etcd's messages, and how they travel: as frames of gRPC, or as JSON.
 
 mod authority;
+mod gathering;
 mod incoming;
 mod json;
 pub(super) mod messages;
@@ -9,6 +10,7 @@ mod transaction;
 mod unread;
 
 pub(super) use authority::Lenient;
+pub(super) use gathering::gather;
 pub(super) use incoming::Inlet;
 pub(super) use json::Json;
 pub(super) use outgoing::{Body, Outlet, answer, plain, refusal, stream};

@@ -10,7 +10,7 @@ use crate::listening::Busy;
 use crate::room::{Room, Share};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
-use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::io;
@@ -24,6 +24,7 @@ use tokio::time::{sleep, timeout};
 
 const GRPC: &str = "application/grpc";
 const JSON: &str = "application/json";
+const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// Larger messages are encoded by another thread, so that they hold up nobody.
 const ENCODED_HERE_BYTES_MAX: usize = 1 << 20;
@@ -35,7 +36,8 @@ const WHOLE_PIECE_BYTES: usize = 4 << 20;
 #[derive(Default)]
 pub(in crate::etcd) struct Body {
     data: Option<Bytes>,
-    trailers: Option<HeaderMap>,
+    /// Those of a call that went well.
+    has_trailers: bool,
     /// `None` ends it. If the sender goes without that, the client must not take what it has for whole.
     rest: Option<Receiver<Option<Frame<Bytes>>>>,
     busy: Option<Busy>,
@@ -66,19 +68,18 @@ impl hyper::body::Body for Body {
             );
         }
         let data = self.data.take().map(Frame::data);
-        Poll::Ready(
-            data.or_else(|| self.trailers.take().map(Frame::trailers))
-                .map(Ok),
-        )
+        let end =
+            || std::mem::take(&mut self.has_trailers).then(|| Frame::trailers(trailers(None)));
+        Poll::Ready(data.or_else(end).map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.data.is_none() && self.trailers.is_none() && self.rest.is_none()
+        self.data.is_none() && !self.has_trailers && self.rest.is_none()
     }
 
     fn size_hint(&self) -> SizeHint {
-        match (&self.data, &self.trailers) {
-            (Some(data), None) => SizeHint::with_exact(data.len() as u64),
+        match (&self.data, self.has_trailers) {
+            (Some(data), false) => SizeHint::with_exact(data.len() as u64),
             _ => SizeHint::new(),
         }
     }
@@ -136,7 +137,7 @@ pub(in crate::etcd) fn answer<M: Message>(
         Dialect::Json => plain(StatusCode::OK, JSON, data),
         Dialect::Grpc => {
             let mut response = plain(StatusCode::OK, GRPC, data);
-            response.body_mut().trailers = Some(trailers(None));
+            response.body_mut().has_trailers = true;
             response
         }
     }
@@ -303,10 +304,10 @@ fn error(failure: &Failure) -> Value {
 fn trailers(failure: Option<&Failure>) -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(2);
     let Some(failure) = failure else {
-        trailers.insert("grpc-status", HeaderValue::from_static("0"));
+        trailers.insert(GRPC_STATUS, HeaderValue::from_static("0"));
         return trailers;
     };
-    trailers.insert("grpc-status", (failure.code as u16).into());
+    trailers.insert(GRPC_STATUS, (failure.code as u16).into());
     let escaped = |byte: u8| match byte {
         b' '..=b'~' if byte != b'%' => char::from(byte).to_string(),
         _ => format!("%{byte:02X}"),

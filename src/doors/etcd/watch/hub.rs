@@ -1,23 +1,25 @@
 //! Follows the store for all watchers of a door.
 
-use super::pull::{OMITTED, Pulled, VALUE_HEAD_BYTES, key_of, pull};
+use super::event::Event;
+use super::pull::{Pulled, VALUE_HEAD_BYTES, pull};
 use super::ring::Ring;
 use crate::Budget;
-use crate::etcd::failure::{NO_LEADER, Result, TOO_LARGE};
+use crate::etcd::failure::{Result, TOO_LARGE};
 use crate::etcd::limits::{CATCH_UPS_MAX, PULL_SHARE, RING_SHARE, WATCH_ROOM_SHARE};
-use crate::etcd::protocol::messages::Event;
+
 use crate::etcd::store::Store;
 use crate::room::Room;
-use margay_client::{EventError, Session};
-use margay_resources::kv::{Changes, Keys, Kv, Listen, Moved, Position};
+use margay_client::Session;
+use margay_resources::kv::{Changes, Keys, Kv, Position};
+use margay_types::Index;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
-/// The hub asks this often even if it hears of no change.
-const POLL: Duration = Duration::from_secs(1);
+/// Nodes of an older version do not let a query wait. They are asked this often while nothing changes.
+const POLL: Duration = Duration::from_millis(5);
 
 /// The pause after a failure.
 pub(in crate::etcd) const RETRY: Duration = Duration::from_millis(100);
@@ -56,8 +58,8 @@ impl Hub {
         self.ring().watcher_count()
     }
 
-    /// Makes the hub ask the store at once.
-    pub(super) fn hurry(&self) {
+    /// There is a watcher.
+    pub(super) fn wake(&self) {
         self.bell.notify_one();
     }
 
@@ -92,29 +94,28 @@ impl Hub {
     /// Follows the store in one session, until there are no watchers.
     async fn listen(&self, store: &Store) -> Result<()> {
         let session = store.sessions().reads.open().await?;
-        let (_, mut events) = session.call_and_listen(&Listen(true)).await?;
-        let mut head_bytes = VALUE_HEAD_BYTES;
-        self.catch_up(&session, &mut head_bytes).await?;
+        let (mut head_bytes, mut seen) = (VALUE_HEAD_BYTES, None);
         loop {
-            tokio::select! {
-                biased;
-                event = events.next() => match event {
-                    Some(Ok(Moved(revision))) if revision <= self.ring().head() => continue,
-                    None | Some(Err(EventError::SessionEnded(_))) => return Err(NO_LEADER),
-                    Some(_) => {}
-                },
-                () = self.bell.notified() => {}
-                () = sleep(POLL) => {}
+            let began = Instant::now();
+            let index = self.catch_up(&session, seen, &mut head_bytes).await?;
+            if seen.replace(index) == Some(index) {
+                sleep_until(began + POLL).await;
             }
-            if self.watcher_count() == 0 {
-                self.ring().skip_to(0);
+            let mut ring = self.ring();
+            if ring.watcher_count() == 0 {
+                ring.skip_to(0);
                 return Ok(());
             }
-            self.catch_up(&session, &mut head_bytes).await?;
         }
     }
 
-    async fn catch_up(&self, session: &Session<Kv>, head_bytes: &mut u32) -> Result<()> {
+    /// Waits briefly for an entry after `seen`, and takes all changes. Returns the index up to which the ring has them.
+    async fn catch_up(
+        &self,
+        session: &Session<Kv>,
+        mut seen: Option<Index>,
+        head_bytes: &mut u32,
+    ) -> Result<Index> {
         // No watcher that holds room can stop the hub.
         let room = Room::new(self.pull_bytes_max);
         loop {
@@ -122,7 +123,14 @@ impl Hub {
             let mut query = Changes::new(Keys::From(&[]), Position::after(head));
             (query.has_previous, query.value_bytes_max) = (true, *head_bytes);
             let is_wanted = |key: &[u8]| self.ring().is_watched(key);
-            let pulled = pull(session, query, &mut room.share(), is_wanted).await;
+            let waiting = seen.take().map(|it| session.after(it));
+            let pulled = pull(
+                waiting.as_ref().unwrap_or(session),
+                query,
+                &mut room.share(),
+                is_wanted,
+            )
+            .await;
             let mut ring = self.ring();
             // A first watcher has set the head meanwhile.
             if ring.head() != head {
@@ -134,12 +142,13 @@ impl Hub {
                     events,
                     through,
                     revision,
+                    index,
                 }) => {
                     *head_bytes = head_bytes_after(&events, |key| ring.is_watched(key))
                         .unwrap_or(*head_bytes);
                     ring.extend(events, through);
                     if through >= revision {
-                        return Ok(());
+                        return Ok(index);
                     }
                 }
                 Ok(Pulled::Compacted(revision)) => ring.skip_to(revision - 1),
@@ -153,14 +162,11 @@ impl Hub {
 
 /// How much of each value to get after these events. `None` if none of them is long.
 fn head_bytes_after(events: &[Event], is_watched: impl Fn(&[u8]) -> bool) -> Option<u32> {
-    let is_long = |event: &&Event| {
-        let mut pairs = event.kv.iter().chain(&event.prev_kv);
-        event.kind == OMITTED || pairs.any(|it| it.value.len() > VALUE_HEAD_BYTES as usize)
-    };
+    let is_long = |event: &&Event| event.value_bytes > VALUE_HEAD_BYTES as usize;
     let votes = events
         .iter()
         .filter(is_long)
-        .map(|it| if is_watched(key_of(it)) { 1 } else { -1 });
+        .map(|it| if is_watched(&it.key) { 1 } else { -1 });
     let balance: i64 = votes.reduce(|sum, vote| sum + vote)?;
     Some(if balance >= 0 {
         WATCHED_HEAD_BYTES
@@ -173,22 +179,11 @@ fn head_bytes_after(events: &[Event], is_watched: impl Fn(&[u8]) -> bool) -> Opt
 mod tests {
     use super::*;
 
-    use crate::etcd::protocol::messages::KeyValue;
-
     #[test]
     fn long_values_come_whole_while_most_are_watched() {
         let after = |puts: &[(&'static str, usize)]| {
-            let event = |(key, bytes): &(&'static str, usize)| {
-                let pair = KeyValue {
-                    key: (*key).into(),
-                    value: vec![0; *bytes].into(),
-                    ..KeyValue::default()
-                };
-                Event {
-                    kv: Some(pair),
-                    ..Event::default()
-                }
-            };
+            let event =
+                |(key, bytes): &(&'static str, usize)| Event::put(key, vec![0; *bytes].into(), 2);
             head_bytes_after(&puts.iter().map(event).collect::<Vec<_>>(), |key| {
                 key == b"watched"
             })

@@ -1,18 +1,14 @@
 //! Reads whole revisions from the store, as events.
 
+use super::event::Event;
 use crate::etcd::failure::Result;
-use crate::etcd::protocol::messages::{Event, KeyValue};
-use crate::etcd::range::{size_bytes, whole};
+use crate::etcd::protocol::messages::KeyValue;
+use crate::etcd::range::whole;
 use crate::room::Share;
-use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use margay_client::{QueryLevel, Session};
 use margay_resources::kv::{Change, Changes, Kv, Pair, Refused};
-
-pub(super) const DELETE: i32 = 1;
-
-/// The kind of an event that has only key and revision, because nobody wanted its long values. No client gets one.
-pub(super) const OMITTED: i32 = -1;
+use margay_types::Index;
 
 /// The hub gets this much of every value, and asks for the rest only if the key is watched. Otherwise it could not keep
 /// up with writers of long values.
@@ -26,29 +22,15 @@ const VALUES_AT_ONCE: usize = 64;
 
 /// What the store has from some revision on.
 pub(super) enum Pulled {
-    /// All events up to `through`, while the store was at `revision`.
+    /// All events up to `through`, while the store was at `revision`, and its log at `index`.
     Events {
         events: Vec<Event>,
         through: u64,
         revision: u64,
+        index: Index,
     },
     /// The history before this revision is gone.
     Compacted(u64),
-}
-
-pub(super) fn revision_of(event: &Event) -> u64 {
-    event
-        .kv
-        .as_ref()
-        .map_or(0, |it| it.mod_revision.cast_unsigned())
-}
-
-pub(super) fn key_of(event: &Event) -> &[u8] {
-    event.kv.as_ref().map_or(&[], |it| &it.key)
-}
-
-pub(super) fn event_bytes(event: &Event) -> usize {
-    event.kv.iter().chain(&event.prev_kv).map(size_bytes).sum()
 }
 
 /// Reads a page, or as many as its first revision needs. The rest of a long value is read if its key `is_wanted`.
@@ -102,6 +84,7 @@ pub(super) async fn pull(
                 events,
                 through: next - 1,
                 revision: page.revision,
+                index: answer.index(),
             });
         }
         query.from = page.next;
@@ -114,23 +97,14 @@ fn pairs<'a>(change: &'a Change<'_>) -> impl Iterator<Item = &'a Pair<'a>> {
 
 async fn event(session: &Session<Kv>, change: &Change<'_>, is_omitted: bool) -> Result<Event> {
     if is_omitted {
-        let pair = KeyValue {
-            key: Bytes::copy_from_slice(change.pair.key),
-            mod_revision: change.pair.position.revision.cast_signed(),
-            ..KeyValue::default()
-        };
-        return Ok(Event {
-            kind: OMITTED,
-            kv: Some(pair),
-            prev_kv: None,
-        });
+        return Ok(Event::omitted(
+            change.pair.key,
+            change.pair.position.revision,
+        ));
     }
-    Ok(Event {
-        kind: if change.pair.version == 0 { DELETE } else { 0 },
-        kv: Some(whole(session, &change.pair).await?),
-        prev_kv: match &change.previous {
-            Some(previous) => Some(whole(session, previous).await?),
-            None => None,
-        },
-    })
+    let previous = match &change.previous {
+        Some(previous) => Some(whole(session, previous).await?),
+        None => None,
+    };
+    Ok(Event::new(whole(session, &change.pair).await?, previous))
 }

@@ -2,10 +2,10 @@
 //!
 //! A watcher that is owed nothing has been handed all its events up to the head. Progress is told only of such a one.
 
+use super::event::{Event, OMITTED};
 use super::index::{Index, WatcherId};
-use super::pull::{OMITTED, event_bytes, key_of, revision_of};
 use crate::etcd::limits::{RING_BYTES_MAX, SMALL_BYTES_MAX, WATCHED_BYTES_MAX, WATCHERS_MAX};
-use crate::etcd::protocol::messages::{Event, WatchCreateRequest};
+use crate::etcd::protocol::messages::WatchCreateRequest;
 use crate::etcd::validation::keys;
 use crate::room::{Lack, Share};
 use std::collections::{BTreeMap, VecDeque};
@@ -32,8 +32,8 @@ impl Watcher {
     pub(super) fn wants(&self, event: &Event) -> bool {
         // The number of a filter is that of the kind which it leaves out.
         !self.request.filters.contains(&event.kind)
-            && revision_of(event) >= self.start
-            && keys(&self.request.key, &self.request.range_end).contains(key_of(event))
+            && event.revision >= self.start
+            && keys(&self.request.key, &self.request.range_end).contains(&event.key)
     }
 
     fn bytes(&self) -> usize {
@@ -210,13 +210,13 @@ impl Ring {
     /// Takes all events after the head, up to a revision.
     pub(super) fn extend(&mut self, events: Vec<Event>, through: u64) {
         for event in events {
-            let near: Vec<WatcherId> = self.index.near(key_of(&event)).collect();
+            let near: Vec<WatcherId> = self.index.near(&event.key).collect();
             for (number, id) in near {
                 if let Some(stream) = self.streams.get_mut(&number)
                     && let Some(watcher) = stream.watchers.get(&id).filter(|it| it.wants(&event))
                 {
                     let owed = stream.owed.entry(id).or_insert(Owed {
-                        from: revision_of(&event),
+                        from: event.revision,
                         noted: Some(Vec::new()),
                     });
                     if !owed.note(self.oldest_number + self.events.len()) {
@@ -227,16 +227,16 @@ impl Ring {
                     stream.wake.notify_one();
                 }
             }
-            self.bytes += event_bytes(&event);
+            self.bytes += event.bytes();
             self.events.push_back(event);
         }
         self.head = through;
         while self.bytes > self.limit(RING_BYTES_MAX)
             && let Some(oldest) = self.events.pop_front()
         {
-            self.bytes -= event_bytes(&oldest);
+            self.bytes -= oldest.bytes();
             self.oldest_number += 1;
-            self.first = revision_of(&oldest) + 1;
+            self.first = oldest.revision + 1;
         }
     }
 
@@ -282,15 +282,15 @@ impl Ring {
         let (mut events, mut bytes, mut through) = (Vec::new(), 0, self.head);
         let mut revision = from;
         for (looked_at, event) in self.candidates(owed).enumerate() {
-            if revision_of(event) > revision
+            if event.revision > revision
                 && (bytes > SMALL_BYTES_MAX / 2 || looked_at > LOOKED_AT_MAX)
             {
-                through = revision_of(event) - 1;
+                through = event.revision - 1;
                 break;
             }
-            revision = revision_of(event);
+            revision = event.revision;
             if watcher.wants(event) {
-                bytes += event_bytes(event);
+                bytes += event.bytes();
                 events.push(event);
             }
         }
@@ -311,9 +311,7 @@ impl Ring {
     fn candidates(&self, owed: &Owed) -> impl Iterator<Item = &Event> + use<'_> {
         let start = match owed.noted {
             Some(_) => self.events.len(),
-            None => self
-                .events
-                .partition_point(|it| revision_of(it) < owed.from),
+            None => self.events.partition_point(|it| it.revision < owed.from),
         };
         let noted = owed.noted.clone().into_iter().flatten();
         let noted = noted.map(|number| &self.events[number - self.oldest_number]);
@@ -341,7 +339,7 @@ impl Ring {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::protocol::messages::KeyValue;
+
     use crate::room::Room;
     use bytes::Bytes;
 
@@ -363,17 +361,7 @@ mod tests {
 
     fn put(ring: &mut Ring, key: &'static str, value: &Bytes) {
         let revision = ring.head() + 1;
-        let pair = KeyValue {
-            key: key.into(),
-            value: value.clone(),
-            mod_revision: revision.cast_signed(),
-            ..KeyValue::default()
-        };
-        let event = Event {
-            kv: Some(pair),
-            ..Event::default()
-        };
-        ring.extend(vec![event], revision);
+        ring.extend(vec![Event::put(key, value.clone(), revision)], revision);
     }
 
     #[test]
@@ -433,7 +421,7 @@ mod tests {
         }
         assert!(ring.oldest_number > 0);
         let looked_at = ring.candidates(&ring.streams[&stream].owed[&0]);
-        assert!(looked_at.map(revision_of).eq([502, 513]));
+        assert!(looked_at.map(|it| it.revision).eq([502, 513]));
         assert!(
             matches!(take(&mut ring, stream), Some((0, _, Due::Events(all, 523))) if all.len() == 2)
         );

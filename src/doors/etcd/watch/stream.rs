@@ -3,13 +3,14 @@
 //! Clients resume after the revision of an empty response. So one is sent only while its watchers are owed nothing, and
 //! by the same task as their events.
 
+use super::event::Event;
 use super::hub::{Hub, RETRY};
-use super::pull::{Pulled, event_bytes, pull, revision_of};
+use super::pull::{Pulled, pull};
 use super::ring::{Due, Watcher};
 use crate::etcd::failure::{COMPACTED, Result, TOO_LARGE, TOO_MANY};
 use crate::etcd::limits::EVENT_COPIES;
 use crate::etcd::limits::WRITE_BYTES_MAX;
-use crate::etcd::protocol::messages::{Event, WatchCreateRequest, WatchRequest, WatchResponse};
+use crate::etcd::protocol::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::etcd::protocol::{Inlet, Outlet};
 use crate::etcd::range::positive;
 use crate::etcd::store::Store;
@@ -17,6 +18,7 @@ use crate::etcd::validation::keys;
 use crate::room::Share;
 use bytes::Bytes;
 use margay_resources::kv::{Changes, Position, Standing};
+use prost::Message;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,9 +129,7 @@ impl Stream<'_> {
                 self.progress_wanted.push_back(now.revision);
             }
         }
-        if self.hub.ring().head() < self.revision {
-            self.hub.hurry();
-        }
+
         Ok(())
     }
 
@@ -199,7 +199,7 @@ impl Stream<'_> {
             return Err(TOO_MANY.message.into_owned());
         }
         if ring.watcher_count() == 1 {
-            self.hub.hurry();
+            self.hub.wake();
         }
         Ok(id)
     }
@@ -311,18 +311,17 @@ impl Stream<'_> {
         through: u64,
     ) -> Result<()> {
         let (mut response, mut bytes) = (self.response(id, through), 0);
-        for mut event in events {
-            if !watcher.request.prev_kv || revision_of(&event) <= watcher.compacted {
-                event.prev_kv = None;
-            }
-            bytes += event_bytes(&event);
+        for event in events {
+            let has_previous = watcher.request.prev_kv && event.revision > watcher.compacted;
+            let event = event.into_encoded(has_previous);
+            bytes += event.encoded_len();
             if watcher.request.fragment && bytes > WRITE_BYTES_MAX && !response.events.is_empty() {
                 response.fragment = true;
                 let next = self.response(id, through);
                 self.outlet
                     .send(std::mem::replace(&mut response, next))
                     .await?;
-                bytes = event_bytes(&event);
+                bytes = event.encoded_len();
             }
             response.events.push(event);
         }

@@ -1,7 +1,7 @@
 //! Lets the door itself wait for a change.
 
 use super::hub::Hub;
-use super::pull::{Pulled, pull, revision_of};
+use super::pull::{Pulled, pull};
 use super::ring::{Due, Watcher};
 use crate::etcd::failure::{Result, TOO_MANY};
 use crate::etcd::protocol::messages::WatchCreateRequest;
@@ -46,7 +46,7 @@ pub(in crate::etcd) async fn next_change(
             return Err(TOO_MANY);
         }
     }
-    hub.hurry();
+    hub.wake();
     // The events are dropped at once, so they need no room.
     let mut share = Room::new(usize::MAX).share();
     loop {
@@ -54,7 +54,7 @@ pub(in crate::etcd) async fn next_change(
         match due {
             None => wake.notified().await,
             Some((_, _, Due::Events(events, _))) => match events.first() {
-                Some(first) => return Ok(revision_of(first)),
+                Some(first) => return Ok(first.revision),
                 None => consume_budget().await,
             },
             Some((id, watcher, Due::Behind(from))) => {
@@ -69,7 +69,7 @@ pub(in crate::etcd) async fn next_change(
                     Ok(Pulled::Events {
                         events, through, ..
                     }) => match events.first() {
-                        Some(first) => return Ok(revision_of(first)),
+                        Some(first) => return Ok(first.revision),
                         None => hub.ring().hand_over((number, id), through),
                     },
                     Ok(Pulled::Compacted(_)) | Err(_) => return Ok(from),

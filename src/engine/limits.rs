@@ -389,7 +389,7 @@ pub const FEED_ENTRIES_MIN: u64 = 16 * 1024;
 pub const FEED_ENTRIES_LEFT: u64 = 1024;
 
 /// The pause between two looks for the files of the segments. Test: `a_deleted_segment_is_written_again_from_memory`.
-pub const SEGMENT_FILES_NS: u64 = 5_000_000_000;
+pub const SEGMENT_FILES_NS: u64 = 1_000_000_000;
 /// Every segment of a log is read again within this time: a week.
 pub const CHECK_PERIOD_NS: u64 = 7 * 24 * 3_600 * 1_000_000_000;
 

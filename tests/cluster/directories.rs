@@ -293,26 +293,33 @@ fn a_file_system_that_turns_read_only_under_a_running_node_ends_it_with_the_plac
     demand_end(&mut node, 22, &["M201", text(&place), "(os error"]);
 }
 
-/// It would go on writing to the open files, and acknowledge what its next start does not find.
+/// It goes on with its open files, and has the only copy. Its next start must find all that it has acknowledged.
 #[test]
-fn a_node_whose_segments_are_deleted_stops() {
+fn a_node_whose_segments_are_all_deleted_writes_them_again() {
     let mut cluster = Cluster::with_groups_on(1, &[1]);
-    let node = &mut cluster.nodes[0];
+    cluster.succeeds(&["keyspace", "create", "keys", "--machine", "map"]);
+    cluster.succeeds(&["kv", "put", "keys", "before", "one"]);
+    let node = &cluster.nodes[0];
     node.pause();
-    crate::harness::segments(node).for_each(|it| std::fs::remove_file(it).unwrap());
+    crate::harness::segments(node).for_each(|it| fs::remove_file(it).expect("it is there"));
     node.resume();
-    demand_end(node, 22, &["M203", ".segment"]);
-}
-
-/// A spare that is made after the deletion must not hide it.
-#[test]
-fn a_node_whose_segments_are_deleted_stops_although_a_new_one_is_there() {
-    let mut cluster = Cluster::with_groups_on(1, &[1]);
-    let node = &mut cluster.nodes[0];
-    node.pause();
-    let segments: Vec<_> = crate::harness::segments(node).collect();
-    segments.iter().for_each(|it| fs::remove_file(it).unwrap());
-    fs::write(segments[0].with_file_name("spare.segment"), "").unwrap();
-    node.resume();
-    demand_end(node, 22, &["M203", ".segment"]);
+    cluster.succeeds(&["kv", "put", "keys", "meanwhile", "two"]);
+    eventually("it has noticed", || {
+        node.log()
+            .contains("of the log is gone")
+            .then_some(())
+            .ok_or(())
+    });
+    eventually("it has written all again", || {
+        let reasons = node.status()?.health;
+        reasons
+            .is_empty()
+            .then_some(())
+            .ok_or(format!("{reasons:?}"))
+    });
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    for (key, value) in [("before", "one"), ("meanwhile", "two")] {
+        assert_eq!(cluster.succeeds(&["kv", "get", "keys", key]).trim(), value);
+    }
 }

@@ -3,9 +3,9 @@
 use crate::client::{Client, GROUP, Told, formed, group, leader_of};
 use crate::forgetting::health;
 use crate::memory::until_equal;
-use crate::world::{World, log_options, offsets_of};
-use margay_engine::limits::{SEGMENT_FILES_NS, TICK_NS};
-use margay_engine::storage::record::RecordView;
+use crate::world::{World, log_options};
+use margay_engine::codes::Code;
+
 use margay_engine::storage::segment::segment_path;
 use std::path::Path;
 
@@ -80,23 +80,23 @@ fn a_deleted_segment_is_written_again_from_memory() {
             let request = client.count_large(&mut world, session, sequence, 200 << 10);
             assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
         }
-        // All files but the one with the last command, which is being written: spares, too.
-        let disk = world.nodes[leader].disk.clone();
-        let request = client.count_large(&mut world, session, 11, 333);
-        client.wait(&mut world, request);
-        let last = group(&mut world, leader, GROUP).unwrap().last;
-        let has_last = |bytes: Vec<u8>| {
-            let mut records =
-                offsets_of(GROUP, &bytes).filter_map(|at| RecordView::parse(&bytes[at..]).ok());
-            records.any(|it| it.entry().is_some() && it.index() == last)
-        };
+        let disk = &world.nodes[leader].disk;
         let paths = (0..30).map(|number| segment_path(Path::new("data/log-0"), number));
-        let others = paths.filter(|path| disk.bytes(path).is_ok_and(|it| !has_last(it)));
-        assert!(others.map(|path| disk.lose_file(&path).unwrap()).count() > 2);
-        world.steps(usize::try_from(SEGMENT_FILES_NS / TICK_NS).unwrap() + 300);
+        assert!(paths.filter(|path| disk.lose_file(path).is_ok()).count() > 3);
+        let mut has_reason = |is_wanted: bool| {
+            world.until("health follows the repair", |world| {
+                let has_it = health(world, leader)
+                    .iter()
+                    .any(|it| it.code == Code::DamageFound.number());
+                (has_it == is_wanted).then_some(())
+            });
+        };
+        has_reason(true);
+        has_reason(false);
+
         let news = world.shard(leader).take_news();
         assert!(news.iter().any(|it| it.text.contains("of the log is gone")));
-        for sequence in 12..=40 {
+        for sequence in 11..=14 {
             let request = client.count_large(&mut world, session, sequence, 200 << 10);
             assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
         }

@@ -173,7 +173,7 @@ impl<'a> GroupOverview<'a> {
             replica
                 .stopped
                 .as_ref()
-                .is_some_and(|it| !it.ends_with(Stopped::BEING_BUILT))
+                .is_some_and(|it| it != Stopped::BEING_BUILT)
         })
     }
 }

@@ -319,10 +319,10 @@ impl Task for Versions {
 
 impl Group {
     /// Does this replica have older versions than its group should have, or could a restart lose them? A stopped
-    /// replica is never behind, because it could not catch up by itself.
+    /// replica is never behind, because it could not catch up by itself. One that is being built cannot tell yet.
     pub(crate) fn is_behind<S: Seams>(&self, context: &ShardContext<S>) -> bool {
         if self.machine.stopped.is_some() || self.id() == GroupId::SYSTEM {
-            return false;
+            return self.is_being_built();
         }
         let (machine, version) = self.machine.host.machine();
         let versions = &context.versions;

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Where records of a group may begin in a segment. A checksum at every offset would take long.
-pub(crate) fn offsets_of(group: GroupId, bytes: &[u8]) -> impl Iterator<Item = usize> {
+fn offsets_of(group: GroupId, bytes: &[u8]) -> impl Iterator<Item = usize> {
     let offsets = (0..bytes.len() - 12).step_by(RECORD_ALIGNMENT);
     offsets.filter(move |at| bytes[at + 8..at + 12] == group.number().to_le_bytes())
 }

@@ -11,6 +11,7 @@ use crate::terminal::{Console, Globals, Outcome, columns, counted, table, time};
 use clap::Args;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit};
+use margay_machine::Stopped;
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{GroupStatus, ReplicaRole};
 use serde::Serialize;
@@ -210,7 +211,12 @@ fn text(report: &Report) -> String {
     for member in &report.members {
         let node = node_at(NodeId::new(member.node), &member.address);
         if let Some(stopped) = &member.stopped {
-            lines.push(format!("stopped on {node}  {stopped}"));
+            let state = if stopped == Stopped::BEING_BUILT {
+                "starting"
+            } else {
+                "stopped"
+            };
+            lines.push(format!("{state} on {node}  {stopped}"));
         } else if let Some(next) = member.rebuilding_at {
             lines.push(format!(
                 "rebuilding on {node}  its machine has the kept entries before {next}"

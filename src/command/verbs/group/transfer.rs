@@ -61,7 +61,11 @@ impl Transfer {
             }
             Transferred::NoVoter => return Err(refused("the node does not vote in this group")),
             Transferred::Silent => return Err(refused("the node does not answer the leader")),
-            Transferred::Unfit => return Err(refused("its replica must be repaired first")),
+            Transferred::Unfit => {
+                return Err(refused(
+                    "its machine is still being built, or its replica must be repaired first",
+                ));
+            }
             _ => return Err(refused("this version does not know the answer")),
         };
         let report = Report {

@@ -46,6 +46,6 @@ impl Group {
             return context.log.checkpoint_covered(self.id()) >= self.checkpoints.index();
         }
         self.give_up_lost_entries(context);
-        !self.is_rebuilding() && self.machine.stopped.is_some() && !self.is_being_built()
+        !self.is_rebuilding() && self.machine.has_stopped()
     }
 }

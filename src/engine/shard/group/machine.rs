@@ -56,6 +56,11 @@ impl MachineInstance {
         }
     }
 
+    /// Has it stopped? One that is only being built has not.
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.stopped.as_ref().is_some_and(|it| !it.is_being_built())
+    }
+
     /// The head of a response from this state.
     pub(super) fn head(&self, term: Term) -> ResponseHead {
         ResponseHead {

@@ -144,7 +144,7 @@ fn group_status<S: Seams>(context: &ShardContext<S>, group: &Group) -> GroupStat
         replica: replica.number(),
         keyspace: group.identity.description().keyspace().to_owned(),
         shard: context.facts.shard,
-        role: if group.machine.stopped.is_some() || replica.standing() != Standing::Whole {
+        role: if group.machine.has_stopped() || replica.standing() != Standing::Whole {
             ReplicaRole::Inactive
         } else {
             role(replica.role(), is_voter)
@@ -158,12 +158,14 @@ fn group_status<S: Seams>(context: &ShardContext<S>, group: &Group) -> GroupStat
         checkpoint: group.checkpoints.index(),
         sessions: u32::try_from(group.machine.host.session_count()).unwrap_or(u32::MAX),
         members: members.collect(),
-        stopped: group.machine.stopped.as_ref().map(|stopped| {
-            format!(
-                "{:?} at index {}: {}",
-                stopped.reason, stopped.index, stopped.message
-            )
-        }),
+        stopped: group
+            .machine
+            .stopped
+            .as_ref()
+            .map(|it| match it.is_being_built() {
+                true => it.message.clone(),
+                false => format!("{:?} at index {}: {}", it.reason, it.index, it.message),
+            }),
     }
 }
 

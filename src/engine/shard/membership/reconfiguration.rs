@@ -341,7 +341,7 @@ impl Leader<'_> {
         let configuration = self.replica.configuration();
         // A voter that cannot run the machine could never lead.
         let runs = member.applies
-            || self.machine.stopped.is_some()
+            || self.machine.has_stopped()
             || configuration.intent_of(number).is_none();
         let is_filled = member.match_index >= self.replica.configuration_index() && runs;
         let is_fit = self.is_up_to_date(&member)
@@ -448,7 +448,7 @@ impl Leader<'_> {
         let mut filling = Filling::default();
         (filling.replica, filling.node) = (member.number, member.node);
         // Entries bring a replica no nearer while it cannot apply them.
-        let runs = known.is_some_and(|it| it.applies) || self.machine.stopped.is_some();
+        let runs = known.is_some_and(|it| it.applies) || self.machine.has_stopped();
         filling.done_bytes = match has >= floor && runs {
             true => bytes_up_to(has),
             false => {

@@ -83,6 +83,12 @@ impl<D: Disk> Log<D> {
         }
     }
 
+    /// The number of damaged segments that are still needed.
+    #[must_use]
+    pub fn doubtful_count(&self) -> usize {
+        self.doubtful.len()
+    }
+
     /// Is this segment known to be damaged?
     #[must_use]
     pub fn is_doubtful(&self, name: SegmentName) -> bool {

@@ -177,6 +177,7 @@ impl<F: Clone> SpareState<F> {
     /// These files are lost, and so is nothing that is needed.
     pub(crate) fn forget(&mut self, numbers: &[u32]) {
         self.entries.retain(|number, _| !numbers.contains(number));
+        self.gone.retain(|number| !numbers.contains(number));
         self.is_stale = true;
     }
 

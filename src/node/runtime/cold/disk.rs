@@ -7,7 +7,6 @@ use super::helper::{Job, JobAnswer};
 use super::io::{Finished, Io};
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::host::memory;
-use crate::runtime::host::written_segments::WrittenSegment;
 use crate::runtime::kernel::operation::{Descriptor, Operation};
 use crate::runtime::kernel::ring::Product;
 use io_uring::types::Timespec;
@@ -28,7 +27,7 @@ use std::time::Duration;
 
 /// An open file of a [`RingDisk`].
 #[derive(Clone, Debug)]
-pub struct RingFile(Descriptor, Rc<Path>);
+pub struct RingFile(Descriptor);
 
 /// A durable write that waits for the loop.
 pub(crate) type QueuedWrite = (WriteToken, Operation);
@@ -38,8 +37,6 @@ pub(crate) type QueuedWrite = (WriteToken, Operation);
 pub struct RingDisk {
     io: Rc<Io>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
-    /// Where the last durable write went.
-    written: Rc<RefCell<Option<WrittenSegment>>>,
     /// `None` if the node has no other shard.
     budgets: Option<Arc<Budgets>>,
 }
@@ -50,7 +47,6 @@ impl RingDisk {
         Self {
             io,
             writes: Rc::default(),
-            written: Rc::default(),
             budgets,
         }
     }
@@ -81,10 +77,6 @@ impl Disk for RingDisk {
     type File = RingFile;
 
     fn write_durable(&self, file: &RingFile, offset_bytes: u64, bytes: Slice, token: WriteToken) {
-        let mut written = self.written.borrow_mut();
-        if !written.as_ref().is_some_and(|it| it.is(&file.1)) {
-            *written = Some(WrittenSegment::new(&file.1));
-        }
         let operation = Operation::WriteDurable {
             file: Rc::clone(&file.0),
             offset_bytes,
@@ -100,7 +92,7 @@ impl Disk for RingDisk {
         };
         self.open_flags(path, libc::O_RDWR | libc::O_DIRECT | creation)
             .await
-            .map(|descriptor| RingFile(descriptor, path.into()))
+            .map(RingFile)
     }
 
     async fn size_bytes(&self, file: &RingFile) -> io::Result<u64> {
@@ -199,7 +191,6 @@ impl Disk for RingDisk {
     }
 
     async fn remove(&self, path: &Path) -> io::Result<()> {
-        self.written.borrow_mut().take_if(|it| it.is(path));
         let path = path_of(path)?;
         self.run(Operation::Remove { path }).await
     }

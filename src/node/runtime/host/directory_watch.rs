@@ -6,15 +6,13 @@
 //! ```text
 //!   <data>/lock                    the very file that is locked
 //!   <data>/manifest.a  .b          there
-//!   <data>/log-<id>/               the very folders that were there at first, their manifests, and any segment
-//!   <data>/log-<id>/<n>.segment    the one that is being written
+//!   <data>/log-<id>/               the very folders that were there at first, and their manifests
 //! ```
 //!
-//! The first thing that is missing ends the watch, and the node with it. A missing older segment does not: the state in
-//! memory may be its only copy, so the scrub has it written again. An error that does not say that
-//! something is gone, such as one of the disk, says nothing here.
+//! The first thing that is missing ends the watch, and the node with it. A missing segment does not: the state in memory
+//! may be its only copy, so the shard writes it again. An error that does not say that something is gone, such as one
+//! of the disk, says nothing here.
 
-use super::written_segments::WrittenSegment;
 use margay_engine::storage::manifest;
 use margay_engine::storage::segment::log_directory;
 use rustix::fs::{Stat, fstat, stat};
@@ -110,8 +108,6 @@ struct Expected {
     same: Vec<(PathBuf, FileIdentity)>,
     /// Any of that name.
     there: Vec<PathBuf>,
-    /// The logs that had a segment at the start.
-    logs: Vec<PathBuf>,
 }
 
 impl Expected {
@@ -122,7 +118,6 @@ impl Expected {
             there: manifest::FILE_NAMES
                 .map(|name| directory.join(name))
                 .to_vec(),
-            logs: Vec::new(),
         };
         if let Ok(found) = fstat(lock) {
             let path = directory.join(super::directory_lock::FILE_NAME);
@@ -131,9 +126,7 @@ impl Expected {
         for log in (0..log_count).map(|id| log_directory(directory, id)) {
             let manifests = manifest::FILE_NAMES.map(|name| log.join(name));
             expected.there.extend(manifests);
-            expected
-                .logs
-                .extend((!has_no_segment(&log)).then(|| log.clone()));
+
             if let Ok(found) = stat(&log) {
                 expected.same.push((log, identity(&found)));
             }
@@ -147,33 +140,10 @@ impl Expected {
             Ok(found) => identity(&found) != *known,
             Err(error) => says_gone(error),
         };
-        let is_gone = |path: &Path| stat(path).is_err_and(says_gone);
+        let is_gone = |path: &&PathBuf| stat(path.as_path()).is_err_and(says_gone);
         let other = self.same.iter().find(is_other).map(|(path, _)| path);
-        // A file that is being renamed may be missed by one reading of its folder.
-        let emptied = || {
-            self.logs
-                .iter()
-                .find(|it| has_no_segment(it) && has_no_segment(it))
-        };
-        let written = || {
-            self.logs
-                .iter()
-                .find_map(|it| WrittenSegment::missing_in(it, is_gone))
-        };
-        let missing = other
-            .or_else(|| self.there.iter().find(|it| is_gone(it)))
-            .cloned();
-        missing
-            .or_else(|| Some(emptied()?.join("*.segment")))
-            .or_else(written)
+        other.or_else(|| self.there.iter().find(is_gone)).cloned()
     }
-}
-
-fn has_no_segment(log: &Path) -> bool {
-    let is_other = |it: io::Result<std::fs::DirEntry>| {
-        it.is_ok_and(|it| it.path().extension().is_none_or(|end| end != "segment"))
-    };
-    std::fs::read_dir(log).is_ok_and(|mut entries| entries.all(is_other))
 }
 
 fn identity(found: &Stat) -> FileIdentity {

@@ -17,4 +17,3 @@ pub mod service_manager;
 pub(crate) mod signal;
 pub mod survey;
 pub(crate) mod usage;
-pub(crate) mod written_segments;

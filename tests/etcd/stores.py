@@ -175,7 +175,7 @@ class Margay(Store):
         urls = ",".join(f"http://{address}" for address in addresses)
         for number, address in enumerate(addresses, 1):
             command = self.command("etcd", "--listen", address, "--keyspace", "etcd", "--progress-interval", "1s",
-                                   "--advertise", urls)
+                                   "--advertise", urls, "--threads", "3")
             self.doors.append(self.start(f"door{number}", address, command))
 
     def led_group(self) -> Any:

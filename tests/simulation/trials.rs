@@ -113,7 +113,7 @@ fn a_kept_entry_with_a_flipped_bit_is_released_elsewhere() {
 /// No damaged frame is acted on, and each side goes on as after any lost connection.
 #[test]
 fn bits_flip_in_the_network() {
-    let reports = demand_kept(&[Trial::DamagedFrames], 2_000, 1..=6);
+    let reports = demand_kept(&[Trial::DamagedFrames], 2_000, 1..=8);
     assert!(reports.iter().map(|it| it.flipped_bits).sum::<u64>() > 50);
 }
 

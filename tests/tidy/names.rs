@@ -7,7 +7,11 @@ use std::path::Path;
 /// A name in backticks with so many words is one of ours: most are tests, whose names are sentences.
 const WORDS_MIN: usize = 4;
 /// Names with as many words that others gave: name, whose it is.
-const FOREIGN: [(&str, &str); 2] = [
+const FOREIGN: [(&str, &str); 3] = [
+    (
+        "apiserver_terminated_watchers_total",
+        "a metric of Kubernetes",
+    ),
     ("mi_option_purge_delay", "mimalloc"),
     ("io_ring_ctx_free", "the kernel"),
 ];

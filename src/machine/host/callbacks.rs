@@ -4,7 +4,8 @@
 use crate::entries::limits::TIMERS_PER_ENTRY_MAX;
 use crate::entries::payload::Callback;
 use crate::host::any_machine::AnyMachine;
-use crate::host::host::{Entry, Host, StopReason, Stopped};
+use crate::host::host::{Entry, Host};
+use crate::host::stopped::{StopReason, Stopped};
 use crate::interface::context::SessionChange;
 use crate::interface::surroundings::Surroundings;
 use crate::interface::timers::TimerKey;

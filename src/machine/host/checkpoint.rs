@@ -19,8 +19,9 @@
 
 use crate::encoding::pieces::{Count, Sink};
 use crate::entries::limits::{Limits, LimitsLayout};
-use crate::host::host::{Host, StopReason, Stopped};
+use crate::host::host::Host;
 use crate::host::registry::Registry;
+use crate::host::stopped::{StopReason, Stopped};
 use crate::host::supplement::{self, KnownEvents, Supplement};
 use crate::interface::operations::Frozen;
 use crate::kept::live_set::LiveSet;

@@ -8,7 +8,8 @@
 use crate::entries::input::Input;
 use crate::host::callbacks::Cause;
 use crate::host::handles::Remains;
-use crate::host::host::{Entry, Host, StopReason, Stopped};
+use crate::host::host::{Entry, Host};
+use crate::host::stopped::{StopReason, Stopped};
 use crate::interface::operations::{Call, Unfit};
 use crate::kept::entry::{KeepingEntry, Live};
 use crate::kept::handle::Keep;

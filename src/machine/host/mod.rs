@@ -40,6 +40,7 @@ pub(crate) mod restoring;
 pub(crate) mod revoking;
 pub(crate) mod session_apply;
 pub(crate) mod skips;
+pub(crate) mod stopped;
 pub(crate) mod supplement;
 pub(crate) mod thawed;
 mod typed;

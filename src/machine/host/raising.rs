@@ -10,9 +10,10 @@
 use crate::entries::serials::serial_base;
 use crate::entries::settings::{OutputLimit, Settings};
 use crate::host::any_machine::AnyMachine;
-use crate::host::host::{Entry, Host, StopReason, Stopped};
+use crate::host::host::{Entry, Host};
 use crate::host::host_error::HostError;
 use crate::host::registry::{Registry, Wanted};
+use crate::host::stopped::{StopReason, Stopped};
 use crate::results::answers::Answers;
 use crate::results::code::Code;
 use alloc::boxed::Box;

@@ -4,7 +4,8 @@
 use crate::encoding::digest::Digest;
 use crate::entries::command_header::{CommandHeader, CommandView, HeaderError, Level};
 use crate::entries::limits::{Limits, OUTPUT_OVERHEAD_BYTES};
-use crate::host::host::{Host, Stopped};
+use crate::host::host::Host;
+use crate::host::stopped::Stopped;
 use crate::interface::context::View;
 use crate::interface::fullness::{Fullness, Shortage};
 use crate::interface::operations::{SKIP, Unfit};

@@ -6,6 +6,7 @@ use super::ring::Ring;
 use crate::Budget;
 use crate::etcd::failure::{Result, TOO_LARGE};
 use crate::etcd::limits::{CATCH_UPS_MAX, PULL_SHARE, RING_SHARE, WATCH_ROOM_SHARE};
+use margay_client::clock::now_ns;
 
 use crate::etcd::store::Store;
 use crate::room::Room;
@@ -16,7 +17,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep;
 
 /// Nodes of an older version do not let a query wait. They are asked this often while nothing changes.
 const POLL: Duration = Duration::from_millis(5);
@@ -96,10 +97,12 @@ impl Hub {
         let session = store.sessions().reads.open().await?;
         let (mut head_bytes, mut seen) = (VALUE_HEAD_BYTES, None);
         loop {
-            let began = Instant::now();
+            let began_ns = now_ns();
             let index = self.catch_up(&session, seen, &mut head_bytes).await?;
-            if seen.replace(index) == Some(index) {
-                sleep_until(began + POLL).await;
+            if seen.replace(index) == Some(index)
+                && Duration::from_nanos(now_ns() - began_ns) < POLL
+            {
+                sleep(POLL).await;
             }
             let mut ring = self.ring();
             if ring.watcher_count() == 0 {

@@ -9,8 +9,8 @@
 //! A bound on staleness needs an index that a quorum has confirmed within that time. If there is none, the query asks
 //! for one like a linearizable one, and the next queries share it.
 //!
-//! A query may also ask for an entry that does not exist yet. Its answer then leaves with that of the next command, so a
-//! client follows a machine without polling and without events.
+//! A query may also ask for an entry that does not exist yet. Its answer then leaves with that of the next command, so
+//! a client follows a machine without polling and without events.
 //!
 //! A query is answered from the current state as soon as its index is applied. A query that waits too long is refused,
 //! so that the client can try another node.

@@ -9,9 +9,9 @@
 //!   <data>/log-<id>/               the very folders that were there at first, and their manifests
 //! ```
 //!
-//! The first thing that is missing ends the watch, and the node with it. A missing segment does not: the state in memory
-//! may be its only copy, so the shard writes it again. An error that does not say that something is gone, such as one
-//! of the disk, says nothing here.
+//! The first thing that is missing ends the watch, and the node with it. A missing segment does not: the state in
+//! memory may be its only copy, so the shard writes it again. An error that does not say that something is gone, such
+//! as one of the disk, says nothing here.
 
 use margay_engine::storage::manifest;
 use margay_engine::storage::segment::log_directory;

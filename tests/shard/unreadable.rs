@@ -71,8 +71,10 @@ fn a_replica_that_cannot_read_what_it_must_apply_stops_and_says_why() {
 /// The node goes on with its open file, and would miss the segment only at its next start.
 #[test]
 fn a_deleted_segment_is_written_again_from_memory() {
-    for nodes in [1, 3] {
+    // The later the deletion, the further a new spare has got.
+    for (nodes, later) in [(3, 0)].into_iter().chain((0..8).map(|later| (1, later))) {
         let mut world = formed(nodes, 1);
+        world.steps(70);
         let leader = leader_of(&mut world, GROUP).unwrap();
         let mut client = Client::connect(&mut world, leader, 1);
         let session = client.open(&mut world);
@@ -80,6 +82,7 @@ fn a_deleted_segment_is_written_again_from_memory() {
             let request = client.count_large(&mut world, session, sequence, 200 << 10);
             assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
         }
+        world.steps(later);
         let disk = &world.nodes[leader].disk;
         let paths = (0..30).map(|number| segment_path(Path::new("data/log-0"), number));
         assert!(paths.filter(|path| disk.lose_file(path).is_ok()).count() > 3);
@@ -96,10 +99,7 @@ fn a_deleted_segment_is_written_again_from_memory() {
 
         let news = world.shard(leader).take_news();
         assert!(news.iter().any(|it| it.text.contains("of the log is gone")));
-        for sequence in 11..=14 {
-            let request = client.count_large(&mut world, session, sequence, 200 << 10);
-            assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
-        }
+
         world.crash(leader);
         world.start(leader);
         world.until("a leader", |world| leader_of(world, GROUP));

@@ -142,10 +142,10 @@ impl<S: Seams> Shard<S> {
         if self.is_stopping() {
             reasons.push(reason(own, Code::NodeStopping, None, String::new()));
         }
-        if let count @ 1.. = self.context.log.doubtful_count() {
-            let text = format!(
-                "damaged or deleted segments of its log: {count}; what they held is being written again"
-            );
+        if self.repairs.is_rewriting(&self.context) {
+            let text =
+                "segments of its log are damaged or deleted; what they held is being written again"
+                    .to_owned();
             reasons.push(reason(own, Code::DamageFound, None, text));
         }
         reasons.extend(self.health.disk_watch.reason(&self.context));

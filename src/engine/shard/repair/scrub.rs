@@ -23,6 +23,8 @@ pub(super) struct Scrub {
     is_under_way: bool,
     /// When the files are looked for next. Never, while a look is under way.
     files_ns: u64,
+    /// Did the last look miss any?
+    lacks_files: bool,
 }
 
 /// One way through the segments that the log had at its beginning. Later ones wait for the next pass: a busy log would
@@ -77,12 +79,24 @@ impl Repairs {
         context: &mut ShardContext<S>,
         segments: &[SegmentName],
     ) {
-        self.scrub.files_ns = context.now_ns + SEGMENT_FILES_NS;
+        // The repair may write to another deleted file, so it is over only when a look finds all.
+        self.scrub.lacks_files = !segments.is_empty();
+        self.scrub.files_ns = context.now_ns
+            + if segments.is_empty() {
+                SEGMENT_FILES_NS
+            } else {
+                0
+            };
         for segment in segments {
             if context.log.on_missing(*segment) {
                 context.news.tell(News::of_missing_segment(*segment));
             }
         }
+    }
+
+    /// Would a restart miss something in a damaged or deleted segment?
+    pub(crate) fn is_rewriting<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        self.scrub.lacks_files || context.log.has_doubtful()
     }
 
     /// Reads the next segment of the log, and has it emptied if it is damaged.

@@ -83,10 +83,10 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// The number of damaged segments that are still needed.
+    /// Is a damaged segment still needed?
     #[must_use]
-    pub fn doubtful_count(&self) -> usize {
-        self.doubtful.len()
+    pub fn has_doubtful(&self) -> bool {
+        !self.doubtful.is_empty()
     }
 
     /// Is this segment known to be damaged?

@@ -30,6 +30,8 @@ pub(crate) struct SpareState<F> {
     freed: VecDeque<FreedSegment<F>>,
     /// Segments in use whose files were deleted. They are not used again.
     gone: BTreeSet<u32>,
+    /// Somebody has deleted files, perhaps also one that is being made ready.
+    pub(super) has_lost_files: bool,
     wanted: usize,
     segments_max: usize,
     /// How many segments the disk had room for when it was last asked, with those that were listed then.
@@ -91,6 +93,7 @@ impl<F: Clone> SpareState<F> {
             ready: ready.into(),
             freed: VecDeque::new(),
             gone: BTreeSet::new(),
+            has_lost_files: false,
             wanted,
             segments_max,
             segments_possible: usize::MAX,
@@ -187,6 +190,7 @@ impl<F: Clone> SpareState<F> {
 
     /// The file of a segment was deleted. A spare is given up at once, and another segment when it is freed.
     pub(crate) fn on_gone(&mut self, name: SegmentName) {
+        self.has_lost_files = true;
         if let Some(at) = self
             .ready
             .iter()

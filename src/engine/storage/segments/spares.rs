@@ -28,7 +28,7 @@
 use crate::limits;
 use crate::storage::contents::SpareSegment;
 use crate::storage::device::budgets::Chore;
-use crate::storage::device::disk::Disk;
+use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{LogManifest, SegmentEntry};
 use crate::storage::format::names::SegmentName;
@@ -165,9 +165,25 @@ impl<D: Disk> Spares<D> {
                 Ok(()) | Err(_) => {}
             }
         }
+        if self.is_gone(name.number).await {
+            self.state.borrow_mut().forget(&[name.number]);
+            return Ok(());
+        }
         let spare = SpareSegment { name, file };
         self.state.borrow_mut().ready.push_back(spare);
         Ok(())
+    }
+
+    /// Was the file deleted while it was made ready?
+    async fn is_gone(&self, number: u32) -> bool {
+        if !self.state.borrow().has_lost_files {
+            return false;
+        }
+        let opened = self
+            .disk
+            .open(&segment_path(&self.directory, number), OpenMode::Existing)
+            .await;
+        opened.is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
     }
 
     /// Starts the removal of a file, once no manifest lists it.
@@ -228,6 +244,9 @@ impl<D: Disk> Spares<D> {
             }
             Err(error) => return Err(StorageError::io("fill", &path, error)),
         };
+        if self.is_gone(number).await {
+            return Ok(());
+        }
         let synced = self.disk.sync_directory(&self.directory).await;
         synced.map_err(|error| StorageError::io("sync", &self.directory, error))?;
         let name = SegmentName {

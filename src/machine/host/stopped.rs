@@ -54,8 +54,8 @@ impl Stopped {
 /// The kinds of failures that stop a host.
 ///
 /// Programs match it without a `_` arm, so it gets neither a new variant nor `non_exhaustive`. A new cause takes the
-/// variant with the same remedy, and names itself in [`Stopped::message`]. If code must tell it apart, give [`Host`](crate::Host) a
-/// method that returns a `non_exhaustive` type.
+/// variant with the same remedy, and names itself in [`Stopped::message`]. If code must tell it apart, give
+/// [`Host`](crate::Host) a method that returns a `non_exhaustive` type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StopReason {
     /// The machine panicked. An operator may have the entry skipped.

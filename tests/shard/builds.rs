@@ -5,14 +5,14 @@ use crate::forgetting::{SECOND, Scene, health, standing};
 use crate::memory::{state, until_equal};
 use crate::world::World;
 use margay_engine::codes::Code;
-use margay_engine::limits::MemoryUse;
+use margay_engine::limits::{MemoryUse, SHRINK_TICKS};
 use margay_engine::storage::payload::ChunkHeader;
 use margay_engine::storage::record::RecordView;
 use margay_machine::Stopped;
 use margay_raft::Standing;
 use margay_types::GroupId;
-use margay_wire::Refusal;
 use margay_wire::client::{Query, QueryLevel};
+use margay_wire::{AnyKind, Refusal, Splitter};
 
 const SMALL: GroupId = GroupId::new(2);
 
@@ -96,15 +96,17 @@ fn a_small_group_answers_while_the_machine_of_a_large_one_is_built() {
 }
 
 #[test]
-fn a_replica_whose_machine_is_built_stores_entries_and_is_sent_no_state() {
+fn a_replica_whose_machine_is_built_stores_entries_and_is_offered_no_state() {
     let (mut world, follower) = restarted(|_, _| ());
     let leader = leader_of(&mut world, GROUP).unwrap();
     world.nodes[follower].holds_tasks = true;
     world.crash(3 - leader - follower);
-    world.carried_bytes.clear();
+
     let mut client = Client::connect(&mut world, leader, 1);
     let session = client.open(&mut world);
-    world.steps(2 * SECOND);
+    world.steps(SECOND);
+    world.overheard = Some(Vec::new());
+    world.steps(3 * SECOND);
     let request = client.count(&mut world, session, (1, 1), 0);
     assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
     assert!(is_being_built(&mut world, follower));
@@ -112,7 +114,14 @@ fn a_replica_whose_machine_is_built_stores_entries_and_is_sent_no_state() {
     world.until("it has applied all", |world| {
         (state(world, follower) == state(world, leader)).then_some(())
     });
-    assert!(world.carried_bytes[&(leader, follower)] < 100 << 10);
+    for (_, _, bytes) in world.overheard.unwrap() {
+        let mut splitter = Splitter::default();
+        assert!(
+            splitter
+                .split_any(&bytes)
+                .all(|it| it.unwrap().kind != AnyKind::PeerStream)
+        );
+    }
 }
 
 /// They have dropped nothing, so the leader has no reason to stop the growth of the state.
@@ -131,8 +140,9 @@ fn members_whose_machines_are_built_do_not_count_as_lacking_memory() {
     }
     let mut client = Client::connect(&mut world, leader, 1);
     let session = client.open(&mut world);
-    for sequence in 1..=8 {
-        world.steps(SECOND / 2);
+    // The leader believes only what two looks in a row have found.
+    for sequence in 1..=3 * SHRINK_TICKS / 100 {
+        world.steps(SECOND);
         let request = client.count(&mut world, session, (sequence, 1), 0);
         let told = client.wait(&mut world, request);
         assert!(matches!(told, Told::Done(_)), "{told:?}");

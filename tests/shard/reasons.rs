@@ -29,7 +29,7 @@ fn demand_line(world: &mut World, place: usize, code: Code) {
 }
 
 /// Creates group 1 with a machine that makes this mistake.
-fn found(world: &mut World, mistake: Mistake) {
+pub(crate) fn found(world: &mut World, mistake: Mistake) {
     let leader = leader_of(world, GroupId::SYSTEM).unwrap();
     let asked = KeyspaceCreate {
         name: "strangers".to_owned(),

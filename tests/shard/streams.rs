@@ -1,9 +1,11 @@
 //! A member that needs entries which the others have released receives the state instead, and then the log from there.
 
-use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
+use crate::client::{Client, GROUP, Session, Told, formed, group, leader_of};
 use crate::lineages::acknowledge;
 use crate::machine::break_at;
+use crate::reasons::found;
 use crate::replacing::{begin, finish};
+use crate::stranger::{Mended, Mistake, mend};
 use crate::world::{Node, World};
 use margay_engine::codes::Code;
 use margay_engine::limits::{LAG_SEGMENTS_MIN, STREAM_PATIENCE_NS, TICK_NS};
@@ -52,8 +54,11 @@ fn floor(world: &mut World, place: usize) -> Index {
 impl Stage {
     /// Three nodes. One of them is cut off.
     fn new() -> Self {
-        let mut world = formed(3, 1);
-        let leader = leader_of(&mut world, GROUP).unwrap();
+        Self::of(formed(3, 1))
+    }
+
+    fn of(mut world: World) -> Self {
+        let leader = world.until("it is led", |world| leader_of(world, GROUP));
         let away = (leader + 1) % 3;
         let mut client = Client::connect(&mut world, leader, 1);
         let session = client.open(&mut world);
@@ -526,4 +531,63 @@ fn a_stream_waits_for_other_shards_unless_the_quorum_waits_for_it() {
         refills(world, away)
     });
     assert_eq!(refilled, [0, 1]);
+}
+
+/// One voter is far behind, and the other goes away before it has compared its results with the leader's. Returns the
+/// latter, once the former has the leader's state.
+fn copy_without_witness(stage: &mut Stage, is_leader_wrong: bool) -> usize {
+    let (leader, away) = (stage.leader(), stage.away);
+    let witness = 3 - leader - away;
+    if is_leader_wrong {
+        mend(Mended::AllBut(leader));
+    }
+    stage.write(1);
+    mend(Mended::Everywhere);
+    stage.write(2 * MANY);
+    let world = &mut stage.world;
+    assert!(floor(world, leader) > last(world, away));
+    world.cuts.clear();
+    world.isolate(witness);
+    world.until("it has the state", |world| {
+        (refills(world, away) == 1 && state(world, away) == state(world, leader)).then_some(())
+    });
+    assert!(world.shard(leader).awaits_witness(GROUP));
+    witness
+}
+
+fn stage_of_strangers() -> Stage {
+    let mut world = formed(3, 0);
+    mend(Mended::Everywhere);
+    found(&mut world, Mistake::Differ);
+    Stage::of(world)
+}
+
+#[test]
+fn a_wrong_state_and_its_copy_do_not_outvote_the_replica_that_is_right() {
+    let mut stage = stage_of_strangers();
+    let witness = copy_without_witness(&mut stage, true);
+    let world = &mut stage.world;
+    world.cuts.clear();
+    world.steps(1_500);
+    assert_eq!(refills(world, witness), 0, "its state was replaced");
+    for place in 0..3 {
+        let reason = group(world, place, GROUP).unwrap().stopped.unwrap();
+        assert!(reason.contains("none has a majority"), "{reason}");
+    }
+    mend(Mended::Nowhere);
+}
+
+#[test]
+fn a_replica_whose_state_is_confirmed_late_has_its_vote_again() {
+    let mut stage = stage_of_strangers();
+    let (leader, witness) = (stage.leader(), copy_without_witness(&mut stage, false));
+    let world = &mut stage.world;
+    world.steps(200);
+    world.cuts.clear();
+    world.until("it is confirmed", |world| {
+        (!world.shard(leader).awaits_witness(GROUP)).then_some(())
+    });
+    assert_eq!(state(world, witness), state(world, leader));
+    assert!((0..3).all(|place| group(world, place, GROUP).unwrap().stopped.is_none()));
+    mend(Mended::Nowhere);
 }

@@ -172,3 +172,9 @@ fn a_small_state_frees_a_full_log() {
 fn a_leader_sets_its_alarm_anew_when_a_member_is_fenced() {
     demand_kept(&[], 5_000, [7_600_929]);
 }
+
+/// The leader's machine is wrong, one voter is off, and the other needs the state.
+#[test]
+fn a_wrong_state_goes_only_to_a_group_that_has_no_other() {
+    demand_kept(&[], 2_000, [7_901_107]);
+}

@@ -50,6 +50,13 @@ impl<S: Seams> Shard<S> {
         })
     }
 
+    /// Has this replica sent its state to another one while too few voters had confirmed it, and waits for them?
+    pub fn awaits_witness(&self, group: GroupId) -> bool {
+        self.groups
+            .get(&group)
+            .is_some_and(|it| it.awaits_witness())
+    }
+
     /// Groups whose replicas here are damaged, and take no part.
     pub fn damaged_groups(&self) -> impl Iterator<Item = GroupId> {
         self.repairs.damaged().iter().map(|damaged| damaged.group)

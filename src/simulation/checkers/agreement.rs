@@ -50,6 +50,8 @@ pub struct Agreed {
     chains: BTreeMap<Index, [u8; 16]>,
     /// The chains of the machine that is planned to differ.
     mistaken_chains: BTreeMap<Index, [u8; 16]>,
+    /// Has that machine passed on its state while no majority could compare it? Other chains may then be wrong, too.
+    is_mistake_copied: bool,
     /// The node of each replica that a committed configuration has named.
     homes: BTreeMap<ReplicaNumber, NodeId>,
 }
@@ -109,7 +111,7 @@ impl Agreed {
     pub(crate) fn has_diverged(&self) -> bool {
         let mut newest_first = self.mistaken_chains.iter().rev();
         let differs = newest_first.find_map(|(at, chain)| Some(self.chains.get(at)? != chain));
-        differs == Some(true)
+        differs == Some(true) && !self.is_mistake_copied
     }
 
     /// The highest committed index.
@@ -358,7 +360,8 @@ impl Agreement {
         let chart = self.charts.get(&view.group);
         if !is_unloaded && chart.is_some_and(|chart| chart.is_at(Mistake::Differs, place)) {
             agreed.mistaken_chains.insert(applied, view.host.chain());
-        } else if !is_unloaded {
+            agreed.is_mistake_copied |= shard.awaits_witness(view.group);
+        } else if !is_unloaded && !agreed.is_mistake_copied {
             agreed.note_chain(view.host)?;
         }
         let is_known = seen.compared == Some(applied) && view.host.next_to_reinstate().is_none();

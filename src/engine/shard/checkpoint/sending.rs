@@ -168,14 +168,13 @@ impl Leader<'_> {
                 None => self.state.streams.is_checkpoint_wanted = true,
             }
         }
-        let is_disputed = self.state.chains.is_disputed();
+
         let mut streams = self.state.streams.outgoing.iter();
         let stream = streams.find(|stream| stream.to == to);
         let Some((at, since_ns)) = stream.map(|stream| (stream.at.index, stream.begun_ns)) else {
             return;
         };
-        let is_vouched_for = self.is_vouched_for(context, at) || now_ns - since_ns > VOUCHERS_NS;
-        if is_disputed || !is_vouched_for {
+        if !self.may_send_state(context, to, at, now_ns - since_ns > VOUCHERS_NS) {
             return;
         }
         let Some(stream) = self.stream_to(to) else {

@@ -15,6 +15,7 @@
 //! when a group becomes idle, and the same from time to time while it is busy.
 
 mod chains;
+mod witnesses;
 
 use crate::shard::context::ShardContext;
 use crate::shard::error::ShardError;
@@ -28,6 +29,7 @@ use chains::{Chain, Difference, Verdict};
 use margay_machine::{Host, StopReason};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::peer::{ChainSays, ChainWord, chains};
+use witnesses::Witnesses;
 
 pub(crate) use chains::ChainReports;
 
@@ -40,15 +42,20 @@ pub(crate) struct OwnChain {
     checked: Index,
     /// Did the machine stop because most replicas have a different chain?
     is_outvoted: bool,
+    witnesses: Witnesses,
 }
 
 /// A follower reports its chain, and a leader decides about the differences that it has heard of.
 impl Task for OwnChain {
     fn is_due<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
-        group.owes_chain() || group.has_divergence() || group.must_split(context)
+        group.owes_chain()
+            || group.reaches_witness(context)
+            || group.has_divergence()
+            || group.must_split(context)
     }
 
     fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        group.ask_witnesses(context);
         group.report_chain(context);
         group.settle_divergence(context);
         group.split_if_mixed(context);
@@ -59,6 +66,7 @@ impl Group {
     /// Has this follower applied entries that it has not reported to its leader?
     fn owes_chain(&self) -> bool {
         !self.is_leading()
+            && !self.awaits_witness()
             && self.machine.stopped.is_none()
             && self.machine.host.rules() > Rules::FIRST
             && self.machine.host.applied_index() > self.machine.chain.reported
@@ -90,6 +98,44 @@ impl Group {
         }
     }
 
+    /// Has this replica passed on a state that is not confirmed yet? Until it is, its chain counts for nothing.
+    pub(crate) fn awaits_witness(&self) -> bool {
+        self.machine.stopped.is_none() && !self.machine.chain.witnesses.awaited().is_empty()
+    }
+
+    /// Is there a witness to ask, or one to forget?
+    fn reaches_witness<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        let is_reached = |voter: &ReplicaNumber| {
+            let node = self.routing().node_of(*voter);
+            node.is_none_or(|node| context.peers.is_up(node, self.id()))
+        };
+        self.awaits_witness()
+            && self
+                .machine
+                .chain
+                .witnesses
+                .awaited()
+                .iter()
+                .any(is_reached)
+    }
+
+    /// Asks the awaited voters for their chains, since they report to a leader only.
+    fn ask_witnesses<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if !self.awaits_witness() {
+            return;
+        }
+        let members = self.replica.configuration();
+        self.machine
+            .chain
+            .witnesses
+            .retain(|voter| members.is_voter(voter));
+        let (index, chain) = (self.machine.host.applied_index(), self.machine.host.chain());
+        for voter in self.machine.chain.witnesses.awaited() {
+            self.routing()
+                .send_chain(context, *voter, index, chain, ChainSays::WhatIsYours);
+        }
+    }
+
     /// The connection to a node is new. If the leader is there, the last report may be lost, so it is sent again.
     pub(crate) fn report_chain_again<S: Seams>(
         &mut self,
@@ -98,6 +144,8 @@ impl Group {
     ) {
         if self.routing().leader_node() == Some(node) {
             (self.machine.chain.reported, self.machine.chain.checked) = (Index::ZERO, Index::ZERO);
+        }
+        if self.routing().leader_node() == Some(node) || self.awaits_witness() {
             self.arrange_upkeep(context);
         }
     }
@@ -106,7 +154,21 @@ impl Group {
     fn on_chain<S: Seams>(&mut self, context: &mut ShardContext<S>, word: &ChainWord) {
         let from = word.envelope.from;
         let own = chain_at(context, self.id(), &self.machine.host, word.index);
+        let is_witness = self.machine.chain.witnesses.awaited().contains(&from);
         match word.says {
+            ChainSays::Mine if is_witness => match own {
+                Some(own) if own == word.chain => {
+                    self.machine.chain.witnesses.confirm(from, word.index);
+                    if let Some(mut leader) = self.as_leader() {
+                        leader.on_report(word, Some(own), context.now_ns);
+                    }
+                }
+                Some(_) => {
+                    self.stop_with_others(context, word.index);
+                    self.hand_over_if_stopped(context);
+                }
+                None => {}
+            },
             ChainSays::Mine => {
                 let Some(mut leader) = self.as_leader() else {
                     return;
@@ -117,7 +179,8 @@ impl Group {
             ChainSays::WhatIsYours => {
                 let newest = || self.machine.host.chain_history().last();
                 let known = own.map(|own| (word.index, own)).or_else(newest);
-                if let Some((index, chain)) = known.filter(|_| self.machine.stopped.is_none()) {
+                let has_vote = self.machine.stopped.is_none() && !self.awaits_witness();
+                if let Some((index, chain)) = known.filter(|_| has_vote) {
                     self.routing()
                         .send_chain(context, from, index, chain, ChainSays::Mine);
                 }
@@ -268,28 +331,36 @@ impl Leader<'_> {
         }
     }
 
-    /// Do most voters have the results that led to this checkpoint? Asks them. A state must not be sent before: if this
-    /// machine is wrong, it would soon have a majority.
-    pub(crate) fn is_vouched_for<S: Seams>(
-        &self,
+    /// May the checkpoint `at` be sent to a member? Most voters must have the results that led to it: if this machine is
+    /// wrong, it would soon have a majority. Asks them. If they are `is_overdue`, the state goes without their word, and
+    /// this replica gives up its vote until they have spoken.
+    pub(crate) fn may_send_state<S: Seams>(
+        &mut self,
         context: &mut ShardContext<S>,
+        to: ReplicaNumber,
         at: Index,
+        is_overdue: bool,
     ) -> bool {
-        let own = self.replica.number();
-        let voters = &self.replica.configuration().voters;
-        let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
-        let is_equal =
-            |voter: &ReplicaNumber| *voter == own || self.state.chains.is_equal(*voter, at);
-        let equal = voters.iter().filter(|voter| is_equal(voter)).count();
+        let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
+        let numbers = voters.iter().map(|member| member.number);
+        let mut silent: Vec<ReplicaNumber> = numbers
+            .filter(|voter| *voter != own && !self.state.chains.is_equal(*voter, at))
+            .collect();
+        let missing_count = (voters.len() / 2 + 1).saturating_sub(voters.len() - silent.len());
         let chain = context.log.chain_of_checkpoint(self.id(), at);
-        if let Some(chain) = chain.filter(|_| equal <= voters.len() / 2) {
-            for voter in voters.into_iter().filter(|voter| !is_equal(voter)) {
-                self.routing()
-                    .send_chain(context, voter, at, chain, ChainSays::WhatIsYours);
-            }
-            return false;
+        let Some(chain) = chain.filter(|_| missing_count > 0) else {
+            return !self.state.chains.is_disputed();
+        };
+        for voter in &silent {
+            self.routing()
+                .send_chain(context, *voter, at, chain, ChainSays::WhatIsYours);
         }
-        true
+        let may_send = is_overdue && !self.state.chains.is_disputed();
+        if may_send {
+            silent.retain(|voter| *voter != to);
+            self.machine.chain.witnesses = Witnesses::new(at, silent, missing_count);
+        }
+        may_send
     }
 }
 

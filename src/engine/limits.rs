@@ -242,6 +242,10 @@ pub const PROPOSALS_MAX: usize = 16_384;
 /// Most bytes of these commands. More are refused: `Overloaded`.
 /// Test: `what_is_under_way_has_a_bound_in_bytes`.
 pub const PROPOSAL_BYTES_MAX: usize = 64 * MIB;
+/// A command that would take more memory than this is admitted only if it fits below the full mark. Once committed, it
+/// could not be applied. Otherwise it is refused: `NoSpace`.
+/// Test: `a_command_that_cannot_fit_into_memory_is_refused`.
+pub const GROWTH_UNCHECKED_BYTES_MAX: usize = 8 * MIB;
 /// Greatest age of the oldest of these commands. Beyond it new commands are refused (`Overloaded`), because their
 /// clients would give up before the answer. This holds however slow the disk is.
 /// Test: `a_leader_that_is_behind_takes_nothing_that_would_wait_too_long`.

@@ -120,6 +120,21 @@ impl Apply<Swarm> for Counter {
     }
 }
 
+/// Counts up to this number, with a pause after each step.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Toil(pub(crate) u64);
+
+impl Apply<Toil> for Counter {
+    type Output = u64;
+
+    fn apply(&mut self, commit: Commit<Toil>, context: &mut Context<Self>) -> u64 {
+        take_time();
+        self.counted += 1;
+        assert!(self.counted >= commit.command.0 || context.pause());
+        self.counted
+    }
+}
+
 /// Returns the serial number of its entry.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Serial;
@@ -172,6 +187,7 @@ operations! { Counter {
     command 3 Tell;
     command 4 Swarm;
     command 9 Serial;
+    command 10 Toil;
     query 1 Counted;
     query 2 Lengthy;
     residual

@@ -47,6 +47,7 @@ mod older_disks;
 mod options;
 mod overload;
 mod pace;
+mod pauses;
 mod program;
 mod programs;
 mod readers;

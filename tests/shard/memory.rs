@@ -568,3 +568,17 @@ fn a_leader_stays_while_its_memory_wavers_at_the_mark() {
         assert_eq!(leader_of(&mut stage.world, GROUP), Some(stage.leader));
     }
 }
+
+#[test]
+fn a_command_that_cannot_fit_into_memory_is_refused() {
+    let mut stage = Stage::new();
+    stage.set_all(79);
+    // It would take 12 of the node's 100 MiB.
+    let request = stage.client.swarm(&mut stage.world, stage.session, 200_000);
+    let told = stage.client.wait(&mut stage.world, request);
+    assert!(
+        matches!(told, Told::Refused(Refusal::NoSpace { .. })),
+        "{told:?}"
+    );
+    stage.write(1, 100);
+}

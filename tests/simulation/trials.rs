@@ -178,3 +178,8 @@ fn a_leader_sets_its_alarm_anew_when_a_member_is_fenced() {
 fn a_wrong_state_goes_only_to_a_group_that_has_no_other() {
     demand_kept(&[], 2_000, [7_901_107]);
 }
+
+#[test]
+fn entries_take_many_turns_under_all_faults() {
+    demand_kept(&[Trial::Pauses], 2_000, 0..6);
+}

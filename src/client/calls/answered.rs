@@ -29,6 +29,12 @@ impl<M: Machine, Q: Query<M>> Answered<M, Q> {
         self.reply.index
     }
 
+    /// The answer as it came, for a caller that decodes it as the type of another query.
+    #[must_use]
+    pub fn into_reply(self) -> Reply {
+        self.reply
+    }
+
     /// Decodes the value.
     ///
     /// # Errors

@@ -49,10 +49,17 @@ impl Host {
 
     /// A committed entry skips this callback. The host must know that before it applies the entry of the callback.
     pub fn announce_skip(&mut self, callback: Callback) {
-        self.skips
-            .get_or_insert_default()
-            .announced
-            .insert(callback);
+        // A callback that has begun here cannot be passed over. The skip then comes late.
+        if self
+            .pause
+            .as_ref()
+            .is_none_or(|it| it.callback() != callback)
+        {
+            self.skips
+                .get_or_insert_default()
+                .announced
+                .insert(callback);
+        }
     }
 
     /// Runs `work`, which gets the machine, its surroundings and the buffer for an output. Returns `None` if the
@@ -87,6 +94,7 @@ impl Host {
                     Cause::Timer(_, periods) => periods,
                     Cause::Command(_) | Cause::Session(..) => 0,
                 },
+                may_pause: self.keeping.is_none() && !matches!(cause, Cause::Session(..)),
                 drawn: 0,
                 chain: self.chain.lent(),
                 sessions: &self.sessions,
@@ -102,6 +110,9 @@ impl Host {
         }
         if effects.side.is_used {
             self.number_events(entry, &mut effects.side);
+        }
+        if effects.side.is_paused {
+            self.on_paused(callback, cause, effects);
         }
         Ok(result)
     }
@@ -168,7 +179,8 @@ impl Host {
         entry: Entry,
         effects: &mut Effects,
     ) -> Result<(), Stopped> {
-        for _ in 0..TIMERS_PER_ENTRY_MAX {
+        // Timers are the first callbacks of an entry.
+        while effects.callbacks < TIMERS_PER_ENTRY_MAX as u64 && self.pause.is_none() {
             let due = self.timers.as_mut().and_then(|it| it.take_due(entry.time));
             let Some((timer, periods)) = due else { break };
             let key = timer.key;

@@ -98,6 +98,14 @@ impl Host {
         if let Some(stopped) = self.stopped() {
             return Err(stopped.clone());
         }
+        if self.is_paused() {
+            return Err(Stopped {
+                index: self.applied_index.next(),
+                operation: None,
+                reason: StopReason::Refused,
+                message: "an entry is only partly applied".into(),
+            });
+        }
         let machine = self
             .machine
             .as_ref()

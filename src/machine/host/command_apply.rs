@@ -97,6 +97,9 @@ impl Host {
         );
         let of_timers = answers.events().len();
         let code = self.execute(entry, (command, output_bytes_max), &mut answers.effects)?;
+        if self.pause.is_some() {
+            return Ok(code);
+        }
         let recipient = Recipient::Command { session, sequence };
         answers.push_applied(recipient, entry.index, event_counter, code);
         let mut cached =
@@ -122,7 +125,9 @@ impl Host {
             command.session
         );
         let code = self.execute(entry, (command, output_bytes_max), &mut answers.effects)?;
-        answers.push_applied(Recipient::WithoutSession, entry.index, 0, code);
+        if self.pause.is_none() {
+            answers.push_applied(Recipient::WithoutSession, entry.index, 0, code);
+        }
         Ok(code)
     }
 

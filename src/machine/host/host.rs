@@ -20,6 +20,7 @@ use crate::guard::Guard;
 use crate::host::any_machine::AnyMachine;
 use crate::host::handles::Keeping;
 use crate::host::host_error::HostError;
+use crate::host::pause::Pause;
 use crate::host::registry::{MachineType, Registry};
 use crate::host::skips::Skips;
 use crate::host::stopped::{AWAITS_STATE, LACKS_MEMORY, StopReason, Stopped};
@@ -63,6 +64,8 @@ pub struct Host {
     pub(crate) version: u32,
     /// `None` until the machine sets one.
     pub(crate) timers: Option<Box<Timers>>,
+    /// `None` between entries.
+    pub(crate) pause: Option<Box<Pause>>,
     /// `None` until a callback fails.
     pub(crate) skips: Option<Box<Skips>>,
     /// What [`Context::serial`](crate::Context::serial) adds to an index.
@@ -225,6 +228,7 @@ impl Host {
             machine: None,
             stopped: None,
             timers: None,
+            pause: None,
             skips: None,
             serial_base: 0,
             raised_at: Index::ZERO,
@@ -254,8 +258,12 @@ impl Host {
         input: Input<'_>,
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
-        let entry = self.enter(index, log_time, term, Mode::Apply)?;
-        self.apply_entry(entry, input, answers)
+        loop {
+            self.apply_until_pause(index, log_time, term, input, answers)?;
+            if !self.is_paused() {
+                return Ok(());
+            }
+        }
     }
 
     /// Skips the committed entry at `index`, because a committed skip names it. If it is a command, its sequence number
@@ -275,12 +283,22 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
         let entry = self.enter(index, log_time, term, Mode::Skip)?;
+        assert!(
+            !self.is_paused(),
+            "entry {index} is skipped after it has begun"
+        );
         self.skipped.insert(index.number(), ());
-        self.apply_entry(entry, input, answers)
+        self.apply_entry(entry, input, answers)?;
+        // Timers fire at a skipped entry, too.
+        while let Some(pause) = &mut self.pause {
+            pause.keep(answers);
+            self.apply_entry(entry, input, answers)?;
+        }
+        Ok(())
     }
 
     #[inline(always)]
-    fn enter(
+    pub(super) fn enter(
         &mut self,
         index: Index,
         time: LogTime,
@@ -310,22 +328,32 @@ impl Host {
         })
     }
 
-    fn apply_entry(
+    pub(super) fn apply_entry(
         &mut self,
         entry: Entry,
         input: Input<'_>,
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
-        self.chain.begin(entry.index, &mut answers.effects);
-        let origin = (self.rules >= Rules::HEALING).then(|| entry.origin(&input));
-        if self.timers.is_some() {
-            self.fire_timers(entry, &mut answers.effects)?;
+        if self.pause.is_some() {
+            self.resume(entry, answers)?;
+        } else {
+            self.chain.begin(entry.index, &mut answers.effects);
+            if self.timers.is_some() {
+                self.fire_timers(entry, &mut answers.effects)?;
+            }
+        }
+        if self.pause.is_some() {
+            return Ok(());
         }
         let code = if let Input::Command(command) = &input {
             self.apply_command(entry, command, answers)?
         } else {
             self.apply_other(entry, input, answers)?
         };
+        if self.pause.is_some() {
+            return Ok(());
+        }
+        let origin = (self.rules >= Rules::HEALING).then(|| entry.origin(&input));
         if answers.effects.side.is_used {
             self.end_overflowed(entry, answers)?;
         }
@@ -416,6 +444,7 @@ impl Host {
             "{reason} at {index}, and before: {:?}",
             self.stopped
         );
+        self.pause = None;
         let mut machine = self.machine.take();
         match &mut self.keeping {
             Some(keeping) => keeping.tear_down(self.guard, machine),

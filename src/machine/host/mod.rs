@@ -32,6 +32,7 @@ pub(crate) mod keeping;
 mod keyed_sessions;
 pub(crate) mod outline;
 pub(crate) mod owning;
+mod pause;
 mod prefetching;
 pub(crate) mod raising;
 pub(crate) mod reading;

@@ -8,16 +8,55 @@
 //! The era says which it is, so checkpoints need nothing new. Whatever happens after the backup gets serial numbers
 //! above those that the first group may have given.
 
+use crate::entries::input::Input;
+use crate::entries::payload::Open;
+use crate::entries::payload::SESSION_TIMEOUT_MS_MAX;
 use crate::entries::serials::{era_of, serial_base};
 use crate::entries::settings::Settings;
 use crate::host::host::Host;
-use crate::host::registry::Wanted;
+use crate::host::host_error::HostError;
+use crate::host::registry::{Registry, Wanted};
+use crate::interface::operations::Operations;
+use crate::results::answers::Answers;
+use alloc::boxed::Box;
 use alloc::vec::Vec;
-use margay_types::Rules;
+use margay_types::{ClientId, Index, LogTime, Rules, Term};
 
 impl Host {
     /// The eras of a closed group. A forced recovery takes one, and must not open it.
     pub const CLOSED_ERAS: u32 = 4;
+
+    /// The host of a machine that was made outside of any log, as from another system's data. Freeze it to get a state
+    /// that can be restored. It has one session, so the machine hears `on_session` at the entry that opens the group.
+    ///
+    /// # Errors
+    /// If the options are not those of the machine.
+    pub fn of_machine<M: Operations>(
+        name: &'static str,
+        options: &[u8],
+        machine: M,
+    ) -> Result<Self, HostError> {
+        let registry = Registry::new().machine::<M>(name);
+        let settings = registry.first_settings(name, options, (Rules::NEWEST, M::VERSION))?;
+        let settings = settings
+            .as_deref()
+            .and_then(Settings::decode)
+            .ok_or(HostError::Options)?;
+        let mut host = Self::with_settings(&registry, name, &settings)?;
+        let open = Open::new(ClientId::new([1; 16]), 1, SESSION_TIMEOUT_MS_MAX);
+        host.apply(
+            Index::new(1),
+            LogTime::ZERO,
+            Term::new(1),
+            Input::Open(&open),
+            &mut Answers::new(),
+        )
+        .map_err(|stopped| HostError::Panicked {
+            message: stopped.message,
+        })?;
+        host.machine = Some(Box::new(machine));
+        Ok(host)
+    }
 
     /// The group was restored, and opens in this era. Each of its hosts is told so before it applies anything.
     pub fn close_until(&mut self, era: u32) {

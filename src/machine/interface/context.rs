@@ -133,6 +133,18 @@ impl<'a, M> Context<'a, M> {
         self.around.periods
     }
 
+    /// Splits long work, so that heartbeats and other groups go on. If this returns true, remember how far you are and
+    /// return at once, with any output. The same command or timer is then called again, at the same entry.
+    ///
+    /// Until a call returns without a pause, the group applies and answers nothing else, takes no checkpoint, and its
+    /// log time stands still. So what you remember need not be in the residual. Each call draws the same random
+    /// numbers. `on_session` and machines with kept commands cannot pause: they get false, and must go on.
+    #[must_use]
+    pub fn pause(&mut self) -> bool {
+        self.around.effects.is_paused = self.around.may_pause;
+        self.around.may_pause
+    }
+
     /// Draws a random number, the same on every replica. It follows from the log, so it is not a secret.
     pub fn random(&mut self) -> u64 {
         self.around.draw()

@@ -19,6 +19,9 @@ impl Frozen for Nothing {
     fn write_to(&self, _: &mut dyn Sink) {}
 }
 
+/// A residual of an older version that only [`Residual::restore_old`] can read.
+struct Unread(Vec<u8>);
+
 /// A residual that is written as an older version did.
 struct Older<M: Residual> {
     version: u32,
@@ -150,11 +153,10 @@ pub fn restore_residual<M: Residual>(
 /// Reads a residual. Only the code of the machine can read one from an older version, and it does so when the machine
 /// is made.
 pub fn thaw_residual<M: Residual>(version: u32, bytes: &mut Stream) -> Result<Thawed, DecodeError> {
-    if version >= M::FROZEN_SINCE {
-        Ok(Box::new(read_residual::<M>(bytes)?))
-    } else {
-        Ok(Box::new(bytes.rest()))
-    }
+    Ok(match read_residual::<M>(version, bytes) {
+        Some(frozen) => Box::new(frozen?),
+        None => Box::new(Unread(bytes.rest())),
+    })
 }
 
 pub fn restore_thawed<M: Residual>(
@@ -162,26 +164,30 @@ pub fn restore_thawed<M: Residual>(
     options: M::Options,
     thawed: Thawed,
 ) -> Result<M, DecodeError> {
-    if version >= M::FROZEN_SINCE {
-        let frozen = thawed.downcast::<M::Frozen>().map_err(|_| DecodeError)?;
-        Ok(M::restore(options, *frozen))
-    } else {
-        let bytes = thawed.downcast::<Vec<u8>>().map_err(|_| DecodeError)?;
-        M::restore_old(version, options, &bytes)
+    match thawed.downcast::<Unread>() {
+        Ok(unread) => M::restore_old(version, options, &unread.0),
+        Err(thawed) => Ok(M::restore(
+            options,
+            *thawed.downcast().map_err(|_| DecodeError)?,
+        )),
     }
 }
 
 /// Checks a residual without keeping it. Only the code of the machine can read one from an older version.
 pub fn try_residual<M: Residual>(version: u32, bytes: &mut Stream) -> Result<(), DecodeError> {
-    if version < M::FROZEN_SINCE {
-        return Err(DecodeError);
-    }
-    trial::run(|| read_residual::<M>(bytes)).map(|_| ())
+    trial::run(|| read_residual::<M>(version, bytes))
+        .ok_or(DecodeError)?
+        .map(|_| ())
 }
 
-fn read_residual<M: Residual>(bytes: &mut Stream) -> Result<M::Frozen, DecodeError> {
-    let arena = Arena::default();
-    M::Frozen::decode_from(bytes, &arena)
+fn read_residual<M: Residual>(
+    version: u32,
+    bytes: &mut Stream,
+) -> Option<Result<M::Frozen, DecodeError>> {
+    match version >= M::FROZEN_SINCE {
+        true => Some(M::Frozen::decode_from(bytes, &Arena::default())),
+        false => M::read_old(version, bytes),
+    }
 }
 
 pub fn freeze_nothing() -> Box<dyn Frozen> {

@@ -2,7 +2,7 @@
 
 use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::digest::Digest;
-use crate::encoding::pieces::{DecodeError, Sink};
+use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::interface::context::{Commit, Context, SessionChange, View};
 use crate::interface::fullness::{Cleanup, Fullness, Shortage};
 use crate::interface::gauges::Gauges;
@@ -347,8 +347,18 @@ pub trait Residual: Machine {
         options: Self::Options,
         bytes: &[u8],
     ) -> Result<Self, DecodeError> {
-        let _ = version;
-        Ok(Self::restore(options, Self::Frozen::decode(bytes)?))
+        let frozen = Self::read_old(version, &mut Stream::of(bytes.to_vec()));
+        Ok(Self::restore(
+            options,
+            frozen.unwrap_or_else(|| Self::Frozen::decode(bytes))?,
+        ))
+    }
+
+    /// Reads the state of an older version piece by piece, in the place of [`Self::restore_old`]. Implement it if the
+    /// state may be large: its bytes are then never in memory as a whole. `None` means that nothing was read.
+    fn read_old(version: u32, bytes: &mut Stream) -> Option<Result<Self::Frozen, DecodeError>> {
+        let _ = (version, bytes);
+        None
     }
 
     /// Writes a state as the older version did that is still in force, so that its binary can be

@@ -53,6 +53,8 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) callback: u64,
     /// The deadlines that have passed, if a timer fires; otherwise 0.
     pub(crate) periods: u64,
+    /// Whether the host can call it again.
+    pub(crate) may_pause: bool,
     /// Random numbers that it has drawn.
     pub(crate) drawn: u64,
     /// The effect chain before this entry. No two groups have the same.

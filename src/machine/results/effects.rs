@@ -37,6 +37,8 @@ pub(crate) struct Effects {
 pub(crate) struct SideEffects {
     /// Whether anything is here. Most entries have nothing, and look at no other field.
     pub(crate) is_used: bool,
+    /// Whether the last callback has asked to be called again.
+    pub(crate) is_paused: bool,
     /// The events, as the chain hashes them.
     pub(crate) events: Vec<u8>,
     /// What was kept and released, as the chain hashes it.
@@ -76,6 +78,7 @@ impl Effects {
             callbacks: 0,
             side: SideEffects {
                 is_used: false,
+                is_paused: false,
                 events: Vec::new(),
                 releases: Vec::new(),
                 timers: Vec::new(),
@@ -93,6 +96,8 @@ impl Effects {
             self.side.timers.clear();
             self.side.publications.clear();
         }
+        // A callback may have panicked after it asked for a pause.
+        self.side.is_paused = false;
         self.callbacks = 0;
         self.bytes.clear();
         self.bytes.extend_from_slice(&before);

@@ -16,6 +16,8 @@ const FIRST_WITH_BUSY_SHARDS: u64 = 4_000_000;
 const FIRST_WITH_TWINS: u64 = 7_000_000;
 /// The same for [`Trial::ShortMemory`] and [`Trial::Options`].
 const FIRST_WITH_MEMORY: u64 = 7_500_000;
+/// The same for [`Trial::Pauses`].
+const FIRST_WITH_PAUSES: u64 = 8_100_000;
 
 /// A fault or a checker that can be turned on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,11 +58,13 @@ pub enum Trial {
     ShortMemory,
     /// An operator changes the limit of a map, to sizes that clients meet.
     Options,
+    /// The machine with events and timers takes many turns for some of its entries.
+    Pauses,
 }
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -86,6 +90,7 @@ impl Trial {
         Self::Holds,
         Self::ShortMemory,
         Self::Options,
+        Self::Pauses,
     ];
 
     /// Its name on the command line.
@@ -117,6 +122,7 @@ impl Trial {
             Self::Holds => "holds",
             Self::ShortMemory => "short-memory",
             Self::Options => "options",
+            Self::Pauses => "pauses",
         }
     }
 
@@ -134,7 +140,8 @@ impl Trial {
             | Self::Flips
             | Self::Principals
             | Self::ShortMemory
-            | Self::Options => 4,
+            | Self::Options
+            | Self::Pauses => 4,
             Self::Moving | Self::BusyShards | Self::DamagedFrames | Self::Holds => 5,
             Self::Deleting => 8,
             Self::Twins => 12,
@@ -151,6 +158,7 @@ impl Trial {
             Self::BusyShards => FIRST_WITH_BUSY_SHARDS,
             Self::DamagedFrames | Self::Twins | Self::Holds => FIRST_WITH_TWINS,
             Self::ShortMemory | Self::Options => FIRST_WITH_MEMORY,
+            Self::Pauses => FIRST_WITH_PAUSES,
             Self::Mistake(_)
             | Self::LargeState
             | Self::Replacing

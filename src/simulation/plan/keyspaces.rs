@@ -96,7 +96,7 @@ impl Others {
 
     pub(crate) fn plan(&self, operator: &mut Operator) {
         for keeper in &self.keepers {
-            plan_plain(operator, keeper.name());
+            plan_plain(operator, keeper.name(), Vec::new());
         }
         for (name, chart) in [(IDLE, self.idle), (MISTAKEN, self.mistaken)] {
             let Some(chart) = chart else { continue };
@@ -130,17 +130,17 @@ fn draw_mistaken(random: &mut Random, mistakes: &[Mistake], node_count: usize) -
 }
 
 /// Plans the keyspace with events and timers.
-pub(crate) fn plan_herald(operator: &mut Operator) {
-    plan_plain(operator, HERALD);
+pub(crate) fn plan_herald(operator: &mut Operator, does_pause: bool) {
+    plan_plain(operator, HERALD, Vec::from_iter(does_pause.then_some(1)));
 }
 
-/// Plans a keyspace of one group that is named like its machine, and has no options.
-fn plan_plain(operator: &mut Operator, machine: &str) {
+/// Plans a keyspace of one group that is named like its machine.
+fn plan_plain(operator: &mut Operator, machine: &str, options: Vec<u8>) {
     let create = KeyspaceCreate {
         name: machine.to_owned(),
         machine: machine.to_owned(),
         machine_version: 1,
-        options: Vec::new(),
+        options,
         groups: 1,
         replicas: 0,
     };

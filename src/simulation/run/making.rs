@@ -108,7 +108,7 @@ fn plan_changes(
     node_count: usize,
 ) {
     if rulebook.at_first() >= Rules::EVENTS {
-        plan_herald(operator);
+        plan_herald(operator, options.trials.has(Trial::Pauses));
     }
     rulebook.plan(operator);
     plan_replacements(operator, options, node_count);

@@ -1,8 +1,8 @@
 //! A machine that answers like `bench`, and also publishes events and sets timers. The bytes of a command decide which.
 
 use margay_machine::{
-    Answer, Apply, Commit, Context, Machine, Residual, SessionChange, SessionId, TimerKey, View,
-    operations, shared,
+    Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Machine, Residual, SessionChange,
+    SessionId, TimerKey, View, operations, shared,
 };
 use margay_resources::bench::{self, Append, Appended, GrandTotal, Mine, Tally, Total};
 use margay_types::Random;
@@ -47,20 +47,62 @@ impl Deed {
 /// An event: its cause, and two numbers.
 pub(crate) type Said = (char, u64, u64);
 
+/// The option that makes it pause: any byte. The default has none, so that old seeds keep their entries.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Pausing(bool);
+
+impl Decode<'_> for Pausing {
+    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Ok(Self(!bytes.is_empty()))
+    }
+}
+
+impl Encode for Pausing {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.0.then_some(1));
+    }
+}
+
+/// Whether a machine pauses, and how often the present callback has.
+#[derive(Debug, Default)]
+struct Pauses {
+    is_on: bool,
+    count: u64,
+}
+
+/// What a pause adds to the total until the next call. A query or a checkpoint that saw it would be wrong.
+const HALF_DONE: u64 = 1 << 40;
+
 /// The number of all commands, and count and hash of those of each session.
 #[derive(Debug, Default)]
-pub struct Herald(u64, shared::Map<u64, (u64, u64)>);
+pub struct Herald(u64, shared::Map<u64, (u64, u64)>, Pauses);
 operations! { Herald { command 1 Append<'_>; query 1 Mine; query 2 Total; residual } }
 
 const FITS: &str = "events are small, and timers are few";
 
+impl Herald {
+    /// Some entries pause up to 40 times. Returns whether this call has.
+    fn pauses(&mut self, context: &mut Context<Self>) -> bool {
+        let Self(total, _, Pauses { is_on, count }) = self;
+        let wanted = Random::new(context.index().number())
+            .below(160)
+            .saturating_sub(120);
+        let is_paused = *is_on && *count < wanted && context.pause();
+        (*total, *count) = match is_paused {
+            true => (*total | HALF_DONE, *count + 1),
+            false => (*total & !HALF_DONE, 0),
+        };
+        is_paused
+    }
+}
+
 impl Machine for Herald {
-    type Options = ();
+    type Options = Pausing;
     type Event = Said;
     const EVENT_WAIT_MS_MAX: u32 = 1_500;
 
-    fn new((): ()) -> Self {
-        Self::default()
+    fn new(options: Pausing) -> Self {
+        Self::restore(options, Default::default())
     }
 
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
@@ -71,6 +113,9 @@ impl Machine for Herald {
     }
 
     fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
+        if self.pauses(context) {
+            return;
+        }
         context
             .publish_all(&('t', key.1, context.periods()))
             .expect(FITS);
@@ -92,6 +137,13 @@ impl Apply<Append<'_>> for Herald {
             commit.session.expect("it takes no others"),
             commit.command.payload,
         );
+        if self.pauses(context) {
+            return Appended {
+                count: 0.into(),
+                hash: 0.into(),
+                total: 0.into(),
+            };
+        }
         match Deed::of(payload) {
             Deed::Own(count) => {
                 (0..count).for_each(|it| context.publish(session, &('o', it, 0)).expect(FITS))
@@ -150,7 +202,7 @@ impl Residual for Herald {
         (self.0, self.1.clone())
     }
 
-    fn restore((): (), (total, sessions): Self::Frozen) -> Self {
-        Self(total, sessions)
+    fn restore(Pausing(is_on): Pausing, (total, sessions): Self::Frozen) -> Self {
+        Self(total, sessions, Pauses { is_on, count: 0 })
     }
 }

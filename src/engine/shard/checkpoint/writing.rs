@@ -160,7 +160,8 @@ impl Group {
             .is_some_and(|leader| leader.is_housekeeping() || leader.replica.is_transferring());
         let is_stuck =
             context.log.room() >= Room::Hard || (waits && context.log.is_in_doubt(self.id()));
-        let has_applied = applied > Index::ZERO && !self.is_rebuilding();
+        let has_applied =
+            applied > Index::ZERO && !self.is_rebuilding() && !self.machine.host.is_paused();
         if is_stuck
             && has_applied
             && self.machine.stopped.is_none()

@@ -4,7 +4,7 @@
 //! send no answers, and neither does a replay after a restart.
 //!
 //! A turn applies a limited number of bytes, for a limited time. Heartbeats then leave in time, however slow a machine
-//! is.
+//! is. A machine may also pause inside an entry, which ends its turn.
 
 use crate::limits::APPLY_BYTES_PER_TURN;
 use crate::shard::context::ShardContext;
@@ -226,6 +226,9 @@ impl Group {
                     self.on_applied_in(context, &entry, took_ns);
                     since_ns = context.budget.measured_ns;
                 }
+                if self.machine.host.is_paused() {
+                    break;
+                }
             }
             let entry_bytes = entry.bytes().len();
             applied_bytes += entry_bytes;
@@ -247,6 +250,7 @@ impl Group {
         let view = entry.entry().expect("the log lends entries");
         let log_time = entry.log_time().expect("an entry has a log time");
         let (index, term) = (entry.index(), entry.term());
+        let was_paused = self.machine.host.is_paused();
         let applied = match Input::decode(view.kind.number(), view.payload) {
             Ok(Input::Command(_))
                 if mutant::is(Mutant::MarkDecidesAtApply) && context.memory.is_full() =>
@@ -258,10 +262,14 @@ impl Group {
             Ok(input) => self
                 .machine
                 .host
-                .apply(index, log_time, term, input, answers),
+                .apply_until_pause(index, log_time, term, input, answers),
             Err(_) => apply_keeping(&mut self.machine.host, entry, answers),
         };
+        if was_paused || self.machine.host.is_paused() {
+            self.time_pause(context);
+        }
         match applied {
+            Ok(()) if self.machine.host.is_paused() => {}
             Ok(()) => {
                 if let Some(mut leader) = self.as_leader() {
                     leader.route_answers(context, index, answers);
@@ -276,6 +284,16 @@ impl Group {
                 }
             }
             Err(stopped) => self.on_stopped(context, stopped),
+        }
+    }
+
+    /// Log time stands still while an entry takes several turns, so that no lease or session ends for it.
+    #[cold]
+    pub(super) fn time_pause<S: Seams>(&mut self, context: &ShardContext<S>) {
+        let is_paused = self.machine.host.is_paused() && self.machine.stopped.is_none();
+        self.machine.are_sessions_dirty = true;
+        if let Some(leader) = self.as_leader() {
+            leader.state.clock.set_stopped(is_paused, context.observed);
         }
     }
 

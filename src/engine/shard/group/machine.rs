@@ -164,6 +164,7 @@ impl Group {
             context.dismantle(&mut self.machine.host);
         }
         self.machine.stopped = Some(Box::new(stopped));
+        self.time_pause(context);
         self.replica.set_applies(Applies::Stopped);
         if let Some(mut leader) = self.as_leader() {
             leader.refuse_all(context, &Refusal::StoppedMachine);

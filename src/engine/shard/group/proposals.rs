@@ -8,6 +8,7 @@
 //!
 //! A refusal uses no sequence number and leaves no state behind. The client sends the command again, in order.
 
+use crate::limits::GROWTH_UNCHECKED_BYTES_MAX;
 use crate::limits::{COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX, WAITERS_MAX};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
@@ -176,6 +177,13 @@ impl Leader<'_> {
         kind: EntryKind,
         (payload, growth_bytes): (&[u8], usize),
     ) -> Result<(), Refusal> {
+        if growth_bytes > GROWTH_UNCHECKED_BYTES_MAX
+            && !context.memory.has_room_for(growth_bytes as u64)
+        {
+            return Err(Refusal::NoSpace {
+                retry_after_ms: crate::limits::NO_SPACE_RETRY_MS,
+            });
+        }
         let growth_bytes = growth_bytes.min(PROPOSAL_BYTES_MAX);
         if growth_bytes > 0 && !context.memory.take_growth(growth_bytes as u64) {
             return Err(self.overloaded(context.now_ns));

@@ -149,6 +149,7 @@ impl Reads {
         context: &mut ShardContext<S>,
     ) -> bool {
         if self.confirmed.is_empty()
+            || host.is_paused()
             || host.next_to_reinstate().is_some()
             || host.stopped().is_some_and(Stopped::is_being_built)
         {

@@ -108,6 +108,13 @@ impl Memory {
         !must_wait
     }
 
+    /// Would the node stay below the full mark with so much more?
+    #[cold]
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        self.usage
+            .is_none_or(|it| it.room_bytes(MEMORY_FULL_PERCENT) >= bytes)
+    }
+
     fn is_above(&self, percent: u64) -> bool {
         self.usage.is_some_and(|it| it.room_bytes(percent) == 0)
     }

@@ -51,6 +51,8 @@ impl Observed {
 pub(crate) struct LogClock {
     inherited: LogTime,
     since_ns: u64,
+    /// The observed time at which it was stopped; `u64::MAX` while it runs.
+    stopped_ns: u64,
 }
 
 impl LogClock {
@@ -59,7 +61,18 @@ impl LogClock {
         Self {
             inherited,
             since_ns: observed.passed_ns,
+            stopped_ns: u64::MAX,
         }
+    }
+
+    /// Stops the clock, or lets it go on from where it was stopped.
+    pub(crate) fn set_stopped(&mut self, is_stopped: bool, observed: Observed) {
+        self.since_ns += observed.passed_ns.saturating_sub(self.stopped_ns);
+        self.stopped_ns = if is_stopped {
+            observed.passed_ns
+        } else {
+            u64::MAX
+        };
     }
 
     /// The log time for entries of this turn.
@@ -68,7 +81,8 @@ impl LogClock {
             observed.passed_ns >= self.since_ns,
             "a leader began before it was observed"
         );
-        self.inherited.plus_ns(observed.passed_ns - self.since_ns)
+        self.inherited
+            .plus_ns(observed.passed_ns.min(self.stopped_ns) - self.since_ns)
     }
 
     /// The log time at which this leader was elected.

@@ -26,40 +26,64 @@
 //! machine then moves the revision above all of them and compacts it, so that caches and watches begin again. The
 //! opening of a session is such an entry: read in a session, and you never see the state before it. A keyspace
 //! that gets the name of a deleted one begins in the same way.
+//!
+//! **Users and roles** are those of etcd. While they are enabled, an operation must name its caller with [`As`].
 
+mod accounts;
+mod auth;
 mod bounds;
 mod commands;
+mod guarded;
 mod history;
+mod import;
 mod keys;
 mod leases;
 mod leasing;
 mod machine;
+mod managing;
 mod past;
 mod queries;
 mod reading;
+mod rights;
 mod room;
 mod sequence;
+mod state;
 mod stored;
+mod tokens;
 mod transaction;
+mod uploads;
 mod versions;
 
+pub use auth::{
+    Access, As, Authorize, Caller, Denial, KeepTokens, Login, Manage, Names, PasswordOf,
+    Permission, Permissions, Salt, TokenHash,
+};
 pub use bounds::{
-    FIRST_REVISION_MAX, KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, RENEWALS_MAX, STAGED_MAX, STEPS_MAX,
-    TTL_SECONDS_MAX, TTL_SECONDS_MIN,
+    DIRECT_STEPS_MAX, FIRST_REVISION_MAX, KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, LONG_KEY_BYTES_MAX,
+    NAME_BYTES_MAX, RENEWALS_MAX, STAGED_MAX, STEPS_MAX, TOKENS_AT_ONCE_MAX, TTL_SECONDS_MAX,
+    TTL_SECONDS_MIN, UPLOAD_BYTES_MAX,
 };
 pub use commands::{
     Committed, Compact, Compare, Field, FreeRoom, Grant, Lease, Listen, Moved, Put, Refused,
     Relation, Remaining, Renew, Renewed, Revoke, Stage, Staged, Step, Txn,
 };
+pub use guarded::{Follow, Overview, Pin, Pinned, RenewAs, Situation, Transaction};
+pub use import::Import;
 pub use keys::{Keys, Position};
-pub use machine::{Kv, Limits, State};
+pub use machine::{Kv, Limits};
 pub use queries::{
     At, Attached, Change, ChangePage, Changes, Check, Leases, Page, Pair, Range, Standing, Status,
     Value,
 };
+pub use state::State;
+pub use uploads::{LaterSteps, Upload, Uploaded};
 
 #[cfg(test)]
+mod auth_tests;
+#[cfg(test)]
 mod kv_tests;
+#[cfg(test)]
+mod large_tests;
 #[cfg(test)]
 mod model_tests;
 #[cfg(test)]

@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Deserializer, de};
 
-/// The longest key that can be put. Test: `each_limit_of_a_transaction_refuses_it_whole`.
+/// The longest key that a plain [`Txn`](super::Txn) can put. Test: `each_limit_of_a_transaction_refuses_it_whole`.
 pub const KEY_BYTES_MAX: usize = 8 << 10;
 
-/// Steps of a transaction, in all its branches. Test: `each_limit_of_a_transaction_refuses_it_whole`.
+/// Steps of a plain transaction, in all its branches. Test: `each_limit_of_a_transaction_refuses_it_whole`.
 pub const STEPS_MAX: usize = 1_024;
 
-/// Keys that one transaction compares or deletes, and keys of one lease. All groups of a shard wait while they are
-/// deleted. Test: `each_limit_of_a_transaction_refuses_it_whole`.
+/// Keys that one plain transaction compares or deletes, and keys that it can give one lease.
+/// Test: `each_limit_of_a_transaction_refuses_it_whole`.
 pub const KEYS_AT_ONCE_MAX: usize = 16_384;
 
 /// Leases of one [`Renew`](super::Renew). Test: `a_renewal_moves_the_end_of_a_lease`.
@@ -26,6 +26,33 @@ pub const FIRST_REVISION_MAX: u64 = 1_000_000_000_000_000;
 
 /// Sessions that have a [`Stage`](super::Stage) waiting. Test: `a_large_transaction_comes_in_two_pieces`.
 pub const STAGED_MAX: usize = 64;
+
+/// The longest key of a [`Transaction`](super::Transaction). A page has room for two such keys and their values.
+/// Test: `the_longest_keys_fit_into_pages`.
+pub const LONG_KEY_BYTES_MAX: usize = 120 << 10;
+
+/// Steps whose results fit into an output. A longer [`Transaction`](super::Transaction) is uploaded.
+/// Test: `a_transaction_of_any_length_is_uploaded`.
+pub const DIRECT_STEPS_MAX: usize = 400;
+
+/// The size of all uploads together. Test: `uploads_share_a_limit_and_old_ones_make_way`.
+pub const UPLOAD_BYTES_MAX: usize = 256 << 20;
+
+/// The longest name of a user or a role. Test: `accounts_have_limits`.
+pub const NAME_BYTES_MAX: usize = 1 << 10;
+
+/// The size of a user's list of roles, or of a role's permissions. Test: `accounts_have_limits`.
+pub(super) const ACCOUNT_BYTES_MAX: usize = 512 << 10;
+
+/// The longest hash of a password. Those of bcrypt have 60 bytes. Test: `accounts_have_limits`.
+pub(super) const HASH_BYTES_MAX: usize = 128;
+
+/// Tokens that are valid at once. A further login ends the one that has been idle for longest.
+/// Test: `tokens_end_when_idle_or_too_many`.
+pub(super) const TOKENS_MAX: usize = 65_536;
+
+/// Tokens of one [`KeepTokens`](super::KeepTokens). Further ones are passed over.
+pub const TOKENS_AT_ONCE_MAX: usize = 2_048;
 
 /// Reads the option of this name.
 pub(super) fn first_revision<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {

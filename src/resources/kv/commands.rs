@@ -1,5 +1,6 @@
 //! The commands of `kv`, their outputs, and its event.
 
+use super::auth::Denial;
 use super::keys::Keys;
 use crate::shared_bytes::{whole, whole_or_none};
 use alloc::vec;
@@ -31,6 +32,8 @@ pub enum Refused {
     TooLarge,
     /// The first piece of the transaction is not there, or could not be kept. Send both again.
     NotStaged,
+    /// Users and roles are against it.
+    Denied(Denial),
 }
 
 impl fmt::Display for Refused {
@@ -50,11 +53,18 @@ impl fmt::Display for Refused {
             Self::Full => "the store is full",
             Self::TooLarge => "a key is too long, or there are too many for one command",
             Self::NotStaged => "the first piece of the transaction is missing",
+            Self::Denied(denial) => return denial.fmt(formatter),
         })
     }
 }
 
 impl Error for Refused {}
+
+impl From<Denial> for Refused {
+    fn from(denial: Denial) -> Self {
+        Self::Denied(denial)
+    }
+}
 
 /// A transaction: all its changes get one revision, or it is refused whole. Its comparisons see the state before it.
 ///

@@ -125,6 +125,11 @@ impl History {
         self.floor = (self.floor + 1).min(self.revision + 1);
     }
 
+    /// Takes the revisions of another system's store.
+    pub(super) const fn import(&mut self, revision: u64, compacted: u64) {
+        (self.revision, self.compacted, self.floor) = (revision, compacted, compacted);
+    }
+
     /// Goes on from a revision that no client can have seen. No read that is under way may continue.
     pub(super) fn bump(&mut self, revision: u64) {
         self.revision = revision.max(self.revision + 1);

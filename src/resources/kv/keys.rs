@@ -1,6 +1,7 @@
 //! Sets of keys, and places in their history.
 
 use crate::shared_bytes::whole;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 /// Keys that follow each other in the order of their bytes.
@@ -22,6 +23,29 @@ pub enum Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
+    /// The keys that etcd means by a key and an end: one key if the end is empty, and all later ones if it is a zero.
+    #[must_use]
+    pub const fn of_range(key: &'a [u8], range_end: &'a [u8]) -> Self {
+        match range_end {
+            [] => Self::One(key),
+            [0] => Self::From(key),
+            end => Self::Between(key, end),
+        }
+    }
+
+    /// The first key after the set, unless it has no end.
+    pub(super) fn end(self) -> Option<Vec<u8>> {
+        match self {
+            Self::One(key) => Some([key, &[0]].concat()),
+            Self::Prefix(prefix) => {
+                let last = prefix.iter().rposition(|it| *it < u8::MAX)?;
+                Some([&prefix[..last], &[prefix[last] + 1]].concat())
+            }
+            Self::From(_) => None,
+            Self::Between(_, end) => Some(end.to_vec()),
+        }
+    }
+
     /// No key of the set is before this one.
     #[must_use]
     pub const fn start(self) -> &'a [u8] {

@@ -41,7 +41,7 @@ impl Store {
         Self::limited(Limits::default().bytes_max, 0)
     }
 
-    fn limited(bytes_max: u64, history_bytes_max: u64) -> Self {
+    pub(super) fn limited(bytes_max: u64, history_bytes_max: u64) -> Self {
         Self::with(Limits {
             bytes_max,
             history_bytes_max,
@@ -74,7 +74,7 @@ impl Store {
         }
     }
 
-    fn grant(&mut self, id: i64, ttl_seconds: u64) -> Lease {
+    pub(super) fn grant(&mut self, id: i64, ttl_seconds: u64) -> Lease {
         self.call(&Grant { id, ttl_seconds }).unwrap()
     }
 

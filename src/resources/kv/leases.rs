@@ -40,8 +40,11 @@ impl LeaseTable {
         self.leases.get(&id).map(|it| it.key_count)
     }
 
-    pub(super) fn ids(&self, from: i64) -> impl Iterator<Item = i64> {
-        self.leases.range(from..).map(|(id, _)| *id)
+    /// The id and the time to live of each lease from this id on.
+    pub(super) fn from(&self, id: i64) -> impl Iterator<Item = (i64, u64)> {
+        self.leases
+            .range(id..)
+            .map(|(id, it)| (*id, it.ttl_seconds))
     }
 
     pub(super) fn keys(
@@ -91,6 +94,15 @@ impl LeaseTable {
         Some(lease.ttl_seconds)
     }
 
+    /// Lets a lease end after this time, unless it is renewed.
+    pub(super) fn set_remaining(&mut self, id: i64, seconds: u64, now_ns: u64) {
+        if let Some(lease) = self.leases.get_mut(&id) {
+            self.deadlines.remove(&(lease.deadline_ns, id));
+            lease.deadline_ns = deadline_ns(seconds, now_ns);
+            self.deadlines.insert((lease.deadline_ns, id), ());
+        }
+    }
+
     /// Forgets a lease whose keys are gone.
     pub(super) fn remove(&mut self, id: i64) {
         if let Some(lease) = self.leases.take(&id) {
@@ -104,9 +116,9 @@ impl LeaseTable {
         if from == to {
             return;
         }
+        // An imported key may name a lease that its source had lost, and whose id was granted again.
         if let Some(lease) = self.leases.get_mut(&from) {
-            lease.key_count -= 1;
-            self.attached.remove(&(from, key.clone()));
+            lease.key_count -= usize::from(self.attached.remove(&(from, key.clone())));
         }
         if let Some(lease) = self.leases.get_mut(&to) {
             lease.key_count += 1;

@@ -1,10 +1,16 @@
 //! The commands about leases, and their expiry.
 
+use super::auth::{Access, Caller};
 use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
 use super::commands::{Grant, Lease, Refused, Remaining, Renew, Renewed, Revoke};
+use super::keys::Position;
 use super::leases::LEASE_BYTES;
-use super::machine::{EXPIRY, Kv, OUTPUT_BYTES, State, set_timer};
+use super::machine::{EXPIRY, Kv, OUTPUT_BYTES, PAUSED, set_timer};
 use super::room::{DELETION_BYTES, TIGHT_VERSIONS_MAX, must_compact_first};
+use super::state::State;
+use super::transaction::{SLICE_KEYS, delete_each};
+use crate::shared_bytes::SharedBytes;
+use alloc::vec::Vec;
 use core::time::Duration;
 use margay_machine::{Apply, Commit, Context, Shortage};
 
@@ -14,9 +20,18 @@ const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 /// Longer than the time between two cleanups.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(3);
 
+/// A lease whose end has paused.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ending {
+    /// The keys that it has lost.
+    deleted: u32,
+    /// The leases and keys that the same expiry has ended before it.
+    ended_before: usize,
+}
+
 impl Kv {
-    pub(super) fn expire(&mut self, context: &mut Context<Self>) {
-        self.expire_up_to(EXPIRED_AT_ONCE, context);
+    pub(super) fn expire(&mut self, context: &mut Context<Self>, may_pause: bool) {
+        self.expire_up_to(EXPIRED_AT_ONCE, context, may_pause);
     }
 
     /// Could the expiry of all leases take more memory than full nodes have left?
@@ -31,36 +46,96 @@ impl Kv {
             history, versions, ..
         } = &self.state;
         let is_being_freed = history.is_in_grace() || versions.has_changes_before(history.floor());
-        if !(is_being_freed && self.has_history_to_free()) {
-            self.expire_up_to(KEYS_AT_ONCE_MAX / 2, context);
+        if self.paused.is_any() || !(is_being_freed && self.has_history_to_free()) {
+            self.expire_up_to(KEYS_AT_ONCE_MAX / 2, context, true);
         }
-        set_timer(context, EXPIRY, EXPIRY_PAUSE);
+        if !self.paused.is_any() {
+            set_timer(context, EXPIRY, EXPIRY_PAUSE);
+        }
     }
 
-    fn expire_up_to(&mut self, count: usize, context: &mut Context<Self>) {
-        let mut ended = 0;
+    fn expire_up_to(&mut self, count: usize, context: &mut Context<Self>, may_pause: bool) {
+        let mut ended = self.paused.ending.map_or(0, |it| it.ended_before);
         while ended < count
             && let Some((deadline_ns, id)) = self.state.leases.first()
             && deadline_ns <= context.time().number()
         {
-            ended += 1 + self.end_lease(id);
+            let Some(key_count) = self.end_lease(id, ended, || may_pause && context.pause()) else {
+                return;
+            };
+            ended += 1 + key_count;
         }
         self.time_first_lease(context);
     }
 
+    /// Deletes the keys of a lease in one revision, and the lease. Returns the number of keys, unless it has paused.
+    fn end_lease(
+        &mut self,
+        id: i64,
+        ended_before: usize,
+        mut pause: impl FnMut() -> bool,
+    ) -> Option<usize> {
+        let mut next = Position::after(self.state.history.revision());
+        next.change = self.paused.ending.take().unwrap_or_default().deleted;
+        loop {
+            let keys: Vec<SharedBytes> = self
+                .state
+                .leases
+                .keys(id, &[])
+                .take(SLICE_KEYS)
+                .cloned()
+                .collect();
+            delete_each(&mut self.state, &keys, &mut next);
+            if keys.len() < SLICE_KEYS {
+                break;
+            }
+            if pause() {
+                self.paused.ending = Some(Ending {
+                    deleted: next.change,
+                    ended_before,
+                });
+                return None;
+            }
+        }
+        self.state.leases.remove(id);
+        if next.change > 0 {
+            self.state.history.advance();
+        }
+        Some(next.change as usize)
+    }
+
+    pub(super) fn revoke(
+        &mut self,
+        caller: Caller<'_>,
+        id: i64,
+        context: &mut Context<Self>,
+    ) -> Result<u64, Refused> {
+        self.rights(caller)?
+            .demand_lease(Access::Write, &self.state.leases, id)?;
+        self.state.leases.key_count(id).ok_or(Refused::NoLease)?;
+        self.end_lease(id, 0, || context.pause()).ok_or(PAUSED)?;
+        Ok(self.state.history.revision())
+    }
+
     /// Renewals leave the timer alone: if it comes too early, it is set again.
-    fn time_first_lease(&self, context: &mut Context<Self>) {
+    pub(super) fn time_first_lease(&self, context: &mut Context<Self>) {
         if let Some((deadline_ns, _)) = self.state.leases.first() {
             let left_ns = deadline_ns.saturating_sub(context.time().number());
             set_timer(context, EXPIRY, Duration::from_nanos(left_ns));
         }
     }
 
-    fn grant(&mut self, grant: Grant, context: &mut Context<Self>) -> Result<Lease, Refused> {
+    pub(super) fn grant(
+        &mut self,
+        caller: Caller<'_>,
+        grant: Grant,
+        context: &mut Context<Self>,
+    ) -> Result<Lease, Refused> {
+        self.rights(caller)?;
         if grant.ttl_seconds > TTL_SECONDS_MAX {
             return Err(Refused::TtlTooLong);
         }
-        self.check_room(LEASE_BYTES)?;
+        self.take_room(LEASE_BYTES)?;
         let mut id = grant.id;
         while id == 0 || (grant.id == 0 && self.state.leases.key_count(id).is_some()) {
             id = (context.random() >> 1).cast_signed();
@@ -89,7 +164,9 @@ impl Apply<Grant> for Kv {
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
 
     fn apply(&mut self, commit: Commit<Grant>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| kv.grant(commit.command, context))
+        self.around(context, |kv, context| {
+            kv.grant(Caller::Anonymous, commit.command, context)
+        })
     }
 }
 
@@ -108,11 +185,8 @@ impl Apply<Revoke> for Kv {
     }
 
     fn apply(&mut self, commit: Commit<Revoke>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, _| {
-            let Revoke(id) = commit.command;
-            kv.state.leases.key_count(id).ok_or(Refused::NoLease)?;
-            kv.end_lease(id);
-            Ok(kv.state.history.revision())
+        self.around(context, |kv, context| {
+            kv.revoke(Caller::Anonymous, commit.command.0, context)
         })
     }
 }
@@ -124,6 +198,7 @@ impl Apply<Renew> for Kv {
     fn apply(&mut self, commit: Commit<Renew>, context: &mut Context<Self>) -> Self::Output {
         self.around(context, |kv, _| {
             let Renew(ids) = &commit.command;
+            kv.admit_anonymous()?;
             if ids.len() > RENEWALS_MAX {
                 return Err(Refused::TooLarge);
             }

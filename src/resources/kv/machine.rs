@@ -1,22 +1,31 @@
 //! The machine: its state, its commands and its timers.
 
+use super::auth::{As, Caller};
 use super::bounds::{KEYS_AT_ONCE_MAX, STAGED_MAX};
 use super::commands::{
     Committed, Compact, FreeRoom, Listen, Moved, Refused, Stage, Staged, Step, Txn,
 };
-use super::history::{GRACE, History, SHORT_GRACE};
+use super::guarded::Transaction;
+use super::history::{GRACE, SHORT_GRACE};
 use super::keys::{Keys, Position};
-use super::leases::{LEASE_BYTES, LeaseTable};
+use super::leases::LEASE_BYTES;
+use super::leasing::Ending;
 use super::room::{self, DELETION_BYTES, FLOOR_BYTES_MAX, must_compact_first};
-use super::versions::Versions;
-use crate::shared_bytes::SharedBytes;
+use super::state::State;
+use super::tokens::Tokens;
+use super::transaction::{Bounds, Run, SLICE_KEYS};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use margay_machine::shared;
+use margay_machine::{DecodeError, Sink, Stream};
+
 use core::borrow::Borrow;
 use core::time::Duration;
 use margay_machine::Gauges;
 
 use margay_machine::{
     Apply, Cleanup, Commit, Context, Decode, Fullness, Machine, Residual, SessionChange, SessionId,
-    Shortage, TimerKey, Upcoming, era_of, serial_at, shared,
+    Shortage, TimerKey, Upcoming, era_of, serial_at,
 };
 use serde::{Deserialize, Serialize};
 
@@ -24,12 +33,19 @@ use serde::{Deserialize, Serialize};
 pub(super) const EXPIRY: TimerKey = (0, 0);
 const GRACE_END: TimerKey = (1, 0);
 const RECLAIM: TimerKey = (2, 0);
+pub(super) const TOKEN_END: TimerKey = (3, 0);
+
+/// How often a store whose history is pinned looks whether it still is.
+const PINNED_PAUSE: Duration = Duration::from_secs(1);
+
+/// A leader counts this many keys of a deletion. If there are more, it reckons with all keys of the store.
+const COUNTED_KEYS_MAX: usize = 16 * KEYS_AT_ONCE_MAX;
 
 /// Changes that one call of a timer reclaims.
 const RECLAIMED_AT_ONCE: usize = 1_000;
 
 /// The largest output of a transaction: most of its steps need one byte.
-const COMMITTED_BYTES_MAX: usize = 2_048;
+pub(super) const COMMITTED_BYTES_MAX: usize = 2_048;
 
 /// The largest output of the other commands, but for `Renew`.
 pub(super) const OUTPUT_BYTES: usize = 48;
@@ -67,27 +83,30 @@ impl Default for Limits {
     }
 }
 
-/// The frozen state of a store.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct State {
-    pub(super) history: History,
-    pub(super) versions: Versions,
-    pub(super) leases: LeaseTable,
-    pub(super) id: u64,
-    /// The era of the last entry; `None` before the first.
-    era: Option<u32>,
-    /// Whether the group had timers at the last entry. One of an old cluster gets them when its upgrade is finalized.
-    has_timers: bool,
-    listeners: shared::Map<u64, ()>,
-    /// The ticket and the piece of each session.
-    staged: shared::Map<u64, (u64, SharedBytes)>,
+/// What a callback that has paused remembers. It is empty between entries, so no checkpoint needs it.
+#[derive(Debug, Default)]
+pub(super) struct Paused {
+    transaction: Option<Box<Run>>,
+    /// The bytes of an upload.
+    pub(super) joined: Option<Vec<u8>>,
+    pub(super) ending: Option<Ending>,
 }
+
+impl Paused {
+    pub(super) const fn is_any(&self) -> bool {
+        self.transaction.is_some() || self.ending.is_some()
+    }
+}
+
+/// The output of a callback that has paused is dropped.
+pub(super) const PAUSED: Refused = Refused::NotStaged;
 
 /// The machine for keyspaces with revisions, transactions and leases.
 #[derive(Debug)]
 pub struct Kv {
     pub(super) state: State,
     pub(super) limits: Limits,
+    pub(super) paused: Paused,
 }
 
 impl Kv {
@@ -102,6 +121,15 @@ impl Kv {
         }
     }
 
+    /// The same for a write, which raises or clears the alarm.
+    pub(super) fn take_room(&mut self, bytes: u64) -> Result<(), Refused> {
+        let checked = self.check_room(bytes);
+        if bytes > 0 && self.state.added.is_in_force {
+            self.state.added.refused_bytes = if checked.is_ok() { 0 } else { bytes };
+        }
+        checked
+    }
+
     pub(super) fn has_history_to_free(&self) -> bool {
         room::is_worth_cleaning(&self.state.versions, self.state.history.floor())
     }
@@ -113,12 +141,17 @@ impl Kv {
         change: impl FnOnce(&mut Self, &mut Context<Self>) -> T,
     ) -> T {
         let before = self.state.history.revision();
+        self.state.added.is_in_force = context.version() >= 3;
         self.notice_era(context);
         if !self.state.has_timers {
             self.state.has_timers = context.has_events();
-            self.expire(context);
+            // Only the callback itself can be called again.
+            self.expire(context, false);
         }
         let output = change(self, context);
+        if self.paused.is_any() {
+            return output;
+        }
         self.tend_history(context);
         let revision = self.state.history.revision();
         if revision > before && !self.state.listeners.is_empty() {
@@ -140,7 +173,8 @@ impl Kv {
             self.state.id = context.random().max(1);
         }
         // Also at the first entry: clients may have seen a store of this name, or what came after an empty backup.
-        if known.unwrap_or(0) != era {
+        if known.unwrap_or(0) != era && !self.state.added.arrival.keeps_revision {
+            self.state.added.accounts.tokens = Tokens::default();
             let State {
                 history, versions, ..
             } = &mut self.state;
@@ -177,23 +211,88 @@ impl Kv {
         }
     }
 
-    /// Writers help, so that reclaiming keeps up with any number of them.
-    fn commit(&mut self, txn: &Txn<'_>, version: u32) -> Result<Committed, Refused> {
-        let spared_bytes = self.limits.history_bytes() * u64::from(version == 1);
-        let committed = self.transact(txn);
+    /// Runs a transaction, or goes on with the one that has paused.
+    pub(super) fn commit(
+        &mut self,
+        txn: &Txn<'_>,
+        bounds: Bounds,
+        context: &mut Context<Self>,
+    ) -> Result<Committed, Refused> {
+        let mut run = match self.paused.transaction.take() {
+            Some(run) => *run,
+            None => Run::new(txn, bounds, self.state.history.revision())?,
+        };
+        while !self.run_slice(&mut run, txn, context.version())? {
+            if context.pause() {
+                self.paused.transaction = Some(Box::new(run));
+                return Err(PAUSED);
+            }
+        }
         let State {
             history, versions, ..
         } = &mut self.state;
-        // Halving takes a grace for each step, and frees nothing while the room is held by the newest revisions.
-        if committed == Err(Refused::Full) && versions.history_bytes() > spared_bytes {
-            let _ = history.compact(history.revision());
+        if run.has_changes() {
+            history.advance();
         }
-        let committed = committed?;
-        let count = (2 * committed.changes as usize).min(RECLAIMED_AT_ONCE);
-        self.state
-            .versions
-            .reclaim(self.state.history.floor(), count);
+        let committed = run.into_output(history.revision());
+        // Writers help, so that reclaiming keeps up with any number of them.
+        versions.reclaim(
+            history.floor(),
+            (2 * committed.changes as usize).min(RECLAIMED_AT_ONCE),
+        );
         Ok(committed)
+    }
+
+    /// Returns whether the transaction has made all its changes.
+    fn run_slice(&mut self, run: &mut Run, txn: &Txn<'_>, version: u32) -> Result<bool, Refused> {
+        // A long transaction is decoded again after each pause, which should not take most of its time.
+        let fuel = &mut SLICE_KEYS.max(txn.steps.len() / 16);
+        if !run.plan(&self.state, txn, fuel)? {
+            return Ok(false);
+        }
+        if !run.has_begun()
+            && let Err(full) = self.take_room(run.bytes())
+        {
+            let State {
+                history, versions, ..
+            } = &mut self.state;
+            // Halving takes a grace for each step, and frees nothing while the room is held by the newest revisions.
+            if versions.history_bytes() > self.limits.history_bytes() * u64::from(version == 1) {
+                let _ = history.compact(history.revision());
+            }
+            return Err(full);
+        }
+        Ok(run.execute(&mut self.state, txn, fuel))
+    }
+
+    pub(super) fn compact(&mut self, caller: Caller<'_>, revision: u64) -> Result<u64, Refused> {
+        self.rights(caller)?.demand_root()?;
+        self.state.history.compact(revision)?;
+        Ok(self.state.history.revision())
+    }
+
+    /// About the memory that the deletions of a [`Transaction`] take.
+    pub(super) fn deletion_bytes(&self, txn: &Txn<'_>) -> usize {
+        let versions = &self.state.versions;
+        let ranges = txn.steps.iter().filter_map(|step| match step {
+            Step::Delete(keys) if !matches!(keys, Keys::One(_)) => {
+                Some(versions.living(*keys, &[]))
+            }
+            Step::Delete(_) | Step::Put(_) | Step::Read(_) | Step::If { .. } => None,
+        });
+        let count = ranges.flatten().take(COUNTED_KEYS_MAX).count();
+        DELETION_BYTES
+            * if count < COUNTED_KEYS_MAX {
+                count
+            } else {
+                versions.live.len()
+            }
+    }
+
+    /// Does a snapshot read the history, and is there room to wait for it?
+    fn is_pinned(&self) -> bool {
+        !self.state.added.pins.is_empty()
+            && !room::is_nearly_full(self.bytes(), self.limits.bytes_max)
     }
 
     fn reclaim(&mut self, context: &mut Context<Self>) {
@@ -206,12 +305,12 @@ impl Kv {
 }
 
 pub(super) fn set_timer(context: &mut Context<Kv>, key: TimerKey, after: Duration) {
-    // There are three timers, and none is too far ahead. `around` makes up for a group that has none yet.
+    // There are four timers, and none is too far ahead. `around` makes up for a group that has none yet.
     let _ = context.schedule(key, after, None);
 }
 
 /// The machine takes no commands without a session.
-fn session_of<C>(commit: &Commit<C>) -> u64 {
+pub(super) fn session_of<C>(commit: &Commit<C>) -> u64 {
     commit.session.map_or(0, SessionId::number)
 }
 
@@ -220,14 +319,14 @@ impl Machine for Kv {
     type Event = Moved;
     const NAME: Option<&'static str> = Some("kv");
     /// Version 2 compacts when the store or its nodes are nearly full, and frees a large deletion without a later
-    /// revision.
-    const VERSION: u32 = 2;
+    /// revision. Version 3 has users and roles, and transactions without limits.
+    const VERSION: u32 = 3;
     const VERSION_OLDEST: u32 = 1;
 
     /// `Remaining` and `Listen`.
     const COMMANDS_FOR_READERS: &'static [u16] = &[7, 9];
-    /// `Stage` and `Listen`.
-    const COMMANDS_THAT_HOLD: &'static [u16] = &[2, 9];
+    /// `Stage`, `Listen`, `Upload` and `Pin`.
+    const COMMANDS_THAT_HOLD: &'static [u16] = &[2, 9, 12, 18];
 
     fn new(limits: Limits) -> Self {
         let mut state = State::default();
@@ -245,7 +344,11 @@ impl Machine for Kv {
     }
 
     fn look_ahead(&self, upcoming: &Upcoming<'_, Self>) {
-        let steps = upcoming.of::<Txn<'_>>().flat_map(|txn| txn.steps);
+        let guarded = upcoming.of::<As<'_, Transaction<'_>>>().map(|it| it.1.txn);
+        let steps = upcoming
+            .of::<Txn<'_>>()
+            .chain(guarded)
+            .flat_map(|txn| txn.steps);
         self.state
             .versions
             .prefetch(steps.filter_map(|step| match step {
@@ -254,16 +357,39 @@ impl Machine for Kv {
             }));
     }
 
-    fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
-        self.around(context, |kv, _| {
-            kv.state.listeners.remove(&session.number());
-            kv.state.staged.remove(&session.number());
+    fn on_session(
+        &mut self,
+        session: SessionId,
+        change: SessionChange,
+        context: &mut Context<Self>,
+    ) {
+        self.around(context, |kv, context| {
+            let State {
+                listeners,
+                staged,
+                leases,
+                added,
+                ..
+            } = &mut kv.state;
+            listeners.remove(&session.number());
+            staged.remove(&session.number());
+            added.uploads.forget(session.number());
+            added.pins.remove(&session.number());
+            // The first session of an imported store ends at the entry that opens its group.
+            added.arrival.keeps_revision = false;
+            if change == SessionChange::Opened
+                && added.arrival.start_leases(leases, context.time().number())
+            {
+                kv.time_first_lease(context);
+            }
         });
     }
 
     fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
         self.around(context, |kv, context| match key {
-            EXPIRY => kv.expire(context),
+            EXPIRY => kv.expire(context, true),
+            TOKEN_END => kv.expire_tokens(context),
+            GRACE_END if kv.is_pinned() => set_timer(context, GRACE_END, PINNED_PAUSE),
             GRACE_END => {
                 let State {
                     history, versions, ..
@@ -343,7 +469,8 @@ impl Apply<Txn<'_>> for Kv {
 
     fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.around(context, |kv, context| {
-            kv.commit(&commit.command, context.version())
+            kv.admit_anonymous()?;
+            kv.commit(&commit.command, Bounds::PLAIN, context)
         })
     }
 }
@@ -371,15 +498,20 @@ impl Apply<Staged<'_>> for Kv {
     fn apply(&mut self, commit: Commit<Staged<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.around(context, |kv, context| {
             let Staged(ticket, rest) = commit.command;
-            let staged = kv.state.staged.take(&session_of(&commit));
-            let (_, first) = staged
-                .filter(|it| it.0 == ticket)
-                .ok_or(Refused::NotStaged)?;
-            let bytes = [first.borrow(), rest].concat();
-            kv.commit(
-                &Txn::decode(&bytes).map_err(|_| Refused::NotStaged)?,
-                context.version(),
-            )
+            let bytes = kv.paused.joined.take().or_else(|| {
+                let (_, first) = kv
+                    .state
+                    .staged
+                    .take(&session_of(&commit))
+                    .filter(|it| it.0 == ticket)?;
+                Some([first.borrow(), rest].concat())
+            });
+            let bytes = bytes.ok_or(Refused::NotStaged)?;
+            kv.admit_anonymous()?;
+            let txn = Txn::decode(&bytes).map_err(|_| Refused::NotStaged)?;
+            let committed = kv.commit(&txn, Bounds::PLAIN, context);
+            kv.paused.joined = kv.paused.is_any().then_some(bytes);
+            committed
         })
     }
 }
@@ -391,8 +523,7 @@ impl Apply<Compact> for Kv {
 
     fn apply(&mut self, commit: Commit<Compact>, context: &mut Context<Self>) -> Self::Output {
         self.around(context, |kv, _| {
-            kv.state.history.compact(commit.command.0)?;
-            Ok(kv.state.history.revision())
+            kv.compact(Caller::Anonymous, commit.command.0)
         })
     }
 }
@@ -405,10 +536,14 @@ impl Apply<FreeRoom> for Kv {
 
     fn apply(&mut self, _: Commit<FreeRoom>, context: &mut Context<Self>) -> u64 {
         self.around(context, |kv, context| {
-            if kv.has_many_leased_keys() {
+            if kv.paused.is_any() || kv.has_many_leased_keys() {
                 kv.pace_expiry(context);
             }
+            if kv.paused.is_any() {
+                return 0;
+            }
             if kv.has_history_to_free() {
+                kv.state.added.pins = shared::Map::new();
                 kv.state.history.compact_all();
                 set_timer(context, GRACE_END, SHORT_GRACE);
             }
@@ -436,13 +571,29 @@ impl Apply<Listen> for Kv {
 
 impl Residual for Kv {
     type Frozen = State;
-    const FROZEN_SINCE: u32 = 1;
 
     fn freeze(&self) -> State {
         self.state.clone()
     }
 
     fn restore(limits: Limits, state: State) -> Self {
-        Self { state, limits }
+        Self {
+            state,
+            limits,
+            paused: Paused::default(),
+        }
+    }
+
+    fn read_old(_: u32, bytes: &mut Stream) -> Option<Result<State, DecodeError>> {
+        Some(State::read_old(bytes))
+    }
+
+    fn write_old(_: u32, state: &State, sink: &mut dyn Sink) {
+        state.write_old(sink);
+    }
+
+    fn raise(mut self, limits: Limits) -> Self {
+        self.state.added.is_in_force = true;
+        Self::restore(limits, self.state)
     }
 }

@@ -94,6 +94,22 @@ pub struct Pair<'a> {
     pub value_bytes: u64,
 }
 
+impl<'a> Pair<'a> {
+    /// What a deletion leaves. For [`Import`](super::Import), set the other fields of a put.
+    #[must_use]
+    pub const fn deleted(key: &'a [u8], revision: u64) -> Self {
+        Self {
+            key,
+            position: Position::new(revision, 0),
+            created: 0,
+            version: 0,
+            lease: 0,
+            value: &[],
+            value_bytes: 0,
+        }
+    }
+}
+
 /// Asks for the next piece of a long value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]

@@ -1,9 +1,11 @@
 //! The answers to queries, and the ids of all operations. No answer takes long, or is too large for a frame.
 
+use super::auth::{As, Authorize, KeepTokens, Login, Manage, Names, PasswordOf, Permissions, Salt};
 use super::commands::{
     Committed, Compact, FreeRoom, Grant, Listen, Refused, Remaining, Renew, Revoke, Stage, Staged,
     Txn,
 };
+use super::guarded::{Follow, Overview, Pin, RenewAs, Transaction};
 use super::keys::Position;
 use super::machine::Kv;
 use super::past::Version;
@@ -11,6 +13,7 @@ use super::queries::{
     At, Attached, Change, ChangePage, Changes, Check, Leases, Page, Pair, Range, Standing, Status,
     Value,
 };
+use super::uploads::{LaterSteps, Upload, Uploaded};
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -28,6 +31,18 @@ operations! { Kv {
     command 8 Compact;
     command 9 Listen;
     command 10 FreeRoom;
+    command 11 As<'_, Transaction<'_>>;
+    command 12 Upload<'_>;
+    command 13 As<'_, Uploaded>;
+    command 14 As<'_, Grant>;
+    command 15 As<'_, Revoke>;
+    command 16 RenewAs<'_>;
+    command 17 As<'_, Compact>;
+    command 18 As<'_, Pin>;
+    command 19 As<'_, Manage<'_>>;
+    command 20 Login<'_>;
+    command 21 KeepTokens;
+    command 22 As<'_, PasswordOf<'_>>;
     query 1 Range<'_>;
     query 2 Changes<'_>;
     query 3 Value<'_>;
@@ -35,6 +50,19 @@ operations! { Kv {
     query 5 Leases;
     query 6 Attached<'_>;
     query 7 Status;
+    query 8 As<'_, Range<'_>>;
+    query 9 As<'_, Changes<'_>>;
+    query 10 As<'_, Value<'_>>;
+    query 11 As<'_, Transaction<'_>>;
+    query 12 As<'_, Leases>;
+    query 13 As<'_, Attached<'_>>;
+    query 14 Follow<'_>;
+    query 15 LaterSteps;
+    query 16 Overview;
+    query 17 Salt<'_>;
+    query 18 As<'_, Authorize<'_>>;
+    query 19 As<'_, Names<'_>>;
+    query 20 As<'_, Permissions<'_>>;
     residual
 } }
 
@@ -42,7 +70,7 @@ operations! { Kv {
 const PAGE_BYTES_MAX: usize = 512 << 10;
 
 /// A page ends when it has looked at this many keys or changes. Test: `pages_of_a_pinned_state_add_up_to_it`.
-const PAGE_VISITS_MAX: usize = 2_048;
+pub(super) const PAGE_VISITS_MAX: usize = 2_048;
 
 /// Keys with fewer versions than this are asked where they change next, which spares reading the changes of all others.
 /// Test: `the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others`.
@@ -93,10 +121,17 @@ fn fill<'a>(
     }
 }
 
-impl Answer<Range<'_>> for Kv {
-    type Output<'a> = Result<Page<'a>, Refused>;
+/// Which version a change comes with.
+#[derive(Clone, Copy)]
+pub(super) enum Previous {
+    /// The one that it has replaced.
+    OfChange,
+    /// The one before its revision.
+    OfRevision,
+}
 
-    fn answer<'a>(&'a self, range: Range<'_>, _: &View) -> Self::Output<'a> {
+impl Kv {
+    pub(super) fn range(&self, range: &Range<'_>) -> Result<Page<'_>, Refused> {
         let (history, versions) = (&self.state.history, &self.state.versions);
         let now = Position::after(history.revision());
         let before = match range.at {
@@ -117,24 +152,24 @@ impl Answer<Range<'_>> for Kv {
             let living = versions.living(range.keys, range.from);
             fill(
                 &mut page,
-                &range,
+                range,
                 living.map(|(key, version)| (key, Some(version))),
             );
         } else {
             fill(
                 &mut page,
-                &range,
+                range,
                 versions.before(range.keys, range.from, before),
             );
         }
         Ok(page)
     }
-}
 
-impl Answer<Changes<'_>> for Kv {
-    type Output<'a> = Result<ChangePage<'a>, Refused>;
-
-    fn answer<'a>(&'a self, query: Changes<'_>, _: &View) -> Self::Output<'a> {
+    pub(super) fn changes(
+        &self,
+        query: &Changes<'_>,
+        previous: Previous,
+    ) -> Result<ChangePage<'_>, Refused> {
         let (history, versions) = (&self.state.history, &self.state.versions);
         history.check_position(query.from)?;
         let end = Position::after(history.revision().min(query.through)).max(query.from);
@@ -152,10 +187,11 @@ impl Answer<Changes<'_>> for Kv {
             }
             let version = versions.made_at(key, position);
             let version = version.expect("a change above the floor has its version");
-            let previous = query
-                .has_previous
-                .then(|| versions.replaced_by(version))
-                .flatten();
+            let previous = match previous {
+                _ if !query.has_previous => None,
+                Previous::OfChange => versions.replaced_by(version),
+                Previous::OfRevision => versions.before_revision_of(version),
+            };
             let change = Change {
                 pair: pair(key, version, Some(query.value_bytes_max)),
                 previous: previous.map(|it| pair(key, it, Some(query.value_bytes_max))),
@@ -169,12 +205,8 @@ impl Answer<Changes<'_>> for Kv {
             next,
         })
     }
-}
 
-impl Answer<Value<'_>> for Kv {
-    type Output<'a> = Result<&'a [u8], Refused>;
-
-    fn answer<'a>(&'a self, query: Value<'_>, _: &View) -> Self::Output<'a> {
+    pub(super) fn value(&self, query: &Value<'_>) -> Result<&[u8], Refused> {
         let history = &self.state.history;
         if query.position.revision > history.revision() {
             return Err(Refused::FutureRevision);
@@ -190,36 +222,8 @@ impl Answer<Value<'_>> for Kv {
         let rest = value.get(offset..).unwrap_or_default();
         Ok(&rest[..rest.len().min(PAGE_BYTES_MAX)])
     }
-}
 
-impl Answer<Check<'_>> for Kv {
-    type Output<'a> = Result<Committed, Refused>;
-
-    fn answer(&self, Check(txn): Check<'_>, _: &View) -> Result<Committed, Refused> {
-        let taken = self.plan(&txn)?;
-        Ok(Committed {
-            revision: self.state.history.revision(),
-            changes: 0,
-            steps: taken
-                .iter()
-                .map(|(_, has_held)| u32::from(*has_held))
-                .collect(),
-        })
-    }
-}
-
-impl Answer<Leases> for Kv {
-    type Output<'a> = Vec<i64>;
-
-    fn answer(&self, Leases(from): Leases, _: &View) -> Vec<i64> {
-        self.state.leases.ids(from).take(PAGE_VISITS_MAX).collect()
-    }
-}
-
-impl Answer<Attached<'_>> for Kv {
-    type Output<'a> = Vec<&'a [u8]>;
-
-    fn answer<'a>(&'a self, Attached(id, from): Attached<'_>, _: &View) -> Vec<&'a [u8]> {
+    pub(super) fn attached(&self, Attached(id, from): Attached<'_>) -> Vec<&[u8]> {
         let mut bytes = 0;
         let keys = self.state.leases.keys(id, from).map(Borrow::<[u8]>::borrow);
         let page = keys.take(PAGE_VISITS_MAX).take_while(|key| {
@@ -228,12 +232,8 @@ impl Answer<Attached<'_>> for Kv {
         });
         page.collect()
     }
-}
 
-impl Answer<Status> for Kv {
-    type Output<'a> = Standing;
-
-    fn answer(&self, _: Status, _: &View) -> Standing {
+    pub(super) fn standing(&self) -> Standing {
         let state = &self.state;
         Standing {
             id: state.id,
@@ -245,5 +245,76 @@ impl Answer<Status> for Kv {
             keys: state.versions.key_count(),
             leases: state.leases.count(),
         }
+    }
+}
+
+impl Answer<Range<'_>> for Kv {
+    type Output<'a> = Result<Page<'a>, Refused>;
+
+    fn answer<'a>(&'a self, range: Range<'_>, _: &View) -> Self::Output<'a> {
+        self.admit_anonymous()?;
+        self.range(&range)
+    }
+}
+
+impl Answer<Changes<'_>> for Kv {
+    type Output<'a> = Result<ChangePage<'a>, Refused>;
+
+    fn answer<'a>(&'a self, query: Changes<'_>, _: &View) -> Self::Output<'a> {
+        self.admit_anonymous()?;
+        self.changes(&query, Previous::OfChange)
+    }
+}
+
+impl Answer<Value<'_>> for Kv {
+    type Output<'a> = Result<&'a [u8], Refused>;
+
+    fn answer<'a>(&'a self, query: Value<'_>, _: &View) -> Self::Output<'a> {
+        self.admit_anonymous()?;
+        self.value(&query)
+    }
+}
+
+impl Answer<Check<'_>> for Kv {
+    type Output<'a> = Result<Committed, Refused>;
+
+    fn answer<'a>(&'a self, Check(txn): Check<'_>, _: &View) -> Self::Output<'a> {
+        self.admit_anonymous()?;
+        self.check(&txn)
+    }
+}
+
+/// It cannot be refused, so it is empty while users are enabled. So is the next.
+impl Answer<Leases> for Kv {
+    type Output<'a> = Vec<i64>;
+
+    fn answer<'a>(&'a self, Leases(from): Leases, _: &View) -> Self::Output<'a> {
+        let ids = self
+            .state
+            .leases
+            .from(from)
+            .take(PAGE_VISITS_MAX)
+            .map(|(id, _)| id);
+        self.admit_anonymous()
+            .map(|()| ids.collect())
+            .unwrap_or_default()
+    }
+}
+
+impl Answer<Attached<'_>> for Kv {
+    type Output<'a> = Vec<&'a [u8]>;
+
+    fn answer<'a>(&'a self, query: Attached<'_>, _: &View) -> Self::Output<'a> {
+        self.admit_anonymous()
+            .map(|()| self.attached(query))
+            .unwrap_or_default()
+    }
+}
+
+impl Answer<Status> for Kv {
+    type Output<'a> = Standing;
+
+    fn answer<'a>(&'a self, _: Status, _: &View) -> Self::Output<'a> {
+        self.standing()
     }
 }

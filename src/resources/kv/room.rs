@@ -34,8 +34,12 @@ pub(super) fn is_worth_cleaning(versions: &Versions, floor: u64) -> bool {
 /// be refused before its grace is over. A sliver of it is not worth the watchers that a compaction ends.
 pub(super) fn history_bytes_max(usual: u64, used_bytes: u64, bytes_max: u64) -> u64 {
     let room = bytes_max.saturating_sub(used_bytes);
-    match room < bytes_max / NEARLY_FULL_SHARE {
+    match is_nearly_full(used_bytes, bytes_max) {
         true => usual.min(room.max(bytes_max / SLIVER_SHARE)),
         false => usual,
     }
+}
+
+pub(super) const fn is_nearly_full(used_bytes: u64, bytes_max: u64) -> bool {
+    bytes_max.saturating_sub(used_bytes) < bytes_max / NEARLY_FULL_SHARE
 }

@@ -1,193 +1,313 @@
-//! Transactions: which way one takes, whether it may, and its changes.
+//! Transactions: which way one takes, whether it may, and its changes. A long one does that a slice at a time.
 
-use super::bounds::{KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, STEPS_MAX};
+use super::accounts::demand;
+use super::bounds::{KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, LONG_KEY_BYTES_MAX, STEPS_MAX};
 use super::commands::{Committed, Compare, Field, Put, Refused, Relation, Step, Txn};
 use super::keys::{Keys, Position};
 use super::machine::Kv;
 use super::past::Version;
+use super::state::State;
 use super::versions::version_bytes;
 use crate::shared_bytes::SharedBytes;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::borrow::Borrow;
 use core::cmp::Ordering;
 
-/// A step that is taken, and whether it is an `If` that held.
-pub(super) type Taken<'t, 'a> = (&'t Step<'a>, bool);
+/// The keys that are compared or changed between two pauses: a few milliseconds. It has no effect on any result.
+pub(super) const SLICE_KEYS: usize = 4_096;
 
-/// What the steps so far need.
-#[derive(Default)]
-struct Needs {
+/// To copy so much of a value takes as long as to change a key.
+const VALUE_BYTES_PER_KEY: usize = 2 << 10;
+
+/// The limits of a transaction.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bounds {
+    steps: usize,
     keys: usize,
-    bytes: u64,
+    key_bytes: usize,
+}
+
+impl Bounds {
+    /// Those of the plain operations.
+    pub(super) const PLAIN: Self = Self {
+        steps: STEPS_MAX,
+        keys: KEYS_AT_ONCE_MAX,
+        key_bytes: KEY_BYTES_MAX,
+    };
+    /// Those of a [`Transaction`](super::Transaction).
+    pub(super) const WIDE: Self = Self {
+        steps: usize::MAX,
+        keys: usize::MAX,
+        key_bytes: LONG_KEY_BYTES_MAX,
+    };
+}
+
+/// How far a transaction is. It is checked whole, against the state before it, before it changes anything.
+#[derive(Debug)]
+pub(super) struct Run {
+    bounds: Bounds,
+    /// The step to check next.
+    next: usize,
+    /// The second branches that lie ahead and are not taken, the nearest last.
+    skipped: Vec<(usize, usize)>,
+    /// In an `If`: the comparisons that have held, and the key at which the next one goes on.
+    compared: (usize, Option<SharedBytes>),
+    /// The numbers of the steps that are taken, and their results so far.
+    taken: Vec<usize>,
+    results: Vec<u32>,
+    /// Of the taken steps, the last one that sets or deletes each single key, and those that delete ranges. They are
+    /// noted only for a put that keeps a value or a lease, up to the step `noted`.
+    last_writes: BTreeMap<SharedBytes, usize>,
+    range_deletions: Vec<usize>,
+    noted: usize,
+    /// What the steps so far need.
+    key_count: usize,
     attachments: usize,
+    bytes: u64,
+    /// The taken steps that have made all their changes, and the position of the next change.
+    done: usize,
+    position: Position,
 }
 
-impl Needs {
-    const fn count_key(&mut self) -> Result<(), Refused> {
-        self.keys += 1;
-        match self.keys > KEYS_AT_ONCE_MAX {
-            true => Err(Refused::TooLarge),
-            false => Ok(()),
-        }
+impl Run {
+    pub(super) fn new(txn: &Txn<'_>, bounds: Bounds, revision: u64) -> Result<Self, Refused> {
+        demand(txn.steps.len() <= bounds.steps, Refused::TooLarge)?;
+        Ok(Self {
+            bounds,
+            next: 0,
+            skipped: Vec::new(),
+            compared: (0, None),
+            taken: Vec::new(),
+            results: Vec::new(),
+            last_writes: BTreeMap::new(),
+            range_deletions: Vec::new(),
+            noted: 0,
+            key_count: 0,
+            attachments: 0,
+            bytes: 0,
+            done: 0,
+            position: Position::after(revision),
+        })
     }
-}
 
-impl Kv {
-    /// Checks a transaction against the state before it, and returns the steps that it takes.
-    pub(super) fn plan<'t, 'a>(&self, txn: &'t Txn<'a>) -> Result<Vec<Taken<'t, 'a>>, Refused> {
-        if txn.steps.len() > STEPS_MAX {
-            return Err(Refused::TooLarge);
-        }
-        let (mut taken, mut needs, mut next) = (Vec::new(), Needs::default(), 0_usize);
-        // The second branches that lie ahead and are not taken, the nearest last.
-        let mut skipped: Vec<(usize, usize)> = Vec::new();
-        while let Some(step) = txn.steps.get(next) {
-            if let Some((_, end)) = skipped.pop_if(|(start, _)| *start <= next) {
-                next = next.max(end);
+    /// The room that its puts take.
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Has it begun to make changes?
+    pub(super) const fn has_begun(&self) -> bool {
+        self.done > 0 || self.position.change > 0
+    }
+
+    /// Checks steps while there is `fuel`. Returns whether all are checked.
+    pub(super) fn plan(
+        &mut self,
+        state: &State,
+        txn: &Txn<'_>,
+        fuel: &mut usize,
+    ) -> Result<bool, Refused> {
+        while let Some(step) = txn.steps.get(self.next) {
+            if let Some((_, end)) = self.skipped.pop_if(|(start, _)| *start <= self.next) {
+                self.next = self.next.max(end);
                 continue;
             }
-            next += 1;
-            let mut has_held = false;
+            let (mut next, mut has_held) = (self.next + 1, false);
             match step {
-                Step::Put(put) => self.check_put(put, &taken, &mut needs)?,
-                Step::Delete(keys) => {
-                    let mut living = self.state.versions.living(*keys, &[]);
-                    living.try_for_each(|_| needs.count_key())?;
-                }
+                _ if *fuel == 0 => return Ok(false),
+                Step::Put(put) => self.check_put(state, txn, put)?,
+                // Keys are counted only where there is a limit.
+                Step::Delete(_) if self.bounds.keys == usize::MAX => {}
+                Step::Delete(keys) => state
+                    .versions
+                    .living(*keys, &[])
+                    .try_for_each(|_| self.count_key())?,
                 Step::Read(0) => {}
-                Step::Read(revision) => self.state.history.check_revision(*revision)?,
+                Step::Read(revision) => state.history.check_revision(*revision)?,
                 Step::If {
                     compares,
                     then_steps,
                     else_steps,
                 } => {
-                    has_held = self.all_hold(compares, &mut needs)?;
+                    let Some(holds) = self.all_hold(state, compares, fuel)? else {
+                        return Ok(false);
+                    };
                     let second = next.saturating_add(*then_steps as usize);
-                    match has_held {
-                        true => skipped.push((second, second.saturating_add(*else_steps as usize))),
+                    match holds {
+                        true => self
+                            .skipped
+                            .push((second, second.saturating_add(*else_steps as usize))),
                         false => next = second,
                     }
+                    (has_held, self.compared) = (holds, (0, None));
                 }
             }
-            taken.push((step, has_held));
-        }
-        self.check_room(needs.bytes)?;
-        Ok(taken)
-    }
-
-    /// Makes the changes of a transaction. The caller announces the revision.
-    pub(super) fn transact(&mut self, txn: &Txn<'_>) -> Result<Committed, Refused> {
-        let taken = self.plan(txn)?;
-        let mut next = Position::after(self.state.history.revision());
-        let mut steps = Vec::with_capacity(taken.len());
-        for (step, has_held) in taken {
-            let first = next.change;
-            match step {
-                Step::Put(put) => self.put(put, &mut next),
-                Step::Delete(keys) => self.delete(*keys, &mut next),
-                Step::Read(_) | Step::If { .. } => {}
-            }
-            steps.push(next.change - first + u32::from(has_held));
-        }
-        if next.change > 0 {
-            self.state.history.advance();
-        }
-        Ok(Committed {
-            revision: self.state.history.revision(),
-            changes: next.change,
-            steps,
-        })
-    }
-
-    /// Deletes the keys of a lease in one revision, and the lease. Returns the number of keys.
-    pub(super) fn end_lease(&mut self, id: i64) -> usize {
-        let keys: Vec<SharedBytes> = self.state.leases.keys(id, &[]).cloned().collect();
-        self.delete_each(&keys, &mut Position::after(self.state.history.revision()));
-        self.state.leases.remove(id);
-        if !keys.is_empty() {
-            self.state.history.advance();
-        }
-        keys.len()
-    }
-
-    fn all_hold(&self, compares: &[Compare<'_>], needs: &mut Needs) -> Result<bool, Refused> {
-        for compare in compares {
-            let mut living = self.state.versions.living(compare.keys, &[]).peekable();
-            if living.peek().is_none() {
-                needs.count_key()?;
-                if !holds(compare, None) {
-                    return Ok(false);
-                }
-            }
-            for (_, version) in living {
-                needs.count_key()?;
-                if !holds(compare, Some(version)) {
-                    return Ok(false);
-                }
-            }
+            self.taken.push(self.next);
+            self.results.push(has_held.into());
+            (self.next, *fuel) = (next, fuel.saturating_sub(1));
         }
         Ok(true)
     }
 
-    fn check_put(
-        &self,
-        put: &Put<'_>,
-        earlier: &[Taken<'_, '_>],
-        needs: &mut Needs,
-    ) -> Result<(), Refused> {
-        if put.key.len() > KEY_BYTES_MAX {
-            return Err(Refused::TooLarge);
-        }
-        let old = || self.state.versions.get(put.key);
-        if let Some(lease) = put.lease.filter(|it| *it != 0) {
-            let key_count = self.state.leases.key_count(lease).ok_or(Refused::NoLease)?;
-            if old().is_none_or(|old| old.lease != lease) {
-                needs.attachments += 1;
-                if key_count + needs.attachments > KEYS_AT_ONCE_MAX {
-                    return Err(Refused::TooLarge);
+    /// Makes changes while there is `fuel`. Returns whether all are made.
+    pub(super) fn execute(&mut self, state: &mut State, txn: &Txn<'_>, fuel: &mut usize) -> bool {
+        while let Some(step) = self.taken.get(self.done).map(|it| &txn.steps[*it]) {
+            let first = self.position.change;
+            let is_done = match step {
+                _ if *fuel == 0 => return false,
+                Step::Put(put) => {
+                    let key = SharedBytes::from(put.key);
+                    let (from, to) = state
+                        .versions
+                        .put(&key, put.value, put.lease, self.position);
+                    state.leases.attach(&key, from, to);
+                    self.position.change += 1;
+                    *fuel = fuel
+                        .saturating_sub(1 + put.value.map_or(0, <[u8]>::len) / VALUE_BYTES_PER_KEY);
+                    true
                 }
+                Step::Delete(keys) => {
+                    let living = state.versions.living(*keys, &[]).take(*fuel);
+                    let keys: Vec<SharedBytes> = living.map(|(key, _)| key.clone()).collect();
+                    delete_each(state, &keys, &mut self.position);
+                    let is_done = keys.len() < *fuel;
+                    *fuel -= keys.len().max(1);
+                    is_done
+                }
+                Step::Read(_) | Step::If { .. } => true,
+            };
+            self.results[self.done] += self.position.change - first;
+            self.done += usize::from(is_done);
+        }
+        true
+    }
+
+    /// Its output, if the store is at `revision` now.
+    pub(super) fn into_output(self, revision: u64) -> Committed {
+        Committed {
+            revision,
+            changes: self.position.change,
+            steps: self.results,
+        }
+    }
+
+    pub(super) const fn has_changes(&self) -> bool {
+        self.position.change > 0
+    }
+
+    fn count_key(&mut self) -> Result<(), Refused> {
+        self.key_count += 1;
+        demand(self.key_count <= self.bounds.keys, Refused::TooLarge)
+    }
+
+    /// `None` if the fuel has run out.
+    fn all_hold(
+        &mut self,
+        state: &State,
+        compares: &[Compare<'_>],
+        fuel: &mut usize,
+    ) -> Result<Option<bool>, Refused> {
+        while let Some(compare) = compares.get(self.compared.0) {
+            let from = self.compared.1.take();
+            let mut living = state
+                .versions
+                .living(compare.keys, from.as_ref().map_or(&[], Borrow::borrow))
+                .peekable();
+            if living.peek().is_none() {
+                self.count_key()?;
+                if !holds(compare, None) {
+                    return Ok(Some(false));
+                }
+            }
+            for (key, version) in living {
+                if *fuel == 0 {
+                    self.compared.1 = Some(key.clone());
+                    return Ok(None);
+                }
+                *fuel -= 1;
+                self.count_key()?;
+                if !holds(compare, Some(version)) {
+                    return Ok(Some(false));
+                }
+            }
+            self.compared.0 += 1;
+        }
+        Ok(Some(true))
+    }
+
+    fn check_put(&mut self, state: &State, txn: &Txn<'_>, put: &Put<'_>) -> Result<(), Refused> {
+        demand(put.key.len() <= self.bounds.key_bytes, Refused::TooLarge)?;
+        let old = || state.versions.get(put.key);
+        if let Some(lease) = put.lease.filter(|it| *it != 0) {
+            let key_count = state.leases.key_count(lease).ok_or(Refused::NoLease)?;
+            if old().is_none_or(|old| old.lease != lease) {
+                self.attachments += 1;
+                demand(
+                    key_count + self.attachments <= self.bounds.keys,
+                    Refused::TooLarge,
+                )?;
             }
         }
         let value = match (put.value, put.lease) {
             (Some(value), Some(_)) => value,
             (value, _) => {
-                let kept = old().and_then(|old| value_after(earlier, put.key, old.value()));
+                let kept = old().and_then(|old| self.value_after(txn, put.key, old.value()));
                 value.unwrap_or(kept.ok_or(Refused::NoKey)?)
             }
         };
-        needs.bytes += version_bytes(put.key.len(), value.len());
+        self.bytes += version_bytes(put.key.len(), value.len());
         Ok(())
     }
 
-    fn put(&mut self, put: &Put<'_>, next: &mut Position) {
-        let key = SharedBytes::from(put.key);
-        let (from, to) = self.state.versions.put(&key, put.value, put.lease, *next);
-        self.state.leases.attach(&key, from, to);
-        next.change += 1;
-    }
-
-    fn delete(&mut self, keys: Keys<'_>, next: &mut Position) {
-        let living = self.state.versions.living(keys, &[]);
-        let keys: Vec<SharedBytes> = living.map(|(key, _)| key.clone()).collect();
-        self.delete_each(&keys, next);
-    }
-
-    fn delete_each(&mut self, keys: &[SharedBytes], next: &mut Position) {
-        for key in keys {
-            let lease = self.state.versions.delete(key, *next);
-            self.state.leases.attach(key, lease, 0);
-            next.change += 1;
+    /// What the steps so far make of a key's value; `None` if they leave the key deleted.
+    fn value_after<'a>(&mut self, txn: &Txn<'a>, key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
+        for &number in &self.taken[core::mem::replace(&mut self.noted, self.taken.len())..] {
+            match txn.steps[number] {
+                Step::Put(Put {
+                    key,
+                    value: Some(_),
+                    ..
+                })
+                | Step::Delete(Keys::One(key)) => {
+                    self.last_writes.insert(key.into(), number);
+                }
+                Step::Delete(_) => self.range_deletions.push(number),
+                Step::Put(_) | Step::Read(_) | Step::If { .. } => {}
+            }
+        }
+        let deletes =
+            |it: &&usize| matches!(txn.steps[**it], Step::Delete(keys) if keys.contains(key));
+        let last = self
+            .range_deletions
+            .iter()
+            .rfind(deletes)
+            .max(self.last_writes.get(key));
+        match last.map(|it| &txn.steps[*it]) {
+            Some(Step::Put(put)) => put.value,
+            Some(_) => None,
+            None => Some(value),
         }
     }
 }
 
-/// What these steps make of a key's value; `None` if they leave the key deleted.
-fn value_after<'a>(steps: &[Taken<'_, 'a>], key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
-    let last = steps.iter().rev().find_map(|(step, _)| match step {
-        Step::Put(put) if put.key == key => put.value.map(Some),
-        Step::Delete(keys) => keys.contains(key).then_some(None),
-        Step::Put(_) | Step::Read(_) | Step::If { .. } => None,
-    });
-    last.unwrap_or(Some(value))
+impl Kv {
+    /// Which way a transaction would take. A query cannot pause, so it has the plain limits.
+    pub(super) fn check(&self, txn: &Txn<'_>) -> Result<Committed, Refused> {
+        let revision = self.state.history.revision();
+        let mut run = Run::new(txn, Bounds::PLAIN, revision)?;
+        run.plan(&self.state, txn, &mut { usize::MAX })?;
+        self.check_room(run.bytes())?;
+        Ok(run.into_output(revision))
+    }
+}
+
+pub(super) fn delete_each(state: &mut State, keys: &[SharedBytes], next: &mut Position) {
+    for key in keys {
+        let lease = state.versions.delete(key, *next);
+        state.leases.attach(key, lease, 0);
+        next.change += 1;
+    }
 }
 
 fn holds(compare: &Compare<'_>, version: Option<&Version>) -> bool {

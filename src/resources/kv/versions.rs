@@ -10,6 +10,7 @@
 
 use super::keys::{Keys, Position};
 use super::past::{Past, Version};
+use super::queries::Pair;
 use super::sequence::{Number, Sequence};
 use crate::key::Key;
 use crate::shared_bytes::SharedBytes;
@@ -210,6 +211,12 @@ impl Versions {
         Some(&self.past.get(version.previous)?.version).filter(|it| !it.is_deletion())
     }
 
+    /// The version that a key had before the revision of a listed change, unless that revision has created the key.
+    pub(super) fn before_revision_of(&self, version: &Version) -> Option<&Version> {
+        let before = self.newest(None, version.previous, |it| it.revision < version.revision);
+        before.filter(|it| !it.is_deletion() && version.created != version.revision)
+    }
+
     pub(super) fn changes(&self, from: Position) -> impl Iterator<Item = (Position, &SharedBytes)> {
         let first = self.changes.partition_point(|it| it.position() < from);
         (first..)
@@ -295,11 +302,16 @@ impl Versions {
             return 0;
         };
         self.list(key, position);
-        let lease = old.lease;
+        let (lease, previous) = (old.lease, self.retire(key, old));
+        self.add_deletion(key, position, previous);
+        lease
+    }
+
+    fn add_deletion(&mut self, key: &SharedBytes, position: Position, previous: Number) {
         let deletion = Version {
             revision: position.revision,
             change: position.change,
-            previous: self.retire(key, old),
+            previous,
             created: 0,
             number: 0,
             lease: 0,
@@ -307,7 +319,21 @@ impl Versions {
         };
         self.past_bytes += bytes_of(key, &deletion);
         self.deleted.insert(key.clone(), self.past.append(deletion));
-        lease
+    }
+
+    /// Makes a change of another system, whose earlier changes of the key may have been compacted.
+    pub(super) fn import(&mut self, key: &SharedBytes, pair: &Pair<'_>, position: Position) {
+        if pair.version > 0 {
+            self.put(key, Some(pair.value), Some(pair.lease), position);
+            let version = self.live.get_mut(key).expect("it was put");
+            (version.created, version.number) = (pair.created, pair.version);
+        } else if self.live.get(key).is_some() {
+            self.delete(key, position);
+        } else {
+            self.list(key, position);
+            let previous = self.deleted.get(key).copied();
+            self.add_deletion(key, position, previous.unwrap_or(self.past.none()));
+        }
     }
 
     /// Whether a change before this revision is still listed.

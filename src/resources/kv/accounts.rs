@@ -1,0 +1,172 @@
+//! Users and roles, and their changes. The order of the checks is etcd's, so that clients get the same errors.
+
+use super::auth::{Denial, Manage, Permission};
+use super::bounds::{ACCOUNT_BYTES_MAX, HASH_BYTES_MAX, NAME_BYTES_MAX};
+use super::commands::Refused;
+use super::tokens::Tokens;
+use alloc::string::String;
+use alloc::vec::Vec;
+use margay_machine::shared;
+use serde::{Deserialize, Serialize};
+
+/// The name of the user who must exist, and of the role that may do everything.
+pub(super) const ROOT: &str = "root";
+
+/// What a role in a list or a permission takes besides its bytes, as it counts towards the limits.
+const ITEM_BYTES: usize = 16;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct User {
+    /// `None` if only a certificate names this user.
+    pub(super) hash: Option<Vec<u8>>,
+    /// In ascending order.
+    pub(super) roles: Vec<String>,
+}
+
+impl User {
+    pub(super) fn has(&self, role: &str) -> bool {
+        self.roles.iter().any(|it| it == role)
+    }
+}
+
+/// Everything that decides who may do what.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Accounts {
+    pub(super) is_enabled: bool,
+    /// The number of changes. As in etcd, enabling is none.
+    pub(super) changes: u64,
+    pub(super) users: shared::Map<String, User>,
+    /// The permissions of each, in the order of their keys.
+    pub(super) roles: shared::Map<String, Vec<Permission>>,
+    pub(super) tokens: Tokens,
+}
+
+impl Accounts {
+    /// Grows whenever somebody may have lost a right.
+    pub(super) fn epoch(&self) -> u64 {
+        self.changes
+            .saturating_mul(2)
+            .saturating_add(self.is_enabled.into())
+    }
+
+    pub(super) fn user(&self, name: &str) -> Result<&User, Denial> {
+        self.users.get(name).ok_or(Denial::NoUser)
+    }
+
+    /// Makes a change whose caller has the right to it.
+    pub(super) fn manage(&mut self, change: &Manage<'_>) -> Result<(), Refused> {
+        match *change {
+            Manage::DeleteUser(ROOT)
+            | Manage::DeleteRole(ROOT)
+            | Manage::RevokeRole(ROOT, ROOT)
+                if self.is_enabled =>
+            {
+                return Err(Denial::Unfit.into());
+            }
+            Manage::Enable => return Ok(self.enable()?),
+            Manage::Disable if self.is_enabled => {
+                (self.is_enabled, self.tokens) = (false, Tokens::default())
+            }
+            Manage::Disable | Manage::Disarm => return Ok(()),
+            Manage::AddUser(name, hash) => self.add_user(name, hash)?,
+            Manage::DeleteUser(name) => {
+                self.users.take(name).ok_or(Denial::NoUser)?;
+                self.tokens.end_all_of(name);
+            }
+            Manage::SetPassword(name, hash) => {
+                let user = self.users.get_mut(name).ok_or(Denial::NoUser)?;
+                demand(hash.len() <= HASH_BYTES_MAX, Refused::TooLarge)?;
+                user.hash = user.hash.as_ref().map(|_| hash.to_vec());
+                self.tokens.end_all_of(name);
+            }
+            Manage::GrantRole(user, role) if self.user(user)?.has(role) => return Ok(()),
+            Manage::GrantRole(user, role) => self.grant_role(user, role)?,
+            Manage::RevokeRole(user, role) => {
+                demand(self.user(user)?.has(role), Denial::RoleNotGranted)?;
+                self.revoke_role(user, role);
+            }
+            Manage::AddRole(name) => {
+                demand(!name.is_empty(), Denial::EmptyRole)?;
+                demand(!self.roles.contains_key(name), Denial::RoleExists)?;
+                demand(name.len() <= NAME_BYTES_MAX, Refused::TooLarge)?;
+                self.roles.insert(name.into(), Vec::new());
+            }
+            Manage::DeleteRole(role) => {
+                self.roles.take(role).ok_or(Denial::NoRole)?;
+                let holders = self.users.iter().filter(|(_, user)| user.has(role));
+                for user in holders.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+                    self.revoke_role(&user, role);
+                }
+            }
+            Manage::GrantPermission(role, ref permission) => {
+                self.grant_permission(role, permission)?
+            }
+            Manage::RevokePermission(role, key, range_end) => {
+                let all = self.roles.get_mut(role).ok_or(Denial::NoRole)?;
+                let revoked = all.extract_if(.., |it| it.key == key && it.range_end == range_end);
+                demand(revoked.count() > 0, Denial::PermissionNotGranted)?;
+            }
+        }
+        self.changes = self.changes.saturating_add(1);
+        Ok(())
+    }
+
+    fn enable(&mut self) -> Result<(), Denial> {
+        let root = self.users.get(ROOT).ok_or(Denial::NoRootUser)?;
+        root.has(ROOT)
+            .then(|| self.is_enabled = true)
+            .ok_or(Denial::NoRootRole)
+    }
+
+    fn add_user(&mut self, name: &str, hash: Option<&[u8]>) -> Result<(), Refused> {
+        demand(!name.is_empty(), Denial::Anonymous)?;
+        demand(!self.users.contains_key(name), Denial::UserExists)?;
+        let fits = name.len() <= NAME_BYTES_MAX && hash.is_none_or(|it| it.len() <= HASH_BYTES_MAX);
+        demand(fits, Refused::TooLarge)?;
+        let (hash, roles) = (hash.map(<[u8]>::to_vec), Vec::new());
+        self.users.insert(name.into(), User { hash, roles });
+        Ok(())
+    }
+
+    fn grant_role(&mut self, user: &str, role: &str) -> Result<(), Refused> {
+        demand(
+            role == ROOT || self.roles.contains_key(role),
+            Denial::NoRole,
+        )?;
+        let roles = &mut self.users.get_mut(user).ok_or(Denial::NoUser)?.roles;
+        let bytes: usize = roles.iter().map(|it| it.len() + ITEM_BYTES).sum();
+        demand(bytes + role.len() <= ACCOUNT_BYTES_MAX, Refused::TooLarge)?;
+        roles.insert(roles.partition_point(|it| it.as_str() < role), role.into());
+        Ok(())
+    }
+
+    fn revoke_role(&mut self, user: &str, role: &str) {
+        if let Some(user) = self.users.get_mut(user) {
+            user.roles.retain(|it| it != role);
+        }
+    }
+
+    fn grant_permission(&mut self, role: &str, new: &Permission) -> Result<(), Refused> {
+        demand(
+            !new.key.is_empty() && new.keys().contains(&new.key),
+            Denial::Unfit,
+        )?;
+        let all = self.roles.get_mut(role).ok_or(Denial::NoRole)?;
+        // Where several begin at one key, etcd may add a second one for the same range, and so keep a wider access.
+        if let Some(known) = all.iter_mut().find(|it| it.keys() == new.keys()) {
+            known.access = new.access;
+            return Ok(());
+        }
+        let bytes = all
+            .iter()
+            .chain([new])
+            .map(|it| it.key.len() + it.range_end.len() + ITEM_BYTES);
+        demand(bytes.sum::<usize>() <= ACCOUNT_BYTES_MAX, Refused::TooLarge)?;
+        all.insert(all.partition_point(|it| it.key <= new.key), new.clone());
+        Ok(())
+    }
+}
+
+pub(super) fn demand(is_so: bool, otherwise: impl Into<Refused>) -> Result<(), Refused> {
+    if is_so { Ok(()) } else { Err(otherwise.into()) }
+}

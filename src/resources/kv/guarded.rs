@@ -1,0 +1,354 @@
+//! The operations on keys and leases that name their caller. They need version 3 of the machine.
+
+use super::accounts::demand;
+use super::auth::{Access, As, Caller};
+use super::bounds::{DIRECT_STEPS_MAX, RENEWALS_MAX};
+use super::commands::{Committed, Compact, Grant, Lease, Refused, Revoke, Txn};
+use super::keys::{Keys, Position};
+use super::machine::{COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, session_of};
+use super::queries::{Attached, ChangePage, Changes, Leases, Page, Range, Standing, Value};
+use super::reading::{PAGE_VISITS_MAX, Previous};
+use super::rights::Rights;
+use super::transaction::Bounds;
+use alloc::vec::Vec;
+use margay_machine::{Answer, Apply, Commit, Context, Shortage, View};
+use serde::{Deserialize, Serialize};
+
+/// A [`Txn`] that may compare and delete any number of keys, and give a lease any number. Send it with [`As`]: as a
+/// command, or as a query in the place of [`Check`](super::Check), whose limits it then has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Transaction<'a> {
+    /// What it does. With more than [`DIRECT_STEPS_MAX`] steps, it must be [uploaded](super::Upload).
+    #[serde(borrow)]
+    pub txn: Txn<'a>,
+    /// The keys that the sender will read for the caller afterwards, in either branch.
+    #[serde(borrow)]
+    pub reads: Vec<Keys<'a>>,
+}
+
+impl<'a> From<Txn<'a>> for Transaction<'a> {
+    fn from(txn: Txn<'a>) -> Self {
+        Self {
+            txn,
+            reads: Vec::new(),
+        }
+    }
+}
+
+/// Renews leases for several callers. Returns the revision of the store, and the time to live of each lease: 0 for one
+/// that has ended. A caller must be allowed to write all keys of the lease.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct RenewAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, i64)>);
+
+/// Whether the history that can be read now stays for this session, whatever is compacted later. Send it with [`As`].
+/// A store or a node that is nearly full ignores it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct Pin(pub bool);
+
+/// The output of a [`Pin`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Pinned {
+    /// The revision of the store.
+    pub revision: u64,
+    /// The first change that stays, and the state before it.
+    pub from: Position,
+}
+
+/// Like [`Changes`] for [`Caller::Owner`], with [`Situation::rights_epoch`] beside the page. As in etcd, the previous
+/// version of a change is that before its whole revision, and a key that the revision has created has none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct Follow<'a>(#[serde(borrow)] pub Changes<'a>);
+
+/// Asks for all that [`Status`](super::Status) tells, and for what version 3 has added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct Overview;
+
+/// The answer to [`Overview`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Situation {
+    /// The answer to [`Status`](super::Status).
+    pub standing: Standing,
+    /// Whether version 3 is in force. Before that, commands with [`As`] are refused.
+    pub takes_callers: bool,
+    /// Whether users are enabled.
+    pub has_users: bool,
+    /// The number of changes of users and roles.
+    pub account_changes: u64,
+    /// Grows whenever somebody may have lost a right.
+    pub rights_epoch: u64,
+    /// Whether the last write found the store full, and would again.
+    pub is_full: bool,
+}
+
+impl From<Standing> for Situation {
+    /// That of a store whose nodes do not know version 3.
+    fn from(standing: Standing) -> Self {
+        Self {
+            standing,
+            takes_callers: false,
+            has_users: false,
+            account_changes: 0,
+            rights_epoch: 0,
+            is_full: false,
+        }
+    }
+}
+
+impl Kv {
+    pub(super) fn rights<'a>(&'a self, caller: Caller<'a>) -> Result<Rights<'a>, Refused> {
+        Ok(Rights::of(&self.state.added.accounts, caller)?)
+    }
+
+    /// Refuses an operation without a caller while users are enabled.
+    pub(super) fn admit_anonymous(&self) -> Result<(), Refused> {
+        self.rights(Caller::Anonymous).map(|_| ())
+    }
+
+    pub(super) fn commit_as(
+        &mut self,
+        caller: Caller<'_>,
+        transaction: &Transaction<'_>,
+        context: &mut Context<Self>,
+    ) -> Result<Committed, Refused> {
+        if !self.paused.is_any() {
+            self.rights(caller)?
+                .demand_transaction(transaction, &self.state.leases)?;
+        }
+        self.commit(&transaction.txn, Bounds::WIDE, context)
+    }
+}
+
+impl Apply<As<'_, Transaction<'_>>> for Kv {
+    type Output = Result<Committed, Refused>;
+    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
+    const SINCE: u32 = 3;
+
+    fn needs_room(&self, As(_, it): &As<'_, Transaction<'_>>, shortage: Shortage) -> bool {
+        self.needs_room(&it.txn, shortage)
+    }
+
+    fn growth_bytes(&self, As(_, it): &As<'_, Transaction<'_>>) -> usize {
+        self.deletion_bytes(&it.txn)
+    }
+
+    fn apply(
+        &mut self,
+        commit: Commit<As<'_, Transaction<'_>>>,
+        context: &mut Context<Self>,
+    ) -> Self::Output {
+        self.around(context, |kv, context| {
+            let As(caller, transaction) = &commit.command;
+            demand(
+                transaction.txn.steps.len() <= DIRECT_STEPS_MAX,
+                Refused::TooLarge,
+            )?;
+            kv.commit_as(*caller, transaction, context)
+        })
+    }
+}
+
+impl Apply<As<'_, Grant>> for Kv {
+    type Output = Result<Lease, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 3;
+
+    fn apply(
+        &mut self,
+        commit: Commit<As<'_, Grant>>,
+        context: &mut Context<Self>,
+    ) -> Self::Output {
+        let As(caller, grant) = commit.command;
+        self.around(context, |kv, context| kv.grant(caller, grant, context))
+    }
+}
+
+impl Apply<As<'_, Revoke>> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 3;
+    const GROWS_STATE: bool = false;
+
+    fn needs_room(&self, As(_, revoke): &As<'_, Revoke>, shortage: Shortage) -> bool {
+        self.needs_room(revoke, shortage)
+    }
+
+    fn growth_bytes(&self, As(_, revoke): &As<'_, Revoke>) -> usize {
+        self.growth_bytes(revoke)
+    }
+
+    fn apply(
+        &mut self,
+        commit: Commit<As<'_, Revoke>>,
+        context: &mut Context<Self>,
+    ) -> Self::Output {
+        let As(caller, Revoke(id)) = commit.command;
+        self.around(context, |kv, context| kv.revoke(caller, id, context))
+    }
+}
+
+impl Apply<RenewAs<'_>> for Kv {
+    type Output = Result<(u64, Vec<Result<u64, Refused>>), Refused>;
+    const SINCE: u32 = 3;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<RenewAs<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, _| {
+            let RenewAs(leases) = &commit.command;
+            demand(leases.len() <= RENEWALS_MAX, Refused::TooLarge)?;
+            let revision = kv.state.history.revision();
+            let renew = |&(caller, id): &(Caller<'_>, i64)| {
+                kv.rights(caller)?
+                    .demand_lease(Access::Write, &kv.state.leases, id)?;
+                Ok(kv.state.leases.renew(id, commit.time.number()).unwrap_or(0))
+            };
+            Ok((revision, leases.iter().map(renew).collect()))
+        })
+    }
+}
+
+impl Apply<As<'_, Compact>> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 3;
+    const GROWS_STATE: bool = false;
+
+    fn apply(
+        &mut self,
+        commit: Commit<As<'_, Compact>>,
+        context: &mut Context<Self>,
+    ) -> Self::Output {
+        let As(caller, Compact(revision)) = commit.command;
+        self.around(context, |kv, _| kv.compact(caller, revision))
+    }
+}
+
+impl Apply<As<'_, Pin>> for Kv {
+    type Output = Result<Pinned, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 3;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<As<'_, Pin>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, _| {
+            let As(caller, Pin(is_pinned)) = commit.command;
+            kv.rights(caller)?.demand_root()?;
+            kv.state.added.pins.remove(&session_of(&commit));
+            if is_pinned {
+                kv.state.added.pins.insert(session_of(&commit), ());
+            }
+            let history = &kv.state.history;
+            let from = Position::new(history.compacted().max(history.floor()), 0);
+            Ok(Pinned {
+                revision: history.revision(),
+                from,
+            })
+        })
+    }
+}
+
+impl Answer<As<'_, Range<'_>>> for Kv {
+    type Output<'a> = Result<Page<'a>, Refused>;
+
+    fn answer<'a>(&'a self, As(caller, range): As<'_, Range<'_>>, _: &View) -> Self::Output<'a> {
+        self.rights(caller)?.demand(Access::Read, range.keys)?;
+        self.range(&range)
+    }
+}
+
+impl Answer<As<'_, Changes<'_>>> for Kv {
+    type Output<'a> = Result<ChangePage<'a>, Refused>;
+
+    fn answer<'a>(&'a self, As(caller, query): As<'_, Changes<'_>>, _: &View) -> Self::Output<'a> {
+        self.rights(caller)?.demand(Access::Read, query.keys)?;
+        self.changes(&query, Previous::OfChange)
+    }
+}
+
+impl Answer<Follow<'_>> for Kv {
+    type Output<'a> = (u64, Result<ChangePage<'a>, Refused>);
+
+    fn answer<'a>(&'a self, Follow(query): Follow<'_>, _: &View) -> Self::Output<'a> {
+        (
+            self.state.added.accounts.epoch(),
+            self.changes(&query, Previous::OfRevision),
+        )
+    }
+}
+
+impl Answer<As<'_, Value<'_>>> for Kv {
+    type Output<'a> = Result<&'a [u8], Refused>;
+
+    fn answer<'a>(&'a self, As(caller, query): As<'_, Value<'_>>, _: &View) -> Self::Output<'a> {
+        self.rights(caller)?
+            .demand(Access::Read, Keys::One(query.key))?;
+        self.value(&query)
+    }
+}
+
+impl Answer<As<'_, Transaction<'_>>> for Kv {
+    type Output<'a> = Result<Committed, Refused>;
+
+    fn answer<'a>(
+        &'a self,
+        As(caller, transaction): As<'_, Transaction<'_>>,
+        _: &View,
+    ) -> Self::Output<'a> {
+        self.rights(caller)?
+            .demand_transaction(&transaction, &self.state.leases)?;
+        self.check(&transaction.txn)
+    }
+}
+
+/// Each lease comes with its time to live. The caller must be allowed to read their keys.
+impl Answer<As<'_, Leases>> for Kv {
+    type Output<'a> = Result<Vec<(i64, u64)>, Refused>;
+
+    fn answer<'a>(
+        &'a self,
+        As(caller, Leases(from)): As<'_, Leases>,
+        _: &View,
+    ) -> Self::Output<'a> {
+        let (rights, leases) = (self.rights(caller)?, &self.state.leases);
+        let check = |(id, ttl_seconds): (i64, u64)| {
+            rights.demand_lease(Access::Read, leases, id)?;
+            Ok((id, ttl_seconds))
+        };
+        leases.from(from).take(PAGE_VISITS_MAX).map(check).collect()
+    }
+}
+
+impl Answer<As<'_, Attached<'_>>> for Kv {
+    type Output<'a> = Result<Vec<&'a [u8]>, Refused>;
+
+    fn answer<'a>(&'a self, As(caller, query): As<'_, Attached<'_>>, _: &View) -> Self::Output<'a> {
+        self.rights(caller)?
+            .demand_lease(Access::Read, &self.state.leases, query.0)?;
+        Ok(self.attached(query))
+    }
+}
+
+impl Answer<Overview> for Kv {
+    type Output<'a> = Situation;
+
+    fn answer(&self, _: Overview, _: &View) -> Situation {
+        let added = &self.state.added;
+        Situation {
+            standing: self.standing(),
+            takes_callers: added.is_in_force,
+            has_users: added.accounts.is_enabled,
+            account_changes: added.accounts.changes,
+            rights_epoch: added.accounts.epoch(),
+            is_full: self.check_room(added.refused_bytes).is_err(),
+        }
+    }
+}

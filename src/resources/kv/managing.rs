@@ -1,0 +1,213 @@
+//! Applies and answers the operations about users and roles.
+
+use super::accounts::demand;
+use super::auth::{
+    Access, As, Authorize, Denial, KeepTokens, Login, Manage, Names, PasswordOf, Permission,
+    Permissions, Salt,
+};
+use super::bounds::{HASH_BYTES_MAX, TOKENS_AT_ONCE_MAX};
+use super::commands::Refused;
+use super::machine::{Kv, OUTPUT_BYTES, TOKEN_END, set_timer};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
+use core::time::Duration;
+use margay_machine::{Answer, Apply, Commit, Context, Shortage, View, shared};
+
+/// The length of `$2a$10$` and the salt, in a hash of bcrypt.
+const SALTED_BYTES: usize = 29;
+
+/// The longest names of a page fit into an answer.
+const PAGE_NAMES_MAX: usize = 512;
+
+impl Kv {
+    /// Ends idle tokens. A use leaves the timer alone: if it comes too early, it is set again.
+    pub(super) fn expire_tokens(&mut self, context: &mut Context<Self>) {
+        let (tokens, now_ns) = (
+            &mut self.state.added.accounts.tokens,
+            context.time().number(),
+        );
+        tokens.expire(now_ns, TOKENS_AT_ONCE_MAX);
+        if let Some(deadline_ns) = tokens.first_deadline_ns() {
+            set_timer(
+                context,
+                TOKEN_END,
+                Duration::from_nanos(deadline_ns.saturating_sub(now_ns)),
+            );
+        }
+    }
+
+    /// The hash with which a user can log in.
+    fn hash_of(&self, user: &str) -> Result<&[u8], Refused> {
+        let accounts = &self.state.added.accounts;
+        demand(accounts.is_enabled, Denial::NotEnabled)?;
+        let user = accounts.users.get(user).ok_or(Denial::WrongPassword)?;
+        let hash = user.hash.as_deref().ok_or(Denial::NoPassword)?;
+        demand(hash.len() > SALTED_BYTES, Denial::WrongPassword).map(|()| hash)
+    }
+}
+
+impl Apply<As<'_, Manage<'_>>> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 3;
+
+    fn needs_room(&self, As(_, change): &As<'_, Manage<'_>>, _: Shortage) -> bool {
+        matches!(
+            change,
+            Manage::AddUser(..)
+                | Manage::AddRole(_)
+                | Manage::GrantRole(..)
+                | Manage::GrantPermission(..)
+        )
+    }
+
+    fn apply(
+        &mut self,
+        commit: Commit<As<'_, Manage<'_>>>,
+        context: &mut Context<Self>,
+    ) -> Self::Output {
+        self.around(context, |kv, _| {
+            let As(caller, change) = &commit.command;
+            kv.rights(*caller)?.demand_root()?;
+            kv.state.added.accounts.manage(change)?;
+            if *change == Manage::Disarm {
+                kv.state.added.refused_bytes = 0;
+            }
+            Ok(kv.state.history.revision())
+        })
+    }
+}
+
+impl Apply<Login<'_>> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 3;
+    /// Tokens are bounded, and somebody must log in to make room.
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Login<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, context| {
+            let Login(user, hash, token) = commit.command;
+            demand(kv.hash_of(user)? == hash, Denial::WrongPassword)?;
+            kv.state
+                .added
+                .accounts
+                .tokens
+                .add(token, user.into(), commit.time.number());
+            kv.expire_tokens(context);
+            Ok(kv.state.history.revision())
+        })
+    }
+}
+
+impl Apply<KeepTokens> for Kv {
+    type Output = ();
+    const OUTPUT_BYTES_MAX: usize = 0;
+    const SINCE: u32 = 3;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<KeepTokens>, context: &mut Context<Self>) {
+        self.around(context, |kv, _| {
+            for token in commit.command.0.iter().take(TOKENS_AT_ONCE_MAX) {
+                kv.state
+                    .added
+                    .accounts
+                    .tokens
+                    .keep(*token, commit.time.number());
+            }
+        });
+    }
+}
+
+impl Apply<As<'_, PasswordOf<'_>>> for Kv {
+    type Output = Result<Option<Vec<u8>>, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES + HASH_BYTES_MAX;
+    const SINCE: u32 = 3;
+    const GROWS_STATE: bool = false;
+
+    fn apply(
+        &mut self,
+        commit: Commit<As<'_, PasswordOf<'_>>>,
+        context: &mut Context<Self>,
+    ) -> Self::Output {
+        self.around(context, |kv, _| {
+            let As(caller, PasswordOf(user)) = commit.command;
+            kv.rights(caller)?.demand_root()?;
+            Ok(kv.state.added.accounts.user(user)?.hash.clone())
+        })
+    }
+}
+
+impl Answer<Salt<'_>> for Kv {
+    type Output<'a> = Result<&'a [u8], Refused>;
+
+    fn answer<'a>(&'a self, Salt(user): Salt<'_>, _: &View) -> Self::Output<'a> {
+        Ok(&self.hash_of(user)?[..SALTED_BYTES])
+    }
+}
+
+impl Answer<As<'_, Authorize<'_>>> for Kv {
+    type Output<'a> = Result<Option<String>, Refused>;
+
+    fn answer<'a>(&'a self, As(caller, what): As<'_, Authorize<'_>>, _: &View) -> Self::Output<'a> {
+        let rights = self.rights(caller)?;
+        match what {
+            Authorize::Any => {}
+            Authorize::Root => rights.demand_root()?,
+            Authorize::Read(keys) => rights.demand(Access::Read, keys)?,
+        }
+        Ok(rights.name().map(String::from))
+    }
+}
+
+impl Answer<As<'_, Names<'_>>> for Kv {
+    type Output<'a> = Result<Vec<&'a str>, Refused>;
+
+    fn answer<'a>(&'a self, As(caller, names): As<'_, Names<'_>>, _: &View) -> Self::Output<'a> {
+        fn page<'a, T: Clone>(all: &'a shared::Map<String, T>, after: &str) -> Vec<&'a str> {
+            let later = all.range::<str>((Excluded(after), Unbounded));
+            later
+                .take(PAGE_NAMES_MAX)
+                .map(|(name, _)| name.as_str())
+                .collect()
+        }
+        let (accounts, rights) = (&self.state.added.accounts, self.rights(caller)?);
+        if !matches!(names, Names::RolesOf(user) if rights.name() == Some(user)) {
+            rights.demand_root()?;
+        }
+        Ok(match names {
+            Names::UsersAfter(after) => page(&accounts.users, after),
+            Names::RolesAfter(after) => page(&accounts.roles, after),
+            Names::RolesOf(user) => accounts
+                .user(user)?
+                .roles
+                .iter()
+                .map(String::as_str)
+                .collect(),
+        })
+    }
+}
+
+impl Answer<As<'_, Permissions<'_>>> for Kv {
+    type Output<'a> = Result<Vec<Permission>, Refused>;
+
+    fn answer<'a>(
+        &'a self,
+        As(caller, Permissions(role)): As<'_, Permissions<'_>>,
+        _: &View,
+    ) -> Self::Output<'a> {
+        let rights = self.rights(caller)?;
+        if !rights.has_role(role) {
+            rights.demand_root()?;
+        }
+        Ok(self
+            .state
+            .added
+            .accounts
+            .roles
+            .get(role)
+            .ok_or(Denial::NoRole)?
+            .clone())
+    }
+}

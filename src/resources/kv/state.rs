@@ -1,0 +1,79 @@
+//! The state of a store, and how versions 1 and 2 of the machine wrote it: without its last field.
+
+use super::accounts::Accounts;
+use super::history::History;
+use super::import::Arrival;
+use super::leases::LeaseTable;
+use super::uploads::Uploads;
+use super::versions::Versions;
+use crate::shared_bytes::SharedBytes;
+use margay_machine::{Arena, Decode, DecodeError, Encode, Sink, Stream, shared};
+use serde::{Deserialize, Serialize};
+
+/// The frozen state of a store.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct State {
+    pub(super) history: History,
+    pub(super) versions: Versions,
+    pub(super) leases: LeaseTable,
+    pub(super) id: u64,
+    /// The era of the last entry; `None` before the first.
+    pub(super) era: Option<u32>,
+    /// Whether the group had timers at the last entry. One of an old cluster gets them when its upgrade is finalized.
+    pub(super) has_timers: bool,
+    pub(super) listeners: shared::Map<u64, ()>,
+    /// The ticket and the piece of each session.
+    pub(super) staged: shared::Map<u64, (u64, SharedBytes)>,
+    pub(super) added: Added,
+}
+
+/// What version 3 has added. Under older versions it stays empty.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Added {
+    /// Queries are not told the version.
+    pub(super) is_in_force: bool,
+    pub(super) accounts: Accounts,
+    pub(super) uploads: Uploads,
+    /// The sessions for which the floor of the history stays where it is.
+    pub(super) pins: shared::Map<u64, ()>,
+    /// The size of the last write that found the store full, unless one has fitted since.
+    pub(super) refused_bytes: u64,
+    pub(super) arrival: Arrival,
+}
+
+impl State {
+    pub(super) fn write_old(&self, sink: &mut dyn Sink) {
+        let Self {
+            history,
+            versions,
+            leases,
+            id,
+            era,
+            has_timers,
+            listeners,
+            staged,
+            added: _,
+        } = self;
+        (
+            history, versions, leases, id, era, has_timers, listeners, staged,
+        )
+            .encode_to(sink);
+    }
+
+    pub(super) fn read_old(bytes: &mut Stream) -> Result<Self, DecodeError> {
+        let (history, versions, leases, id, era, has_timers, listeners, staged) =
+            Decode::decode_from(bytes, &Arena::default())?;
+        let added = Added::default();
+        Ok(Self {
+            history,
+            versions,
+            leases,
+            id,
+            era,
+            has_timers,
+            listeners,
+            staged,
+            added,
+        })
+    }
+}

@@ -1,0 +1,238 @@
+//! Transactions that are too long for one command, or whose results are too long for one output.
+
+use super::accounts::demand;
+use super::auth::As;
+use super::bounds::{DIRECT_STEPS_MAX, UPLOAD_BYTES_MAX};
+use super::commands::{Committed, Refused};
+use super::guarded::Transaction;
+use super::machine::{COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, session_of};
+use super::room::DELETION_BYTES;
+use crate::shared_bytes::{SharedBytes, whole};
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+use margay_machine::{Answer, Apply, Commit, Context, Decode, SessionId, Shortage, View, shared};
+use serde::{Deserialize, Serialize};
+
+/// An upload that has not changed for this long makes way for others.
+const ABANDONED_NS: u64 = 60_000_000_000;
+
+/// The results of one [`LaterSteps`].
+const PAGE_STEPS_MAX: usize = 65_536;
+
+/// Adds a piece to the encoded [`Transaction`] that this session uploads, and returns its ticket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct Upload<'a>(
+    /// The ticket. 0 drops the session's last upload, and begins another unless the piece is empty.
+    pub u64,
+    /// The piece.
+    #[serde(serialize_with = "whole")]
+    pub &'a [u8],
+);
+
+/// Runs the transaction that was uploaded. Send it with [`As`]. Its output has at most
+/// [`DIRECT_STEPS_MAX`](super::DIRECT_STEPS_MAX) steps; if it has that many, [`LaterSteps`] reads the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct Uploaded(
+    /// The ticket.
+    pub u64,
+    /// Whether it may delete ranges of keys. The leader then looks whether it has the memory for that.
+    pub bool,
+);
+
+/// Asks for a page of [`Committed::steps`], in the session of the upload. There are no more when the answer has none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct LaterSteps(
+    /// The ticket.
+    pub u64,
+    /// The steps that the caller has.
+    pub u64,
+);
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Slot {
+    ticket: u64,
+    changed_ns: u64,
+    pieces: Vec<SharedBytes>,
+    /// Those of a transaction that has run, with four bytes each.
+    steps: Option<SharedBytes>,
+}
+
+impl Slot {
+    fn bytes(&self) -> usize {
+        let all = self.pieces.iter().chain(&self.steps);
+        size_of::<Self>()
+            + all
+                .map(|it| size_of::<SharedBytes>() + bytes_of(it).len())
+                .sum::<usize>()
+    }
+}
+
+fn bytes_of(shared: &SharedBytes) -> &[u8] {
+    shared.borrow()
+}
+
+/// The upload of each session that has one.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Uploads(shared::Map<u64, Slot>);
+
+impl Uploads {
+    pub(super) fn forget(&mut self, session: u64) {
+        self.0.remove(&session);
+    }
+
+    fn bytes(&self) -> usize {
+        self.0.iter().map(|(_, it)| it.bytes()).sum()
+    }
+
+    fn add(
+        &mut self,
+        session: u64,
+        Upload(ticket, piece): Upload<'_>,
+        (serial, now_ns): (u64, u64),
+    ) -> Result<u64, Refused> {
+        let known = self
+            .0
+            .take(&session)
+            .filter(|it| it.ticket == ticket && it.steps.is_none());
+        let mut slot = match ticket {
+            0 if piece.is_empty() => return Ok(0),
+            0 => Slot {
+                ticket: serial,
+                ..Slot::default()
+            },
+            _ => known.ok_or(Refused::NotStaged)?,
+        };
+        let old = self
+            .0
+            .iter()
+            .filter(|(_, it)| now_ns.saturating_sub(it.changed_ns) > ABANDONED_NS);
+        for session in old.map(|(session, _)| *session).collect::<Vec<_>>() {
+            self.forget(session);
+        }
+        slot.pieces.push(piece.into());
+        slot.changed_ns = now_ns;
+        demand(slot.bytes() <= UPLOAD_BYTES_MAX, Refused::TooLarge)?;
+        demand(
+            slot.bytes() + self.bytes() <= UPLOAD_BYTES_MAX,
+            Refused::NotStaged,
+        )?;
+        let ticket = slot.ticket;
+        self.0.insert(session, slot);
+        Ok(ticket)
+    }
+
+    fn take(&mut self, session: u64, ticket: u64) -> Result<Vec<u8>, Refused> {
+        let slot = self
+            .0
+            .take(&session)
+            .filter(|it| it.ticket == ticket && it.steps.is_none());
+        let pieces = slot.ok_or(Refused::NotStaged)?.pieces;
+        Ok(pieces.iter().map(bytes_of).collect::<Vec<_>>().concat())
+    }
+
+    /// Keeps the steps that the output has no room for.
+    fn cut(&mut self, session: u64, (ticket, changed_ns): (u64, u64), steps: &mut Vec<u32>) {
+        if steps.len() >= DIRECT_STEPS_MAX {
+            let bytes: Vec<u8> = steps.iter().flat_map(|it| it.to_le_bytes()).collect();
+            steps.truncate(DIRECT_STEPS_MAX);
+            let (pieces, steps) = (Vec::new(), Some(bytes.as_slice().into()));
+            self.0.insert(
+                session,
+                Slot {
+                    ticket,
+                    changed_ns,
+                    pieces,
+                    steps,
+                },
+            );
+        }
+    }
+}
+
+impl Apply<Upload<'_>> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 3;
+
+    fn needs_room(&self, Upload(_, piece): &Upload<'_>, _: Shortage) -> bool {
+        !piece.is_empty()
+    }
+
+    fn apply(&mut self, commit: Commit<Upload<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, context| {
+            let now = (context.serial(), commit.time.number());
+            kv.state
+                .added
+                .uploads
+                .add(session_of(&commit), commit.command, now)
+        })
+    }
+}
+
+impl Apply<As<'_, Uploaded>> for Kv {
+    type Output = Result<Committed, Refused>;
+    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
+    const SINCE: u32 = 3;
+
+    fn growth_bytes(&self, &As(_, Uploaded(_, deletes_ranges)): &As<'_, Uploaded>) -> usize {
+        let keys = self.state.versions.live.len() * usize::from(deletes_ranges);
+        self.state.added.uploads.bytes() + keys * DELETION_BYTES
+    }
+
+    fn apply(
+        &mut self,
+        commit: Commit<As<'_, Uploaded>>,
+        context: &mut Context<Self>,
+    ) -> Self::Output {
+        self.around(context, |kv, context| {
+            let (As(caller, Uploaded(ticket, _)), session) = (commit.command, session_of(&commit));
+            let bytes = match kv.paused.joined.take() {
+                Some(bytes) => bytes,
+                None => kv.state.added.uploads.take(session, ticket)?,
+            };
+            let transaction = Transaction::decode(&bytes).map_err(|_| Refused::NotStaged)?;
+            let mut committed = kv.commit_as(caller, &transaction, context);
+            if kv.paused.is_any() {
+                kv.paused.joined = Some(bytes);
+            } else if let Ok(Committed { steps, .. }) = &mut committed {
+                kv.state
+                    .added
+                    .uploads
+                    .cut(session, (ticket, commit.time.number()), steps);
+            }
+            committed
+        })
+    }
+}
+
+impl Answer<LaterSteps> for Kv {
+    type Output<'a> = Result<Vec<u32>, Refused>;
+
+    fn answer(
+        &self,
+        LaterSteps(ticket, from): LaterSteps,
+        view: &View,
+    ) -> Result<Vec<u32>, Refused> {
+        let slot = self
+            .state
+            .added
+            .uploads
+            .0
+            .get(&view.session.map_or(0, SessionId::number));
+        let steps = slot
+            .filter(|it| it.ticket == ticket)
+            .and_then(|it| it.steps.as_ref());
+        let all = bytes_of(steps.ok_or(Refused::NotStaged)?)
+            .as_chunks()
+            .0
+            .iter();
+        let later = all.skip(usize::try_from(from).unwrap_or(usize::MAX));
+        Ok(later
+            .take(PAGE_STEPS_MAX)
+            .map(|it| u32::from_le_bytes(*it))
+            .collect())
+    }
+}

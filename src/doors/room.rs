@@ -7,8 +7,8 @@ use tokio::sync::Notify;
 /// A request or an answer up to this size takes nothing of a room, so large ones cannot shut it out. The number of
 /// calls bounds these.
 pub(crate) const SMALL_BYTES_MAX: usize = 32 << 10;
-/// No request or answer is larger, whatever the budget is.
-pub(crate) const SHARE_BYTES_MAX: usize = 256 << 20;
+/// No request or answer is larger, whatever the budget is. Clients of gRPC take less than 2 GiB.
+pub(crate) const SHARE_BYTES_MAX: usize = 2_047 << 20;
 
 /// Why a share cannot grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -23,6 +23,7 @@ const REFUSALS_PAUSE: Duration = Duration::from_secs(2);
 pub(crate) struct Handshakes {
     store: Arc<Store>,
     protocols: &'static [&'static str],
+    takes_tls12: bool,
     thread: Handle,
     _running: oneshot::Sender<()>,
     /// The number of refusals since the pause after a line of the log began.
@@ -34,6 +35,7 @@ impl Handshakes {
     pub(crate) fn start(
         store: Option<Arc<Store>>,
         protocols: &'static [&'static str],
+        takes_tls12: bool,
     ) -> std::io::Result<Option<Arc<Self>>> {
         let Some(store) = store else {
             return Ok(None);
@@ -42,6 +44,7 @@ impl Handshakes {
         Ok(Some(Arc::new(Self {
             store,
             protocols,
+            takes_tls12,
             thread,
             _running: running,
             refused: Arc::default(),
@@ -51,7 +54,10 @@ impl Handshakes {
     /// Returns the connection with the epoch of its credentials. Clients need certificates if there are authorities.
     pub(crate) async fn accept(&self, socket: TcpStream) -> Option<(TlsStream<TcpStream>, u64)> {
         let (credentials, client) = (self.store.current(), socket.peer_addr().ok()?);
-        let server = credentials.server(ClientCertificates::Required, self.protocols);
+        let server = match self.takes_tls12 {
+            true => credentials.server_from_tls12(self.protocols),
+            false => credentials.server(ClientCertificates::Required, self.protocols),
+        };
         let accept = TlsAcceptor::from(server).accept(socket);
         let task = self.thread.spawn(timeout(HANDSHAKE_TIME, accept));
         let error = match task.await.ok()?.ok()? {

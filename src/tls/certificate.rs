@@ -39,6 +39,16 @@ pub(crate) fn host_of(address: &str) -> Option<ServerName<'static>> {
     ServerName::try_from(host.to_owned()).ok()
 }
 
+/// The common name in a certificate, if it has exactly one. etcd knows a user by that alone.
+#[must_use]
+pub fn common_name(der: &[u8]) -> Option<String> {
+    let (_, parsed) = X509Certificate::from_der(der).ok()?;
+    match parsed.subject().iter_common_name().collect::<Vec<_>>()[..] {
+        [only] => only.as_str().ok().map(str::to_owned),
+        _ => None,
+    }
+}
+
 /// A certificate that was read. It says nothing about who has signed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {

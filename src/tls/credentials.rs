@@ -9,8 +9,8 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::version::TLS13;
-use rustls::{ClientConfig, Error, RootCertStore, ServerConfig};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -45,6 +45,8 @@ pub struct Credentials {
     pub(crate) client: Arc<ClientConfig>,
     pub(crate) server: Arc<ServerConfig>,
     open_server: Arc<ServerConfig>,
+    /// Like `server`, and it speaks TLS 1.2, too.
+    older_server: Arc<ServerConfig>,
     pub(crate) epoch: u64,
 }
 
@@ -82,10 +84,10 @@ impl Credentials {
             .with_client_cert_resolver(Arc::clone(&own) as _);
         // A resumed session would outlive the trust in its authority.
         client.resumption = Resumption::disabled();
-        let server = |verifier| {
+        let server = |verifier, versions: &[&'static SupportedProtocolVersion]| {
             let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
-                .with_protocol_versions(&[&TLS13])
-                .expect("the provider has TLS 1.3")
+                .with_protocol_versions(versions)
+                .expect("the provider has both versions")
                 .with_client_cert_verifier(verifier)
                 .with_cert_resolver(Arc::clone(&own) as _);
             server.session_storage = Arc::new(NoServerSessionStorage {});
@@ -96,8 +98,9 @@ impl Credentials {
             chain,
             authorities,
             client: Arc::new(client),
-            server: server(trust.verifier),
-            open_server: server(WebPkiClientVerifier::no_client_auth()),
+            server: server(Arc::clone(&trust.verifier), &[&TLS13]),
+            open_server: server(WebPkiClientVerifier::no_client_auth(), &[&TLS13]),
+            older_server: server(trust.verifier, &[&TLS13, &TLS12]),
             epoch: 0,
         })
     }
@@ -141,13 +144,24 @@ impl Credentials {
     /// The configuration of a server that speaks one of these protocols inside of TLS.
     #[must_use]
     pub fn server(&self, clients: ClientCertificates, protocols: &[&str]) -> Arc<ServerConfig> {
-        let mut server = ServerConfig::clone(match clients {
+        let server = match clients {
             ClientCertificates::Required => &self.server,
             ClientCertificates::Ignored => &self.open_server,
-        });
-        server.alpn_protocols = protocols.iter().map(|it| it.as_bytes().to_vec()).collect();
-        Arc::new(server)
+        };
+        speaking(server, protocols)
     }
+
+    /// The same with [`ClientCertificates::Required`], also for clients that have only TLS 1.2.
+    #[must_use]
+    pub fn server_from_tls12(&self, protocols: &[&str]) -> Arc<ServerConfig> {
+        speaking(&self.older_server, protocols)
+    }
+}
+
+fn speaking(server: &ServerConfig, protocols: &[&str]) -> Arc<ServerConfig> {
+    let mut server = server.clone();
+    server.alpn_protocols = protocols.iter().map(|it| it.as_bytes().to_vec()).collect();
+    Arc::new(server)
 }
 
 /// AES-128 comes first, because it is the fastest.

@@ -18,7 +18,7 @@ mod store;
 mod stream;
 
 pub use causes::{Failure, PREFIX};
-pub use certificate::{Certificate, NODE_UNIT, unix_seconds};
+pub use certificate::{Certificate, NODE_UNIT, common_name, unix_seconds};
 pub use credentials::{ClientCertificates, Credentials, Usage};
 pub use files::{FileError, Files};
 pub use store::{Reload, Store};

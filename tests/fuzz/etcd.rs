@@ -1,5 +1,8 @@
 //! The requests of the etcd door, in protobuf and in JSON. They are private to it, so their files are compiled here.
 
+#[allow(dead_code, reason = "a door reads no responses")]
+#[path = "../../src/doors/etcd/protocol/accounts.rs"]
+mod accounts;
 #[path = "../../src/doors/etcd/protocol/json.rs"]
 mod json;
 #[allow(dead_code, reason = "a door reads no responses")]
@@ -18,19 +21,21 @@ const DOOR: Bound = Bound {
 };
 
 macro_rules! both_dialects {
-    ($($message:ident),*) => {
-        [$(dialects::<messages::$message>(stringify!($message))),*]
+    ($module:ident: $($message:ident),*) => { [$(dialects::<$module::$message>(stringify!($message))),*]
     };
 }
 
 /// Two decoders for each message that a client may send.
 pub(crate) fn requests() -> Vec<Decoder> {
-    let pairs = both_dialects! {
+    let pairs = both_dialects! { messages:
         AlarmRequest, CampaignRequest, CompactionRequest, DeleteRangeRequest, Empty, LeaderRequest,
         LeaseGrantRequest, LeaseId, LeaseTimeToLiveRequest, ProclaimRequest, PutRequest,
         RangeRequest, TxnRequest, UnlockRequest, WatchRequest
     };
-    pairs.into_iter().flatten().collect()
+    let accounts = both_dialects! { accounts:
+        GrantPermissionRequest, GrantRoleRequest, PasswordRequest, RevokePermissionRequest, UserAddRequest
+    };
+    pairs.into_iter().chain(accounts).flatten().collect()
 }
 
 fn dialects<M: prost::Message + json::Json>(name: &str) -> [Decoder; 2] {

@@ -3,6 +3,7 @@
 //! Each candidate has the key `NAME/LEASE`, which ends with its lease. The oldest key leads. Libraries that do this by
 //! themselves use the same keys, so both kinds of client can share a lock.
 
+use super::acting::Acting;
 use super::failure::{COMPACTED, Code, Failure, GONE, Result, TOO_LARGE, TOO_MANY};
 use super::protocol::Outlet;
 use super::protocol::messages::{
@@ -11,12 +12,13 @@ use super::protocol::messages::{
     RangeResponse, UnlockRequest,
 };
 use super::range::{BY_CREATION, range};
-use super::store::Store;
 use super::txn;
 use super::watch::{Hub, RETRY, next_change};
 use crate::room::Share;
 use bytes::Bytes;
-use margay_resources::kv::{Compare, Field, Grant, KEY_BYTES_MAX, Keys, Put, Relation, Step, Txn};
+use margay_resources::kv::{
+    Compare, Field, Grant, Keys, LONG_KEY_BYTES_MAX, Put, Relation, Step, Txn,
+};
 use tokio::time::sleep;
 
 /// The time to live of the lease that a candidate gets if it brings none.
@@ -34,17 +36,10 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
-    pub(super) async fn enter(store: &Store, request: CampaignRequest) -> Result<Self> {
+    pub(super) async fn enter(acting: Acting<'_>, request: CampaignRequest) -> Result<Self> {
         let CampaignRequest { name, lease, value } = request;
         let lease = match lease {
-            0 => {
-                store
-                    .sessions()
-                    .writes
-                    .call(&Grant::new(TTL_SECONDS))
-                    .await??
-                    .id
-            }
+            0 => acting.call(Grant::new(TTL_SECONDS)).await??.id,
             lease => lease,
         };
         let suffix = format!(
@@ -60,7 +55,7 @@ impl Candidate {
             prev_kv: true,
             ..PutRequest::default()
         };
-        let put = txn::put(store, put, &mut store.room.share()).await?;
+        let put = txn::put(acting, put, &mut acting.store.room.share()).await?;
         Ok(Self {
             name: key.slice(..name.len()),
             key,
@@ -73,17 +68,17 @@ impl Candidate {
     /// Waits until it leads. When its client `has_gone`, it leaves the queue.
     pub(super) async fn campaign(
         self,
-        store: &Store,
+        acting: Acting<'_>,
         hub: &Hub,
         has_gone: impl Future<Output = ()>,
     ) -> Result<CampaignResponse> {
         let led = tokio::select! {
-            led = Box::pin(self.wait(store, hub)) => led,
+            led = Box::pin(self.wait(acting, hub)) => led,
             () = has_gone => Err(GONE),
         };
         if led.is_err() {
             // If this fails, the key ends with its lease.
-            let _ = Box::pin(self.leave(store)).await;
+            let _ = Box::pin(self.leave(acting)).await;
         }
         let (
             Self {
@@ -100,29 +95,29 @@ impl Candidate {
             lease,
         });
         Ok(CampaignResponse {
-            header: store.header(revision),
+            header: acting.store.header(revision),
             leader,
         })
     }
 
-    async fn wait(&self, store: &Store, hub: &Hub) -> Result<Place> {
+    async fn wait(&self, acting: Acting<'_>, hub: &Hub) -> Result<Place> {
         loop {
-            let place = self.place(store).await?;
+            let place = self.place(acting).await?;
             let Some(ahead) = &place.ahead else {
                 return Ok(place);
             };
             // Only the next in the queue wakes when one leaves.
             let keys = [&ahead.key, &self.key].map(|it| (it.clone(), Bytes::new()));
-            next_change(store, hub, keys.into(), place.revision).await?;
+            next_change(acting.store, hub, keys.into(), place.revision).await?;
         }
     }
 
-    async fn place(&self, store: &Store) -> Result<Place> {
+    async fn place(&self, acting: Acting<'_>) -> Result<Place> {
         let request = RangeRequest {
             keys_only: true,
             ..candidates(&self.name)
         };
-        let (revision, mut queue) = read_patiently(store, &request).await?;
+        let (revision, mut queue) = read_patiently(acting, &request).await?;
         let own = queue.iter().position(|it| it.key == self.key);
         let own = own.ok_or_else(|| Failure::new(Code::Unknown, "mutex: session is expired"))?;
         let created = queue[own].create_revision;
@@ -136,10 +131,10 @@ impl Candidate {
 
     /// Deletes the key, unless another call with this lease may have been told that it leads. A later one has put the
     /// key again. An earlier one cannot have led while a key is ahead.
-    async fn leave(&self, store: &Store) -> Result<()> {
+    async fn leave(&self, acting: Acting<'_>) -> Result<()> {
         let ahead = match self.is_new {
             true => None,
-            false => Some(self.place(store).await?.ahead.ok_or(GONE)?),
+            false => Some(self.place(acting).await?.ahead.ok_or(GONE)?),
         };
         let mut txn = only_if(
             &self.key,
@@ -149,7 +144,7 @@ impl Candidate {
         if let Some(ahead) = &ahead {
             txn = only_if(&ahead.key, Field::Created(ahead.create_revision), txn);
         }
-        store.sessions().writes.call(&txn).await??;
+        txn::commit(acting, txn.into()).await?;
         Ok(())
     }
 }
@@ -170,7 +165,7 @@ impl From<CampaignResponse> for LockResponse {
 }
 
 pub(super) async fn unlock(
-    store: &Store,
+    acting: Acting<'_>,
     request: UnlockRequest,
     share: &mut Share,
 ) -> Result<HeaderResponse> {
@@ -178,12 +173,12 @@ pub(super) async fn unlock(
         key: request.key,
         ..DeleteRangeRequest::default()
     };
-    let header = txn::delete(store, delete, share).await?.header;
+    let header = txn::delete(acting, delete, share).await?.header;
     Ok(HeaderResponse { header })
 }
 
 pub(super) async fn proclaim(
-    store: &Store,
+    acting: Acting<'_>,
     request: ProclaimRequest,
     _: &mut Share,
 ) -> Result<HeaderResponse> {
@@ -195,8 +190,8 @@ pub(super) async fn proclaim(
         Field::Created(leader.rev),
         Step::Put(put).into(),
     );
-    let committed = store.sessions().writes.call(&txn).await??;
-    let header = store.header(committed.revision);
+    let committed = txn::commit(acting, txn.into()).await?;
+    let header = acting.store.header(committed.revision);
     match committed.has_succeeded() {
         true => Ok(HeaderResponse { header }),
         false => Err(Failure::new(Code::Unknown, "election: not leader")),
@@ -205,18 +200,20 @@ pub(super) async fn proclaim(
 
 /// The request has no value.
 pub(super) async fn resign(
-    store: &Store,
+    acting: Acting<'_>,
     request: ProclaimRequest,
     _: &mut Share,
 ) -> Result<HeaderResponse> {
     let LeaderKey { key, rev, .. } = given(request.leader)?;
     let txn = only_if(&key, Field::Created(rev), Txn::delete(Keys::One(&key)));
-    let header = store.header(store.sessions().writes.call(&txn).await??.revision);
+    let header = acting
+        .store
+        .header(txn::commit(acting, txn.into()).await?.revision);
     Ok(HeaderResponse { header })
 }
 
 pub(super) async fn leader(
-    store: &Store,
+    acting: Acting<'_>,
     request: LeaderRequest,
     share: &mut Share,
 ) -> Result<LeaderResponse> {
@@ -226,7 +223,7 @@ pub(super) async fn leader(
     };
     let RangeResponse {
         header, mut kvs, ..
-    } = range(store, first, share).await?;
+    } = range(acting, first, share).await?;
     let kv = Some(
         kvs.pop()
             .ok_or_else(|| Failure::new(Code::Unknown, "election: no leader"))?,
@@ -236,7 +233,7 @@ pub(super) async fn leader(
 
 /// Tells of the leader, and of each later leader and value.
 pub(super) async fn observe(
-    store: &Store,
+    acting: Acting<'_>,
     hub: &Hub,
     request: LeaderRequest,
     outlet: &mut Outlet,
@@ -245,13 +242,13 @@ pub(super) async fn observe(
         limit: 1,
         ..candidates(&request.name)
     };
-    if request.name.len() > KEY_BYTES_MAX {
+    if request.name.len() > LONG_KEY_BYTES_MAX {
         return Err(TOO_LARGE);
     }
     drop(request);
     let mut told = None;
     loop {
-        let (revision, mut found) = match read_patiently(store, &first).await {
+        let (revision, mut found) = match read_patiently(acting, &first).await {
             Err(failure) if failure == COMPACTED => {
                 first.revision = 0;
                 continue;
@@ -268,13 +265,15 @@ pub(super) async fn observe(
             }
             outlet
                 .send(LeaderResponse {
-                    header: store.header(revision),
+                    header: acting.store.header(revision),
                     kv: Some(kv),
                 })
                 .await?;
         }
         let all = vec![(first.key.clone(), first.range_end.clone())];
-        first.revision = next_change(store, hub, all, revision).await?.cast_signed();
+        first.revision = next_change(acting.store, hub, all, revision)
+            .await?
+            .cast_signed();
     }
 }
 
@@ -289,9 +288,12 @@ fn candidates(name: &[u8]) -> RangeRequest {
 }
 
 /// The revision that was read, and its pairs. Whoever waits for a leader of its own also waits for that of the store.
-async fn read_patiently(store: &Store, request: &RangeRequest) -> Result<(u64, Vec<KeyValue>)> {
+async fn read_patiently(
+    acting: Acting<'_>,
+    request: &RangeRequest,
+) -> Result<(u64, Vec<KeyValue>)> {
     loop {
-        match range(store, request.clone(), &mut store.room.share()).await {
+        match range(acting, request.clone(), &mut acting.store.room.share()).await {
             Err(failure) if failure.code == Code::Unavailable || failure == TOO_MANY => {
                 sleep(RETRY).await
             }

@@ -3,7 +3,7 @@
 use crate::room::Lack;
 use hyper::StatusCode;
 use margay_client::{ClientError, Conclusion, Refusal, SubmitError};
-use margay_resources::kv::Refused;
+use margay_resources::kv::{Denial, Refused};
 use std::borrow::Cow;
 
 pub(super) type Result<T> = std::result::Result<T, Failure>;
@@ -14,6 +14,7 @@ pub(super) enum Code {
     Canceled = 1,
     Unknown = 2,
     InvalidArgument = 3,
+    DeadlineExceeded = 4,
     NotFound = 5,
     PermissionDenied = 7,
     ResourceExhausted = 8,
@@ -21,6 +22,7 @@ pub(super) enum Code {
     OutOfRange = 11,
     Unimplemented = 12,
     Unavailable = 14,
+    Unauthenticated = 16,
 }
 
 impl Code {
@@ -36,6 +38,8 @@ impl Code {
             Self::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
             Self::Unimplemented => StatusCode::NOT_IMPLEMENTED,
             Self::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            Self::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+            Self::Unauthenticated => StatusCode::UNAUTHORIZED,
         }
     }
 }
@@ -80,6 +84,22 @@ known! {
     TIMED_OUT: Unavailable, "request timed out";
     REPLACED: Unavailable, "the keyspace was replaced";
     GONE: Canceled, "request canceled";
+    STOPPED: Unavailable, "server stopped";
+    EMPTY_USER: InvalidArgument, "user name is empty";
+    INVALID_TOKEN: Unauthenticated, "invalid auth token";
+    NO_USER: FailedPrecondition, "user name not found";
+    USER_EXISTS: FailedPrecondition, "user name already exists";
+    NO_ROLE: FailedPrecondition, "role name not found";
+    ROLE_EXISTS: FailedPrecondition, "role name already exists";
+    EMPTY_ROLE: InvalidArgument, "role name is empty";
+    NO_ROOT_USER: FailedPrecondition, "root user does not exist";
+    NO_ROOT_ROLE: FailedPrecondition, "root user does not have root role";
+    ROLE_NOT_GRANTED: FailedPrecondition, "role is not granted to the user";
+    PERMISSION_NOT_GRANTED: FailedPrecondition, "permission is not granted to the role";
+    NO_PERMISSION: InvalidArgument, "permission not given";
+    INVALID_MANAGEMENT: InvalidArgument, "invalid auth management";
+    WRONG_PASSWORD: InvalidArgument, "authentication failed, invalid user ID or password";
+    NOT_FINALIZED: FailedPrecondition, "this needs version 3 of the machine kv: run `margay upgrade finalize`";
 }
 
 impl Failure {
@@ -113,7 +133,34 @@ impl From<Refused> for Failure {
             Refused::Full => NO_SPACE,
             Refused::TooLarge => TOO_LARGE,
             Refused::NotStaged => TOO_MANY,
+            Refused::Denied(denial) => denial.into(),
             _ => Self::new(Code::FailedPrecondition, refused.to_string()),
+        }
+    }
+}
+
+impl From<Denial> for Failure {
+    fn from(denial: Denial) -> Self {
+        match denial {
+            Denial::Anonymous => EMPTY_USER,
+            Denial::InvalidToken => INVALID_TOKEN,
+            Denial::NoUser => NO_USER,
+            Denial::UserExists => USER_EXISTS,
+            Denial::NoRole => NO_ROLE,
+            Denial::RoleExists => ROLE_EXISTS,
+            Denial::EmptyRole => EMPTY_ROLE,
+            Denial::NoRootUser => NO_ROOT_USER,
+            Denial::NoRootRole => NO_ROOT_ROLE,
+            Denial::RoleNotGranted => ROLE_NOT_GRANTED,
+            Denial::PermissionNotGranted => PERMISSION_NOT_GRANTED,
+            Denial::Unfit => INVALID_MANAGEMENT,
+            Denial::WrongPassword => WRONG_PASSWORD,
+            Denial::NoPassword => Self::new(
+                Code::Unknown,
+                "auth: authentication failed, password was given for no password user",
+            ),
+            Denial::NotEnabled => NO_AUTHENTICATION,
+            Denial::Forbidden | _ => DENIED,
         }
     }
 }

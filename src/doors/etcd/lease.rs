@@ -1,5 +1,6 @@
 //! Leases. The renewals of all clients share commands.
 
+use super::acting::{Acting, Credential};
 use super::failure::{Failure, GONE, Result};
 use super::protocol::messages::{
     Empty, HeaderResponse, LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse,
@@ -10,53 +11,79 @@ use super::store::Store;
 use crate::room::Share;
 use bytes::Bytes;
 use margay_client::QueryLevel;
-use margay_resources::kv::{Attached, Grant, Leases, RENEWALS_MAX, Remaining, Renew, Revoke};
+use margay_resources::kv::Refused;
+use margay_resources::kv::{
+    As, Attached, Authorize, Grant, Leases, RENEWALS_MAX, Remaining, Renew, RenewAs, Revoke,
+};
 use tokio::sync::{mpsc, oneshot};
 
-/// The id of a lease, and where the revision and its time to live go.
-pub(super) type Renewal = (i64, oneshot::Sender<Result<(u64, u64)>>);
+/// A renewal that waits for its command.
+pub(super) struct Renewal {
+    id: i64,
+    credential: Credential,
+    answer: oneshot::Sender<Result<LeaseResponse>>,
+}
+
+/// Where renewals wait, and for whom.
+#[derive(Clone, Copy)]
+pub(super) struct Renewer<'a>(
+    pub(super) &'a mpsc::Sender<Renewal>,
+    pub(super) &'a Credential,
+);
+
+impl Renewer<'_> {
+    pub(super) async fn begin(self, id: i64) -> Result<oneshot::Receiver<Result<LeaseResponse>>> {
+        let ((answer, answered), credential) = (oneshot::channel(), self.1.clone());
+        self.0
+            .send(Renewal {
+                id,
+                credential,
+                answer,
+            })
+            .await
+            .map_err(|_| GONE)?;
+        Ok(answered)
+    }
+}
 
 pub(super) async fn grant(
-    store: &Store,
+    acting: Acting<'_>,
     request: LeaseGrantRequest,
     _: &mut Share,
 ) -> Result<LeaseResponse> {
     let mut grant = Grant::new(u64::try_from(request.ttl).unwrap_or(0));
     grant.id = request.id;
-    let lease = store.sessions().writes.call(&grant).await??;
+    let lease = acting.call(grant).await??;
     Ok(LeaseResponse {
-        header: store.header(lease.revision),
+        header: acting.store.header(lease.revision),
         id: lease.id,
         ttl: lease.ttl_seconds.cast_signed(),
     })
 }
 
 pub(super) async fn revoke(
-    store: &Store,
+    acting: Acting<'_>,
     request: LeaseId,
     _: &mut Share,
 ) -> Result<HeaderResponse> {
-    let header = store.header(store.sessions().writes.call(&Revoke(request.id)).await??);
+    let header = acting.store.header(acting.call(Revoke(request.id)).await??);
     Ok(HeaderResponse { header })
 }
 
 pub(super) async fn time_to_live(
-    store: &Store,
+    acting: Acting<'_>,
     request: LeaseTimeToLiveRequest,
     share: &mut Share,
 ) -> Result<LeaseTimeToLiveResponse> {
-    let (sessions, mut keys) = (store.sessions(), Vec::new());
+    acting.authorize(Authorize::Any).await?;
+    let (store, sessions, mut keys) = (acting.store, acting.store.sessions(), Vec::new());
     let lease = sessions.writes.call(&Remaining(request.id)).await?;
     let mut next = (request.keys && lease.remaining_seconds.is_some()).then(Vec::new);
     while let Some(from) = &next {
-        let answer = sessions
-            .reads
-            .ask(&Attached(request.id, from), QueryLevel::Linearizable)
-            .await?;
-        let page = answer.value()?;
+        let page = attached(acting, Attached(request.id, from)).await?;
         share.grow(page.iter().map(|key| size_of::<Bytes>() + key.len()).sum())?;
-        keys.extend(page.iter().map(|key| Bytes::copy_from_slice(key)));
         next = page.last().map(|last| [last, [0].as_slice()].concat());
+        keys.extend(page);
     }
     Ok(LeaseTimeToLiveResponse {
         header: store.header(lease.revision),
@@ -67,33 +94,67 @@ pub(super) async fn time_to_live(
     })
 }
 
+async fn attached(acting: Acting<'_>, query: Attached<'_>) -> Result<Vec<Bytes>> {
+    let (sessions, level) = (acting.store.sessions(), QueryLevel::Linearizable);
+    let copy = |keys: Vec<&[u8]>| keys.into_iter().map(Bytes::copy_from_slice).collect();
+    Ok(match acting.store.takes_callers() {
+        true => copy(
+            sessions
+                .reads
+                .ask(&As(acting.caller, query), level)
+                .await?
+                .value()??,
+        ),
+        false => copy(sessions.reads.ask(&query, level).await?.value()?),
+    })
+}
+
 pub(super) async fn leases(
-    store: &Store,
+    acting: Acting<'_>,
     _: Empty,
     share: &mut Share,
 ) -> Result<LeaseLeasesResponse> {
-    let (header, sessions) = (
-        store.header(store.status().await?.revision),
-        store.sessions(),
-    );
-    let (mut leases, mut next) = (Vec::new(), Some(i64::MIN));
-    while let Some(from) = next {
-        let ids = sessions
-            .reads
-            .ask(&Leases(from), QueryLevel::Sequential)
-            .await?
-            .value()?;
-        share.grow(ids.len() * size_of::<LeaseId>())?;
-        next = ids.last().and_then(|last| last.checked_add(1));
-        leases.extend(ids.into_iter().map(|id| LeaseId { id }));
-    }
+    let header = acting
+        .store
+        .header(acting.store.look().await?.standing.revision);
+    let leases = all(acting, share)
+        .await?
+        .into_iter()
+        .map(|(id, _)| LeaseId { id })
+        .collect();
     Ok(LeaseLeasesResponse { header, leases })
+}
+
+/// The id of each lease, in ascending order. Its time to live is 0 if the store is too old to tell.
+pub(super) async fn all(acting: Acting<'_>, share: &mut Share) -> Result<Vec<(i64, u64)>> {
+    let (sessions, level) = (acting.store.sessions(), QueryLevel::Linearizable);
+    let (mut leases, mut next) = (Vec::new(), Some(i64::MIN));
+    while let Some(query) = next.map(Leases) {
+        let page = match acting.store.takes_callers() {
+            true => sessions
+                .reads
+                .ask(&As(acting.caller, query), level)
+                .await?
+                .value()??,
+            false => sessions
+                .reads
+                .ask(&query, level)
+                .await?
+                .value()?
+                .into_iter()
+                .map(|id| (id, 0))
+                .collect(),
+        };
+        share.grow(size_of_val(&page[..]))?;
+        next = page.last().and_then(|(last, _)| last.checked_add(1));
+        leases.extend(page);
+    }
+    Ok(leases)
 }
 
 /// Serves one stream of renewals.
 pub(super) async fn keep_alive(
-    store: &Store,
-    renewals: &mpsc::Sender<Renewal>,
+    renewer: Renewer<'_>,
     inlet: &mut Inlet,
     outlet: &mut Outlet,
 ) -> Result<()> {
@@ -102,24 +163,18 @@ pub(super) async fn keep_alive(
     while is_open || !answers.is_empty() {
         let has_room = is_open && answers.len() < RENEWALS_MAX;
         let first = async {
-            let (id, answer): &mut (i64, oneshot::Receiver<_>) = answers.front_mut()?;
-            Some((*id, answer.await))
+            let answer: &mut oneshot::Receiver<Result<LeaseResponse>> = answers.front_mut()?;
+            Some(answer.await)
         };
         tokio::select! {
             biased;
-            Some((id, answer)) = first => {
+            Some(answer) = first => {
                 answers.pop_front();
-                let (revision, ttl): (u64, u64) = answer.unwrap_or(Err(GONE))?;
-                let (header, ttl) = (store.header(revision), ttl.cast_signed());
-                outlet.send(LeaseResponse { header, id, ttl }).await?;
+                outlet.send(answer.unwrap_or(Err(GONE))?).await?;
             }
             request = inlet.next::<LeaseId>(), if has_room => match request? {
                 None => is_open = false,
-                Some(LeaseId { id }) => {
-                    let (sender, answer) = oneshot::channel();
-                    renewals.send((id, sender)).await.map_err(|_| GONE)?;
-                    answers.push_back((id, answer));
-                }
+                Some(LeaseId { id }) => answers.push_back(renewer.begin(id).await?),
             },
         }
     }
@@ -131,14 +186,48 @@ pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) 
     let mut batch = Vec::new();
     while renewals.recv_many(&mut batch, RENEWALS_MAX).await > 0 {
         // A lease whose client has gone must not be prolonged after an outage.
-        batch.retain(|(_, answer): &Renewal| !answer.is_closed());
-        let renew = Renew(batch.iter().map(|(id, _)| *id).collect());
-        let renewed = store.renewals().call(&renew).await;
-        let renewed = renewed.map_err(Failure::from).and_then(|it| Ok(it?));
-        for (at, (_, answer)) in batch.drain(..).enumerate() {
-            let one = renewed.as_ref().map_err(Failure::clone);
-            let _ = answer
-                .send(one.map(|it| (it.revision, it.ttl_seconds.get(at).copied().unwrap_or(0))));
+        batch.retain(|it: &Renewal| !it.answer.is_closed());
+        let renewed = renew_all(store, &batch).await;
+        for (
+            at,
+            Renewal {
+                id,
+                credential,
+                answer,
+            },
+        ) in batch.drain(..).enumerate()
+        {
+            let response = renewed
+                .as_ref()
+                .map_err(Failure::clone)
+                .and_then(|(revision, ttls)| {
+                    let ttl = ttls.get(at).copied().unwrap_or(Ok(0))?.cast_signed();
+                    store.used_tokens.note(credential.caller());
+                    Ok(LeaseResponse {
+                        header: store.header(*revision),
+                        id,
+                        ttl,
+                    })
+                });
+            let _ = answer.send(response);
         }
     }
+}
+
+async fn renew_all(
+    store: &Store,
+    batch: &[Renewal],
+) -> Result<(u64, Vec<std::result::Result<u64, Refused>>)> {
+    if store.takes_callers() {
+        let leases = batch.iter().map(|it| (it.credential.caller(), it.id));
+        return Ok(store.renewals().call(&RenewAs(leases.collect())).await??);
+    }
+    let renewed = store
+        .renewals()
+        .call(&Renew(batch.iter().map(|it| it.id).collect()))
+        .await??;
+    Ok((
+        renewed.revision,
+        renewed.ttl_seconds.into_iter().map(Ok).collect(),
+    ))
 }

@@ -4,22 +4,45 @@ use std::time::Duration;
 
 pub(super) use crate::room::SMALL_BYTES_MAX;
 
-/// A larger write gets `request is too large`, as from etcd.
-pub(super) const WRITE_BYTES_MAX: usize = 3 << 19;
+/// The limits of one request, from the two flags that etcd has for them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RequestLimits {
+    /// A larger write gets `request is too large`.
+    pub(super) write_bytes: usize,
+    /// Comparisons or operations of one branch. A nested transaction gets what its parent has left.
+    pub(super) operations: usize,
+}
 
-/// A larger message gets `ResourceExhausted`, as from etcd.
-pub(super) const MESSAGE_BYTES_MAX: usize = 2 << 20;
+impl RequestLimits {
+    pub(super) const DEFAULT: Self = Self {
+        write_bytes: 3 << 19,
+        operations: 128,
+    };
 
-/// The same for its JSON, which is longer.
-pub(super) const JSON_BYTES_MAX: usize = 4 << 20;
+    /// A larger message gets `ResourceExhausted`, as from etcd.
+    pub(super) const fn message_bytes(self) -> usize {
+        self.write_bytes.saturating_add(512 << 10)
+    }
 
-/// Comparisons or operations of one branch. A nested transaction gets what its parent has left.
-pub(super) const TXN_OPERATIONS_MAX: usize = 128;
+    /// The same for its JSON, which is longer.
+    pub(super) const fn json_bytes(self) -> usize {
+        self.message_bytes().saturating_mul(2)
+    }
 
-/// Values in the JSON of a request, or comparisons and operations in its transactions. Each takes a hundred times the
-/// memory of its bytes, so more get `too many operations` before they are decoded.
-pub(super) const ITEMS_MAX: usize = 32_768;
-/// About the memory of one that is decoded.
+    /// Values in the JSON of a request, or comparisons and operations in its transactions. Each takes a hundred times
+    /// the memory of its bytes, so more get `too many operations` before they are decoded.
+    pub(super) fn items(self) -> usize {
+        self.operations.saturating_mul(16).max(32_768)
+    }
+}
+
+/// Transactions within each other. Each level takes a part of the stack.
+pub(super) const TXN_DEPTH_MAX: usize = 128;
+
+/// What a client may send on a connection before the door has read it.
+pub(super) const WINDOW_BYTES: u32 = 1 << 20;
+
+/// About the memory of a value, a comparison or an operation that is decoded.
 pub(super) const ITEM_BYTES: usize = 64;
 /// A request with more of them is decoded by another thread, like a large one.
 pub(super) const ITEMS_HERE_MAX: usize = 512;
@@ -82,3 +105,9 @@ pub(super) const CATCH_UPS_MAX: usize = 2;
 
 /// A store that has not answered for this long counts as having no leader.
 pub(super) const LEADERLESS: Duration = Duration::from_secs(3);
+
+/// Logins and new passwords that wait to be hashed. More get `too many requests`.
+pub(super) const HASHES_WAITING_MAX: usize = 256;
+
+/// The time that calls under way get when the door stops.
+pub(super) const STOPPING: Duration = Duration::from_secs(3);

@@ -1,19 +1,28 @@
 //! What a door says of itself and its cluster. Its members are the doors, because clients switch to their URLs.
 
-use super::failure::{Code, Failure, NO_AUTHENTICATION, NO_LEADER, Result};
+use super::acting::Acting;
+use super::failure::{Code, Failure, NO_LEADER, Result};
 use super::protocol::messages::{
-    AlarmRequest, Empty, HeaderResponse, HealthResponse, Member, MemberListResponse, StatusResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, Empty, HeaderResponse, HealthRequest, HealthResponse,
+    Member, MemberListResponse, StatusResponse,
 };
 use super::store::{Store, member_id};
+use super::{auth, sessions};
 use crate::room::Share;
-use margay_client::QueryLevel;
-use margay_resources::kv::Status;
+use margay_resources::kv::{Authorize, Manage};
 use std::net::SocketAddr;
 
 /// Clients choose what they ask for by it. Kubernetes asks for progress only from 3.5.13 on.
 pub(super) const VERSION: &str = "3.7.0";
 
-pub(super) async fn status(store: &Store, _: Empty, _: &mut Share) -> Result<StatusResponse> {
+/// The number of the alarm of a full store.
+const NOSPACE: i32 = 1;
+
+pub(super) async fn status(
+    Acting { store, .. }: Acting<'_>,
+    _: Empty,
+    _: &mut Share,
+) -> Result<StatusResponse> {
     let mut response = StatusResponse {
         header: store.header(0),
         version: VERSION.to_owned(),
@@ -24,16 +33,16 @@ pub(super) async fn status(store: &Store, _: Empty, _: &mut Share) -> Result<Sta
         db_size_in_use: 1,
         ..StatusResponse::default()
     };
-    if store.standing().is_none() {
+    if store.situation().is_none() {
         response.errors.push(NO_LEADER.message.into_owned());
         return Ok(response);
     }
-    let answer = store
-        .sessions()
-        .reads
-        .ask(&Status, QueryLevel::Linearizable)
-        .await?;
-    let (standing, index) = (answer.value()?, answer.index().number());
+    let (now, index) = sessions::look(&store.sessions().reads).await?;
+    let (standing, index) = (now.standing, index.number());
+    response.errors.extend(
+        now.is_full
+            .then(|| format!("memberID:{} alarm:NOSPACE ", store.member_id)),
+    );
     Ok(StatusResponse {
         header: store.header(standing.revision),
         leader: store.member_id,
@@ -66,43 +75,66 @@ pub(super) fn members(store: &Store, own_address: SocketAddr) -> MemberListRespo
     MemberListResponse { header, members }
 }
 
-/// There are no alarms to list or clear: a full store works again as soon as it has room.
+/// The only alarm is that of a full store. It ends by itself when there is room.
 pub(super) async fn alarm(
-    store: &Store,
+    acting: Acting<'_>,
     request: AlarmRequest,
-    share: &mut Share,
-) -> Result<HeaderResponse> {
+    _: &mut Share,
+) -> Result<AlarmResponse> {
     const ACTIVATE: i32 = 1;
+    const DEACTIVATE: i32 = 2;
     if request.action == ACTIVATE {
         return Err(not_offered("Alarm"));
     }
-    nothing(store, Empty {}, share).await
+    let (store, now) = (acting.store, acting.store.look().await?);
+    if request.action == DEACTIVATE && now.takes_callers {
+        auth::manage(acting, Manage::Disarm).await?;
+    }
+    let alarms = now.is_full.then_some(AlarmMember {
+        member_id: store.member_id,
+        alarm: NOSPACE,
+    });
+    Ok(AlarmResponse {
+        header: store.header(now.standing.revision),
+        alarms: alarms.into_iter().collect(),
+    })
 }
 
-/// The answer to what has nothing to do or to tell here.
-pub(super) async fn nothing(store: &Store, _: Empty, _: &mut Share) -> Result<HeaderResponse> {
-    let header = store.header(store.status().await?.revision);
+/// A store has nothing to defragment.
+pub(super) async fn defragment(
+    acting: Acting<'_>,
+    _: Empty,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    acting.authorize(Authorize::Root).await?;
+    let header = acting
+        .store
+        .header(acting.store.look().await?.standing.revision);
     Ok(HeaderResponse { header })
 }
 
 /// The answer of gRPC's own health service. As from etcd, it speaks of the process alone.
 pub(super) const SERVING: HealthResponse = HealthResponse { status: 1 };
+/// What its stream says of any name. Only the empty one is known.
+pub(super) const SERVICE_UNKNOWN: HealthResponse = HealthResponse { status: 3 };
 
-pub(super) async fn check(_: &Store, _: Empty, _: &mut Share) -> Result<HealthResponse> {
-    Ok(SERVING)
+pub(super) async fn check(
+    _: Acting<'_>,
+    request: HealthRequest,
+    _: &mut Share,
+) -> Result<HealthResponse> {
+    match request.service.is_empty() {
+        true => Ok(SERVING),
+        false => Err(Failure::new(Code::NotFound, "unknown service")),
+    }
 }
 
 /// The failure for a path that the door does not serve.
 pub(super) fn not_offered(path: &str) -> Failure {
     let path = path.to_ascii_lowercase();
-    if path.ends_with("/authenticate") {
-        // Clients that were given a password go on without it after this answer.
-        return NO_AUTHENTICATION;
-    }
+
     let hints = [
-        ("auth", "the door has no users or roles"),
         ("member", "use `margay node`"),
-        ("snapshot", "use `margay backup create`"),
         ("hash", "`margay group show` compares the replicas"),
         ("leader", "use `margay group transfer`"),
         ("downgrade", "use `margay upgrade`"),

@@ -1,23 +1,68 @@
 //! The text of `/metrics`.
 
 use super::failure::Code;
+use super::maintenance::VERSION;
 use super::store::Store;
-use prometheus_client::encoding::text::encode;
+use margay_resources::kv::Situation;
+use prometheus_client::encoding::prometheus_text::encode;
+use prometheus_client::encoding::{EncodeLabelSet, LabelSetEncoder};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use std::time::Duration;
 
-pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 type ByMethod = Family<[(&'static str, &'static str); 1], Histogram, fn() -> Histogram>;
+
+/// A method of gRPC, with the labels that etcd gives it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Method {
+    pub(super) service: &'static str,
+    pub(super) name: &'static str,
+    pub(super) kind: &'static str,
+}
+
+/// Calls of one method that have ended in one way. `None` is success.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Handled(Method, Option<Code>);
+
+/// Each call is counted, so the rest of the method is not hashed.
+impl std::hash::Hash for Handled {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.0.name.hash(state);
+    }
+}
+
+impl EncodeLabelSet for Handled {
+    fn encode(&self, encoder: &mut LabelSetEncoder<'_>) -> std::fmt::Result {
+        let Self(
+            Method {
+                service,
+                name,
+                kind,
+            },
+            code,
+        ) = *self;
+        let code = code.map_or("OK".to_owned(), |it| format!("{it:?}"));
+        [
+            ("grpc_code", code.as_str()),
+            ("grpc_method", name),
+            ("grpc_service", service),
+            ("grpc_type", kind),
+        ]
+        .encode(encoder)
+    }
+}
 
 /// What is counted as it happens.
 pub(super) struct Metrics {
     durations: ByMethod,
     failures: Family<[(&'static str, String); 1], Counter>,
+    handled: Family<Handled, Counter>,
 }
 
 impl Metrics {
@@ -27,6 +72,7 @@ impl Metrics {
                 Histogram::new(exponential_buckets(0.000_25, 2.0, 16))
             }),
             failures: Family::default(),
+            handled: Family::default(),
         }
     }
 
@@ -34,6 +80,10 @@ impl Metrics {
         self.durations
             .get_or_create(&[("method", method)])
             .observe(took.as_secs_f64());
+    }
+
+    pub(super) fn note_handled(&self, method: Method, failed: Option<Code>) {
+        self.handled.get_or_create(&Handled(method, failed)).inc();
     }
 
     pub(super) fn note_failure(&self, code: Code) {
@@ -44,7 +94,14 @@ impl Metrics {
 
     /// `counts` has the name, the description and the value of what the door holds now.
     pub(super) fn text(&self, store: &Store, counts: &[(&str, &str, usize)]) -> String {
-        let mut registry = Registry::with_prefix("margay_etcd");
+        let (mut all, situation) = (Registry::default(), store.situation());
+        all.register(
+            "grpc_server_handled",
+            "Calls that have ended, also those in JSON",
+            self.handled.clone(),
+        );
+        register_like_etcd(&mut all, situation);
+        let registry = all.sub_registry_with_prefix("margay_etcd");
         let help = "Time until the answer to a single request";
         registry.register("request_duration_seconds", help, self.durations.clone());
         registry.register(
@@ -63,7 +120,12 @@ impl Metrics {
         for (name, help, count) in counts {
             gauge(name, help, *count as u64);
         }
-        let standing = store.standing();
+        let standing = situation.map(|it| it.standing);
+        gauge(
+            "no_space",
+            "Whether the store has the alarm NOSPACE",
+            situation.is_some_and(|it| it.is_full).into(),
+        );
         gauge(
             "has_leader",
             "Whether the keyspace answers",
@@ -91,7 +153,56 @@ impl Metrics {
             );
         }
         let mut text = String::new();
-        encode(&mut text, &registry).expect("a string takes any text");
+        encode(&mut text, &all).expect("a string takes any text");
         text
     }
+}
+
+/// The gauges of etcd that mean the same here, so that its alerts and dashboards work.
+fn register_like_etcd(registry: &mut Registry, situation: Option<Situation>) {
+    let version = Family::<[(&str, &str); 1], Gauge>::default();
+    version.get_or_create(&[("server_version", VERSION)]).set(1);
+    registry.register(
+        "etcd_server_version",
+        "The version of etcd that the door reports",
+        version,
+    );
+    let mut gauge = |name: &str, help: &str, value: u64| {
+        registry.register(
+            format!("etcd_{name}"),
+            help,
+            ConstGauge::new(value.cast_signed()),
+        );
+    };
+    gauge(
+        "server_has_leader",
+        "Whether the keyspace answers",
+        situation.is_some().into(),
+    );
+    let Some(Situation { standing, .. }) = situation else {
+        return;
+    };
+    let size = "Size of keys, history and leases";
+    gauge("mvcc_db_total_size_in_bytes", size, standing.bytes);
+    gauge("mvcc_db_total_size_in_use_in_bytes", size, standing.bytes);
+    gauge(
+        "server_quota_backend_bytes",
+        "The size at which puts are refused",
+        standing.bytes_max,
+    );
+    gauge(
+        "debugging_mvcc_keys_total",
+        "Keys in the store",
+        standing.keys,
+    );
+    gauge(
+        "debugging_mvcc_current_revision",
+        "The revision of the store",
+        standing.revision,
+    );
+    gauge(
+        "debugging_mvcc_compact_revision",
+        "The oldest revision that can be read",
+        standing.compacted,
+    );
 }

@@ -1,32 +1,40 @@
 //! etcd's API of version 3, as gRPC and as JSON on one port, in front of a keyspace of the machine `kv`.
 //!
 //! ```text
-//!   server ── routes ──┬── txn, range ──────┐
-//!                │     ├── lease ───────────┼── store ── sessions: for renewals, and for each thread
-//!            protocol  ├── watch, election ─┤
-//!                      └── maintenance ─────┘
+//!   server ── routes ── call ──┬── txn, range ────────────┐
+//!                        │     ├── lease, auth ───────────┼── acting ── store ── sessions
+//!                    protocol  ├── watch, election ───────┤
+//!                              └── maintenance, snapshot ─┘
 //! ```
 //!
 //! Connections are spread over `threads`, and watches have one of their own. Several doors can serve one keyspace, and
 //! any of them may be killed.
 
+mod acting;
+mod auth;
+mod call;
 mod election;
 mod failure;
 mod lease;
 mod limits;
 mod maintenance;
 mod metrics;
+mod passwords;
 mod probes;
 mod protocol;
 mod range;
 mod routes;
 mod server;
 mod sessions;
+mod snapshot;
 mod store;
 mod threads;
+mod tokens;
 mod txn;
+mod upload;
 mod validation;
 mod watch;
 
 pub use server::Door;
+pub use snapshot::{Imported, SnapshotError, SnapshotFile};
 pub use store::Settings;

@@ -3,9 +3,11 @@
 use super::maintenance::VERSION;
 use super::protocol::{Body, plain};
 use hyper::{Response, StatusCode, Uri};
+use margay_resources::kv::Situation;
 use serde_json::json;
 
-pub(super) fn answer(uri: &Uri, has_leader: bool) -> Response<Body> {
+pub(super) fn answer(uri: &Uri, situation: Option<Situation>) -> Response<Body> {
+    let has_leader = situation.is_some();
     let status = |is_well: bool| match is_well {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
@@ -18,9 +20,18 @@ pub(super) fn answer(uri: &Uri, has_leader: bool) -> Response<Body> {
         ),
         "health" => {
             // Probes ask this way whether to restart the process, which never brings a quorum back.
-            let mut options = uri.query().unwrap_or_default().split('&');
-            let is_well = has_leader || options.any(|it| it == "serializable=true");
-            let reason = if is_well { "" } else { "RAFT NO LEADER" };
+            let has = |option| {
+                uri.query()
+                    .unwrap_or_default()
+                    .split('&')
+                    .any(|it| it == option)
+            };
+            let reason = match situation {
+                None if !has("serializable=true") => "RAFT NO LEADER",
+                Some(now) if now.is_full && !has("exclude=NOSPACE") => "ALARM NOSPACE",
+                None | Some(_) => "",
+            };
+            let is_well = reason.is_empty();
             (
                 status(is_well),
                 json!({"health": is_well.to_string(), "reason": reason}),

@@ -1,14 +1,16 @@
 //! Ranges: the pages of one state, filtered, sorted and cut.
 
+use super::acting::{Acting, Source};
 use super::failure::Result;
 use super::protocol::messages::{KeyValue, RangeRequest, RangeResponse, RangeStreamResponse};
 use super::protocol::{Dialect, Outlet};
 use super::store::Store;
-use super::validation::{Operation, keys};
-use crate::room::Share;
+use super::validation::Operation;
+use crate::room::{Lack, Share};
 use bytes::Bytes;
-use margay_client::{QueryLevel, Session};
-use margay_resources::kv::{At, Kv, Page, Pair, Position, Range, Refused, Value};
+use margay_client::QueryLevel;
+use margay_resources::kv::Keys;
+use margay_resources::kv::{At, Caller, Page, Pair, Position, Range, Refused, Value};
 use std::cmp::Ordering;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -23,33 +25,59 @@ pub(super) fn size_bytes(pair: &KeyValue) -> usize {
     size_of::<KeyValue>() + pair.key.len() + pair.value.len()
 }
 
-/// A pair with all of its value. `session` has seen the pair.
-pub(super) async fn whole(session: &Session<Kv>, pair: &Pair<'_>) -> Result<KeyValue> {
-    let mut value = pair.value.to_vec();
+/// A pair with all of its value. `source` has seen the pair.
+pub(super) async fn whole(store: &Store, source: Source<'_>, pair: &Pair<'_>) -> Result<KeyValue> {
+    let mut value = Vec::with_capacity(usize::try_from(pair.value_bytes).unwrap_or(0));
+    value.extend_from_slice(pair.value);
     while (value.len() as u64) < pair.value_bytes {
         let rest = Value::of(pair, value.len() as u64);
         // Few values are this long, so the futures of all other reads need no room for it.
-        let answer = Box::pin(session.ask(&rest, QueryLevel::Sequential)).await?;
+        let answer =
+            Box::pin(Acting::as_owner(store).ask(source, rest, QueryLevel::Sequential)).await?;
         let piece = Some(answer.value()??).filter(|it| !it.is_empty());
         value.extend_from_slice(piece.ok_or(Refused::Compacted(0))?);
     }
-    Ok(KeyValue {
+    Ok(key_value(pair, value.into()))
+}
+
+pub(super) fn key_value(pair: &Pair<'_>, value: Bytes) -> KeyValue {
+    KeyValue {
         key: Bytes::copy_from_slice(pair.key),
         create_revision: pair.created.cast_signed(),
         mod_revision: pair.position.revision.cast_signed(),
         version: pair.version.cast_signed(),
-        value: value.into(),
+        value,
         lease: pair.lease,
-    })
+    }
 }
 
 pub(super) async fn range(
-    store: &Store,
+    acting: Acting<'_>,
     request: RangeRequest,
     share: &mut Share,
 ) -> Result<RangeResponse> {
-    Operation::Range(&request).check()?;
-    Scan::of(store, &request).all(share).await
+    Operation::Range(&request).check(0)?;
+    match request.serializable {
+        true => Box::pin(range_at_any_replica(acting, &request, share)).await,
+        false => Scan::of(acting, &request).all(share).await,
+    }
+}
+
+/// A serializable range is read at the leader while there is one, so that it is as new as it can be.
+async fn range_at_any_replica(
+    acting: Acting<'_>,
+    request: &RangeRequest,
+    share: &mut Share,
+) -> Result<RangeResponse> {
+    tokio::select! {
+        biased;
+        () = acting.store.leader_lost() => {}
+        read = Scan::of(acting, request).all(share) => return read,
+    }
+    share.resize(0)?;
+    let mut scan = Scan::of(acting, request);
+    scan.is_leaderless = true;
+    scan.all(share).await
 }
 
 /// Answers a range with the state before a change. The request that made the change was accepted a moment ago.
@@ -59,22 +87,23 @@ pub(super) async fn range_before(
     position: Position,
     share: &mut Share,
 ) -> Result<RangeResponse> {
-    let mut scan = Scan::of(store, request);
+    let mut scan = Scan::of(Acting::as_owner(store), request);
     (scan.at, scan.level) = (At::Before(position), QueryLevel::Sequential);
     scan.all(share).await
 }
 
 /// Sends a range page by page. Header, count and `more` come last.
 pub(super) async fn range_stream(
-    store: &Store,
+    acting: Acting<'_>,
     request: RangeRequest,
     outlet: &mut Outlet,
 ) -> Result<()> {
-    Operation::Range(&request).check()?;
+    Operation::Range(&request).check(0)?;
     let (mut scan, mut share) = (
-        Scan::of(store, &request),
-        store.room.share_of_copies(Dialect::Json.copies()),
+        Scan::of(acting, &request),
+        acting.store.room.share_of_copies(Dialect::Json.copies()),
     );
+    scan.is_leaderless = request.serializable && acting.store.situation().is_none();
     let message = |response| RangeStreamResponse {
         range_response: Some(response),
     };
@@ -94,6 +123,10 @@ pub(super) async fn range_stream(
 /// A range that is being read.
 struct Scan<'a> {
     store: &'a Store,
+    /// The first page checks the right to all keys.
+    caller: Caller<'a>,
+    /// Whether any replica may answer.
+    is_leaderless: bool,
     request: &'a RangeRequest,
     at: At,
     level: QueryLevel,
@@ -105,12 +138,17 @@ struct Scan<'a> {
     count: u64,
     /// Keys that were read and have passed the filters.
     passed: u64,
+    /// Whether the pairs end before the limit, because no answer can have more.
+    is_cut: bool,
 }
 
 impl<'a> Scan<'a> {
-    fn of(store: &'a Store, request: &'a RangeRequest) -> Self {
+    fn of(Acting { store, caller }: Acting<'a>, request: &'a RangeRequest) -> Self {
         Self {
             store,
+            caller,
+            is_leaderless: false,
+            is_cut: false,
             request,
             at: positive(request.revision).map_or(At::Now, At::Revision),
             level: match request.serializable {
@@ -134,7 +172,7 @@ impl<'a> Scan<'a> {
     async fn read_page(&mut self, share: &mut Share) -> Result<bool> {
         let (request, sessions) = (self.request, self.store.sessions());
         let from = std::mem::take(&mut self.from);
-        let mut query = Range::new(keys(&request.key, &request.range_end));
+        let mut query = Range::new(Keys::of_range(&request.key, &request.range_end));
         (query.at, query.from, query.pairs_max) = (self.at, &from, self.wanted());
         query.has_values = !request.keys_only || request.sort_target == BY_VALUE;
         let _turn = match self.revision {
@@ -142,12 +180,23 @@ impl<'a> Scan<'a> {
             None => None,
         };
         let (mut level, read_before) = (self.level, self.store.newest_read.load(Relaxed));
+        let source = match self.is_leaderless {
+            true => Source::Replica(&sessions.replica),
+            false => Source::Session(&sessions.reads),
+        };
+        let acting = Acting {
+            store: self.store,
+            caller: std::mem::replace(&mut self.caller, Caller::Owner),
+        };
         let answer = loop {
-            let answer = sessions.reads.ask(&query, level).await?;
+            let answer = acting.ask(source, query, level).await?;
             // The session that reads may not have seen what the one that writes has.
             // Nor what that of another thread has read.
             let is_fit = |page: Page<'_>| self.at != At::Now || page.revision >= read_before;
-            if level == QueryLevel::Linearizable || answer.value()?.is_ok_and(is_fit) {
+            if level == QueryLevel::Linearizable
+                || self.is_leaderless
+                || answer.value()?.is_ok_and(is_fit)
+            {
                 break answer;
             }
             level = QueryLevel::Linearizable;
@@ -158,13 +207,8 @@ impl<'a> Scan<'a> {
         }
         for pair in page.pairs.iter().filter(|it| passes(request, it)) {
             self.passed += 1;
-            if self.is_sorted() || self.passed <= self.limit() {
-                share.grow(
-                    size_of::<KeyValue>()
-                        + pair.key.len()
-                        + usize::try_from(pair.value_bytes).unwrap_or(0),
-                )?;
-                self.pairs.push(whole(&sessions.reads, pair).await?);
+            if (self.is_sorted() || self.passed <= self.limit()) && self.take_room(pair, share)? {
+                self.pairs.push(whole(self.store, source, pair).await?);
             }
         }
         if self.pairs.len() as u64 / 2 > self.limit() {
@@ -176,6 +220,23 @@ impl<'a> Scan<'a> {
         (self.at, self.level) = (At::Before(page.before), QueryLevel::Sequential);
         self.from = page.next.unwrap_or_default().to_vec();
         Ok(page.next.is_some())
+    }
+
+    /// Returns whether the pair goes into the answer. A client that gives a limit asks again while there is `more`.
+    fn take_room(&mut self, pair: &Pair<'_>, share: &mut Share) -> Result<bool> {
+        let bytes =
+            size_of::<KeyValue>() + pair.key.len() + usize::try_from(pair.value_bytes).unwrap_or(0);
+        if !self.is_cut {
+            match share.grow(bytes) {
+                Err(Lack::TooLarge)
+                    if self.request.limit > 0 && !self.is_sorted() && !self.pairs.is_empty() =>
+                {
+                    self.is_cut = true;
+                }
+                grown => grown?,
+            }
+        }
+        Ok(!self.is_cut)
     }
 
     fn finish(mut self) -> RangeResponse {
@@ -192,7 +253,7 @@ impl<'a> Scan<'a> {
         };
         RangeResponse {
             header: self.store.header(self.revision.unwrap_or_default()),
-            more: !self.request.count_only && passed > self.limit(),
+            more: self.is_cut || (!self.request.count_only && passed > self.limit()),
             count: self.count.cast_signed(),
             kvs: self.pairs,
         }
@@ -204,7 +265,7 @@ impl<'a> Scan<'a> {
 
     /// The pairs to ask for. The store counts the others.
     fn wanted(&self) -> u64 {
-        if self.request.count_only {
+        if self.request.count_only || self.is_cut {
             0
         } else if self.is_sorted() || (self.is_filtered() && self.passed <= self.limit()) {
             u64::MAX

@@ -1,7 +1,8 @@
 //! Accepts connections, and runs what a door does besides its calls.
 
+use super::acting::Credential;
 use super::lease;
-use super::limits::{CONNECTION_STREAMS_MAX, IDLE, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX, STALL};
+use super::limits::{CONNECTION_STREAMS_MAX, IDLE, SMALL_BYTES_MAX, STALL, STOPPING, WINDOW_BYTES};
 use super::protocol::{Lenient, gather};
 use super::routes::{Connection, Routes};
 use super::store::{Settings, Store};
@@ -14,11 +15,11 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use margay_client::ClientError;
-use margay_resources::kv::RENEWALS_MAX;
+use margay_resources::kv::{NAME_BYTES_MAX, RENEWALS_MAX};
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::{fmt, io};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite};
@@ -61,7 +62,7 @@ impl Door {
         })
     }
 
-    /// Serves, also on this thread, until `should_stop` says so. Calls that are under way then are cut off.
+    /// Serves, also on this thread, until `should_stop` says so. Streams then end, and single calls get a few seconds.
     ///
     /// # Errors
     /// If the listener cannot be used.
@@ -73,7 +74,12 @@ impl Door {
         listener.set_nonblocking(true)?;
         // One change can be due to thousands of watchers. On a thread of their own, they hold up no request or renewal.
         let (handle, _watching) = new_thread("watches")?;
-        let handshakes = Handshakes::start(self.store.settings.tls.clone(), &["h2", "http/1.1"])?;
+        let settings = &self.store.settings;
+        let handshakes = Handshakes::start(
+            settings.tls.clone(),
+            &["h2", "http/1.1"],
+            settings.takes_tls12,
+        )?;
         let (renewals, waiting) = mpsc::channel(8 * RENEWALS_MAX);
         let routes = Arc::new(Routes::new(
             self.store,
@@ -83,12 +89,13 @@ impl Door {
         ));
         self.runtime.block_on(async {
             let listener = TcpListener::from_std(listener)?;
-            let [a, b, c, d] = [(); 4].map(|()| Arc::clone(&routes));
+            let [a, b, c, d, e] = [(); 5].map(|()| Arc::clone(&routes));
             let mut tasks = tokio::task::JoinSet::new();
-            tasks.spawn(accept(listener, handshakes, a));
+            let accepting = tasks.spawn(accept(listener, handshakes, a));
             tasks.spawn(async move { b.store.observe().await });
             tasks.spawn_on(async move { c.hub.follow(&c.store).await }, &handle);
             tasks.spawn(async move { lease::renew(&d.store, waiting).await });
+            tasks.spawn(async move { e.store.used_tokens.report(&e.store).await });
             while !should_stop() {
                 // Without one of them, watches or leases would stand still while the door seems well.
                 if let Ok(Some(ended)) = timeout(PAUSE, tasks.join_next()).await {
@@ -97,6 +104,9 @@ impl Door {
                     )));
                 }
             }
+            accepting.abort();
+            routes.stopping.send_replace(true);
+            let _ = timeout(STOPPING, routes.places.drain()).await;
             tasks.abort_all();
             routes.store.close().await;
             Ok(())
@@ -113,7 +123,7 @@ async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, rout
         // Otherwise a large answer would be copied into a buffer that no budget counts.
         .writev(true)
         .max_buf_size(2 * SMALL_BYTES_MAX);
-    let window_bytes = u32::try_from(MESSAGE_BYTES_MAX / 2).expect("it is small");
+
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -123,8 +133,8 @@ async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, rout
         // A client whose calls all time out together resets that many at once.
         .max_pending_accept_reset_streams(CONNECTION_STREAMS_MAX as usize)
         .max_send_buf_size(2 * SMALL_BYTES_MAX)
-        .initial_stream_window_size(window_bytes / 4)
-        .initial_connection_window_size(window_bytes)
+        .initial_stream_window_size(WINDOW_BYTES / 4)
+        .initial_connection_window_size(WINDOW_BYTES)
         .auto_date_header(false);
     let (places, patience) = (
         Arc::clone(&routes.places),
@@ -151,15 +161,23 @@ async fn greet(
     let own_address = socket.local_addr().ok()?;
 
     let Some(handshakes) = handshakes else {
-        converse(&builder, socket, own_address, routes).await;
+        converse(&builder, socket, (own_address, Credential::Nothing), routes).await;
         return Some(());
     };
     let (mut stream, epoch) = handshakes.accept(socket).await?;
+    let certificate = stream
+        .get_ref()
+        .1
+        .peer_certificates()
+        .and_then(<[_]>::first);
+    let name = certificate.and_then(|it| margay_tls::common_name(it));
+    let name = name.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len()));
+    let credential = name.map_or(Credential::Nothing, |it| Credential::Name(it.into()));
     // Neither protocol times a connection before it is known which one it speaks.
     let first = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
     timeout(IDLE, first).await.ok()?.ok()?;
     tokio::select! {
-        () = converse(&builder, stream, own_address, routes) => Some(()),
+        () = converse(&builder, stream, (own_address, credential), routes) => Some(()),
         () = handshakes.distrust(epoch) => None,
     }
 }
@@ -167,11 +185,13 @@ async fn greet(
 async fn converse(
     builder: &Builder<TokioExecutor>,
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    own_address: SocketAddr,
+    (own_address, credential): (SocketAddr, Credential),
     routes: Arc<Routes>,
 ) {
+    let mut stopping = routes.stopping.subscribe();
     let connection = Connection {
         own_address,
+        credential,
         hang_up: Arc::default(),
         unread: routes.unread.sibling(),
     };
@@ -187,7 +207,17 @@ async fn converse(
             Ok::<_, Infallible>(response)
         }
     });
-    let serve = |socket| builder.serve_connection(TokioIo::new(Lenient::new(socket)), service);
+    let serve = |socket| async move {
+        let mut served =
+            pin!(builder.serve_connection(TokioIo::new(Lenient::new(socket)), service));
+        tokio::select! {
+            biased;
+            _ = &mut served => return,
+            _ = stopping.wait_for(|it| *it) => served.as_mut().graceful_shutdown(),
+        }
+        // The connection ends either way.
+        let _ = served.await;
+    };
     tokio::select! {
         () = places.displace(&activity) => {}
         () = gather(socket, serve) => {}

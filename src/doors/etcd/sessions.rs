@@ -4,9 +4,9 @@
 use super::store::Settings;
 use super::threads::{self, Threads};
 use futures_util::future::{join_all, try_join_all};
-use margay_client::{Client, ClientError, Options, QueryLevel, Session};
-use margay_resources::kv::{Kv, Standing, Status};
-use margay_types::{ClusterId, GroupId};
+use margay_client::{Client, ClientError, Options, QueryLevel, ReadAt, Refusal, Session};
+use margay_resources::kv::{Kv, Overview, Situation, Status};
+use margay_types::{ClusterId, GroupId, Index};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -14,13 +14,24 @@ use tokio::sync::Mutex;
 /// Renewals leave a silent leader after this time, so that they reach the next one before the shortest lease ends.
 const RENEWAL_SILENCE_NS: u64 = 500_000_000;
 
+/// Asks how the store stands now, and at which entry. Nodes of older versions tell less.
+pub(super) async fn look(session: &Session<Kv>) -> Result<(Situation, Index), ClientError> {
+    match session.ask(&Overview, QueryLevel::Linearizable).await {
+        Err(ClientError::Refused(Refusal::BadOperation)) => {
+            let answer = session.ask(&Status, QueryLevel::Linearizable).await?;
+            Ok((answer.value()?.into(), answer.index()))
+        }
+        answer => answer.and_then(|it| Ok((it.value()?, it.index()))),
+    }
+}
+
 /// A session, and which store it has found.
 pub(super) struct Contact {
     pub(super) session: Session<Kv>,
     pub(super) client: Client,
     pub(super) cluster: ClusterId,
     /// How the store stood when it was opened.
-    pub(super) first: Standing,
+    pub(super) first: Situation,
 }
 
 impl Contact {
@@ -42,11 +53,8 @@ impl Contact {
             None => Client::connect_with(addresses, options, limit).await?,
         };
         let session = client.session::<Kv>(&settings.keyspace).await?;
-        let first = session
-            .ask(&Status, QueryLevel::Linearizable)
-            .await?
-            .value()?;
-        if i64::try_from(first.revision).is_err() {
+        let (first, _) = look(&session).await?;
+        if i64::try_from(first.standing.revision).is_err() {
             let why =
                 "the revision of the keyspace is above 2^63, which etcd's clients cannot read";
             return Err(ClientError::NoKeyspace(why.to_owned()));
@@ -62,7 +70,7 @@ impl Contact {
 
     /// What tells its store from another one of the same name.
     pub(super) fn place(&self) -> (ClusterId, GroupId, u64) {
-        (self.cluster, self.session.group(), self.first.id)
+        (self.cluster, self.session.group(), self.first.standing.id)
     }
 }
 
@@ -70,7 +78,9 @@ impl Contact {
 pub(super) struct Sessions {
     pub(super) writes: Session<Kv>,
     pub(super) reads: Session<Kv>,
-    /// `writes` has one place for the first piece of a large write.
+    /// Reads without a session, at a replica that need not have a leader.
+    pub(super) replica: Session<Kv>,
+    /// `writes` has one place for the pieces of a large write.
     pub(super) staging: Mutex<()>,
     clients: [Client; 2],
 }
@@ -90,7 +100,13 @@ impl Sessions {
             // As if it were not there yet, so that the caller tries again.
             return Err(ClientError::NoKeyspace(settings.keyspace));
         }
+        let replica = reads
+            .client
+            .read_at(ReadAt::Follower)
+            .keyspace::<Kv>(&settings.keyspace)
+            .await?;
         Ok(Arc::new(Self {
+            replica: replica.of([]),
             // A client that was told of a timeout may have written something else since.
             writes: writes.session.giving_up(),
             reads: reads.session,

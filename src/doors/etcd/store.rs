@@ -1,18 +1,21 @@
 //! The keyspace behind a door: its sessions, and whether it answers.
 
 use super::failure::{Failure, NO_SPACE, Result};
-use super::limits::{LEADERLESS, ROOM_SHARE, SCANS_MAX};
+use super::limits::{LEADERLESS, ROOM_SHARE, RequestLimits, SCANS_MAX};
+use super::passwords::Passwords;
 use super::protocol::messages::ResponseHeader;
-use super::sessions::{Contact, DoorSessions, Sessions};
+use super::sessions::{self, Contact, DoorSessions, Sessions};
 use super::threads::{self, Threads};
+use super::tokens::UsedTokens;
 use crate::Budget;
 use crate::full_nodes::FullNodes;
 use crate::room::Room;
-use margay_client::{ClientError, Conclusion, QueryLevel, Session};
-use margay_resources::kv::{Kv, Standing, Status};
+use margay_client::{ClientError, Conclusion, Session};
+use margay_resources::kv::{Kv, Situation};
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use tokio::time::error::Elapsed;
 
 use std::time::Duration;
@@ -46,6 +49,12 @@ pub struct Settings {
     pub budget: Budget,
     /// The threads that serve connections, from 1 to 64. By default, half of the processors, and at most 8.
     pub threads: usize,
+    /// The comparisons or operations of one branch of a transaction, as etcd's `--max-txn-ops`.
+    pub txn_operations_max: usize,
+    /// The size of one write, as etcd's `--max-request-bytes`.
+    pub request_bytes_max: usize,
+    /// Whether clients may speak TLS 1.2, too.
+    pub takes_tls12: bool,
 }
 
 impl Settings {
@@ -62,6 +71,16 @@ impl Settings {
             tls: None,
             budget: Budget::default(),
             threads: threads::default_count(),
+            txn_operations_max: RequestLimits::DEFAULT.operations,
+            request_bytes_max: RequestLimits::DEFAULT.write_bytes,
+            takes_tls12: false,
+        }
+    }
+
+    pub(super) const fn limits(&self) -> RequestLimits {
+        RequestLimits {
+            write_bytes: self.request_bytes_max,
+            operations: self.txn_operations_max,
         }
     }
 
@@ -80,10 +99,16 @@ pub(super) struct Store {
     pub(super) scans: Semaphore,
     /// The highest revision that a range was read at. No later one may be older, at whichever thread.
     pub(super) newest_read: AtomicU64,
+    /// The newest epoch of rights that has come with events. No watcher gets those before its rights are checked again.
+    pub(super) rights_epoch: AtomicU64,
     pub(super) threads: Threads,
     sessions: watch::Sender<Arc<DoorSessions>>,
     /// The last answer; `None` while the store has no leader.
-    standing: watch::Sender<Option<Standing>>,
+    situation: watch::Sender<Option<Situation>>,
+    /// Whether version 3 of the machine is known to be in force.
+    takes_callers: AtomicBool,
+    pub(super) passwords: Passwords,
+    pub(super) used_tokens: UsedTokens,
     pub(super) member_id: u64,
     full_nodes: FullNodes,
 }
@@ -95,17 +120,21 @@ impl Store {
     ) -> std::result::Result<Self, ClientError> {
         let sessions =
             DoorSessions::open(Contact::open(&settings).await?, &settings, &threads).await?;
-        let standing = sessions.renewals.first;
+        let first = sessions.renewals.first;
         Ok(Self {
             member_id: member_id(settings.advertise.first().unwrap_or(&settings.keyspace)),
             room: Room::new(settings.budget.bytes() / ROOM_SHARE),
             full_nodes: FullNodes::new(&settings.addresses),
+            passwords: Passwords::new(settings.threads),
+            used_tokens: UsedTokens::default(),
             settings,
             scans: Semaphore::new(SCANS_MAX),
             newest_read: AtomicU64::new(0),
+            rights_epoch: AtomicU64::new(0),
             threads,
             sessions: watch::Sender::new(Arc::new(sessions)),
-            standing: watch::Sender::new(Some(standing)),
+            situation: watch::Sender::new(Some(first)),
+            takes_callers: first.takes_callers.into(),
         })
     }
 
@@ -132,7 +161,7 @@ impl Store {
 
     pub(super) fn header(&self, revision: u64) -> Option<ResponseHeader> {
         Some(ResponseHeader {
-            cluster_id: self.sessions.borrow().renewals.first.id,
+            cluster_id: self.sessions.borrow().renewals.first.standing.id,
             member_id: self.member_id,
             revision: revision.cast_signed(),
             raft_term: 1,
@@ -140,22 +169,30 @@ impl Store {
     }
 
     /// Asks how the store stands now.
-    pub(super) async fn status(&self) -> Result<Standing> {
-        Ok(self
-            .sessions()
-            .reads
-            .ask(&Status, QueryLevel::Linearizable)
-            .await?
-            .value()?)
+    pub(super) async fn look(&self) -> Result<Situation> {
+        Ok(self.look_through(&self.sessions().reads).await?)
+    }
+
+    async fn look_through(
+        &self,
+        session: &Session<Kv>,
+    ) -> std::result::Result<Situation, ClientError> {
+        let (now, _) = sessions::look(session).await?;
+        self.takes_callers.fetch_or(now.takes_callers, Relaxed);
+        Ok(now)
     }
 
     /// How it stood a moment ago, unless it has no leader.
-    pub(super) fn standing(&self) -> Option<Standing> {
-        *self.standing.borrow()
+    pub(super) fn situation(&self) -> Option<Situation> {
+        *self.situation.borrow()
+    }
+
+    pub(super) fn takes_callers(&self) -> bool {
+        self.takes_callers.load(Relaxed)
     }
 
     pub(super) async fn leader_lost(&self) {
-        let _ = self.standing.subscribe().wait_for(Option::is_none).await;
+        let _ = self.situation.subscribe().wait_for(Option::is_none).await;
     }
 
     /// What is full, with its figures, if that is the reason of this failure.
@@ -171,7 +208,7 @@ impl Store {
             return None;
         }
         // The last look may be from before the writes that have filled it.
-        let (standing, keyspace) = (self.status().await.ok()?, &self.settings.keyspace);
+        let (standing, keyspace) = (self.look().await.ok()?.standing, &self.settings.keyspace);
         Some(format!(
             "keyspace {keyspace} holds {} of {} bytes",
             standing.bytes, standing.bytes_max
@@ -180,18 +217,17 @@ impl Store {
 
     /// Looks at the store for ever. It asks beside the renewals, so that a queue of reads is not taken for an outage.
     pub(super) async fn observe(&self) {
-        let (mut revision, mut told) = (self.all_sessions().renewals.first.revision, None);
+        let (mut revision, mut told) = (self.all_sessions().renewals.first.standing.revision, None);
         loop {
             let session = self.renewals().within(LEADERLESS);
-            let answer = session.ask(&Status, QueryLevel::Linearizable).await;
-            let standing = answer.and_then(|it| it.value());
+            let now = self.look_through(&session).await;
             let had_leader = self
-                .standing
-                .send_replace(standing.as_ref().ok().copied())
+                .situation
+                .send_replace(now.as_ref().ok().copied())
                 .is_some();
-            match standing {
-                Ok(standing) => {
-                    (revision, told) = (standing.revision, None);
+            match now {
+                Ok(now) => {
+                    (revision, told) = (now.standing.revision, None);
 
                     if !had_leader {
                         tracing::info!("the keyspace answers again");
@@ -237,7 +273,7 @@ impl Store {
                     .to_owned(),
             );
         }
-        if found.first.revision < seen {
+        if found.first.standing.revision < seen {
             return Err(format!(
                 "its revision is below {seen}, so watchers would miss changes; delete it, and restore with `--above` \
                  that number, or restart all clients and then the door"
@@ -252,6 +288,9 @@ impl Store {
                 .await,
             )?;
             tracing::info!("the door has found its keyspace anew; all streams begin again");
+            self.takes_callers
+                .store(found.renewals.first.takes_callers, Relaxed);
+            self.rights_epoch.store(0, Relaxed);
             self.sessions.send_replace(Arc::new(found));
         }
         Ok(())

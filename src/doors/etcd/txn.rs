@@ -1,7 +1,7 @@
 //! Writes. Each is one transaction of the machine. What it has read or replaced is fetched afterwards.
 
+use super::acting::Acting;
 use super::failure::{COMPACTED, Code, Failure, Result, TIMED_OUT, TOO_LARGE};
-use super::limits::WRITE_BYTES_MAX;
 use super::protocol::messages::{
     self, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, HeaderResponse, KeyValue,
     PutRequest, PutResponse, RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
@@ -9,27 +9,26 @@ use super::protocol::messages::{
 };
 use super::range::{positive, range_before};
 use super::store::Store;
-use super::validation::{Operation, keys};
+use super::upload;
+use super::validation::Operation;
 use crate::room::Share;
 use bytes::Bytes;
 use margay_client::QueryLevel;
-use margay_machine::Encode;
+use margay_resources::kv::Keys;
 use margay_resources::kv::{
-    Check, Committed, Compact, Compare, Field, Position, Put, Relation, Stage, Staged, Step, Txn,
+    As, Check, Committed, Compact, Compare, Field, Position, Put, Refused, Relation, Step,
+    Transaction, Txn,
 };
 use prost::Message;
 use std::pin::Pin;
 
-/// A larger request may not fit into one command.
-const PIECE_BYTES_MAX: usize = 900 << 10;
-
 pub(super) async fn put(
-    store: &Store,
+    acting: Acting<'_>,
     request: PutRequest,
     share: &mut Share,
 ) -> Result<PutResponse> {
     let mut replay = run(
-        store,
+        acting,
         Operation::Put(&request),
         request.encoded_len(),
         share,
@@ -41,12 +40,12 @@ pub(super) async fn put(
 }
 
 pub(super) async fn delete(
-    store: &Store,
+    acting: Acting<'_>,
     request: DeleteRangeRequest,
     share: &mut Share,
 ) -> Result<DeleteRangeResponse> {
     let mut replay = run(
-        store,
+        acting,
         Operation::Delete(&request),
         request.encoded_len(),
         share,
@@ -58,12 +57,12 @@ pub(super) async fn delete(
 }
 
 pub(super) async fn txn(
-    store: &Store,
+    acting: Acting<'_>,
     request: TxnRequest,
     share: &mut Share,
 ) -> Result<TxnResponse> {
     let mut replay = run(
-        store,
+        acting,
         Operation::Txn(&request),
         request.encoded_len(),
         share,
@@ -75,42 +74,42 @@ pub(super) async fn txn(
 }
 
 pub(super) async fn compact(
-    store: &Store,
+    acting: Acting<'_>,
     request: CompactionRequest,
     _: &mut Share,
 ) -> Result<HeaderResponse> {
     let compact = Compact(u64::try_from(request.revision).map_err(|_| COMPACTED)?);
-    let header = store.header(store.sessions().writes.call(&compact).await??);
+    let header = acting.store.header(acting.call(compact).await??);
     Ok(HeaderResponse { header })
 }
 
 async fn run<'a>(
-    store: &'a Store,
+    acting: Acting<'a>,
     operation: Operation<'_>,
     bytes: usize,
     share: &'a mut Share,
 ) -> Result<Replay<'a>> {
-    operation.check()?;
-    if bytes > WRITE_BYTES_MAX {
+    let limits = acting.store.settings.limits();
+    operation.check(limits.operations)?;
+    if bytes > limits.write_bytes {
         return Err(TOO_LARGE);
     }
-    let (txn, sessions) = (translate(operation)?, store.sessions());
-
-    let committed = if bytes > PIECE_BYTES_MAX {
-        Box::pin(run_in_pieces(store, &txn)).await?
-    } else if txn
+    let mut transaction = Transaction::from(translate(operation)?);
+    list_reads(operation, &mut transaction.reads)?;
+    let committed = if upload::is_needed(acting.store, &transaction, bytes) {
+        Box::pin(upload::commit(acting, &transaction)).await?
+    } else if transaction
+        .txn
         .steps
         .iter()
         .any(|it| matches!(it, Step::Put(_) | Step::Delete(_)))
     {
-        sessions.writes.call(&txn).await??
+        commit(acting, transaction).await?
     } else {
-        Box::pin(sessions.reads.ask(&Check(txn), QueryLevel::Linearizable))
-            .await?
-            .value()??
+        Box::pin(check(acting, transaction)).await?
     };
     Ok(Replay {
-        store,
+        store: acting.store,
         share,
         next: Position::after(committed.revision - u64::from(committed.changes > 0)),
         taken: 0,
@@ -118,20 +117,57 @@ async fn run<'a>(
     })
 }
 
-async fn run_in_pieces(store: &Store, txn: &Txn<'_>) -> Result<Committed> {
-    let mut bytes = Vec::new();
-    txn.encode(&mut bytes);
-    let (first, rest) = bytes.split_at(bytes.len() / 2);
-    let sessions = store.sessions();
-    let _turn = sessions.staging.lock().await;
-    let ticket = sessions.writes.call(&Stage(first)).await??;
-    Ok(sessions.writes.call(&Staged(ticket, rest)).await??)
+/// Runs a transaction that fits into one command.
+pub(super) async fn commit(acting: Acting<'_>, transaction: Transaction<'_>) -> Result<Committed> {
+    let sessions = acting.store.sessions();
+    Ok(match acting.store.takes_callers() {
+        true => {
+            sessions
+                .writes
+                .call(&As(acting.caller, transaction))
+                .await??
+        }
+        false => sessions.writes.call(&transaction.txn).await??,
+    })
+}
+
+/// Runs one without writes as a query, unless it compares too many keys for that.
+async fn check(acting: Acting<'_>, transaction: Transaction<'_>) -> Result<Committed> {
+    let (sessions, level) = (acting.store.sessions(), QueryLevel::Linearizable);
+    if !acting.store.takes_callers() {
+        return Ok(sessions
+            .reads
+            .ask(&Check(transaction.txn), level)
+            .await?
+            .value()??);
+    }
+    let query = As(acting.caller, transaction);
+    match sessions.reads.ask(&query, level).await?.value()? {
+        Err(Refused::TooLarge) => commit(acting, query.1).await,
+        checked => Ok(checked?),
+    }
+}
+
+/// Adds the keys whose values the caller may get to see, in either branch.
+fn list_reads<'a>(operation: Operation<'a>, reads: &mut Vec<Keys<'a>>) -> Result<()> {
+    match operation {
+        Operation::Range(it) => reads.push(Keys::of_range(&it.key, &it.range_end)),
+        Operation::Delete(it) if it.prev_kv => reads.push(Keys::of_range(&it.key, &it.range_end)),
+        Operation::Put(it) if it.prev_kv => reads.push(Keys::One(&it.key)),
+        Operation::Delete(_) | Operation::Put(_) => {}
+        Operation::Txn(txn) => {
+            for op in txn.success.iter().chain(&txn.failure) {
+                list_reads(Operation::of(op)?, reads)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn translate(operation: Operation<'_>) -> Result<Txn<'_>> {
     Ok(match operation {
         Operation::Range(range) => Step::Read(positive(range.revision).unwrap_or(0)).into(),
-        Operation::Delete(delete) => Txn::delete(keys(&delete.key, &delete.range_end)),
+        Operation::Delete(delete) => Txn::delete(Keys::of_range(&delete.key, &delete.range_end)),
         Operation::Put(request) => {
             let mut put = Put::new(&request.key, &request.value);
             put.value = put.value.filter(|_| !request.ignore_value);
@@ -189,7 +225,7 @@ fn translate_compare(compare: &messages::Compare) -> Result<Compare<'_>> {
         pick(&relations, compare.result)?,
     );
     Ok(Compare::new(
-        keys(&compare.key, &compare.range_end),
+        Keys::of_range(&compare.key, &compare.range_end),
         field,
         relation,
     ))

@@ -1,15 +1,14 @@
 //! What is wrong with a request whatever the state is. Both branches of a transaction are looked at.
 
-use super::failure::TOO_LARGE;
 use super::failure::{
     DUPLICATE_KEY, EMPTY_KEY, Failure, INVALID_SORT, LEASE_PROVIDED, NO_KEY, Result,
     TOO_MANY_OPERATIONS, VALUE_PROVIDED,
 };
-use super::limits::TXN_OPERATIONS_MAX;
+
 use super::protocol::messages::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use margay_resources::kv::{Keys, STEPS_MAX};
+use margay_resources::kv::Keys;
 use std::collections::BTreeSet;
 
 /// The one request of a [`RequestOp`].
@@ -30,8 +29,8 @@ impl<'a> Operation<'a> {
         range.or(put).or(delete).or(txn).ok_or(NO_KEY)
     }
 
-    pub(super) fn check(self) -> Result<()> {
-        self.check_within(TXN_OPERATIONS_MAX, &mut 0)?;
+    pub(super) fn check(self, operations_max: usize) -> Result<()> {
+        self.check_within(operations_max)?;
         if let Self::Txn(txn) = self {
             writes_of(&txn.success)?;
             writes_of(&txn.failure)?;
@@ -39,10 +38,7 @@ impl<'a> Operation<'a> {
         Ok(())
     }
 
-    fn check_within(self, operations_max: usize, steps: &mut usize) -> Result<()> {
-        // The machine has this limit, too. Here it bounds the search for keys that are written twice.
-        *steps += 1;
-        refuse(*steps > STEPS_MAX, TOO_LARGE)?;
+    fn check_within(self, operations_max: usize) -> Result<()> {
         match self {
             Self::Range(range) => {
                 refuse(range.key.is_empty(), EMPTY_KEY)?;
@@ -67,7 +63,7 @@ impl<'a> Operation<'a> {
                     .ok_or(TOO_MANY_OPERATIONS)?;
                 refuse(txn.compare.iter().any(|it| it.key.is_empty()), EMPTY_KEY)?;
                 let mut all = txn.success.iter().chain(&txn.failure);
-                all.try_for_each(|op| Self::of(op)?.check_within(left, steps))
+                all.try_for_each(|op| Self::of(op)?.check_within(left))
             }
         }
     }
@@ -77,25 +73,19 @@ fn refuse(is_wrong: bool, failure: Failure) -> Result<()> {
     if is_wrong { Err(failure) } else { Ok(()) }
 }
 
-/// The keys that a request means by `key` and `range_end`.
-pub(super) fn keys<'a>(key: &'a [u8], range_end: &'a [u8]) -> Keys<'a> {
-    match range_end {
-        [] => Keys::One(key),
-        [0] => Keys::From(key),
-        end => Keys::Between(key, end),
-    }
-}
-
 /// What a branch may put and delete.
 #[derive(Default)]
 struct Writes<'a> {
     puts: BTreeSet<&'a [u8]>,
-    deletions: Vec<Keys<'a>>,
+    /// Single keys stand apart, because a long transaction may have many of both.
+    deleted_keys: BTreeSet<&'a [u8]>,
+    deleted_ranges: Vec<Keys<'a>>,
 }
 
 impl<'a> Writes<'a> {
     fn put(&mut self, key: &'a [u8]) -> Result<()> {
-        let is_deleted = self.deletions.iter().any(|keys| keys.contains(key));
+        let is_deleted = self.deleted_keys.contains(key)
+            || self.deleted_ranges.iter().any(|keys| keys.contains(key));
         refuse(is_deleted || !self.puts.insert(key), DUPLICATE_KEY)
     }
 }
@@ -107,19 +97,25 @@ fn writes_of(branch: &[RequestOp]) -> Result<Writes<'_>> {
     let deletions = branch
         .iter()
         .filter_map(|op| op.request_delete_range.as_deref());
-    let bounded = deletions.filter(|it| it.range_end != [0].as_slice());
-    writes
-        .deletions
-        .extend(bounded.map(|it| keys(&it.key, &it.range_end)));
+    for deletion in deletions {
+        match *deletion.range_end {
+            [] => _ = writes.deleted_keys.insert(&deletion.key),
+            [0] => {}
+            _ => writes
+                .deleted_ranges
+                .push(Keys::Between(&deletion.key, &deletion.range_end)),
+        }
+    }
     for op in branch {
         if let Operation::Txn(txn) = Operation::of(op)? {
             let (then, otherwise) = (writes_of(&txn.success)?, writes_of(&txn.failure)?);
             then.puts
                 .union(&otherwise.puts)
                 .try_for_each(|key| writes.put(key))?;
-            writes
-                .deletions
-                .extend(then.deletions.into_iter().chain(otherwise.deletions));
+            for branch in [then, otherwise] {
+                writes.deleted_keys.extend(branch.deleted_keys);
+                writes.deleted_ranges.extend(branch.deleted_ranges);
+            }
         }
     }
     let mut puts = branch.iter().filter_map(|op| op.request_put.as_deref());

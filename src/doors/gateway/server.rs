@@ -74,7 +74,7 @@ impl Gateway {
         let stall_ms = u32::try_from(STALL.as_millis()).expect("it is short");
         rustix::net::sockopt::set_tcp_user_timeout(&listener, stall_ms)?;
         let Self { routes, runtime } = self;
-        let handshakes = Handshakes::start(routes.settings.tls.clone(), &["http/1.1"])?;
+        let handshakes = Handshakes::start(routes.settings.tls.clone(), &["http/1.1"], false)?;
         let (stop, stopping) = watch::channel(false);
         let (places, patience) = (
             &routes.allowance.places,

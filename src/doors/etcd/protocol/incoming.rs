@@ -4,9 +4,7 @@ use super::messages::TxnRequest;
 use super::{Dialect, Message, PREFIX_BYTES, transaction};
 use crate::decoding::Decoder;
 use crate::etcd::failure::{Code, Failure, GONE, Result, TOO_MANY_OPERATIONS};
-use crate::etcd::limits::{
-    ITEM_BYTES, ITEMS_HERE_MAX, ITEMS_MAX, JSON_BYTES_MAX, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX,
-};
+use crate::etcd::limits::{ITEM_BYTES, ITEMS_HERE_MAX, RequestLimits, SMALL_BYTES_MAX};
 use crate::room::Share;
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -19,6 +17,7 @@ use std::fmt::Display;
 pub(in crate::etcd) struct Inlet {
     body: Option<Incoming>,
     dialect: Dialect,
+    limits: RequestLimits,
     buffer: BytesMut,
     scan: Scan,
     /// The most bytes that may wait in the buffer of a stream.
@@ -27,10 +26,16 @@ pub(in crate::etcd) struct Inlet {
 }
 
 impl Inlet {
-    pub(in crate::etcd) fn new(body: Incoming, dialect: Dialect, share: Share) -> Self {
+    pub(in crate::etcd) fn new(
+        body: Incoming,
+        dialect: Dialect,
+        limits: RequestLimits,
+        share: Share,
+    ) -> Self {
         Self {
             body: Some(body),
             dialect,
+            limits,
             buffer: BytesMut::new(),
             scan: Scan::default(),
             buffer_bytes_max: usize::MAX,
@@ -82,7 +87,7 @@ impl Inlet {
         let mut read_bytes = std::mem::take(&mut self.buffer).len();
         self.share.force(0);
         while self.dialect == Dialect::Json
-            && read_bytes <= JSON_BYTES_MAX
+            && read_bytes <= self.limits.json_bytes()
             && let Some(body) = &mut self.body
             && let Some(Ok(frame)) = body.frame().await
         {
@@ -99,9 +104,9 @@ impl Inlet {
                 return Err(failure);
             }
             match self.dialect {
-                Dialect::Json => check_size(self.buffer.len(), JSON_BYTES_MAX)?,
+                Dialect::Json => check_size(self.buffer.len(), self.limits.json_bytes())?,
                 Dialect::Grpc => {
-                    if frame_bytes(&self.buffer)?
+                    if frame_bytes(&self.buffer, self.limits)?
                         .is_some_and(|it| self.buffer.len() > PREFIX_BYTES + it)
                     {
                         return Err(malformed("another one follows it"));
@@ -109,12 +114,13 @@ impl Inlet {
                 }
             }
         }
-        let (dialect, mut buffer) = (self.dialect, std::mem::take(&mut self.buffer));
+        let (dialect, limits, mut buffer) =
+            (self.dialect, self.limits, std::mem::take(&mut self.buffer));
         let separators = || buffer.iter().filter(|it| matches!(it, b',' | b'{')).count();
         let is_large = buffer.len() > SMALL_BYTES_MAX
             || (dialect == Dialect::Json && separators() > ITEMS_HERE_MAX);
         let decode = move || {
-            let decoded = take_message(dialect, &mut Scan::default(), &mut buffer)?;
+            let decoded = take_message(dialect, limits, &mut Scan::default(), &mut buffer)?;
             match (buffer.trim_ascii().is_empty(), decoded) {
                 (true, decoded) => Ok(decoded.unwrap_or_default()),
                 (false, Some(_)) => Err(malformed("another one follows it")),
@@ -139,7 +145,7 @@ impl Inlet {
 
     fn buffered<M: Message>(&mut self) -> Result<Option<M>> {
         let had_bytes = self.buffer.len();
-        let message = take_message(self.dialect, &mut self.scan, &mut self.buffer)?;
+        let message = take_message(self.dialect, self.limits, &mut self.scan, &mut self.buffer)?;
         // Otherwise the rest keeps the memory of the message for as long as the stream lives.
         if had_bytes - self.buffer.len() > SMALL_BYTES_MAX {
             self.buffer = BytesMut::from(&self.buffer[..]);
@@ -151,21 +157,22 @@ impl Inlet {
 /// The first message in the buffer if it is whole, with the number of its parts.
 fn take_message<M: Message>(
     dialect: Dialect,
+    limits: RequestLimits,
     scan: &mut Scan,
     buffer: &mut BytesMut,
 ) -> Result<Option<(M, usize)>> {
     if dialect == Dialect::Json {
         return scan
-            .take_object(buffer)?
-            .map(|(text, items)| Ok((parse(&text)?, items)))
+            .take_object(buffer, limits)?
+            .map(|(text, items)| Ok((parse(&text, limits)?, items)))
             .transpose();
     }
-    let Some(frame) = take_frame(buffer)? else {
+    let Some(frame) = take_frame(buffer, limits)? else {
         return Ok(None);
     };
     let (mut message, mut items) = (M::default(), 0);
     match (&mut message as &mut dyn Any).downcast_mut::<TxnRequest>() {
-        Some(txn) => *txn = transaction::decode(frame, 0, &mut items)?,
+        Some(txn) => *txn = transaction::decode(frame, limits, 0, &mut items)?,
         None => message.merge(frame).map_err(malformed)?,
     }
     Ok(Some((message, items)))
@@ -187,7 +194,7 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {
 }
 
 /// The size of the first message, once its prefix is there.
-fn frame_bytes(buffer: &[u8]) -> Result<Option<usize>> {
+fn frame_bytes(buffer: &[u8], limits: RequestLimits) -> Result<Option<usize>> {
     let Some(&[flag, a, b, c, d]) = buffer.first_chunk::<PREFIX_BYTES>() else {
         return Ok(None);
     };
@@ -198,11 +205,11 @@ fn frame_bytes(buffer: &[u8]) -> Result<Option<usize>> {
         ));
     }
     let bytes = u32::from_be_bytes([a, b, c, d]) as usize;
-    check_size(bytes, MESSAGE_BYTES_MAX).map(|()| Some(bytes))
+    check_size(bytes, limits.message_bytes()).map(|()| Some(bytes))
 }
 
-fn take_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>> {
-    let whole = frame_bytes(buffer)?.filter(|bytes| buffer.len() >= PREFIX_BYTES + bytes);
+fn take_frame(buffer: &mut BytesMut, limits: RequestLimits) -> Result<Option<Bytes>> {
+    let whole = frame_bytes(buffer, limits)?.filter(|bytes| buffer.len() >= PREFIX_BYTES + bytes);
     Ok(whole.map(|bytes| {
         buffer.advance(PREFIX_BYTES);
         take(buffer, bytes)
@@ -218,10 +225,10 @@ fn take(buffer: &mut BytesMut, bytes: usize) -> Bytes {
     taken
 }
 
-fn parse<M: Message>(text: &[u8]) -> Result<M> {
+fn parse<M: Message>(text: &[u8], limits: RequestLimits) -> Result<M> {
     let value: Value = serde_json::from_slice(text).map_err(malformed)?;
     let message = M::read(&value).map_err(malformed)?;
-    check_size(message.encoded_len(), MESSAGE_BYTES_MAX)?;
+    check_size(message.encoded_len(), limits.message_bytes())?;
     Ok(message)
 }
 
@@ -237,7 +244,11 @@ struct Scan {
 
 impl Scan {
     /// Returns the object with about the number of its values.
-    fn take_object(&mut self, buffer: &mut BytesMut) -> Result<Option<(Bytes, usize)>> {
+    fn take_object(
+        &mut self,
+        buffer: &mut BytesMut,
+        limits: RequestLimits,
+    ) -> Result<Option<(Bytes, usize)>> {
         while let Some(&byte) = buffer.get(self.seen) {
             self.seen += 1;
             match byte {
@@ -245,7 +256,7 @@ impl Scan {
                 b'\\' if self.is_in_string => self.is_escaped = true,
                 b'"' if self.depth > 0 => self.is_in_string = !self.is_in_string,
                 _ if self.is_in_string || byte.is_ascii_whitespace() => {}
-                _ if self.items > ITEMS_MAX => return Err(TOO_MANY_OPERATIONS),
+                _ if self.items > limits.items() => return Err(TOO_MANY_OPERATIONS),
                 b'{' => (self.depth, self.items) = (self.depth + 1, self.items + 1),
                 _ if self.depth == 0 => return Err(malformed("expected an object of JSON")),
                 b'}' if self.depth == 1 => {
@@ -257,7 +268,7 @@ impl Scan {
                 _ => {}
             }
         }
-        check_size(self.seen, JSON_BYTES_MAX).map(|()| None)
+        check_size(self.seen, limits.json_bytes()).map(|()| None)
     }
 }
 
@@ -265,26 +276,36 @@ impl Scan {
 mod tests {
     use super::*;
 
+    const LIMITS: RequestLimits = RequestLimits::DEFAULT;
+
     #[test]
     fn objects_are_found_wherever_the_bytes_are_cut() {
         let objects = [r#"{"a": {"b": "}\"{\\"}}"#, "\n{}"];
         let (mut scan, mut buffer, mut found) = (Scan::default(), BytesMut::new(), Vec::new());
         for byte in objects.concat().bytes() {
             buffer.extend_from_slice(&[byte]);
-            found.extend(scan.take_object(&mut buffer).unwrap().map(|it| it.0));
+            found.extend(
+                scan.take_object(&mut buffer, LIMITS)
+                    .unwrap()
+                    .map(|it| it.0),
+            );
         }
         assert_eq!(found, objects);
-        assert!(scan.take_object(&mut BytesMut::from("[1]")).is_err());
-        let many = format!(r#"{{"compare": [{}"#, "{},".repeat(ITEMS_MAX));
+        assert!(
+            scan.take_object(&mut BytesMut::from("[1]"), LIMITS)
+                .is_err()
+        );
+        let many = format!(r#"{{"compare": [{}"#, "{},".repeat(LIMITS.items()));
         assert_eq!(
-            Scan::default().take_object(&mut many.as_str().into()),
+            Scan::default().take_object(&mut many.as_str().into(), LIMITS),
             Err(TOO_MANY_OPERATIONS)
         );
     }
 
     #[test]
     fn a_frame_is_refused_by_its_prefix() {
-        let frame = |bytes: &[u8]| take_frame(&mut BytesMut::from(bytes)).map_err(|it| it.code);
+        let frame =
+            |bytes: &[u8]| take_frame(&mut BytesMut::from(bytes), LIMITS).map_err(|it| it.code);
         assert_eq!(frame(&[0, 0, 0, 0, 2, 7]), Ok(None));
         assert_eq!(
             frame(&[0, 0, 0, 0, 1, 7, 0]),

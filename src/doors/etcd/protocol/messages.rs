@@ -44,6 +44,8 @@ macro_rules! messages {
     )*};
 }
 
+pub(super) use messages;
+
 messages! {
     ResponseHeader {
         1 cluster_id: u64 = (uint64);
@@ -253,6 +255,23 @@ messages! {
     }
     AlarmRequest {
         1 action: i32 = (int32) [GET, ACTIVATE, DEACTIVATE];
+    }
+    AlarmMember {
+        1 member_id as "memberID": u64 = (uint64);
+        2 alarm: i32 = (int32) [NONE, NOSPACE, CORRUPT];
+    }
+    AlarmResponse {
+        1 header: Option<ResponseHeader> = (message, optional);
+        2 alarms: Vec<AlarmMember> = (message, repeated);
+    }
+    SnapshotResponse {
+        1 header: Option<ResponseHeader> = (message, optional);
+        2 remaining_bytes: u64 = (uint64);
+        3 blob: Bytes = (bytes = "bytes");
+        4 version: String = (string);
+    }
+    HealthRequest {
+        1 service: String = (string);
     }
     StatusResponse {
         1 header: Option<ResponseHeader> = (message, optional);

@@ -1,5 +1,6 @@
 //! etcd's messages, and how they travel: as frames of gRPC, or as JSON.
 
+pub(super) mod accounts;
 mod authority;
 mod gathering;
 mod incoming;

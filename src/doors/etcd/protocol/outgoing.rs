@@ -3,6 +3,7 @@
 //! A large message is handed to the connection in small copies. So its memory can be taken back from a client that
 //! stops reading. That of a JSON stream must go whole, and is taken back by closing the connection.
 
+use super::messages::RangeResponse;
 use super::{Dialect, Message, PREFIX_BYTES, Unread};
 use crate::etcd::failure::{Failure, GONE, Result};
 use crate::etcd::limits::{CROWDED_STALL, SMALL_BYTES_MAX, STALL};
@@ -13,6 +14,7 @@ use hyper::body::{Frame, SizeHint};
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
 use serde_json::{Value, json};
+use std::any::Any;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -114,6 +116,10 @@ pub(in crate::etcd) fn refusal(dialect: Dialect, failure: &Failure) -> Response<
     }
     let mut response = response(StatusCode::OK, GRPC, Body::default());
     response.headers_mut().extend(trailers(Some(failure)));
+    // A client whose compressed message was refused looks here.
+    response
+        .headers_mut()
+        .insert("grpc-accept-encoding", HeaderValue::from_static("identity"));
     response
 }
 
@@ -193,9 +199,15 @@ impl AsRef<[u8]> for Tracked {
 
 impl Outlet {
     /// Waits until the connection has taken the message: for ever if it is small.
-    pub(in crate::etcd) async fn send<M: Message>(&mut self, message: M) -> Result<()> {
+    pub(in crate::etcd) async fn send<M: Message>(&mut self, mut message: M) -> Result<()> {
         let (dialect, is_stream, bytes) =
             (self.dialect, self.hang_up.is_some(), message.encoded_len());
+        if dialect == Dialect::Grpc
+            && bytes > ENCODED_HERE_BYTES_MAX
+            && let Some(range) = (&mut message as &mut dyn Any).downcast_mut::<RangeResponse>()
+        {
+            return Box::pin(self.send_pair_by_pair(std::mem::take(range), bytes)).await;
+        }
         let encoded = move || encode(dialect, &message, is_stream);
         if bytes <= SMALL_BYTES_MAX {
             return self.put(Frame::data(encoded().into())).await;
@@ -208,14 +220,35 @@ impl Outlet {
         match dialect {
             // Some clients of the gateway take each chunk of a stream for a message.
             Dialect::Json if is_stream => self.put_whole(encoded).await?,
-            Dialect::Json | Dialect::Grpc => {
-                for piece in encoded.chunks(SMALL_BYTES_MAX) {
-                    let piece = Frame::data(Bytes::copy_from_slice(piece));
-                    self.patiently(1, self.put(piece)).await?;
-                }
-            }
+            Dialect::Json | Dialect::Grpc => self.put_in_pieces(&encoded).await?,
         }
         self.is_in_message = false;
+        Ok(())
+    }
+
+    /// A range may have most of the store, so it is not encoded as a whole. The fields of a message may come in any order.
+    async fn send_pair_by_pair(&mut self, mut range: RangeResponse, bytes: usize) -> Result<()> {
+        const KVS_TAG: u32 = 2;
+        let (pairs, mut buffer) = (std::mem::take(&mut range.kvs), prefix(bytes, 0));
+        prost::Message::encode(&range, &mut buffer).expect("a vector grows");
+        self.is_in_message = true;
+        for pair in pairs {
+            prost::encoding::message::encode(KVS_TAG, &pair, &mut buffer);
+            if buffer.len() >= SMALL_BYTES_MAX {
+                self.put_in_pieces(&buffer).await?;
+                buffer.clear();
+            }
+        }
+        self.put_in_pieces(&buffer).await?;
+        self.is_in_message = false;
+        Ok(())
+    }
+
+    async fn put_in_pieces(&self, bytes: &[u8]) -> Result<()> {
+        for piece in bytes.chunks(SMALL_BYTES_MAX) {
+            self.patiently(1, self.put(Frame::data(Bytes::copy_from_slice(piece))))
+                .await?;
+        }
         Ok(())
     }
 
@@ -284,17 +317,23 @@ fn encode<M: Message>(dialect: Dialect, message: &M, is_stream: bool) -> Vec<u8>
         Dialect::Json => message.write().to_string().into_bytes(),
         Dialect::Grpc => {
             let bytes = message.encoded_len();
-            let mut frame = Vec::with_capacity(PREFIX_BYTES + bytes);
-            frame.push(0);
-            frame.extend(
-                u32::try_from(bytes)
-                    .expect("answers have a limit")
-                    .to_be_bytes(),
-            );
+            let mut frame = prefix(bytes, bytes);
             message.encode(&mut frame).expect("a vector grows");
             frame
         }
     }
+}
+
+/// The beginning of a frame for a message of `bytes`, with room for `capacity` more.
+fn prefix(bytes: usize, capacity: usize) -> Vec<u8> {
+    let mut frame = Vec::with_capacity(PREFIX_BYTES + capacity);
+    frame.push(0);
+    frame.extend(
+        u32::try_from(bytes)
+            .expect("answers have a limit")
+            .to_be_bytes(),
+    );
+    frame
 }
 
 fn error(failure: &Failure) -> Value {

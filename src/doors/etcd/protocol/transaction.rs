@@ -4,20 +4,25 @@
 use super::incoming::malformed;
 use super::messages::{Compare, RequestOp, TxnRequest};
 use crate::etcd::failure::{Result, TOO_MANY_OPERATIONS};
-use crate::etcd::limits::{ITEMS_MAX, TXN_OPERATIONS_MAX};
+use crate::etcd::limits::{RequestLimits, TXN_DEPTH_MAX};
 use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 
 /// Adds the comparisons and operations to `items`.
-pub(super) fn decode(mut bytes: Bytes, depth: usize, items: &mut usize) -> Result<TxnRequest> {
+pub(super) fn decode(
+    mut bytes: Bytes,
+    limits: RequestLimits,
+    depth: usize,
+    items: &mut usize,
+) -> Result<TxnRequest> {
     let mut txn = TxnRequest::default();
     while let Some((tag, field)) = next_field(&mut bytes)? {
         *items += 1;
         match tag {
             1 => txn.compare.push(Compare::decode(field).map_err(malformed)?),
-            2 => txn.success.push(operation(field, depth, items)?),
-            3 => txn.failure.push(operation(field, depth, items)?),
+            2 => txn.success.push(operation(field, limits, depth, items)?),
+            3 => txn.failure.push(operation(field, limits, depth, items)?),
             _ => {}
         }
         let longest = txn
@@ -25,23 +30,27 @@ pub(super) fn decode(mut bytes: Bytes, depth: usize, items: &mut usize) -> Resul
             .len()
             .max(txn.success.len())
             .max(txn.failure.len());
-        if longest > TXN_OPERATIONS_MAX || *items > ITEMS_MAX {
+        if longest > limits.operations || *items > limits.items() {
             return Err(TOO_MANY_OPERATIONS);
         }
     }
     Ok(txn)
 }
 
-fn operation(mut bytes: Bytes, depth: usize, items: &mut usize) -> Result<RequestOp> {
+fn operation(
+    mut bytes: Bytes,
+    limits: RequestLimits,
+    depth: usize,
+    items: &mut usize,
+) -> Result<RequestOp> {
     let mut op = RequestOp::default();
     while let Some((tag, field)) = next_field(&mut bytes)? {
         match tag {
             1 => op.request_range = Some(Message::decode(field).map_err(malformed)?),
             2 => op.request_put = Some(Message::decode(field).map_err(malformed)?),
             3 => op.request_delete_range = Some(Message::decode(field).map_err(malformed)?),
-            // Each level takes one of the operations that a branch may have.
-            4 if depth >= TXN_OPERATIONS_MAX => return Err(TOO_MANY_OPERATIONS),
-            4 => op.request_txn = Some(decode(field, depth + 1, items)?.into()),
+            4 if depth >= TXN_DEPTH_MAX => return Err(TOO_MANY_OPERATIONS),
+            4 => op.request_txn = Some(decode(field, limits, depth + 1, items)?.into()),
             _ => {}
         }
     }
@@ -81,7 +90,14 @@ mod tests {
 
     #[test]
     fn a_transaction_may_be_as_deep_as_a_branch_is_long() {
-        let decoded = |depth| decode(nested(depth).encode_to_vec().into(), 0, &mut 0);
+        let decoded = |depth| {
+            decode(
+                nested(depth).encode_to_vec().into(),
+                RequestLimits::DEFAULT,
+                0,
+                &mut 0,
+            )
+        };
         assert_eq!(decoded(127), Ok(nested(127)));
         assert_eq!(decoded(129), Err(TOO_MANY_OPERATIONS));
     }
@@ -90,10 +106,23 @@ mod tests {
     fn decoding_ends_at_the_first_part_too_many() {
         let mut items = 0;
         assert_eq!(
-            decode([10, 0].repeat(1_000_000).into(), 0, &mut items),
+            decode(
+                [10, 0].repeat(1_000_000).into(),
+                RequestLimits::DEFAULT,
+                0,
+                &mut items
+            ),
             Err(TOO_MANY_OPERATIONS)
         );
-        assert_eq!(items, TXN_OPERATIONS_MAX + 1);
-        assert!(decode(Bytes::from_static(&[10, 5, 0]), 0, &mut 0).is_err());
+        assert_eq!(items, RequestLimits::DEFAULT.operations + 1);
+        assert!(
+            decode(
+                Bytes::from_static(&[10, 5, 0]),
+                RequestLimits::DEFAULT,
+                0,
+                &mut 0
+            )
+            .is_err()
+        );
     }
 }

@@ -7,6 +7,7 @@ use crate::Budget;
 use crate::etcd::failure::{Result, TOO_LARGE};
 use crate::etcd::limits::{CATCH_UPS_MAX, PULL_SHARE, RING_SHARE, WATCH_ROOM_SHARE};
 use margay_client::clock::now_ns;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::etcd::store::Store;
 use crate::room::Room;
@@ -95,16 +96,22 @@ impl Hub {
     /// Follows the store in one session, until there are no watchers.
     async fn listen(&self, store: &Store) -> Result<()> {
         let session = store.sessions().reads.open().await?;
-        let (mut head_bytes, mut seen) = (VALUE_HEAD_BYTES, None);
+        let (mut head_bytes, mut seen, mut rights_epoch) = (VALUE_HEAD_BYTES, None, 0);
         loop {
             let began_ns = now_ns();
-            let index = self.catch_up(&session, seen, &mut head_bytes).await?;
+            let index = self
+                .catch_up(store, &session, seen, &mut head_bytes)
+                .await?;
             if seen.replace(index) == Some(index)
                 && Duration::from_nanos(now_ns() - began_ns) < POLL
             {
                 sleep(POLL).await;
             }
             let mut ring = self.ring();
+            let newest = store.rights_epoch.load(Relaxed);
+            if std::mem::replace(&mut rights_epoch, newest) != newest {
+                ring.wake_all();
+            }
             if ring.watcher_count() == 0 {
                 ring.skip_to(0);
                 return Ok(());
@@ -115,6 +122,7 @@ impl Hub {
     /// Waits briefly for an entry after `seen`, and takes all changes. Returns the index up to which the ring has them.
     async fn catch_up(
         &self,
+        store: &Store,
         session: &Session<Kv>,
         mut seen: Option<Index>,
         head_bytes: &mut u32,
@@ -128,6 +136,7 @@ impl Hub {
             let is_wanted = |key: &[u8]| self.ring().is_watched(key);
             let waiting = seen.take().map(|it| session.after(it));
             let pulled = pull(
+                store,
                 waiting.as_ref().unwrap_or(session),
                 query,
                 &mut room.share(),

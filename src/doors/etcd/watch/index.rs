@@ -64,7 +64,7 @@ fn anchor(key: &Bytes, range_end: &[u8]) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::validation::keys;
+    use margay_resources::kv::Keys;
 
     #[test]
     fn no_watcher_of_a_key_is_missed_and_none_is_left_behind() {
@@ -78,7 +78,10 @@ mod tests {
             .flat_map(|a| all.iter().map(move |b| (Bytes::from(a.clone()), b)))
         {
             index.insert(&start, end, (1, 1));
-            for key in all.iter().filter(|key| keys(&start, end).contains(key)) {
+            for key in all
+                .iter()
+                .filter(|key| Keys::of_range(&start, end).contains(key))
+            {
                 assert_eq!(index.near(key).count(), 1, "{start:?} {end:?} {key:?}");
             }
             index.remove(&start, end, (1, 1));

@@ -6,8 +6,8 @@ use super::event::{Event, OMITTED};
 use super::index::{Index, WatcherId};
 use crate::etcd::limits::{RING_BYTES_MAX, SMALL_BYTES_MAX, WATCHED_BYTES_MAX, WATCHERS_MAX};
 use crate::etcd::protocol::messages::WatchCreateRequest;
-use crate::etcd::validation::keys;
 use crate::room::{Lack, Share};
+use margay_resources::kv::Keys;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl Watcher {
         // The number of a filter is that of the kind which it leaves out.
         !self.request.filters.contains(&event.kind)
             && event.revision >= self.start
-            && keys(&self.request.key, &self.request.range_end).contains(&event.key)
+            && Keys::of_range(&self.request.key, &self.request.range_end).contains(&event.key)
     }
 
     fn bytes(&self) -> usize {
@@ -238,6 +238,10 @@ impl Ring {
             self.oldest_number += 1;
             self.first = oldest.revision + 1;
         }
+    }
+
+    pub(super) fn wake_all(&self) {
+        self.streams.values().for_each(|it| it.wake.notify_one());
     }
 
     /// Goes on after a revision without the events up to it. Each watcher must ask the store for those.

@@ -7,20 +7,22 @@ use super::event::Event;
 use super::hub::{Hub, RETRY};
 use super::pull::{Pulled, pull};
 use super::ring::{Due, Watcher};
-use crate::etcd::failure::{COMPACTED, Result, TOO_LARGE, TOO_MANY};
+use crate::etcd::acting::{Acting, Credential};
+use crate::etcd::failure::{COMPACTED, Code, Failure, Result, TOO_LARGE, TOO_MANY};
 use crate::etcd::limits::EVENT_COPIES;
-use crate::etcd::limits::WRITE_BYTES_MAX;
 use crate::etcd::protocol::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::etcd::protocol::{Inlet, Outlet};
 use crate::etcd::range::positive;
 use crate::etcd::store::Store;
-use crate::etcd::validation::keys;
 use crate::room::Share;
 use bytes::Bytes;
-use margay_resources::kv::{Changes, Position, Standing};
+use futures_util::{StreamExt, stream};
+use margay_resources::kv::Keys;
+use margay_resources::kv::{Authorize, Caller, Changes, Position, Situation};
 use prost::Message;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
@@ -33,7 +35,7 @@ const NO_WATCHER: i64 = -1;
 const REQUESTS_AT_ONCE: usize = 256;
 
 pub(in crate::etcd) async fn serve(
-    store: &Store,
+    Acting { store, caller }: Acting<'_>,
     hub: &Hub,
     inlet: &mut Inlet,
     outlet: &mut Outlet,
@@ -41,6 +43,9 @@ pub(in crate::etcd) async fn serve(
     let (number, wake) = hub.ring().open();
     let mut stream = Stream {
         store,
+        caller,
+        user: None,
+        rights_epoch: 0,
         hub,
         outlet,
         number,
@@ -55,6 +60,11 @@ pub(in crate::etcd) async fn serve(
 
 struct Stream<'a> {
     store: &'a Store,
+    caller: Caller<'a>,
+    /// The caller by name, once that is known. Watchers outlast a token.
+    user: Option<Credential>,
+    /// The epoch of rights in which all watchers were allowed.
+    rights_epoch: u64,
     hub: &'a Hub,
     outlet: &'a mut Outlet,
     number: u64,
@@ -88,6 +98,7 @@ impl Stream<'_> {
         // The watchers of a client that has no more to say live on.
         let mut is_open = true;
         loop {
+            self.follow_rights().await?;
             let moved = self.hub.moved();
             let has_served = self.serve_next().await?;
             if !has_served {
@@ -110,41 +121,79 @@ impl Stream<'_> {
     }
 
     async fn on_requests(&mut self, requests: Vec<WatchRequest>) -> Result<()> {
-        let mut standing = None;
+        let mut looked = None;
         for request in requests {
-            let now = match standing {
+            let now = match looked {
                 Some(now) => now,
-                None => *standing.insert(self.look().await),
+                None => *looked.insert(self.look().await?),
             };
             if let Some(create) = request.create_request {
                 self.create(create, now).await?;
             } else if let Some(cancel) = request.cancel_request {
                 self.cancel(
                     cancel.watch_id,
-                    self.response(cancel.watch_id, now.revision),
+                    self.response(cancel.watch_id, now.standing.revision),
                 )
                 .await?;
             } else if request.progress_request.is_some() {
                 self.progress_wanted.truncate(1);
-                self.progress_wanted.push_back(now.revision);
+                self.progress_wanted.push_back(now.standing.revision);
             }
         }
 
         Ok(())
     }
 
-    /// Waits for an answer of the store. An error would end all watchers of the stream for good.
-    async fn look(&mut self) -> Standing {
-        loop {
-            if let Ok(standing) = self.store.status().await {
-                self.revision = standing.revision;
-                return standing;
+    /// Waits for an answer of the store: an error would end all watchers of the stream for good. Then cancels the
+    /// watchers that have lost their right.
+    async fn look(&mut self) -> Result<Situation> {
+        let now = loop {
+            match self.store.look().await {
+                Ok(now) => break now,
+                Err(_) => sleep(RETRY).await,
             }
-            sleep(RETRY).await;
+        };
+        self.revision = now.standing.revision;
+        if std::mem::replace(&mut self.rights_epoch, now.rights_epoch) != now.rights_epoch
+            && now.has_users
+        {
+            Box::pin(self.cancel_denied()).await?;
         }
+        Ok(now)
     }
 
-    async fn create(&mut self, mut request: WatchCreateRequest, now: Standing) -> Result<()> {
+    async fn follow_rights(&mut self) -> Result<()> {
+        while self.store.rights_epoch.load(Relaxed) > self.rights_epoch {
+            Box::pin(self.look()).await?;
+        }
+        Ok(())
+    }
+
+    async fn cancel_denied(&mut self) -> Result<()> {
+        let acting = Acting {
+            store: self.store,
+            caller: self.user.as_ref().map_or(self.caller, Credential::caller),
+        };
+        let watched =
+            |(id, it): (i64, &Watcher)| (id, it.request.key.clone(), it.request.range_end.clone());
+        let all: Vec<(i64, Bytes, Bytes)> =
+            self.hub.ring().watchers(self.number).map(watched).collect();
+        let check = |(id, key, end): (i64, Bytes, Bytes)| async move {
+            Some((id, authorize(acting, &key, &end).await.err()?))
+        };
+        let denied = stream::iter(all)
+            .map(check)
+            .buffered(REQUESTS_AT_ONCE)
+            .filter_map(std::future::ready);
+        for (id, reason) in denied.collect::<Vec<_>>().await {
+            let mut response = self.response(id, self.revision);
+            response.cancel_reason = reason;
+            self.cancel(id, response).await?;
+        }
+        Ok(())
+    }
+
+    async fn create(&mut self, mut request: WatchCreateRequest, now: Situation) -> Result<()> {
         // Copies, so that a watcher does not keep the whole message alive.
         request.key = Bytes::copy_from_slice(if request.key.is_empty() {
             &[0]
@@ -156,15 +205,31 @@ impl Stream<'_> {
             .into_iter()
             .filter(|it| request.filters.contains(it))
             .collect();
-        let start = positive(request.start_revision).unwrap_or(now.revision + 1);
-        let added = self.add(
-            Watcher {
-                request,
-                start,
-                compacted: now.compacted,
-            },
-            now.revision,
+        let mut allowed = Ok(());
+        if now.has_users {
+            let acting = Acting {
+                store: self.store,
+                caller: self.caller,
+            };
+            allowed = Box::pin(authorize(acting, &request.key, &request.range_end))
+                .await
+                .map(|it| self.user = it);
+        }
+        let now = now.standing;
+        let (start, compacted) = (
+            positive(request.start_revision).unwrap_or(now.revision + 1),
+            now.compacted,
         );
+        let added = allowed.and_then(|()| {
+            self.add(
+                Watcher {
+                    request,
+                    start,
+                    compacted,
+                },
+                now.revision,
+            )
+        });
         let mut response = self.response(added.as_ref().map_or(NO_WATCHER, |id| *id), now.revision);
         response.created = true;
         if let Err(reason) = &added {
@@ -270,13 +335,13 @@ impl Stream<'_> {
     ) -> Result<()> {
         let (request, sessions) = (&watcher.request, self.store.sessions());
         let mut query = Changes::new(
-            keys(&request.key, &request.range_end),
+            Keys::of_range(&request.key, &request.range_end),
             Position::new(from, 0),
         );
         (query.through, query.has_previous) = (self.hub.ring().head(), request.prev_kv);
         share.resize(0)?;
         let turn = self.hub.catch_ups.acquire().await;
-        let pulled = pull(&sessions.reads, query, &mut share, |_| true).await;
+        let pulled = pull(self.store, &sessions.reads, query, &mut share, |_| true).await;
         drop(turn);
         match pulled {
             Ok(Pulled::Events {
@@ -310,12 +375,19 @@ impl Stream<'_> {
         events: Vec<Event>,
         through: u64,
     ) -> Result<()> {
+        self.follow_rights().await?;
+        if !self.hub.ring().has((self.number, id)) {
+            return Ok(());
+        }
         let (mut response, mut bytes) = (self.response(id, through), 0);
         for event in events {
             let has_previous = watcher.request.prev_kv && event.revision > watcher.compacted;
             let event = event.into_encoded(has_previous);
             bytes += event.encoded_len();
-            if watcher.request.fragment && bytes > WRITE_BYTES_MAX && !response.events.is_empty() {
+            if watcher.request.fragment
+                && bytes > self.store.settings.request_bytes_max
+                && !response.events.is_empty()
+            {
                 response.fragment = true;
                 let next = self.response(id, through);
                 self.outlet
@@ -370,5 +442,31 @@ impl Stream<'_> {
             self.outlet.send(self.response(id, head)).await?;
         }
         Ok(())
+    }
+}
+
+/// Waits until the store says whether the caller may watch these keys. Returns the user, or the reason as etcd has it.
+async fn authorize(
+    acting: Acting<'_>,
+    key: &[u8],
+    end: &[u8],
+) -> std::result::Result<Option<Credential>, String> {
+    loop {
+        match acting
+            .authorize(Authorize::Read(Keys::of_range(key, end)))
+            .await
+        {
+            Ok(user) => {
+                acting.store.used_tokens.note(acting.caller);
+                return Ok(user);
+            }
+            Err(Failure {
+                code: Code::Unavailable | Code::ResourceExhausted,
+                ..
+            }) => sleep(RETRY).await,
+            Err(Failure { code, message, .. }) => {
+                return Err(format!("rpc error: code = {code:?} desc = {message}"));
+            }
+        }
     }
 }

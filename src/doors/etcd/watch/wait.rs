@@ -6,9 +6,9 @@ use super::ring::{Due, Watcher};
 use crate::etcd::failure::{Result, TOO_MANY};
 use crate::etcd::protocol::messages::WatchCreateRequest;
 use crate::etcd::store::Store;
-use crate::etcd::validation::keys;
 use crate::room::Room;
 use bytes::Bytes;
+use margay_resources::kv::Keys;
 use margay_resources::kv::{Changes, Position};
 use tokio::task::consume_budget;
 
@@ -60,12 +60,12 @@ pub(in crate::etcd) async fn next_change(
             Some((id, watcher, Due::Behind(from))) => {
                 let request = &watcher.request;
                 let mut query = Changes::new(
-                    keys(&request.key, &request.range_end),
+                    Keys::of_range(&request.key, &request.range_end),
                     Position::new(from, 0),
                 );
                 (query.through, query.value_bytes_max) = (hub.ring().head(), 0);
                 let (_turn, sessions) = (hub.catch_ups.acquire().await, store.sessions());
-                match pull(&sessions.reads, query, &mut share, |_| false).await {
+                match pull(store, &sessions.reads, query, &mut share, |_| false).await {
                     Ok(Pulled::Events {
                         events, through, ..
                     }) => match events.first() {

@@ -1,0 +1,127 @@
+//! Operations on behalf of a caller. The machine checks the rights, so the door only says who asks.
+//!
+//! A keyspace whose version 3 is not in force has no users, and gets the plain operations.
+
+use super::failure::{NOT_FINALIZED, Result};
+use super::store::Store;
+use margay_client::{ClientError, QueryLevel, Reply, Session};
+use margay_machine::{Command, Decode, Query};
+use margay_resources::kv::{As, Authorize, Caller, Kv, TokenHash};
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+/// What a call has shown.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Credential {
+    #[default]
+    Nothing,
+    Token(TokenHash),
+    /// From a certificate, or from a token that was valid a moment ago.
+    Name(Arc<str>),
+}
+
+impl Credential {
+    pub(super) fn caller(&self) -> Caller<'_> {
+        match self {
+            Self::Nothing => Caller::Anonymous,
+            Self::Token(token) => Caller::Token(*token),
+            Self::Name(name) => Caller::User(name),
+        }
+    }
+}
+
+/// The store, and for whom it is used.
+#[derive(Clone, Copy)]
+pub(super) struct Acting<'a> {
+    pub(super) store: &'a Store,
+    pub(super) caller: Caller<'a>,
+}
+
+/// The answer to a query, whether or not that has named its caller.
+pub(super) struct Answered<Q>(Reply, PhantomData<fn() -> Q>);
+
+impl<Q: Query<Kv>> Answered<Q> {
+    pub(super) fn value(&self) -> Result<Q::Output<'_>> {
+        Ok(Decode::decode(&self.0.bytes)
+            .map_err(|error| ClientError::BadAnswer(error.to_string()))?)
+    }
+}
+
+/// Who answers a query.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    /// The leader, in this session.
+    Session(&'a Session<Kv>),
+    /// Any replica, also one without a leader. It may be behind.
+    Replica(&'a Session<Kv>),
+}
+
+impl Source<'_> {
+    async fn reply<Q: Query<Kv>>(self, query: &Q, level: QueryLevel) -> Result<Reply> {
+        let answer = match self {
+            Self::Session(session) => session.ask(query, level).await,
+            Self::Replica(replica) => Box::pin(replica.read(query, QueryLevel::Causal)).await,
+        };
+        Ok(answer?.into_reply())
+    }
+}
+
+impl<'a> Acting<'a> {
+    /// For the rest of a request whose rights were checked, and for the door's own work.
+    pub(super) const fn as_owner(store: &'a Store) -> Self {
+        Self {
+            store,
+            caller: Caller::Owner,
+        }
+    }
+
+    pub(super) async fn call<C: Command<Kv>>(self, command: C) -> Result<C::Output>
+    where
+        As<'a, C>: Command<Kv, Output = C::Output>,
+    {
+        let sessions = self.store.sessions();
+        Ok(match self.store.takes_callers() {
+            true => sessions.writes.call(&As(self.caller, command)).await?,
+            false => sessions.writes.call(&command).await?,
+        })
+    }
+
+    /// The query must have the same answer with and without its caller.
+    pub(super) async fn ask<Q: Query<Kv>>(
+        self,
+        source: Source<'_>,
+        query: Q,
+        level: QueryLevel,
+    ) -> Result<Answered<Q>>
+    where
+        As<'a, Q>: Query<Kv>,
+    {
+        let reply = match self.store.takes_callers() {
+            true => source.reply(&As(self.caller, query), level).await?,
+            false => source.reply(&query, level).await?,
+        };
+        Ok(Answered(reply, PhantomData))
+    }
+
+    /// Fails unless the caller may do this now. Returns the user, if the store has users.
+    pub(super) async fn authorize(self, what: Authorize<'_>) -> Result<Option<Credential>> {
+        if !self.store.takes_callers() {
+            return Ok(None);
+        }
+        let (sessions, query) = (self.store.sessions(), As(self.caller, what));
+        let name = sessions
+            .reads
+            .ask(&query, QueryLevel::Linearizable)
+            .await?
+            .value()??;
+        Ok(name.map(|it| Credential::Name(it.into())))
+    }
+
+    /// Fails unless version 3 is in force. The last look may be from before `upgrade finalize`.
+    pub(super) async fn demand_version_3(self) -> Result<()> {
+        match self.store.takes_callers() || self.store.look().await?.takes_callers {
+            true => Ok(()),
+            false => Err(NOT_FINALIZED),
+        }
+    }
+}

@@ -1,0 +1,327 @@
+//! etcd's service for users and roles.
+
+use super::acting::Acting;
+use super::failure::{
+    Code, Failure, NO_AUTHENTICATION, NO_PERMISSION, NO_ROLE, NO_USER, NOT_FINALIZED, Result,
+};
+use super::protocol::accounts::{
+    self, AuthStatusResponse, AuthenticateResponse, GrantPermissionRequest, GrantRoleRequest, Name,
+    PasswordRequest, PermissionsResponse, RevokePermissionRequest, RevokeRoleRequest, RoleName,
+    RolesResponse, UserAddRequest, UsersResponse,
+};
+use super::protocol::messages::{Empty, HeaderResponse, ResponseHeader};
+use super::tokens;
+use crate::room::Share;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use margay_client::QueryLevel::Linearizable;
+use margay_resources::kv::{
+    Access, As, Authorize, Login, Manage, NAME_BYTES_MAX, Names, Permission, Permissions, Salt,
+};
+
+/// In the order of their numbers in etcd.
+const ACCESSES: [Access; 3] = [Access::Read, Access::Write, Access::ReadWrite];
+
+impl accounts::Permission {
+    pub(super) fn of(permission: Permission) -> Self {
+        let kind = (0..)
+            .zip(ACCESSES)
+            .find(|(_, it)| *it == permission.access)
+            .map_or(0, |it| it.0);
+        Self {
+            kind,
+            key: permission.key.into(),
+            range_end: permission.range_end.into(),
+        }
+    }
+
+    /// `None` for an unknown kind.
+    pub(super) fn for_machine(&self) -> Option<Permission> {
+        let access = *ACCESSES.get(usize::try_from(self.kind).ok()?)?;
+        Some(Permission::new(
+            access,
+            self.key.to_vec(),
+            self.range_end.to_vec(),
+        ))
+    }
+}
+
+pub(super) async fn authenticate(
+    acting: Acting<'_>,
+    request: PasswordRequest,
+    _: &mut Share,
+) -> Result<AuthenticateResponse> {
+    // Clients that were given a password go on without it after this answer.
+    acting.demand_version_3().await.map_err(|it| {
+        if it == NOT_FINALIZED {
+            NO_AUTHENTICATION
+        } else {
+            it
+        }
+    })?;
+    let (store, sessions) = (acting.store, acting.store.sessions());
+    // No user has a longer name, or the empty one.
+    let name = Some(request.name.as_str())
+        .filter(|it| it.len() <= NAME_BYTES_MAX)
+        .unwrap_or_default();
+    let salted = sessions.reads.ask(&Salt(name), Linearizable).await?;
+    let (hash, token) = (
+        store
+            .passwords
+            .hash_like(&request.password, salted.value()??)
+            .await?,
+        tokens::draw()?,
+    );
+    let revision = sessions
+        .writes
+        .call(&Login(name, &hash, tokens::hash(token.as_bytes())))
+        .await??;
+    Ok(AuthenticateResponse {
+        header: store.header(revision),
+        token,
+    })
+}
+
+pub(super) async fn status(
+    acting: Acting<'_>,
+    _: Empty,
+    _: &mut Share,
+) -> Result<AuthStatusResponse> {
+    let now = acting.store.look().await?;
+    Ok(AuthStatusResponse {
+        header: acting.store.header(now.standing.revision),
+        enabled: now.has_users,
+        auth_revision: now.account_changes.saturating_add(1),
+    })
+}
+
+pub(super) async fn manage(acting: Acting<'_>, change: Manage<'_>) -> Result<HeaderResponse> {
+    acting.demand_version_3().await?;
+    let revision = acting
+        .store
+        .sessions()
+        .writes
+        .call(&As(acting.caller, change))
+        .await??;
+    Ok(HeaderResponse {
+        header: acting.store.header(revision),
+    })
+}
+
+/// Only a caller who may set a password can keep the door busy with one.
+async fn new_hash(acting: Acting<'_>, password: &str) -> Result<Vec<u8>> {
+    acting.authorize(Authorize::Root).await?;
+    acting.store.passwords.hash_new(password).await
+}
+
+pub(super) async fn add_user(
+    acting: Acting<'_>,
+    request: UserAddRequest,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    let hash = match request.options.is_some_and(|it| it.no_password) {
+        true => None,
+        false => Some(new_hash(acting, &request.password).await?),
+    };
+    manage(acting, Manage::AddUser(&request.name, hash.as_deref())).await
+}
+
+pub(super) async fn set_password(
+    acting: Acting<'_>,
+    request: PasswordRequest,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    let hash = match request.password.is_empty() {
+        true => STANDARD
+            .decode(&request.hashed_password)
+            .map_err(|_| Failure::new(Code::InvalidArgument, "hashedPassword is not in base64"))?,
+        false => new_hash(acting, &request.password).await?,
+    };
+    manage(acting, Manage::SetPassword(&request.name, &hash)).await
+}
+
+pub(super) async fn grant_permission(
+    acting: Acting<'_>,
+    request: GrantPermissionRequest,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    let permission = request
+        .perm
+        .and_then(|it| it.for_machine())
+        .ok_or(NO_PERMISSION)?;
+    manage(acting, Manage::GrantPermission(&request.name, permission)).await
+}
+
+pub(super) async fn enable(acting: Acting<'_>, _: Empty, _: &mut Share) -> Result<HeaderResponse> {
+    manage(acting, Manage::Enable).await
+}
+
+pub(super) async fn disable(acting: Acting<'_>, _: Empty, _: &mut Share) -> Result<HeaderResponse> {
+    manage(acting, Manage::Disable).await
+}
+
+pub(super) async fn delete_user(
+    acting: Acting<'_>,
+    request: Name,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    manage(acting, Manage::DeleteUser(&request.name)).await
+}
+
+pub(super) async fn grant_role(
+    acting: Acting<'_>,
+    request: GrantRoleRequest,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    manage(acting, Manage::GrantRole(&request.user, &request.role)).await
+}
+
+pub(super) async fn revoke_role(
+    acting: Acting<'_>,
+    request: RevokeRoleRequest,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    manage(acting, Manage::RevokeRole(&request.name, &request.role)).await
+}
+
+pub(super) async fn add_role(
+    acting: Acting<'_>,
+    request: Name,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    manage(acting, Manage::AddRole(&request.name)).await
+}
+
+pub(super) async fn delete_role(
+    acting: Acting<'_>,
+    request: RoleName,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    manage(acting, Manage::DeleteRole(&request.role)).await
+}
+
+pub(super) async fn revoke_permission(
+    acting: Acting<'_>,
+    request: RevokePermissionRequest,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    manage(
+        acting,
+        Manage::RevokePermission(&request.role, &request.key, &request.range_end),
+    )
+    .await
+}
+
+/// The header of an answer about accounts, and whether the store can have any.
+async fn look(acting: Acting<'_>) -> Result<(Option<ResponseHeader>, bool)> {
+    let now = acting.store.look().await?;
+    Ok((
+        acting.store.header(now.standing.revision),
+        now.takes_callers,
+    ))
+}
+
+pub(super) async fn names(acting: Acting<'_>, names: Names<'_>) -> Result<Vec<String>> {
+    let answer = acting
+        .store
+        .sessions()
+        .reads
+        .ask(&As(acting.caller, names), Linearizable)
+        .await?;
+    Ok(answer.value()??.into_iter().map(str::to_owned).collect())
+}
+
+/// All pages of users or roles.
+pub(super) async fn all_names(
+    acting: Acting<'_>,
+    after: fn(&str) -> Names<'_>,
+    share: &mut Share,
+) -> Result<Vec<String>> {
+    let mut all = Vec::<String>::new();
+    loop {
+        let page = names(acting, after(all.last().map_or("", String::as_str))).await?;
+        if page.is_empty() {
+            return Ok(all);
+        }
+        share.grow(page.iter().map(|it| size_of::<String>() + it.len()).sum())?;
+        all.extend(page);
+    }
+}
+
+pub(super) async fn permissions(
+    acting: Acting<'_>,
+    role: &str,
+) -> Result<Vec<accounts::Permission>> {
+    let answer = acting
+        .store
+        .sessions()
+        .reads
+        .ask(&As(acting.caller, Permissions(role)), Linearizable)
+        .await?;
+    Ok(answer
+        .value()??
+        .into_iter()
+        .map(accounts::Permission::of)
+        .collect())
+}
+
+pub(super) async fn users(
+    acting: Acting<'_>,
+    _: Empty,
+    share: &mut Share,
+) -> Result<UsersResponse> {
+    let (header, may_have) = look(acting).await?;
+    let users = if may_have {
+        all_names(acting, |it| Names::UsersAfter(it), share).await?
+    } else {
+        Vec::new()
+    };
+    Ok(UsersResponse { header, users })
+}
+
+pub(super) async fn roles(
+    acting: Acting<'_>,
+    _: Empty,
+    share: &mut Share,
+) -> Result<RolesResponse> {
+    let (header, may_have) = look(acting).await?;
+    let roles = if may_have {
+        all_names(acting, |it| Names::RolesAfter(it), share).await?
+    } else {
+        Vec::new()
+    };
+    Ok(RolesResponse { header, roles })
+}
+
+pub(super) async fn user(
+    acting: Acting<'_>,
+    request: Name,
+    _: &mut Share,
+) -> Result<RolesResponse> {
+    let (header, true) = look(acting).await? else {
+        return Err(NO_USER);
+    };
+    Ok(RolesResponse {
+        header,
+        roles: names(acting, Names::RolesOf(&request.name)).await?,
+    })
+}
+
+pub(super) async fn role(
+    acting: Acting<'_>,
+    request: RoleName,
+    _: &mut Share,
+) -> Result<PermissionsResponse> {
+    let (header, true) = look(acting).await? else {
+        return Err(NO_ROLE);
+    };
+    let mut perm = permissions(acting, &request.role).await?;
+    if request.role == "root" {
+        perm = vec![accounts::Permission::of(Permission::new(
+            Access::ReadWrite,
+            Vec::new(),
+            vec![0],
+        ))];
+    }
+    Ok(PermissionsResponse { header, perm })
+}

@@ -1,0 +1,387 @@
+//! One call, from its head to its end: its caller, its place among the others, and its deadline.
+
+use super::acting::{Acting, Credential};
+use super::election::{self, Candidate};
+use super::failure::{
+    Code, Failure, GONE, NO_LEADER, REPLACED, Result, STOPPED, TIMED_OUT, TOO_MANY,
+};
+use super::lease::{self, Renewer};
+use super::limits::{SMALL_BYTES_MAX, STALL, UNREAD_SHARE};
+use super::maintenance::{self, SERVICE_UNKNOWN, SERVING};
+use super::metrics::Method;
+use super::protocol::messages::{
+    CampaignResponse, Empty, HealthRequest, LeaseId, LeaseResponse, RangeResponse,
+};
+use super::protocol::{self, Body, Dialect, Inlet, Message, Outlet};
+use super::routes::{Connection, Routes};
+use super::{range, snapshot, tokens, watch};
+use crate::room::Share;
+use futures_util::FutureExt;
+use hyper::body::Incoming;
+use hyper::{HeaderMap, Response};
+use margay_client::clock::now_ns;
+use margay_resources::kv::Authorize;
+use std::any::TypeId;
+use std::future::pending;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+pub(super) type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>>> + Send>>;
+
+/// The calls whose answer is a stream.
+#[derive(Clone, Copy)]
+pub(super) enum Streamed {
+    Range,
+    Watch,
+    KeepAlive,
+    Observe,
+    Health,
+    Snapshot,
+}
+
+/// A call that has just come.
+pub(super) struct Call {
+    routes: Arc<Routes>,
+    /// A token has taken the place of its certificate's name.
+    connection: Connection,
+    dialect: Dialect,
+    inlet: Inlet,
+    /// The client would rather fail than wait for a leader.
+    needs_leader: bool,
+    /// How long the client waits.
+    patience: Option<Duration>,
+}
+
+impl Call {
+    pub(super) fn new(
+        routes: Arc<Routes>,
+        mut connection: Connection,
+        dialect: Dialect,
+        headers: &HeaderMap,
+        body: Incoming,
+    ) -> Self {
+        let (mut needs_leader, mut patience) = (false, None);
+        for (name, value) in headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_bytes()))
+        {
+            match name {
+                "hasleader" | "grpc-metadata-hasleader" => needs_leader = value == b"true",
+                "grpc-timeout" => patience = read_timeout(value),
+                "token" | "authorization" | "grpc-metadata-token" if !value.is_empty() => {
+                    let token = value.strip_prefix(b"Bearer ").unwrap_or(value);
+                    connection.credential = Credential::Token(tokens::hash(token));
+                }
+                _ => {}
+            }
+        }
+        let share = routes.store.room.share_of_copies(dialect.copies());
+        let inlet = Inlet::new(body, dialect, routes.store.settings.limits(), share);
+        Self {
+            routes,
+            connection,
+            dialect,
+            inlet,
+            needs_leader,
+            patience,
+        }
+    }
+
+    pub(super) async fn single<Q: Message, A: Message>(
+        mut self,
+        method: Method,
+        serve: impl AsyncFnOnce(Acting<'_>, Q, &mut Share) -> Result<A>,
+    ) -> Result<Response<Body>> {
+        let (routes, began_ns) = (Arc::clone(&self.routes), now_ns());
+        let (store, dialect) = (&routes.store, self.dialect);
+        // A large range of gRPC is encoded while it is sent.
+        let is_once =
+            dialect == Dialect::Grpc && TypeId::of::<A>() == TypeId::of::<RangeResponse>();
+        let mut share = store
+            .room
+            .share_of_copies(if is_once { 1 } else { dialect.copies() });
+        // Most deadlines are beyond the door's own, and need no timer.
+        let patience = self.patience.filter(|it| *it < store.settings.timeout);
+        let answer = tokio::select! {
+            biased;
+            answer = async {
+                self.demand_leader()?;
+                let _place = routes.requests.try_acquire().map_err(|_| TOO_MANY)?;
+                if !self.connection.unread.allows_call(store.settings.budget.bytes() / UNREAD_SHARE) {
+                    return Err(TOO_MANY);
+                }
+                let (request, caller) = (self.request().await?, self.connection.credential.caller());
+                let answer = serve(Acting { store, caller }, request, &mut share).await;
+                routes.metrics.note_request(method.name, Duration::from_nanos(now_ns() - began_ns));
+                answer.inspect(|_| store.used_tokens.note(caller))
+            } => answer,
+            late = deadline(patience) => Err(late),
+        };
+        routes.metrics.note_handled(method, code_of(&answer));
+        Ok(protocol::answer(dialect, answer?, share))
+    }
+
+    pub(super) async fn members(self, method: Method) -> Result<Response<Body>> {
+        let own_address = self.connection.own_address;
+        let serve = async move |acting: Acting<'_>, _: Empty, _: &mut Share| {
+            Ok(maintenance::members(acting.store, own_address))
+        };
+        self.single(method, serve).await
+    }
+
+    /// It may wait for long, so it counts as a watch. Its task outlives the call, to tidy up after a client that goes.
+    pub(super) async fn campaign<A: Message + From<CampaignResponse>>(
+        self,
+        method: Method,
+    ) -> Result<Response<Body>> {
+        let (routes, dialect, patience) = (Arc::clone(&self.routes), self.dialect, self.patience);
+        let led = tokio::select! {
+            led = self.wait_to_lead() => led,
+            late = deadline(patience) => Err(late),
+        };
+        routes.metrics.note_handled(method, code_of(&led));
+        Ok(protocol::answer(
+            dialect,
+            A::from(led?),
+            routes.store.room.share(),
+        ))
+    }
+
+    async fn wait_to_lead(mut self) -> Result<CampaignResponse> {
+        self.demand_leader()?;
+        let routes = Arc::clone(&self.routes);
+        let place = Arc::clone(&routes.watch_streams).try_acquire_owned();
+        let (place, request) = (place.map_err(|_| TOO_MANY)?, self.request().await?);
+        let (credential, (mut sender, answer)) = (self.user().await?, oneshot::channel());
+        let inlet = self.inlet;
+        self.routes.watching.spawn(async move {
+            let acting = Acting {
+                store: &routes.store,
+                caller: credential.caller(),
+            };
+            let campaign = async {
+                let entered = Candidate::enter(acting, request).await;
+                // It has paid for the request.
+                drop(inlet);
+                entered?
+                    .campaign(acting, &routes.hub, sender.closed())
+                    .await
+            };
+            let led = tokio::select! {
+                biased;
+                why = interruption(&routes) => Err(why),
+                led = Box::pin(campaign) => led,
+            };
+            let _ = sender.send(led);
+            drop(place);
+        });
+        answer.await.unwrap_or(Err(GONE))
+    }
+
+    pub(super) fn stream(self, method: Method, kind: Streamed) -> Answer {
+        Box::pin(async move {
+            let routes = Arc::clone(&self.routes);
+            let opened = self.open(method, kind).await;
+            opened.inspect_err(|it| routes.metrics.note_handled(method, Some(it.code)))
+        })
+    }
+
+    async fn open(mut self, method: Method, kind: Streamed) -> Result<Response<Body>> {
+        self.demand_leader()?;
+        let routes = Arc::clone(&self.routes);
+        let (calls, room, thread) = match kind {
+            Streamed::Range | Streamed::Snapshot => {
+                (&routes.requests, &routes.store.room, Handle::current())
+            }
+            Streamed::Watch | Streamed::Observe | Streamed::Health => (
+                &routes.watch_streams,
+                &routes.hub.room,
+                routes.watching.clone(),
+            ),
+            Streamed::KeepAlive => {
+                self.inlet.limit(SMALL_BYTES_MAX);
+                (&routes.lease_streams, &routes.store.room, Handle::current())
+            }
+        };
+        let place = Arc::clone(calls)
+            .try_acquire_owned()
+            .map_err(|_| TOO_MANY)?;
+        let first = match (kind, self.dialect) {
+            (Streamed::KeepAlive, Dialect::Json) => self.renew_first().await?,
+            _ => None,
+        };
+        let (mut outlet, response) =
+            protocol::stream(self.dialect, room, Arc::clone(&self.connection.hang_up));
+        thread.spawn(async move {
+            let (closed, needs_leader, late) =
+                (outlet.closed(), self.needs_leader, deadline(self.patience));
+            let result: Result<()> = tokio::select! {
+                biased;
+                why = interruption(&routes) => Err(why),
+                result = Box::pin(self.serve(kind, first, &mut outlet)) => result,
+                () = closed => return routes.metrics.note_handled(method, Some(Code::Canceled)),
+                () = routes.store.leader_lost(), if needs_leader => Err(NO_LEADER),
+                late = late => Err(late),
+            };
+            routes.metrics.note_handled(method, code_of(&result));
+            if let Err(Failure { code, .. }) = result {
+                routes.metrics.note_failure(code);
+            }
+            outlet.end(result).await;
+            drop(place);
+        });
+        Ok(response)
+    }
+
+    /// Clients of JSON take the status 200 without a time to live for the end of their lease. So the head of the
+    /// response waits for the first renewal.
+    async fn renew_first(&mut self) -> Result<Option<LeaseResponse>> {
+        let Some(LeaseId { id }) = timeout(STALL, self.inlet.next())
+            .await
+            .map_err(|_| TIMED_OUT)??
+        else {
+            return Ok(None);
+        };
+        let answer = Renewer(&self.routes.renewals, &self.connection.credential)
+            .begin(id)
+            .await?;
+        answer.await.unwrap_or(Err(GONE)).map(Some)
+    }
+
+    async fn serve(
+        &mut self,
+        kind: Streamed,
+        first: Option<LeaseResponse>,
+        outlet: &mut Outlet,
+    ) -> Result<()> {
+        let (routes, credential) = (Arc::clone(&self.routes), self.connection.credential.clone());
+        let (store, hub) = (&routes.store, &routes.hub);
+        let acting = Acting {
+            store,
+            caller: credential.caller(),
+        };
+        match kind {
+            Streamed::Range => {
+                range::range_stream(acting, self.request().await?, outlet).await?;
+                store.used_tokens.note(acting.caller);
+                Ok(())
+            }
+            Streamed::KeepAlive => {
+                if let Some(first) = first {
+                    outlet.send(first).await?;
+                }
+                lease::keep_alive(
+                    Renewer(&routes.renewals, &credential),
+                    &mut self.inlet,
+                    outlet,
+                )
+                .await
+            }
+            Streamed::Watch => watch::serve(acting, hub, &mut self.inlet, outlet).await,
+            Streamed::Observe => {
+                let (request, user) = (self.request().await?, self.user().await?);
+                election::observe(
+                    Acting {
+                        store,
+                        caller: user.caller(),
+                    },
+                    hub,
+                    request,
+                    outlet,
+                )
+                .await
+            }
+            Streamed::Health => {
+                let HealthRequest { service } = self.request().await?;
+                outlet
+                    .send(if service.is_empty() {
+                        SERVING
+                    } else {
+                        SERVICE_UNKNOWN
+                    })
+                    .await?;
+                pending().await
+            }
+            Streamed::Snapshot => {
+                self.request::<Empty>().await?;
+                snapshot::send(acting, outlet).await
+            }
+        }
+    }
+
+    /// The caller by name, for a call that may outlast its token.
+    async fn user(&mut self) -> Result<Credential> {
+        let (store, credential) = (&self.routes.store, &self.connection.credential);
+        let user = match credential {
+            Credential::Token(_) => {
+                Acting {
+                    store,
+                    caller: credential.caller(),
+                }
+                .authorize(Authorize::Any)
+                .await?
+            }
+            Credential::Nothing | Credential::Name(_) => None,
+        };
+        store.used_tokens.note(credential.caller());
+        Ok(user.unwrap_or_else(|| credential.clone()))
+    }
+
+    fn demand_leader(&self) -> Result<()> {
+        match self.needs_leader && self.routes.store.situation().is_none() {
+            true => Err(NO_LEADER),
+            false => Ok(()),
+        }
+    }
+
+    async fn request<Q: Message>(&mut self) -> Result<Q> {
+        let mut request = pin!(self.inlet.only(&self.routes.decoder));
+        // Nearly every request has come with its head, and needs no timer.
+        if let Some(request) = request.as_mut().now_or_never() {
+            return request;
+        }
+        Box::pin(timeout(STALL, request))
+            .await
+            .map_err(|_| TIMED_OUT)?
+    }
+}
+
+/// Waits for what ends all streams. Their clients go on at another door, or with the new keyspace.
+async fn interruption(routes: &Routes) -> Failure {
+    let mut stopping = routes.stopping.subscribe();
+    tokio::select! {
+        () = routes.store.replaced() => REPLACED,
+        _ = stopping.wait_for(|it| *it) => STOPPED,
+    }
+}
+
+async fn deadline(patience: Option<Duration>) -> Failure {
+    match patience {
+        Some(time) => Box::pin(sleep(time)).await,
+        None => pending().await,
+    }
+    Failure::new(Code::DeadlineExceeded, "context deadline exceeded")
+}
+
+fn code_of<T>(result: &Result<T>) -> Option<Code> {
+    result.as_ref().err().map(|it| it.code)
+}
+
+/// Reads the header `grpc-timeout`: a number and a unit.
+fn read_timeout(value: &[u8]) -> Option<Duration> {
+    let (unit, digits) = value.split_last()?;
+    let unit = match unit {
+        b'H' => Duration::from_hours(1),
+        b'M' => Duration::from_mins(1),
+        b'S' => Duration::from_secs(1),
+        b'm' => Duration::from_millis(1),
+        b'u' => Duration::from_micros(1),
+        b'n' => Duration::from_nanos(1),
+        _ => return None,
+    };
+    unit.checked_mul(str::from_utf8(digits).ok()?.parse().ok()?)
+}

@@ -1,0 +1,133 @@
+//! Hashes passwords with bcrypt, as etcd does. That is slow by design, so it runs on other threads, and on few.
+
+use super::failure::{Code, Failure, GONE, Result, TOO_MANY, WRONG_PASSWORD};
+use super::limits::HASHES_WAITING_MAX;
+use super::tokens::random_bytes;
+use base64::Engine;
+use base64::alphabet::BCRYPT;
+use base64::engine::GeneralPurpose;
+use base64::engine::general_purpose::NO_PAD;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+/// The cost of new hashes, which is etcd's default.
+const COST: u32 = 10;
+
+/// Each step doubles the time. One hash of this cost takes some seconds.
+const COST_MAX: u32 = 16;
+
+/// bcrypt looks at no more. As in etcd, a longer new password is refused, and a login is cut.
+const PASSWORD_BYTES_MAX: usize = 72;
+
+/// The characters after the salt.
+const DIGEST_BYTES: usize = 31;
+
+pub(super) struct Passwords {
+    hashing: Arc<Semaphore>,
+    waiting: Semaphore,
+}
+
+impl Passwords {
+    pub(super) fn new(threads: usize) -> Self {
+        Self {
+            hashing: Arc::new(Semaphore::new(threads.max(1))),
+            waiting: Semaphore::new(HASHES_WAITING_MAX),
+        }
+    }
+
+    /// The hash of a new password.
+    pub(super) async fn hash_new(&self, password: &str) -> Result<Vec<u8>> {
+        if password.len() > PASSWORD_BYTES_MAX {
+            return Err(Failure::new(
+                Code::Unknown,
+                "bcrypt: password length exceeds 72 bytes",
+            ));
+        }
+        self.hash(password, COST, random_bytes()?)
+            .await
+            .map(String::into_bytes)
+    }
+
+    /// The hash that a user has if this is the password. `salted` is its beginning, such as `$2a$10$` and the salt.
+    pub(super) async fn hash_like(&self, password: &str, salted: &[u8]) -> Result<Vec<u8>> {
+        let (cost, salt) = read_salted(salted).ok_or(WRONG_PASSWORD)?;
+        if cost > COST_MAX {
+            let text = format!(
+                "the password has the bcrypt cost {cost}, and a door takes up to {COST_MAX}: set it anew"
+            );
+            return Err(Failure::new(Code::FailedPrecondition, text));
+        }
+        let hash = self.hash(password, cost, salt).await?;
+        Ok([salted, &hash.as_bytes()[hash.len() - DIGEST_BYTES..]].concat())
+    }
+
+    async fn hash(&self, password: &str, cost: u32, salt: [u8; 16]) -> Result<String> {
+        let _place = self.waiting.try_acquire().map_err(|_| TOO_MANY)?;
+        let turn = Arc::clone(&self.hashing)
+            .acquire_owned()
+            .await
+            .map_err(|_| GONE)?;
+        let password = password.as_bytes()[..password.len().min(PASSWORD_BYTES_MAX)].to_vec();
+        // The thread keeps the turn, also if the caller goes.
+        let hashed = spawn_blocking(move || (bcrypt::hash_with_salt(password, cost, salt), turn).0);
+        let parts = hashed
+            .await
+            .map_err(|_| GONE)?
+            .map_err(|_| WRONG_PASSWORD)?;
+        Ok(parts.format_for_version(bcrypt::Version::TwoA))
+    }
+}
+
+fn read_salted(salted: &[u8]) -> Option<(u32, [u8; 16])> {
+    let ["", _, cost, salt] = str::from_utf8(salted).ok()?.split('$').collect::<Vec<_>>()[..]
+    else {
+        return None;
+    };
+    let salt =
+        GeneralPurpose::new(&BCRYPT, NO_PAD.with_decode_allow_trailing_bits(true)).decode(salt);
+    Some((cost.parse().ok()?, salt.ok()?.try_into().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_right_password_gives_the_hash_again() {
+        let passwords = Passwords::new(1);
+        let hash = passwords.hash_new("secret").await.unwrap();
+        assert_eq!(
+            passwords.hash_like("secret", &hash[..29]).await,
+            Ok(hash.clone())
+        );
+        assert_ne!(
+            passwords.hash_like("Secret", &hash[..29]).await,
+            Ok(hash.clone())
+        );
+        assert_eq!(
+            passwords.hash_like("secret", b"$2a$10$short").await,
+            Err(WRONG_PASSWORD)
+        );
+        let costly = [b"$2a$31", &hash[6..29]].concat();
+        assert_eq!(
+            passwords
+                .hash_like("secret", &costly)
+                .await
+                .unwrap_err()
+                .code,
+            Code::FailedPrecondition
+        );
+    }
+
+    #[tokio::test]
+    async fn a_flood_of_logins_waits_up_to_a_limit() {
+        let passwords = Passwords::new(1);
+        let all = (0..=HASHES_WAITING_MAX).map(|_| passwords.hash("wrong", 4, [0; 16]));
+        let results = futures_util::future::join_all(all).await;
+        assert_eq!(
+            results.iter().position(Result::is_err),
+            Some(HASHES_WAITING_MAX)
+        );
+    }
+}

@@ -1,0 +1,384 @@
+//! Sends the store as a snapshot, while writes go on.
+//!
+//! The history is pinned, and read twice: first for the size of each version, and then for the values, in the order of
+//! the file. So the door holds the keys but no values, and needs no disk.
+
+use super::writer::{Buckets, Entry, Layout};
+use super::{
+    ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
+    USERS, key_of,
+};
+use crate::etcd::acting::{Acting, Source};
+use crate::etcd::failure::{COMPACTED, Code, Failure, GONE, NO_ROLE, NO_USER, Result};
+use crate::etcd::limits::{SMALL_BYTES_MAX, STALL};
+use crate::etcd::maintenance::VERSION;
+use crate::etcd::protocol::Outlet;
+use crate::etcd::protocol::accounts::{StoredLease, StoredRole, StoredUser, UserOptions};
+use crate::etcd::protocol::messages::{KeyValue, SnapshotResponse};
+use crate::etcd::range::{key_value, whole};
+use crate::etcd::store::Store;
+use crate::etcd::{auth, lease};
+use crate::room::Share;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use margay_client::{QueryLevel, Session};
+use margay_resources::kv::{
+    As, At, Changes, Keys, Kv, Names, Pair, PasswordOf, Pin, Pinned, Position, Range,
+    TTL_SECONDS_MIN,
+};
+use prost::Message;
+use prost::encoding::encoded_len_varint;
+use ring::digest::{Context, SHA256};
+use std::collections::BTreeMap;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+/// A value up to this size is kept from the first reading. A query for it would cost more.
+const KEPT_VALUE_BYTES_MAX: u32 = 64;
+
+/// Values are asked for together, up to this number and this size.
+const VALUES_AT_ONCE: usize = 256;
+const BYTES_AT_ONCE: usize = 4 << 20;
+
+/// The bytes of the file in one message, which then needs no room.
+const BLOB_BYTES: usize = SMALL_BYTES_MAX - 1_024;
+
+/// How often users and roles are read before the snapshot fails because they keep changing.
+const ACCOUNT_ATTEMPTS: usize = 5;
+
+/// A version of a key.
+struct Listed {
+    position: Position,
+    is_deletion: bool,
+    /// Its pair in [`Listing::heads`], without the value if that has `missing_bytes`.
+    head: std::ops::Range<usize>,
+    missing_bytes: u32,
+}
+
+impl Listed {
+    /// The size of the whole pair.
+    fn bytes(&self) -> usize {
+        match self.missing_bytes {
+            0 => self.head.len(),
+            bytes => self.head.len() + 1 + encoded_len_varint(bytes.into()) + bytes as usize,
+        }
+    }
+}
+
+/// All versions that the snapshot has.
+#[derive(Default)]
+struct Listing {
+    versions: Vec<Listed>,
+    heads: Vec<u8>,
+}
+
+pub(in crate::etcd) async fn send(acting: Acting<'_>, outlet: &mut Outlet) -> Result<()> {
+    acting.demand_version_3().await?;
+    // The pin ends with this session, which ends when it is dropped.
+    let session = acting.store.sessions().reads.open().await?;
+    let pinned = session.call(&As(acting.caller, Pin(true))).await??;
+    let mut export = Export {
+        store: acting.store,
+        session: &session,
+        pinned,
+        share: acting.store.room.share(),
+    };
+    export
+        .send(outlet)
+        .await
+        .map_err(|failure| match failure == COMPACTED {
+            true => Failure::new(
+                Code::Unavailable,
+                "the store is nearly full, and was compacted during the snapshot: repeat it",
+            ),
+            false => failure,
+        })
+}
+
+struct Export<'a> {
+    store: &'a Store,
+    session: &'a Session<Kv>,
+    pinned: Pinned,
+    share: Share,
+}
+
+impl Export<'_> {
+    async fn send(&mut self, outlet: &mut Outlet) -> Result<()> {
+        // Leases and accounts have no history, so they come first.
+        let leases = lease::all(Acting::as_owner(self.store), &mut self.share).await?;
+        let (mut small, mut leases) = (self.accounts().await?, BTreeMap::from_iter(leases));
+        let mut listing = self.list(&mut leases).await?;
+        let stored = |(id, ttl): (i64, u64)| {
+            (
+                id.to_be_bytes().to_vec(),
+                StoredLease {
+                    id,
+                    ttl: ttl.cast_signed(),
+                    remaining_ttl: 0,
+                }
+                .encode_to_vec(),
+            )
+        };
+        small.insert(LEASES, leases.into_iter().map(stored).collect());
+        add_meta(&mut small, self.pinned);
+        let planned = spawn_blocking(move || {
+            listing.versions.sort_unstable_by_key(|it| it.position);
+            let entry = |place: usize| {
+                let it: &Listed = &listing.versions[place];
+                (key_of(it.position, it.is_deletion), it.bytes())
+            };
+            (
+                Layout::plan(KEYS, listing.versions.len(), entry, small),
+                listing,
+            )
+        });
+        let (layout, listing) = planned.await.map_err(|_| GONE)?;
+        self.share
+            .grow(layout.tail.len() + size_of_val(&layout.leaves[..]) + BYTES_AT_ONCE)?;
+        let mut file = File {
+            outlet,
+            hash: Context::new(&SHA256),
+            buffer: Vec::new(),
+            left_bytes: layout.file_bytes,
+        };
+        file.write(&layout.head).await?;
+        let (mut entries, mut read) = (Vec::new(), 0);
+        for leaf in &layout.leaves {
+            while read < leaf.entries.end {
+                let batch = self.read_batch(&listing, read).await?;
+                read += batch.len();
+                entries.extend(batch);
+            }
+            file.write(&leaf.encode(entries.drain(..leaf.entries.len()).as_slice()))
+                .await?;
+        }
+        file.write(&layout.tail).await?;
+        file.finish().await
+    }
+
+    /// Lists the state before the history, and all changes since. Adds the leases that have ended meanwhile.
+    async fn list(&mut self, leases: &mut BTreeMap<i64, u64>) -> Result<Listing> {
+        let (owner, source) = (Acting::as_owner(self.store), Source::Session(self.session));
+        let (Pinned { revision, from, .. }, mut listing) = (self.pinned, Listing::default());
+        // The lease of each key that has one, as far as the history is listed.
+        let mut unknown: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
+        let mut add = |pair: &Pair<'_>, share: &mut Share| {
+            match pair.lease == 0 || leases.contains_key(&pair.lease) {
+                true => unknown.remove(pair.key),
+                false => unknown.insert(pair.key.to_vec(), pair.lease),
+            };
+            listing.add(pair, share)
+        };
+        let mut next = Some(Vec::new());
+        while let Some(first) = next {
+            let mut range = Range::new(Keys::From(&[]));
+            (range.at, range.from) = (At::Before(from), &first);
+            let answer = owner.ask(source, range, QueryLevel::Sequential).await?;
+            let page = answer.value()??;
+            page.pairs
+                .iter()
+                .try_for_each(|it| add(it, &mut self.share))?;
+            next = page.next.map(<[u8]>::to_vec);
+        }
+        let mut changes = Changes::new(Keys::From(&[]), from);
+        (changes.through, changes.value_bytes_max) = (revision, KEPT_VALUE_BYTES_MAX);
+        while changes.from.revision <= revision {
+            let answer = owner.ask(source, changes, QueryLevel::Sequential).await?;
+            let page = answer.value()??;
+            page.changes
+                .iter()
+                .try_for_each(|it| add(&it.pair, &mut self.share))?;
+            changes.from = page.next;
+        }
+        leases.extend(unknown.into_values().map(|id| (id, TTL_SECONDS_MIN)));
+        Ok(listing)
+    }
+
+    /// The entries of some versions from this place on.
+    async fn read_batch(&self, listing: &Listing, first: usize) -> Result<Vec<Entry>> {
+        let (mut bytes, mut reads) = (0, Vec::new());
+        for listed in listing.versions[first..].iter().take(VALUES_AT_ONCE) {
+            reads.push(self.read(listed, &listing.heads[listed.head.clone()]));
+            bytes += listed.bytes();
+            if bytes >= BYTES_AT_ONCE {
+                break;
+            }
+        }
+        stream::iter(reads)
+            .buffered(VALUES_AT_ONCE)
+            .try_collect()
+            .await
+    }
+
+    async fn read(&self, listed: &Listed, head: &[u8]) -> Result<Entry> {
+        let key = key_of(listed.position, listed.is_deletion);
+        if listed.missing_bytes == 0 {
+            return Ok((key, head.to_vec()));
+        }
+        let mut known = KeyValue::decode(head).expect("the door has encoded it");
+        let mut pair = Pair::deleted(&known.key, 0);
+        (pair.position, pair.value_bytes) = (listed.position, listed.missing_bytes.into());
+        known.value = whole(self.store, Source::Session(self.session), &pair)
+            .await?
+            .value;
+        Ok((key, known.encode_to_vec()))
+    }
+
+    /// The buckets of users and roles, as they were at one moment.
+    async fn accounts(&mut self) -> Result<Buckets> {
+        for _ in 0..ACCOUNT_ATTEMPTS {
+            let before = self.store.look().await?;
+            let mut buckets = match self.users_and_roles().await {
+                Err(failure) if failure == NO_USER || failure == NO_ROLE => continue,
+                read => read?,
+            };
+            if self.store.look().await?.rights_epoch == before.rights_epoch {
+                let revision = before
+                    .account_changes
+                    .saturating_add(1)
+                    .to_be_bytes()
+                    .to_vec();
+                let entries = [
+                    (AUTH_ENABLED.into(), vec![before.has_users.into()]),
+                    (AUTH_REVISION.into(), revision),
+                ];
+                buckets.insert(AUTH, entries.into());
+                return Ok(buckets);
+            }
+        }
+        Err(Failure::new(
+            Code::Unavailable,
+            "users or roles kept changing during the snapshot: repeat it",
+        ))
+    }
+
+    async fn users_and_roles(&mut self) -> Result<Buckets> {
+        let (owner, mut users, mut roles) = (
+            Acting::as_owner(self.store),
+            BTreeMap::new(),
+            BTreeMap::new(),
+        );
+        for name in auth::all_names(owner, |it| Names::UsersAfter(it), &mut self.share).await? {
+            let hash = self
+                .session
+                .call(&As(owner.caller, PasswordOf(&name)))
+                .await??;
+            let user = StoredUser {
+                options: Some(UserOptions {
+                    no_password: hash.is_none(),
+                }),
+                password: hash.unwrap_or_default().into(),
+                roles: auth::names(owner, Names::RolesOf(&name)).await?,
+                name,
+            };
+            self.share.grow(2 * user.encoded_len())?;
+            users.insert(user.name.clone().into_bytes(), user.encode_to_vec());
+        }
+        for name in auth::all_names(owner, |it| Names::RolesAfter(it), &mut self.share).await? {
+            let role = StoredRole {
+                permissions: auth::permissions(owner, &name).await?,
+                name,
+            };
+            self.share.grow(2 * role.encoded_len())?;
+            roles.insert(role.name.clone().into_bytes(), role.encode_to_vec());
+        }
+        Ok([(USERS, users), (ROLES, roles)].into())
+    }
+}
+
+impl Listing {
+    fn add(&mut self, pair: &Pair<'_>, share: &mut Share) -> Result<()> {
+        // Only Margay's own clients can put the empty key. etcd's cannot see it.
+        if pair.key.is_empty() {
+            return Ok(());
+        }
+        let (is_kept, start) = (
+            pair.value_bytes <= KEPT_VALUE_BYTES_MAX.into(),
+            self.heads.len(),
+        );
+        let mut head = key_value(
+            pair,
+            Bytes::copy_from_slice(if is_kept { pair.value } else { &[] }),
+        );
+        if pair.version == 0 {
+            head.mod_revision = 0;
+        }
+        share.grow(size_of::<Listed>() + head.encoded_len())?;
+        head.encode(&mut self.heads).expect("a vector grows");
+        self.versions.push(Listed {
+            position: pair.position,
+            is_deletion: pair.version == 0,
+            head: start..self.heads.len(),
+            missing_bytes: if is_kept {
+                0
+            } else {
+                u32::try_from(pair.value_bytes).expect("a value is one upload")
+            },
+        });
+        Ok(())
+    }
+}
+
+/// Adds the compacted revision, and the buckets that etcd's tools expect. They write the members themselves.
+fn add_meta(buckets: &mut Buckets, Pinned { revision, from, .. }: Pinned) {
+    let compacted = key_of(Position::new(from.revision.min(revision), 0), false);
+    let compactions = COMPACTIONS.into_iter().filter(|_| from.revision > 0);
+    let mut meta: BTreeMap<Vec<u8>, Vec<u8>> = compactions
+        .map(|it| (it.into(), compacted.clone()))
+        .collect();
+    // With a term and no storage version, it is a file of etcd 3.5. Later ones upgrade it, and 3.4 can read it.
+    meta.extend(["consistent_index", "term"].map(|it| (it.into(), 1_u64.to_be_bytes().to_vec())));
+    buckets.insert(META, meta);
+    buckets
+        .extend([ALARMS, "cluster", "members", "members_removed"].map(|it| (it, BTreeMap::new())));
+}
+
+/// The file, on its way to the client.
+struct File<'a> {
+    outlet: &'a mut Outlet,
+    hash: Context,
+    buffer: Vec<u8>,
+    left_bytes: usize,
+}
+
+impl File<'_> {
+    async fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
+        while !bytes.is_empty() {
+            let (fitting, rest) = bytes.split_at(bytes.len().min(BLOB_BYTES - self.buffer.len()));
+            self.buffer.extend_from_slice(fitting);
+            bytes = rest;
+            if self.buffer.len() == BLOB_BYTES {
+                self.flush().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn finish(mut self) -> Result<()> {
+        self.flush().await?;
+        assert_eq!(self.left_bytes, 0, "the file has the size that was planned");
+        let hash = self.hash.clone().finish();
+        self.send(hash.as_ref()[..HASH_BYTES].to_vec()).await
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        let blob = std::mem::replace(&mut self.buffer, Vec::with_capacity(BLOB_BYTES));
+        self.hash.update(&blob);
+        self.left_bytes -= blob.len();
+        self.send(blob).await
+    }
+
+    /// A client that stops reading must not keep the history pinned.
+    async fn send(&mut self, blob: Vec<u8>) -> Result<()> {
+        let (remaining_bytes, version) = (self.left_bytes as u64, VERSION.to_owned());
+        let response = SnapshotResponse {
+            header: None,
+            remaining_bytes,
+            blob: blob.into(),
+            version,
+        };
+        timeout(STALL, self.outlet.send(response))
+            .await
+            .map_err(|_| GONE)?
+    }
+}

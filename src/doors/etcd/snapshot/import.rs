@@ -1,0 +1,366 @@
+//! Makes the state of a keyspace from a snapshot of etcd 3.4 to 3.7, or from the `db` of a stopped member.
+
+use super::reader::{Reader, Result, SnapshotError, damaged};
+use super::{
+    ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
+    USERS, read_key,
+};
+use crate::etcd::protocol::accounts::{StoredLease, StoredRole, StoredUser};
+use crate::etcd::protocol::messages::{AlarmMember, KeyValue};
+use margay_machine::{Encode, FrozenHost, Host};
+use margay_resources::kv::{Access, Denial, Import, Limits, Manage, Pair, Permission, Refused};
+use prost::Message;
+use ring::digest::{Context, SHA256};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::{Read, Seek};
+
+/// The newest layout that is known.
+const STORAGE_VERSION_MAX: (u64, u64) = (3, 7);
+
+/// The number of the alarm that etcd raises when its members differ.
+const CORRUPT: i32 = 2;
+
+/// Restores go on above the revision, and must leave numbers for that.
+const REVISION_MAX: u64 = 1 << 62;
+
+/// A store with more than half of the default limit gets twice its size, in steps of this.
+const LIMIT_STEP_BYTES: u64 = 1 << 30;
+
+/// A file of etcd whose hash, if it has one, is right.
+pub struct SnapshotFile<F> {
+    reader: Reader<F>,
+    buckets: BTreeMap<Vec<u8>, Vec<u8>>,
+    hash: [u8; HASH_BYTES],
+    has_hash: bool,
+}
+
+/// What a file has, and the state that was made of it.
+#[non_exhaustive]
+pub struct Imported {
+    /// The state of a group of the machine `kv`.
+    pub state: FrozenHost,
+    /// The revision of the source.
+    pub revision: u64,
+    /// Its oldest revision that can be read.
+    pub compacted: u64,
+    /// The number of keys.
+    pub keys: u64,
+    /// The number of leases.
+    pub leases: u64,
+    /// The number of users.
+    pub users: u64,
+    /// The number of roles.
+    pub roles: u64,
+    /// Whether callers must log in.
+    pub is_auth_enabled: bool,
+    /// The size of the store, as it counts towards its limit.
+    pub bytes: u64,
+    /// The limit that it was given.
+    pub bytes_max: u64,
+    /// Whether the file has a hash. The `db` of a member has none, so a changed byte may go unnoticed.
+    pub has_hash: bool,
+    /// Whether the source had the alarm that its members differ.
+    pub was_corrupt: bool,
+}
+
+impl<F> fmt::Debug for SnapshotFile<F> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("SnapshotFile")
+            .field("has_hash", &self.has_hash)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Imported {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Imported")
+            .field("revision", &self.revision)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<F: Read + Seek> SnapshotFile<F> {
+    /// Reads all of a file, and compares its hash.
+    ///
+    /// # Errors
+    /// It is no snapshot, or not whole.
+    pub fn open(mut file: F) -> Result<Self> {
+        let file_bytes = file.seek(std::io::SeekFrom::End(0))?;
+        let mut reader = Reader::open(file, file_bytes)?;
+        let rest = file_bytes % reader.page_bytes();
+        let (paged_bytes, has_hash) = (file_bytes - rest, rest == HASH_BYTES as u64);
+        if rest != 0 && !has_hash {
+            let next = if rest < HASH_BYTES as u64 {
+                0
+            } else {
+                reader.page_bytes()
+            };
+            return Err(SnapshotError::CutShort(
+                file_bytes,
+                paged_bytes + next + HASH_BYTES as u64,
+            ));
+        }
+        let (file, mut context, mut piece) = (reader.file(), Context::new(&SHA256), Vec::new());
+        file.rewind()?;
+        let mut pages = file.by_ref().take(paged_bytes);
+        while pages.by_ref().take(1 << 20).read_to_end(&mut piece)? > 0 {
+            context.update(&piece);
+            piece.clear();
+        }
+        let hash = context
+            .finish()
+            .as_ref()
+            .try_into()
+            .expect("SHA-256 has 32 bytes");
+        file.take(rest).read_to_end(&mut piece)?;
+        if has_hash && piece != hash {
+            return Err(damaged(
+                "it has other bytes than etcd wrote: its SHA-256 differs",
+            ));
+        }
+        let buckets = reader.buckets()?;
+        if ![KEYS, META]
+            .iter()
+            .all(|it| buckets.contains_key(it.as_bytes()))
+        {
+            return Err(SnapshotError::NoSnapshot);
+        }
+        Ok(Self {
+            reader,
+            buckets,
+            hash,
+            has_hash,
+        })
+    }
+
+    /// Builds the state in memory. Unless it `keeps_revision`, it has no history, and its revision is raised when it is
+    /// restored. The same file always gives the same state.
+    ///
+    /// # Errors
+    /// The file is damaged, or has what a keyspace cannot hold.
+    pub fn import(mut self, keeps_revision: bool) -> Result<Imported> {
+        let compacted = self.compacted()?;
+        let mut import = Import::new(compacted, keeps_revision);
+        let leases = self.each(LEASES, |_, lease: StoredLease| {
+            let remaining = if lease.remaining_ttl > 0 {
+                lease.remaining_ttl
+            } else {
+                lease.ttl
+            };
+            let [ttl, remaining] = [lease.ttl, remaining].map(|it| u64::try_from(it).unwrap_or(0));
+            import
+                .add_lease(lease.id, ttl, remaining)
+                .map_err(|_| damaged("a lease has no id of its own"))
+        })?;
+        self.each(KEYS, |place, pair: KeyValue| {
+            add_change(&mut import, place, &pair)
+        })?;
+        let roles = self.each(ROLES, |_, role: StoredRole| add_role(&mut import, &role))?;
+        let users = self.each(USERS, |_, user: StoredUser| add_user(&mut import, &user))?;
+        let auth = self.small(AUTH)?;
+        let is_auth_enabled = auth
+            .get(AUTH_ENABLED.as_bytes())
+            .is_some_and(|it| *it == [1]);
+        if is_auth_enabled {
+            import
+                .manage(&Manage::Enable)
+                .map_err(|why| damaged(format!("it has authentication, but {why}")))?;
+        }
+        let auth_revision = auth
+            .get(AUTH_REVISION.as_bytes())
+            .and_then(|it| it.first_chunk());
+        let account_changes =
+            auth_revision.map_or(0, |it| u64::from_be_bytes(*it).saturating_sub(1));
+        let is_corrupt =
+            |key: &Vec<u8>| AlarmMember::decode(&key[..]).is_ok_and(|it| it.alarm == CORRUPT);
+        let was_corrupt = self.small(ALARMS)?.keys().any(is_corrupt);
+        let (revision, keys, bytes) = (import.revision(), import.key_count(), import.bytes());
+        if revision.max(account_changes) > REVISION_MAX {
+            return Err(SnapshotError::Unfit(
+                "its revision leaves no room for later ones".to_owned(),
+            ));
+        }
+        let (mut limits, mut options) = (Limits::default(), Vec::new());
+        limits.bytes_max = limits
+            .bytes_max
+            .max((2 * bytes).next_multiple_of(LIMIT_STEP_BYTES));
+        Encode::encode(&limits, &mut options);
+        let id = u64::from_be_bytes(*self.hash.first_chunk().expect("it has 32 bytes"));
+        let host = Host::of_machine("kv", &options, import.finish(limits, id, account_changes));
+        let state = host
+            .expect("the options are its own")
+            .freeze()
+            .expect("it has not stopped");
+        let (bytes_max, has_hash) = (limits.bytes_max, self.has_hash);
+        Ok(Imported {
+            state,
+            revision,
+            compacted,
+            keys,
+            leases,
+            users,
+            roles,
+            is_auth_enabled,
+            bytes,
+            bytes_max,
+            has_hash,
+            was_corrupt,
+        })
+    }
+
+    /// The compacted revision, if the layout is one that is known.
+    fn compacted(&mut self) -> Result<u64> {
+        let meta = self.small(META)?;
+        if let Some(version) = meta
+            .get(&b"storageVersion"[..])
+            .map(|it| String::from_utf8_lossy(it))
+        {
+            let mut numbers = version.split('.').map(|it| it.parse().ok());
+            if numbers
+                .next()
+                .flatten()
+                .zip(numbers.next().flatten())
+                .is_none_or(|it| it > STORAGE_VERSION_MAX)
+            {
+                let version = version.escape_debug();
+                return Err(SnapshotError::Unfit(format!(
+                    "it is of etcd {version}, and Margay reads those up to 3.7"
+                )));
+            }
+        }
+        let mut marks = COMPACTIONS.iter().filter_map(|it| meta.get(it.as_bytes()));
+        let greatest = marks.try_fold(0, |greatest, mark| Some(read_key(mark)?.0.max(greatest)));
+        greatest.ok_or_else(|| damaged("its compacted revision cannot be read"))
+    }
+
+    /// All entries of a bucket, which may be missing.
+    fn small(&mut self, name: &str) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+        let mut all = BTreeMap::new();
+        self.walk(name, |key, value| {
+            Ok(_ = all.insert(key.to_vec(), value.to_vec()))
+        })?;
+        Ok(all)
+    }
+
+    /// Decodes each value of a bucket. Returns their number.
+    fn each<M: Message + Default>(
+        &mut self,
+        name: &str,
+        mut take: impl FnMut(&[u8], M) -> Result<()>,
+    ) -> Result<u64> {
+        let mut count = 0;
+        self.walk(name, |key, value| {
+            count += 1;
+            take(
+                key,
+                M::decode(value)
+                    .map_err(|_| damaged(format!("a record of the bucket `{name}` is damaged")))?,
+            )
+        })?;
+        Ok(count)
+    }
+
+    fn walk(
+        &mut self,
+        name: &str,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let bucket = self.buckets.get(name.as_bytes());
+        bucket.map_or(Ok(()), |it| {
+            self.reader.walk(it, &mut |_, key, value| visit(key, value))
+        })
+    }
+}
+
+fn add_change(import: &mut Import, place: &[u8], stored: &KeyValue) -> Result<()> {
+    let (revision, is_deletion) =
+        read_key(place).ok_or_else(|| damaged("the revision of a key cannot be read"))?;
+    let mut pair = Pair::deleted(&stored.key, revision);
+    let is_sound = stored.mod_revision.cast_unsigned() == revision
+        && (1..=stored.mod_revision).contains(&stored.create_revision)
+        && (1..=REVISION_MAX).contains(&stored.version.cast_unsigned());
+    if stored.key.is_empty() || !(is_deletion || is_sound) {
+        return Err(damaged(format!("a key of revision {revision} is damaged")));
+    }
+    if !is_deletion {
+        (pair.created, pair.version) = (
+            stored.create_revision.cast_unsigned(),
+            stored.version.cast_unsigned(),
+        );
+        (pair.lease, pair.value) = (stored.lease, &stored.value);
+    }
+    import.add_change(&pair).map_err(|why| match why == Refused::TooLarge {
+        true => SnapshotError::Unfit(format!(
+            "a key of revision {revision} has {} bytes, and a keyspace takes 120 KiB: delete it, and compact",
+            stored.key.len()
+        )),
+        false => damaged("a key has the revision 0"),
+    })
+}
+
+/// Older versions of etcd take permissions without keys, and several for one range. The role gets what they allow.
+fn add_role(import: &mut Import, role: &StoredRole) -> Result<()> {
+    let unfit =
+        |why| SnapshotError::Unfit(format!("the role {:?} cannot be taken: {why}", role.name));
+    import.manage(&Manage::AddRole(&role.name)).map_err(unfit)?;
+    let mut merged: BTreeMap<(Vec<u8>, Vec<u8>), Access> = BTreeMap::new();
+    for Permission {
+        access,
+        mut key,
+        range_end,
+        ..
+    } in role.permissions.iter().filter_map(|it| it.for_machine())
+    {
+        if key.is_empty() && !range_end.is_empty() {
+            key.push(0);
+        }
+        let known = merged.entry((key, range_end)).or_insert(access);
+        if *known != access {
+            *known = Access::ReadWrite;
+        }
+    }
+    merged
+        .into_iter()
+        .try_for_each(|((key, range_end), access)| {
+            let change =
+                Manage::GrantPermission(&role.name, Permission::new(access, key, range_end));
+            unless(Denial::Unfit, import.manage(&change)).map_err(unfit)
+        })
+}
+
+fn add_user(import: &mut Import, user: &StoredUser) -> Result<()> {
+    let unfit =
+        |why| SnapshotError::Unfit(format!("the user {:?} cannot be taken: {why}", user.name));
+    let has_password = user.options.as_ref().is_none_or(|it| !it.no_password);
+    import
+        .manage(&Manage::AddUser(
+            &user.name,
+            has_password.then_some(&user.password),
+        ))
+        .map_err(unfit)?;
+    let mut roles = user.roles.iter();
+    roles.try_for_each(|role| {
+        unless(
+            Denial::NoRole,
+            import.manage(&Manage::GrantRole(&user.name, role)),
+        )
+        .map_err(unfit)
+    })
+}
+
+/// Passes over what has allowed nothing in etcd either.
+fn unless(
+    harmless: Denial,
+    result: std::result::Result<(), Refused>,
+) -> std::result::Result<(), Refused> {
+    result.or_else(|why| {
+        if why == harmless.into() {
+            Ok(())
+        } else {
+            Err(why)
+        }
+    })
+}

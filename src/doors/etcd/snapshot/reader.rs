@@ -1,0 +1,259 @@
+//! Reads the buckets of a file of bbolt. The file is not trusted: no page is read twice, so time and memory stay within
+//! its size. The libraries for this format map the file and believe it.
+
+use super::pages::{
+    BRANCH, BUCKET_BYTES, ELEMENT_BYTES, HEADER_BYTES, IS_BUCKET, LEAF, MAGIC, META_BYTES, VERSION,
+    checksum,
+};
+use std::collections::BTreeMap;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::{error, fmt};
+
+/// Why a file cannot be imported.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum SnapshotError {
+    /// The system does not give its bytes.
+    Unreadable(io::Error),
+    /// It is something else.
+    NoSnapshot,
+    /// It has fewer bytes than it should: these, of those.
+    CutShort(u64, u64),
+    /// It is not as etcd has written it.
+    Damaged(String),
+    /// It is whole, but has what a keyspace cannot hold.
+    Unfit(String),
+}
+
+impl fmt::Display for SnapshotError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreadable(error) => error.fmt(formatter),
+            Self::NoSnapshot => formatter.write_str("it is no snapshot of etcd"),
+            Self::CutShort(found, wanted) => write!(
+                formatter,
+                "it is cut short: it has {found} bytes, and needs {wanted}"
+            ),
+            Self::Damaged(why) | Self::Unfit(why) => formatter.write_str(why),
+        }
+    }
+}
+
+impl error::Error for SnapshotError {}
+
+impl From<io::Error> for SnapshotError {
+    fn from(error: io::Error) -> Self {
+        Self::Unreadable(error)
+    }
+}
+
+pub(super) type Result<T> = std::result::Result<T, SnapshotError>;
+
+pub(super) fn damaged(why: impl Into<String>) -> SnapshotError {
+    SnapshotError::Damaged(why.into())
+}
+
+/// Gets the flags, the key and the value of each element of a tree.
+type Visitor<'a> = dyn FnMut(u32, &[u8], &[u8]) -> Result<()> + 'a;
+
+/// The flags, the key and the value of an element.
+type Entry<'a> = (u32, &'a [u8], &'a [u8]);
+
+/// What a meta page says.
+struct Meta {
+    page_bytes: u64,
+    root: u64,
+    page_count: u64,
+    transaction: u64,
+}
+
+pub(super) struct Reader<F> {
+    file: F,
+    meta: Meta,
+    is_read: Vec<bool>,
+}
+
+impl<F: Read + Seek> Reader<F> {
+    pub(super) fn open(mut file: F, file_bytes: u64) -> Result<Self> {
+        let first = read_meta(&mut file, 0, file_bytes)?.ok_or(SnapshotError::NoSnapshot)?;
+        // If the other one was the newer, its transaction would be missing without a word.
+        let second = read_meta(&mut file, first.page_bytes, file_bytes)?
+            .filter(|it| it.page_bytes == first.page_bytes);
+        let second = second.ok_or_else(|| damaged("its second page is damaged"))?;
+        let meta = if second.transaction > first.transaction {
+            second
+        } else {
+            first
+        };
+        let wanted = meta
+            .page_count
+            .saturating_mul(meta.page_bytes)
+            .max(file_bytes - file_bytes % meta.page_bytes);
+        if file_bytes < wanted {
+            return Err(SnapshotError::CutShort(file_bytes, wanted));
+        }
+        let is_read = vec![false; usize::try_from(meta.page_count).unwrap_or(0)];
+        Ok(Self {
+            file,
+            meta,
+            is_read,
+        })
+    }
+
+    pub(super) const fn page_bytes(&self) -> u64 {
+        self.meta.page_bytes
+    }
+
+    pub(super) const fn file(&mut self) -> &mut F {
+        &mut self.file
+    }
+
+    /// The value of each bucket, by its name.
+    pub(super) fn buckets(&mut self) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+        let mut all = BTreeMap::new();
+        self.walk(&self.meta.root.to_le_bytes(), &mut |flags, name, value| {
+            all.extend((flags & IS_BUCKET != 0).then(|| (name.to_vec(), value.to_vec())));
+            Ok(())
+        })?;
+        Ok(all)
+    }
+
+    /// Visits a bucket in the order of its keys.
+    pub(super) fn walk(&mut self, bucket: &[u8], visit: &mut Visitor<'_>) -> Result<()> {
+        let mut last = Vec::new();
+        let visit: &mut Visitor<'_> = &mut |flags, key, value| {
+            if *key <= *last {
+                return Err(damaged("the keys of a bucket are out of order"));
+            }
+            key.clone_into(&mut last);
+            visit(flags, key, value)
+        };
+        let root = number::<8>(bucket, 0).ok_or_else(|| damaged("a bucket has no root"))?;
+        if root == 0 {
+            let leaf = bucket.get(BUCKET_BYTES..).unwrap_or_default();
+            let entries = leaf_entries(leaf).ok_or_else(|| damaged("a small bucket is damaged"))?;
+            return entries
+                .into_iter()
+                .try_for_each(|(flags, key, value)| visit(flags, key, value));
+        }
+        let mut ahead = vec![root];
+        while let Some(page) = ahead.pop() {
+            let bytes = self.read_page(page)?;
+            if let Some(children) = children(&bytes) {
+                ahead.extend(children.into_iter().rev());
+                continue;
+            }
+            let entries =
+                leaf_entries(&bytes).ok_or_else(|| damaged(format!("page {page} is damaged")))?;
+            entries
+                .into_iter()
+                .try_for_each(|(flags, key, value)| visit(flags, key, value))?;
+        }
+        Ok(())
+    }
+
+    /// A page, with the further ones that belong to it.
+    fn read_page(&mut self, page: u64) -> Result<Vec<u8>> {
+        self.mark(page)?;
+        let (page_bytes, mut bytes) = (self.meta.page_bytes, Vec::new());
+        self.file.seek(SeekFrom::Start(page * page_bytes))?;
+        self.file
+            .by_ref()
+            .take(page_bytes)
+            .read_to_end(&mut bytes)?;
+        let further = number::<4>(&bytes, 12).filter(|_| number::<8>(&bytes, 0) == Some(page));
+        let further =
+            further.ok_or_else(|| damaged(format!("page {page} has the number of another")))?;
+        (1..=further).try_for_each(|it| self.mark(page + it))?;
+        self.file
+            .by_ref()
+            .take(further * page_bytes)
+            .read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn mark(&mut self, page: u64) -> Result<()> {
+        let is_read = usize::try_from(page)
+            .ok()
+            .filter(|it| *it >= 2)
+            .and_then(|it| self.is_read.get_mut(it));
+        let is_read = is_read
+            .ok_or_else(|| damaged(format!("it refers to page {page}, which it cannot have")))?;
+        match std::mem::replace(is_read, true) {
+            true => Err(damaged(format!(
+                "page {page} is reached twice: its pages form a circle, or overlap"
+            ))),
+            false => Ok(()),
+        }
+    }
+}
+
+/// `None` unless there is a meta at this offset.
+fn read_meta(file: &mut (impl Read + Seek), offset: u64, file_bytes: u64) -> Result<Option<Meta>> {
+    let (mut page, wanted) = (Vec::new(), (HEADER_BYTES + META_BYTES + 8) as u64);
+    file.seek(SeekFrom::Start(offset))?;
+    file.take(wanted).read_to_end(&mut page)?;
+    let meta = page.get(HEADER_BYTES..).unwrap_or_default();
+    let has_magic = number::<4>(meta, 0) == Some(MAGIC.into());
+    if (page.len() as u64) < wanted && (offset > 0 || has_magic) {
+        return Err(SnapshotError::CutShort(file_bytes, offset + wanted));
+    }
+    if !has_magic {
+        return Ok(None);
+    }
+    let [page_bytes, version] = [8, 4].map(|at| number::<4>(meta, at).unwrap_or(0));
+    let [root, page_count, transaction, sum] =
+        [16, 40, 48, META_BYTES].map(|at| number::<8>(meta, at).unwrap_or(0));
+    let is_usual = page_bytes.is_power_of_two() && page_bytes >= 512 && root >= 2;
+    if sum != checksum(&meta[..META_BYTES]) || version != u64::from(VERSION) || !is_usual {
+        return Err(damaged("one of its first two pages is damaged"));
+    }
+    Ok(Some(Meta {
+        page_bytes,
+        root,
+        page_count,
+        transaction,
+    }))
+}
+
+/// The offsets of the elements of a page of this kind.
+fn elements(page: &[u8], kind: u16) -> Option<impl Iterator<Item = usize> + use<>> {
+    let count = length::<2>(page, 10).filter(|_| number::<2>(page, 8) == Some(kind.into()))?;
+    Some((0..count).map(|it| HEADER_BYTES + it * ELEMENT_BYTES))
+}
+
+fn children(page: &[u8]) -> Option<Vec<u64>> {
+    let children: Option<Vec<u64>> = elements(page, BRANCH)?
+        .map(|at| number::<8>(page, at + 8))
+        .collect();
+    children.filter(|it| !it.is_empty())
+}
+
+/// Each entry lies behind the one before, so that no byte counts twice.
+fn leaf_entries(page: &[u8]) -> Option<Vec<Entry<'_>>> {
+    let mut end = 0;
+    let entry = |at: usize| {
+        let [flags, offset, key_bytes, value_bytes] =
+            [0, 4, 8, 12].map(|it| length::<4>(page, at + it));
+        let start = Some(at + offset?).filter(|it| *it >= end)?;
+        end = start + key_bytes? + value_bytes?;
+        let (key, value) = page.get(start..end)?.split_at(key_bytes?);
+        Some((u32::try_from(flags?).ok()?, key, value))
+    };
+    elements(page, LEAF)?.map(entry).collect()
+}
+
+/// The number of `N` bytes at this offset.
+fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<u64> {
+    let digits = bytes.get(at..)?.first_chunk::<N>()?;
+    Some(
+        digits
+            .iter()
+            .rev()
+            .fold(0, |number: u64, byte| number << 8 | u64::from(*byte)),
+    )
+}
+
+fn length<const N: usize>(bytes: &[u8], at: usize) -> Option<usize> {
+    usize::try_from(number::<N>(bytes, at)?).ok()
+}

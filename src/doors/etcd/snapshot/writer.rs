@@ -1,0 +1,229 @@
+//! Writes a file of bbolt from its first byte to its last, so that it can be sent while it is made.
+//!
+//! ```text
+//!   head: two metas, no free pages │ the leaves of the large bucket │ tail: its branches, all other buckets
+//! ```
+//!
+//! The head names the root, so the layout is planned first, from the sizes of the large bucket's entries alone.
+
+use super::pages::{
+    BRANCH, ELEMENT_BYTES, FREE_LIST, HEADER_BYTES, IS_BUCKET, LEAF, MAGIC, META, VERSION, checksum,
+};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+const PAGE_BYTES: usize = 4_096;
+const HEAD_PAGES: usize = 3;
+
+/// A key and its value.
+pub(super) type Entry = (Vec<u8>, Vec<u8>);
+
+/// The small buckets, by name, each with its entries.
+pub(super) type Buckets = BTreeMap<&'static str, BTreeMap<Vec<u8>, Vec<u8>>>;
+
+/// A leaf of the large bucket.
+pub(super) struct Leaf {
+    page: usize,
+    /// The places of its entries in the bucket.
+    pub(super) entries: Range<usize>,
+}
+
+impl Leaf {
+    pub(super) fn encode(&self, entries: &[Entry]) -> Vec<u8> {
+        assert_eq!(
+            entries.len(),
+            self.entries.len(),
+            "a leaf has the entries that were planned"
+        );
+        leaf(self.page, 0, entries)
+    }
+}
+
+/// All of a file but the values of its large bucket.
+pub(super) struct Layout {
+    pub(super) head: Vec<u8>,
+    pub(super) leaves: Vec<Leaf>,
+    pub(super) tail: Vec<u8>,
+    pub(super) file_bytes: usize,
+}
+
+impl Layout {
+    /// The large bucket has `count` entries. `entry` gives the key of each, and the size of its value.
+    pub(super) fn plan(
+        name: &'static str,
+        count: usize,
+        entry: impl Fn(usize) -> (Vec<u8>, usize),
+        small: Buckets,
+    ) -> Self {
+        let sizes = (0..count)
+            .map(&entry)
+            .map(|(key, value_bytes)| key.len() + value_bytes);
+        let (mut leaves, mut children, mut page) = (Vec::new(), Vec::new(), HEAD_PAGES);
+        for (entries, bytes) in split(sizes) {
+            children.push((
+                entries
+                    .clone()
+                    .next()
+                    .map(|it| entry(it).0)
+                    .unwrap_or_default(),
+                page,
+            ));
+            leaves.push(Leaf { page, entries });
+            page += bytes.div_ceil(PAGE_BYTES);
+        }
+        let mut tail = Tail {
+            first_page: page,
+            bytes: Vec::new(),
+        };
+        let mut roots = BTreeMap::from([(name, tail.add_branches(children))]);
+        for (name, entries) in small {
+            roots.insert(name, tail.add_tree(0, &Vec::from_iter(entries)));
+        }
+        let bucket = |(name, root): (&str, usize)| {
+            (
+                name.as_bytes().to_vec(),
+                [root as u64, 0].map(u64::to_le_bytes).concat(),
+            )
+        };
+        let root = tail.add_tree(IS_BUCKET, &Vec::from_iter(roots.into_iter().map(bucket)));
+        let page_count = tail.next_page();
+        let head = [
+            meta(0, root, page_count),
+            meta(1, root, page_count),
+            finish(2, FREE_LIST, 0, &[]),
+        ]
+        .concat();
+        Self {
+            head,
+            leaves,
+            tail: tail.bytes,
+            file_bytes: page_count * PAGE_BYTES,
+        }
+    }
+}
+
+/// The pages behind the large bucket's leaves.
+struct Tail {
+    first_page: usize,
+    bytes: Vec<u8>,
+}
+
+impl Tail {
+    const fn next_page(&self) -> usize {
+        self.first_page + self.bytes.len() / PAGE_BYTES
+    }
+
+    /// Returns its root.
+    fn add_tree(&mut self, flags: u32, entries: &[Entry]) -> usize {
+        let mut children = Vec::new();
+        for (part, _) in split(entries.iter().map(|(key, value)| key.len() + value.len())) {
+            let (part, page) = (&entries[part], self.next_page());
+            children.push((
+                part.first().map(|it| it.0.clone()).unwrap_or_default(),
+                page,
+            ));
+            self.bytes.extend(leaf(page, flags, part));
+        }
+        self.add_branches(children)
+    }
+
+    /// Joins pages, each with its first key, and returns their root.
+    fn add_branches(&mut self, mut children: Vec<(Vec<u8>, usize)>) -> usize {
+        while children.len() > 1 {
+            let parts = split(children.iter().map(|(key, _)| key.len()));
+            let parent = |(part, _): (Range<usize>, usize)| {
+                let (part, page) = (&children[part], self.next_page());
+                self.bytes.extend(branch(page, part));
+                (part[0].0.clone(), page)
+            };
+            children = parts.into_iter().map(parent).collect();
+        }
+        children[0].1
+    }
+}
+
+/// Divides entries of these sizes among nodes, each with its bytes. There is always a node. None has a single entry
+/// unless it is the only one: bbolt relies on that of its branches.
+fn split(sizes: impl ExactSizeIterator<Item = usize>) -> Vec<(Range<usize>, usize)> {
+    let (count, mut nodes, mut node) = (sizes.len(), Vec::new(), (0..0, HEADER_BYTES));
+    for (place, bytes) in sizes.map(|it| ELEMENT_BYTES + it).enumerate() {
+        if node.0.len() >= 2 && count - place >= 2 && node.1 + bytes > PAGE_BYTES {
+            nodes.push(std::mem::replace(&mut node, (place..place, HEADER_BYTES)));
+        }
+        (node.0.end, node.1) = (place + 1, node.1 + bytes);
+    }
+    nodes.push(node);
+    nodes
+}
+
+fn leaf(page: usize, flags: u32, entries: &[Entry]) -> Vec<u8> {
+    let (mut elements, mut data) = (Vec::new(), Vec::new());
+    for (place, (key, value)) in entries.iter().enumerate() {
+        let offset = (entries.len() - place) * ELEMENT_BYTES + data.len();
+        elements.extend(
+            [
+                flags.to_le_bytes(),
+                four(offset),
+                four(key.len()),
+                four(value.len()),
+            ]
+            .concat(),
+        );
+        data.extend_from_slice(key);
+        data.extend_from_slice(value);
+    }
+    finish(page, LEAF, entries.len(), &[&elements, &data])
+}
+
+fn branch(page: usize, children: &[(Vec<u8>, usize)]) -> Vec<u8> {
+    let (mut elements, mut data) = (Vec::new(), Vec::new());
+    for (place, (key, child)) in children.iter().enumerate() {
+        elements.extend(
+            [
+                four((children.len() - place) * ELEMENT_BYTES + data.len()),
+                four(key.len()),
+            ]
+            .concat(),
+        );
+        elements.extend((*child as u64).to_le_bytes());
+        data.extend_from_slice(key);
+    }
+    finish(page, BRANCH, children.len(), &[&elements, &data])
+}
+
+/// Its transaction is its own number, as in a new file.
+fn meta(page: usize, root: usize, page_count: usize) -> Vec<u8> {
+    let mut meta = [
+        MAGIC.to_le_bytes(),
+        VERSION.to_le_bytes(),
+        four(PAGE_BYTES),
+        [0; 4],
+    ]
+    .concat();
+    meta.extend(
+        [root, 0, 2, page_count, page]
+            .map(|it| (it as u64).to_le_bytes())
+            .concat(),
+    );
+    finish(page, META, 0, &[&meta, &checksum(&meta).to_le_bytes()])
+}
+
+/// Puts a header before the parts, and fills the last page.
+fn finish(page: usize, kind: u16, count: usize, parts: &[&[u8]]) -> Vec<u8> {
+    let pages =
+        (HEADER_BYTES + parts.iter().map(|it| it.len()).sum::<usize>()).div_ceil(PAGE_BYTES);
+    let count = u16::try_from(count).expect("a node is split before it has that many");
+    let mut bytes = Vec::with_capacity(pages * PAGE_BYTES);
+    bytes.extend((page as u64).to_le_bytes());
+    bytes.extend([kind, count].map(u16::to_le_bytes).concat());
+    bytes.extend(four(pages - 1));
+    parts.iter().for_each(|it| bytes.extend_from_slice(it));
+    bytes.resize(pages * PAGE_BYTES, 0);
+    bytes
+}
+
+fn four(number: usize) -> [u8; 4] {
+    u32::try_from(number)
+        .expect("a node has a few values of at most 256 MiB")
+        .to_le_bytes()
+}

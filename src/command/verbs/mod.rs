@@ -124,7 +124,7 @@ impl Verb {
             Self::Machine(machine) => machine.execute(console, globals, catalog, program.machines),
             Self::Gateway(gateway) => gateway.execute(console, globals, catalog),
             #[cfg(feature = "etcd")]
-            Self::Etcd(etcd) => etcd.execute(console, globals),
+            Self::Etcd(etcd) => etcd.execute(console, globals, catalog),
             Self::Status(status) => status.execute(console, globals),
             Self::Health(health) => health.execute(console, globals),
             Self::Upgrade(upgrade) => upgrade.execute(console, globals),

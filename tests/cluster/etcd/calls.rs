@@ -142,7 +142,7 @@ fn what_is_wrong_or_not_offered_is_refused_and_changes_nothing() {
         ("kv/put", "{}", 400, 3, "etcdserver: key is not provided"),
         ("kv/txn", &twice, 400, 3, "etcdserver: duplicate key given"),
         ("auth/authenticate", "", 400, 9, "etcdserver: authentica"),
-        ("auth/enable", "", 501, 12, "Margay does not offer this"),
+        ("auth/enable", "", 400, 9, "etcdserver: root user does not"),
         ("cluster/member/add", "", 501, 12, "Margay does not offer"),
     ] {
         let response = door.post(path, "", body);
@@ -152,10 +152,9 @@ fn what_is_wrong_or_not_offered_is_refused_and_changes_nothing() {
     assert_eq!(of_browser.status, 403);
 
     let grpc = Grpc::connect(&door);
-    let snapshot = grpc.open("Maintenance/Snapshot").receive();
-    let (code, words) = snapshot.unwrap_err();
+    let (code, words) = grpc.open("Maintenance/HashKV").receive().unwrap_err();
     assert_eq!(code, 12);
-    assert!(words.contains("margay backup create"), "{words}");
+    assert!(words.contains("margay group show"), "{words}");
     let cut = Message(vec![10, 200]);
     assert_eq!(grpc.call("KV/Put", &cut).unwrap_err().0, 3);
     assert_eq!(grpc.put("a", "first"), 2);

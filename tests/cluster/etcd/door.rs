@@ -97,10 +97,29 @@ impl Door {
     /// The answer to a call that must succeed.
     #[track_caller]
     pub(super) fn call(&self, path: &str, request: &Value) -> Value {
-        let mut response = self.post(path, "", &request.to_string());
+        self.call_as("", path, request)
+    }
+
+    /// The same with the header of a login.
+    #[track_caller]
+    pub(super) fn call_as(&self, login: &str, path: &str, request: &Value) -> Value {
+        let mut response = self.post(path, login, &request.to_string());
         let answer = response.message();
         assert_eq!(response.status, 200, "{path}: {answer}");
         answer
+    }
+
+    /// Logs in, and returns the header with the token.
+    #[track_caller]
+    pub(super) fn log_in(&self, name: &str, password: &str) -> String {
+        let answer = self.call(
+            "auth/authenticate",
+            &json!({"name": name, "password": password}),
+        );
+        format!(
+            "Authorization: {}\r\n",
+            answer["token"].as_str().expect("it has a token")
+        )
     }
 
     /// Returns the revision.

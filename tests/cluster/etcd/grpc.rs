@@ -119,12 +119,21 @@ impl Grpc {
 
     /// Begins a call, such as `Watch/Watch`. That of another package is given by its path.
     pub(super) fn open(&self, method: &str) -> Stream<'_> {
+        self.open_with(method, &[])
+    }
+
+    pub(super) fn open_with(&self, method: &str, headers: &[(&str, &str)]) -> Stream<'_> {
         let package = if method.starts_with('/') {
             ""
         } else {
             "/etcdserverpb."
         };
-        let request = Request::post(format!("http://localhost{package}{method}"))
+        let request = Request::post(format!("http://localhost{package}{method}"));
+        let request = headers
+            .iter()
+            .fold(request, |request, (name, value)| {
+                request.header(*name, *value)
+            })
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(());
@@ -143,9 +152,7 @@ impl Grpc {
     /// A call with one request and one answer.
     pub(super) fn call(&self, method: &str, request: &Message) -> Result<Message, Status> {
         let mut stream = self.open(method);
-        stream.send(request);
-        let ended = stream.outgoing.send_data(Bytes::new(), true);
-        ended.expect("the stream is open");
+        stream.send_only(request);
         let answer = stream.receive()?;
         assert_eq!(stream.receive(), Err((0, String::new())));
         Ok(answer)
@@ -182,6 +189,13 @@ impl Stream<'_> {
         let frame = [&[0][..], &length.to_be_bytes(), &message.0].concat();
         let sent = self.outgoing.send_data(frame.into(), false);
         sent.expect("the stream is open");
+    }
+
+    pub(super) fn send_only(&mut self, message: &Message) {
+        self.send(message);
+        self.outgoing
+            .send_data(Bytes::new(), true)
+            .expect("the stream is open");
     }
 
     pub(super) fn receive(&mut self) -> Result<Message, Status> {

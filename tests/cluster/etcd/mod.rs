@@ -6,6 +6,9 @@
 //! * `calls` — keys, leases and refusals, and the door of `dev`.
 //! * `elections` — the services for locks and elections.
 //! * `watches` — watchers that are behind, idle, or do not read.
+//! * `large` — requests and answers at etcd's limits, and a full store.
+//! * `users` — logins and rights, at several doors.
+//! * `snapshots` — the files of real etcds go in, and come out again.
 //! * `loadgen` — the load generator as their client.
 //! * `outages` — killed leaders and doors, a lost quorum, and a restore.
 
@@ -15,6 +18,9 @@ mod grpc;
 mod bounds;
 mod calls;
 mod elections;
+mod large;
 mod loadgen;
 mod outages;
+mod snapshots;
+mod users;
 mod watches;

@@ -169,3 +169,54 @@ fn a_door_does_not_go_over_to_another_cluster_at_the_same_address() {
     door.process.says("another cluster has taken the addresses");
     door.http.says("/health", 503, "false");
 }
+
+#[test]
+fn without_a_quorum_serializable_reads_go_on_at_whichever_node_is_left_and_renewals_fail() {
+    let mut cluster = cluster(3);
+    let door = Door::start_with(&cluster, &cluster.endpoints(), &["--timeout", "8s"]);
+    door.put("a", "kept");
+    let group = cluster.groups()[0];
+    for is_leader_left in [true, false] {
+        cluster.demand_agreement(group);
+        let left = (cluster.leader(group) + usize::from(!is_leader_left)) % 3;
+        let others = [1, 2].map(|it| (left + it) % 3);
+        others.iter().for_each(|it| cluster.nodes[*it].kill());
+        let renewal = is_leader_left.then(|| door.send("lease/keepalive", "", r#"{"ID": 7}"#));
+        door.http.says("/metrics", 200, "etcd_server_has_leader 0");
+        let read = door.call(
+            "kv/range",
+            &json!({"key": base64("a"), "serializable": true}),
+        );
+        assert_eq!(read["kvs"][0]["value"], base64("kept"));
+        if let Some(socket) = renewal {
+            let said = std::io::read_to_string(socket).unwrap();
+            assert!(said.contains(" 503 "), "{said}");
+        }
+        others.iter().for_each(|it| cluster.nodes[*it].start());
+        door.http.says("/health", 200, r#""health":"true""#);
+    }
+}
+
+#[test]
+fn a_call_ends_at_its_deadline_and_a_door_that_stops_tells_its_streams() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    let grpc = Grpc::connect(&door);
+    grpc.call("/v3lockpb.Lock/Lock", &Message::of("held"))
+        .unwrap();
+    let mut second = grpc.open_with("/v3lockpb.Lock/Lock", &[("grpc-timeout", "500m")]);
+    second.send_only(&Message::of("held"));
+    assert_eq!(second.receive().unwrap_err().0, 4);
+    assert_eq!(
+        grpc.call("/grpc.health.v1.Health/Check", &Message::of("other"))
+            .unwrap_err()
+            .0,
+        5
+    );
+    let mut watch = grpc.watch(&Message::of("a"));
+    door.process.signal(rustix::process::Signal::TERM);
+    assert_eq!(
+        watch.receive(),
+        Err((14, "etcdserver: server stopped".to_owned()))
+    );
+}

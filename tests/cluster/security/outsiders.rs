@@ -156,23 +156,17 @@ fn a_door_asks_for_certificates_and_acts_as_its_own_principal() {
     certs.make("client door --hosts 127.0.0.1");
     certs.administer(&cluster, "access grant door admin etcd");
     let [ca, cert, key] = certs.files("door");
-    let mut command = crate::harness::margay(&[
-        "etcd",
-        "-e",
-        &cluster.nodes[0].address(),
-        "--timeout",
-        "30s",
-    ]);
-    command.args([
-        "--listen",
-        &http.address,
-        "--cert-file",
-        &cert,
-        "--key-file",
-        &key,
-    ]);
+    let mut command = crate::harness::margay(&["etcd", "--timeout", "30s"]);
+    command.args(["-e", &cluster.nodes[0].address(), "--listen", &http.address]);
+    command.args(["--cert-file", &cert, "--key-file", &key]);
     certs.add_to(
-        command.args(["--trusted-ca-file", &ca, "--client-cert-auth"]),
+        command.args([
+            "--trusted-ca-file",
+            &ca,
+            "--client-cert-auth",
+            "--tls-min-version",
+            "TLS1.2",
+        ]),
         "door",
     );
     let door = crate::harness::Verb::of(&cluster, command);
@@ -190,6 +184,26 @@ fn a_door_asks_for_certificates_and_acts_as_its_own_principal() {
     assert!(call(Some("app"), "cluster/member/list").contains("https://127.0.0.1:"));
     assert!(call(None, "kv/put").ends_with("000"));
     door.says("has shown no certificate");
+    // With users, the name in a certificate is one of them.
+    let post = |name, path: &str, body: &str| {
+        let url = format!("https://{}/v3/{path}", http.address);
+        curl(&certs, Some(name), &[&url, "--tls-max", "1.2", "-d", body])
+    };
+    for user in ["root", "door"] {
+        post(
+            "app",
+            "auth/user/add",
+            &format!(r#"{{"name": "{user}", "options": {{"no_password": true}}}}"#),
+        );
+        post(
+            "app",
+            "auth/user/grant",
+            &format!(r#"{{"user": "{user}", "role": "root"}}"#),
+        );
+    }
+    assert!(post("app", "auth/enable", "{}").ends_with("200"));
+    assert!(call(Some("app"), "kv/range").ends_with("403"));
+    assert!(post("door", "auth/disable", "{}").ends_with("200"));
     certs.administer(&cluster, "access grant door read etcd");
     assert!(call(Some("app"), "kv/range").contains(r#""count":"1""#));
     assert!(call(Some("app"), "kv/put").ends_with("403"));

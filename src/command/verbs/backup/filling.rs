@@ -2,7 +2,7 @@
 
 use super::nodes::Nodes;
 use super::pace::{Pace, SHORT_PAUSE, Setback};
-use super::plan::Source;
+use super::source::Source;
 use margay_client::operator::{Deadline, OperatorError, PAUSE};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::CHECKPOINT_CHUNK_BYTES;
@@ -74,10 +74,7 @@ impl Filling<'_, '_> {
 
     /// Does what is missing, and waits, until the group is this far.
     pub(super) fn reach(&mut self, goal: Reached) -> Result<(), Failure> {
-        let (timeout, bytes) = (
-            self.nodes.globals.timeout(),
-            self.source.saved.plain_bytes(),
-        );
+        let (timeout, bytes) = (self.nodes.globals.timeout(), self.source.plain_bytes());
         let spreading_time =
             timeout + SPREADING_TIME + Duration::from_secs(bytes / SPREADING_RATE_MIN);
         let (mut hindered, mut spreading) =
@@ -163,17 +160,14 @@ impl Filling<'_, '_> {
 
     /// Sends a member what it lacks.
     fn send(&mut self, node: NodeId) -> Result<(), Setback> {
-        let Source {
-            directory,
-            saved,
-            outline,
-            ..
-        } = self.source;
-        let (group, bytes) = (self.group, saved.state.plain_bytes);
+        let (source, outline) = (self.source, &self.source.outline);
+        let (group, bytes) = (self.group, source.state_bytes());
         let chunks =
             u32::try_from(bytes.div_ceil(CHECKPOINT_CHUNK_BYTES as u64)).unwrap_or(u32::MAX);
-        self.pace
-            .begin(format!("group {group} to node {node}"), saved.plain_bytes());
+        self.pace.begin(
+            format!("group {group} to node {node}"),
+            source.plain_bytes(),
+        );
         let begin = RestoreAction::Begin {
             index: outline.index,
             term: outline.term,
@@ -182,7 +176,7 @@ impl Filling<'_, '_> {
         };
         let (mut stage, mut number) = (self.step(node, begin)?, 0);
         let mut hash = Xxh3::new();
-        saved.read_state(directory, group, &mut |chunk| {
+        source.read_state(group, &mut |chunk| {
             hash.update(&chunk);
             let bytes = chunk.len();
             if stage == RestoreStage::WantsChunk(number) {
@@ -194,7 +188,7 @@ impl Filling<'_, '_> {
             number += 1;
             Ok(())
         })?;
-        saved.read_entries(directory, group, &mut |records| {
+        source.read_entries(group, &mut |records| {
             while stage == RestoreStage::Reading {
                 self.pace.wait(SHORT_PAUSE)?;
                 stage = self.step(node, RestoreAction::Look)?;

@@ -9,12 +9,15 @@
 //! ```
 //!
 //! The command holds one piece of a state at a time. Only the backup of a stopped node runs machines, one after the
-//! other.
+//! other, and `import` builds a whole state from a snapshot of etcd.
 
 mod above;
 mod create;
 mod files;
 mod filling;
+#[cfg_attr(not(feature = "etcd"), path = "import_absent.rs")]
+mod import;
+mod job;
 mod manifest;
 mod moment;
 mod nodes;
@@ -27,6 +30,7 @@ mod running;
 mod saved;
 mod saving;
 mod shards;
+mod source;
 mod stopped;
 mod target;
 mod verify;

@@ -2,8 +2,9 @@
 
 use super::manifest::{Hours, Keys, Manifest, SavedGroup, SavedKeyspace, damaged};
 use super::pace::Pace;
+use super::source::{Content, Source};
 use margay_engine::codes::{Code, Failure};
-use margay_machine::Outline;
+
 use std::path::{Path, PathBuf};
 
 /// A keyspace in one or more backups.
@@ -14,15 +15,6 @@ pub(super) struct Found {
     /// Its `groups` are in `states`.
     pub(super) keyspace: SavedKeyspace,
     states: Vec<(PathBuf, SavedGroup)>,
-}
-
-/// The state of one group, which was checked.
-pub(super) struct Source {
-    pub(super) directory: PathBuf,
-    pub(super) saved: SavedGroup,
-    pub(super) outline: Outline,
-    /// The hash by which the new group knows it.
-    pub(super) hash: u128,
 }
 
 /// The keyspaces with these names, or all. Backups of stopped nodes add up.
@@ -78,6 +70,28 @@ pub(super) fn find(
 }
 
 impl Found {
+    /// A keyspace of one group, whose state is in no backup.
+    pub(super) fn imported(name: &str, cluster: String) -> Self {
+        let keyspace = SavedKeyspace {
+            name: name.to_owned(),
+            machine: String::new(),
+            created: 0,
+            replicas: 0,
+            keys: Some(Keys::FirstGroup),
+            all_groups: Vec::new(),
+            groups: Vec::new(),
+        };
+        let mut hours = Manifest::new(&cluster).hours();
+        // The file does not say when it was made, and a repeat must find the same hour.
+        hours.taken = 0;
+        Self {
+            cluster,
+            hours,
+            keyspace,
+            states: Vec::new(),
+        }
+    }
+
     fn add(&mut self, other: Self, directory: &Path) -> Result<(), Failure> {
         let (own, theirs) = (&mut self.keyspace, other.keyspace);
         if (&self.cluster, own.created) != (&other.cluster, theirs.created) {
@@ -152,8 +166,7 @@ impl Found {
                 let hash = u128::from_str_radix(&saved.state.hash, 16);
                 let hash = hash.map_err(|error| damaged(&directory, error))?;
                 Ok(Source {
-                    directory,
-                    saved,
+                    content: Content::Saved(directory, Box::new(saved)),
                     outline,
                     hash,
                 })

@@ -59,11 +59,7 @@ impl SavedGroup {
             (found == (entry.index, entry.checksum, entry.bytes as usize))
                 .then(|| record.checksum_in(to))
         };
-        let mut chunks = Chunks {
-            chunk: Vec::new(),
-            take,
-            taken: Ok(()),
-        };
+        let mut chunks = Chunks::new(take);
         let copied = Outline::copy_head(&mut state, &mut chunks, &mut checksum_of);
         unread.map_or(Ok(()), Err)?;
         if copied.is_err() || records.read()?.is_some() {
@@ -74,7 +70,7 @@ impl SavedGroup {
         while let Some(bytes) = state.take_some().filter(|_| chunks.taken.is_ok()) {
             chunks.put(bytes);
         }
-        chunks.taken?;
+        std::mem::replace(&mut chunks.taken, Ok(()))?;
         let Some((_, hash)) = whole
             .get()
             .filter(|(bytes, _)| *bytes == self.state.plain_bytes)
@@ -88,10 +84,7 @@ impl SavedGroup {
         {
             return Err(damaged(&path, "it is not the state that the node had").into());
         }
-        match chunks.chunk.is_empty() {
-            true => Ok(()),
-            false => (chunks.take)(chunks.chunk),
-        }
+        chunks.finish()
     }
 
     /// Reads the kept entries, some at a time, as the group `to` needs them.
@@ -117,10 +110,29 @@ impl SavedGroup {
 }
 
 /// Cuts a state into chunks. After an error it drops the rest.
-struct Chunks<'a, 'b> {
+pub(super) struct Chunks<'a, 'b> {
     chunk: Vec<u8>,
     take: &'a mut Taker<'b>,
     taken: Result<(), Setback>,
+}
+
+impl<'a, 'b> Chunks<'a, 'b> {
+    pub(super) fn new(take: &'a mut Taker<'b>) -> Self {
+        Self {
+            chunk: Vec::new(),
+            take,
+            taken: Ok(()),
+        }
+    }
+
+    /// Hands over the last chunk.
+    pub(super) fn finish(self) -> Result<(), Setback> {
+        self.taken?;
+        match self.chunk.is_empty() {
+            true => Ok(()),
+            false => (self.take)(self.chunk),
+        }
+    }
 }
 
 impl Sink for Chunks<'_, '_> {

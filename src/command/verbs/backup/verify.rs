@@ -1,5 +1,6 @@
 //! `margay backup verify`: reads all of a backup. It needs no cluster, and none of its machines.
 
+use super::import;
 use super::manifest::Manifest;
 use super::pace::Pace;
 use super::report;
@@ -11,13 +12,16 @@ use std::path::PathBuf;
 /// Check that a backup is whole, and show what it has; needs no cluster
 #[derive(Args, Debug)]
 pub(super) struct Verify {
-    /// Directory of the backup
-    #[arg(value_name = "DIR")]
+    /// Directory of the backup, or a snapshot of etcd
+    #[arg(value_name = "PATH")]
     directory: PathBuf,
 }
 
 impl Verify {
     pub(super) fn execute(&self, console: &Console) -> Outcome {
+        if let Some(file) = import::file_of(&self.directory) {
+            return import::verify(console, &file).map(|()| Exit::Done);
+        }
         let manifest = Manifest::read(&self.directory)?;
         let keyspaces = manifest.keyspaces.iter();
         let groups: Vec<_> = keyspaces

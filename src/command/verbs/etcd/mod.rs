@@ -12,11 +12,13 @@ mod store;
 use crate::cluster::{choose, client_failure};
 use crate::local::{door, logging};
 use crate::terminal::{Console, Globals, Outcome, version};
+use crate::verbs::keyspace::alter_options;
 use clap::Args;
 use margay_client::ClientError;
 use margay_client::operator::{Deadline, PAUSE};
 use margay_doors::etcd::{Door, Settings};
 use margay_engine::codes::{Code, Exit, Failure, program};
+use margay_json::Catalog;
 use margay_node::runtime::host::service_manager;
 use margay_tls::Store;
 use options::DoorOptions;
@@ -27,7 +29,7 @@ use std::sync::Arc;
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 This door stores nothing: run several, and give clients the addresses of all.
-It acts as the principal of --tls-cert for all its clients, whatever their certificates say.
+It acts as the principal of --tls-cert. Its clients are told apart by `etcdctl auth enable`.
 
 Examples:
   margay etcd -e n1,n2,n3
@@ -38,7 +40,12 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+    pub(super) fn execute(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Outcome {
         let should_stop = door::stop_signal()?;
         let (listener, address) = self.options.bind("--listen")?;
         let _lines = logging::start(globals);
@@ -50,6 +57,28 @@ impl Etcd {
             return Ok(Exit::Done);
         }
         let (door, keyspace) = (door?, self.options.keyspace());
+        // As for etcd, 0 asks for nothing.
+        if let Some(bytes) = self.options.quota_backend_bytes.filter(|it| *it > 0) {
+            match alter_options(
+                console,
+                &globals,
+                catalog,
+                keyspace,
+                &[format!("bytes_max={bytes}").into()],
+            ) {
+                Ok(0) => {}
+                Ok(_) => tracing::info!(
+                    keyspace,
+                    bytes,
+                    "the keyspace has the limit of --quota-backend-bytes now"
+                ),
+                Err(failure) => {
+                    return Err(failure.remedy(format!(
+                        "or leave out --quota-backend-bytes, and run once: margay keyspace alter {keyspace} --options bytes_max={bytes}"
+                    )));
+                }
+            }
+        }
         tracing::info!(%address, keyspace, version = %version(), "serving the API of etcd");
         service_manager::tell_ready(&format!("serving keyspace {keyspace} at {address}"));
         door.serve(listener, should_stop).map_err(serve_failure)?;
@@ -78,6 +107,13 @@ pub(super) fn open(
         settings.cluster = cluster.map(str::to_owned);
         settings.tls = tls.cloned();
         settings.budget = budget;
+        settings.takes_tls12 = options.takes_tls12();
+        settings.txn_operations_max = options
+            .max_txn_ops
+            .map_or(settings.txn_operations_max, |it| it as usize);
+        settings.request_bytes_max = options
+            .max_request_bytes
+            .map_or(settings.request_bytes_max, |it| it as usize);
         settings.threads = options.threads.map_or(settings.threads, usize::from);
         settings.advertise.clone_from(&options.advertise);
         settings.progress_interval = options

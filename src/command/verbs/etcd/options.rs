@@ -10,6 +10,9 @@ use std::time::Duration;
 /// Where the clients of etcd look unless they are told otherwise.
 const LISTEN_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2379);
 const KEYSPACE_DEFAULT: &str = "etcd";
+const TLS12: &str = "TLS1.2";
+/// Twice that fits into an upload of the machine.
+const REQUEST_BYTES_MAX: u32 = 120 << 20;
 
 /// Where a door listens, and what it serves.
 #[derive(Args, Debug, Default)]
@@ -38,6 +41,23 @@ pub(crate) struct DoorOptions {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
     pub(super) threads: Option<u8>,
 
+    /// Operations in one branch of a transaction [default: 128]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub(super) max_txn_ops: Option<u32>,
+
+    /// Size of one write, up to 120MiB [default: 1536KiB]
+    #[arg(long, value_name = "SIZE", value_parser = request_bytes)]
+    pub(super) max_request_bytes: Option<u32>,
+
+    /// Set the limit of the keyspace at the start [default: leave it]
+    #[arg(long, value_name = "SIZE", value_parser = margay_client::input::size)]
+    pub(super) quota_backend_bytes: Option<u64>,
+
+    /// TLS1.2 lets older clients in [default: TLS1.3]
+    #[arg(long, value_name = "VERSION", requires = "cert_file", value_parser = [TLS12, "TLS1.3"])]
+    #[arg(hide_possible_values = true)]
+    tls_min_version: Option<String>,
+
     #[command(flatten)]
     pub(crate) admission: Admission,
 
@@ -59,6 +79,10 @@ impl DoorOptions {
 
     pub(crate) fn keyspace(&self) -> &str {
         self.keyspace.as_deref().unwrap_or(KEYSPACE_DEFAULT)
+    }
+
+    pub(super) fn takes_tls12(&self) -> bool {
+        self.tls_min_version.as_deref() == Some(TLS12)
     }
 
     /// The address to listen on.
@@ -86,6 +110,16 @@ impl DoorOptions {
             ("--keyspace", self.keyspace.clone()),
             ("--advertise", advertise),
             ("--threads", self.threads.map(|it| it.to_string())),
+            ("--max-txn-ops", self.max_txn_ops.map(|it| it.to_string())),
+            (
+                "--max-request-bytes",
+                self.max_request_bytes.map(|it| it.to_string()),
+            ),
+            (
+                "--quota-backend-bytes",
+                self.quota_backend_bytes.map(|it| it.to_string()),
+            ),
+            ("--tls-min-version", self.tls_min_version.clone()),
             ("--progress-interval", interval.map(|it| it.to_string())),
             (
                 "--memory-budget",
@@ -108,6 +142,13 @@ impl DoorOptions {
 pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     let form = "write an IP address and a port, such as 127.0.0.1:2379 or [::1]:2379";
     text.parse().map_err(|_| form.to_owned())
+}
+
+fn request_bytes(text: &str) -> Result<u32, String> {
+    let bytes = u32::try_from(margay_client::input::size(text)?).ok();
+    bytes
+        .filter(|it| (1..=REQUEST_BYTES_MAX).contains(it))
+        .ok_or_else(|| "it must be from 1 to 120MiB".to_owned())
 }
 
 /// Reads the URL of a door. Its scheme is not checked, because a proxy may stand before the door.

@@ -16,6 +16,11 @@ pub(super) struct Alerts {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     job: String,
 
+    /// Add alerts for the etcd doors that this job scrapes
+    #[arg(long, value_name = "NAME")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    etcd_job: Option<String>,
+
     /// Let each alert fire after this time, to try them [default: 1 to 15 minutes]
     #[arg(long = "for", value_name = "TIME", value_parser = argument_value::time)]
     patience: Option<Duration>,
@@ -52,6 +57,11 @@ impl Alerts {
         // A string of JSON is one of PromQL, and of YAML.
         let job = format!("job={}", json!(self.job));
         let alerts = failures(&job).into_iter().chain(warnings(&job));
+        let alerts = alerts.chain(
+            self.etcd_job
+                .iter()
+                .flat_map(|it| doors(&format!("job={}", json!(it)))),
+        );
         let rules: Vec<Value> = alerts.map(|alert| self.rule(&alert)).collect();
         let file = json!({ "groups": [{ "name": self.job, "rules": rules }] });
         console.bare_result(&file, |_| yaml(&self.job, &rules));
@@ -152,6 +162,34 @@ fn warnings(job: &str) -> Vec<Alert> {
         "ManyConnections", warning, 5, "A shard of {{ $labels.instance }} nears its limit of connections",
             "See `margay explain M406`.",
             format!("{} / ignoring (shard) group_left {limit} > 0.85", of(&table::CONNECTIONS));
+    }
+}
+
+/// What is wrong with the etcd doors, or with their store.
+fn doors(job: &str) -> Vec<Alert> {
+    let of = |name: &str| format!("margay_etcd_{name}{{{job}}}");
+    let calls = |codes: &str| {
+        format!("sum by (job, instance) (rate(grpc_server_handled_total{{{job}{codes}}}[5m]))")
+    };
+    alerts! {
+        "DoorDown", critical, 1, "The etcd door {{ $labels.instance }} does not answer",
+            "Its clients go to the other doors. Its log says why it has ended.",
+            format!("up{{{job}}} == 0 or absent(up{{{job}}})");
+        "DoorWithoutStore", critical, 1, "The keyspace does not answer the etcd door {{ $labels.instance }}",
+            "See `margay health`, and the log of the door.",
+            format!("{} == 0", of("has_leader"));
+        "StoreFull", critical, 1, "The store of the etcd doors refuses puts",
+            "Delete keys, or raise `bytes_max` with `margay keyspace alter`.",
+            format!("max by (job) ({}) > 0", of("no_space"));
+        "StoreFilling", warning, 5, "Keys and leases take over 85 % of the store of the etcd doors",
+            "Delete keys, or raise `bytes_max` with `margay keyspace alter`.",
+            format!("max by (job) (({} - {}) / {}) > 0.85", of("store_bytes"), of("history_bytes"), of("store_limit_bytes"));
+        "DoorFailing", warning, 10, "Over 5 % of the calls at the etcd door {{ $labels.instance }} fail",
+            "The metric `grpc_server_handled_total` has their methods and codes.",
+            format!("{} / {} > 0.05", calls(",grpc_code=~\"Unavailable|ResourceExhausted\""), calls(""));
+        "DoorCrowded", warning, 5, "The etcd door {{ $labels.instance }} nears its limit of connections",
+            "Raise its `--memory-budget`, or add a door.",
+            format!("{} / {} > 0.85", of("connections"), of("connections_limit"));
     }
 }
 

@@ -72,6 +72,58 @@ const QUEUE_PANELS: [(&str, &str, &str, &str); 2] = [
     ),
 ];
 
+/// The title of a panel about etcd doors, its query, its legend and its unit. Doors have a job of their own.
+const DOOR_PANELS: [(&str, &str, &str, &str); 6] = [
+    (
+        "Keyspace answers",
+        "margay_etcd_has_leader",
+        "{{instance}}",
+        "short",
+    ),
+    (
+        "Calls",
+        "sum by (job, grpc_code) (rate(grpc_server_handled_total[$__rate_interval]) and on (job, instance) margay_etcd_has_leader)",
+        "{{job}} {{grpc_code}}",
+        "ops",
+    ),
+    (
+        "Time of a call, p99",
+        "histogram_quantile(0.99, sum by (job, method, le) (rate(margay_etcd_request_duration_seconds_bucket[$__rate_interval])))",
+        "{{job}} {{method}}",
+        "s",
+    ),
+    (
+        "Store in use",
+        "max by (job) (margay_etcd_store_bytes / margay_etcd_store_limit_bytes)",
+        "{{job}}",
+        "percentunit",
+    ),
+    ("Watchers", "margay_etcd_watchers", "{{instance}}", "short"),
+    (
+        "Memory of callers",
+        "margay_etcd_buffered_bytes",
+        "{{instance}}",
+        "bytes",
+    ),
+];
+
+/// A row that is closed, since many clusters have no door.
+fn door_row(id: usize, top: usize) -> Value {
+    let panel = |(place, (title, query, legend, unit)): (usize, (&str, &str, &str, &str))| {
+        json!({
+            "id": id + 1 + place, "type": "timeseries", "title": title, "datasource": source(),
+            "gridPos": { "x": place % COLUMNS * WIDTH, "y": top + 1 + place / COLUMNS * HEIGHT, "w": WIDTH, "h": HEIGHT },
+            "fieldConfig": { "defaults": { "unit": unit, "min": 0 }, "overrides": [] },
+            "targets": [{ "refId": "A", "expr": query, "legendFormat": legend }],
+        })
+    };
+    json!({
+        "id": id, "type": "row", "title": "etcd doors", "collapsed": true,
+        "gridPos": { "x": 0, "y": top, "w": COLUMNS * WIDTH, "h": 1 },
+        "panels": Vec::from_iter(DOOR_PANELS.into_iter().enumerate().map(panel)),
+    })
+}
+
 fn panels() -> Vec<Value> {
     let (mut panels, mut top) = (Vec::new(), 0);
     for section in METRICS.chunk_by(|one, next| one.section == next.section) {
@@ -110,6 +162,7 @@ fn panels() -> Vec<Value> {
             "targets": [{ "refId": "A", "expr": query, "legendFormat": "{{keyspace}} {{name}}" }],
         }));
     }
+    panels.push(door_row(panels.len() + 1, top + HEIGHT));
     panels
 }
 

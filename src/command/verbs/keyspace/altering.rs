@@ -95,6 +95,30 @@ pub(crate) fn check_options(
     reason.map_or(Ok(()), |it| Err(refused::because(it)))
 }
 
+/// Gives a keyspace other options. Returns the number of groups that had others.
+///
+/// # Errors
+/// As for `keyspace alter`.
+pub(crate) fn alter_options(
+    console: &Console,
+    globals: &Globals,
+    catalog: &Catalog,
+    name: &str,
+    typed: &[OsString],
+) -> Result<usize, Failure> {
+    let map = &read_map(globals)?;
+    let keyspace = named(&map.keyspaces, name)?;
+    Altering {
+        console,
+        globals,
+        catalog,
+        map,
+        keyspace,
+        typed,
+    }
+    .run(false)
+}
+
 /// Gives a restored keyspace other options. Its states have brought those of their backup.
 ///
 /// # Errors
@@ -106,18 +130,7 @@ pub(crate) fn alter_restored(
     name: &str,
     typed: &[OsString],
 ) -> Result<(), Failure> {
-    let altered = read_map(globals).and_then(|map| {
-        let keyspace = named(&map.keyspaces, name)?;
-        Altering {
-            console,
-            globals,
-            catalog,
-            map: &map,
-            keyspace,
-            typed,
-        }
-        .run(false)
-    });
+    let altered = alter_options(console, globals, catalog, name, typed);
     let remedy = format!("for its options: margay keyspace alter {name} --options ..");
     altered.map(drop).map_err(|it| {
         it.with("done", "the keyspace is restored, and serves")

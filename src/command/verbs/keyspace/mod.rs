@@ -15,6 +15,8 @@ use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 use margay_json::Catalog;
 
+#[cfg(feature = "etcd")]
+pub(super) use altering::alter_options;
 pub(super) use altering::{alter_restored, check_options};
 
 /// Create, list, show, alter and delete keyspaces, where programs keep their data

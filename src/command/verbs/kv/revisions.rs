@@ -3,14 +3,16 @@
 use crate::cluster::keyspaces;
 use crate::terminal::refused;
 use margay_client::sync::{Client, Events, Session};
-use margay_client::{ClientError, QueryLevel};
+use margay_client::{Answered, ClientError, QueryLevel, Refusal};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::COMMAND_BYTES_MAX;
-use margay_machine::{COMMAND_HEADER_BYTES, Command, Encode, Query};
+use margay_machine::{COMMAND_HEADER_BYTES, Command, Decode, Encode, Query};
 use margay_resources::kv::{
-    At, Committed, Compact, Compare, Field, Grant, Keys, Kv, Listen, Moved, Pair, Position, Put,
-    Range, Refused, Relation, Revoke, Stage, Staged, Status, Step, Txn, Value,
+    As, At, Caller, Committed, Compact, Compare, Field, Grant, Keys, Kv, Listen, Moved, Overview,
+    Pair, Position, Put, Range, Refused, Relation, Revoke, Stage, Staged, Standing, Status, Step,
+    Transaction, Txn, Upload, Uploaded, Value,
 };
+use std::cell::OnceCell;
 use std::time::Duration;
 
 /// The group of a keyspace with the machine `kv`. Each call has the whole timeout.
@@ -20,6 +22,8 @@ pub(super) struct Revisions {
     pub(super) session: Session<Kv>,
     pub(super) endpoints: Vec<String>,
     pub(super) name: String,
+    /// Whether version 3 is in force. The verbs then act as the owner of the keyspace, who is above its users.
+    pub(super) takes_callers: OnceCell<bool>,
 }
 
 /// A key, as its group returned it.
@@ -50,15 +54,50 @@ pub(super) struct Changed {
 
 impl Revisions {
     /// Asks in a session: its opening tells the machine of a recovery, so the state before one is never read.
-    pub(super) fn ask<Q: Query<Kv>, T>(
+    pub(super) fn ask<Q: Query<Kv> + Copy, T>(
         &self,
         query: &Q,
         level: QueryLevel,
         read: impl FnOnce(Q::Output<'_>) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        let answer = self.session.ask(query, level);
-        let answer = answer.map_err(|error| self.failure(error))?;
-        read(answer.value().map_err(|error| self.failure(error))?)
+    ) -> Result<T, Failure>
+    where
+        As<'static, Q>: Query<Kv>,
+    {
+        // Both queries have the same answer.
+        let reply = match self.takes_callers()? {
+            true => self
+                .session
+                .ask(&As(Caller::Owner, *query), level)
+                .map(Answered::into_reply),
+            false => self.session.ask(query, level).map(Answered::into_reply),
+        };
+        let reply = reply.map_err(|error| self.failure(error))?;
+        read(
+            Decode::decode(&reply.bytes)
+                .map_err(|error| self.failure(ClientError::BadAnswer(error.to_string())))?,
+        )
+    }
+
+    pub(super) fn status(&self, level: QueryLevel) -> Result<Standing, Failure> {
+        let answer = self.session.ask(&Status, level);
+        answer
+            .and_then(|it| it.value())
+            .map_err(|error| self.failure(error))
+    }
+
+    fn takes_callers(&self) -> Result<bool, Failure> {
+        if let Some(known) = self.takes_callers.get() {
+            return Ok(*known);
+        }
+        let takes = match self
+            .session
+            .ask(&Overview, QueryLevel::Sequential)
+            .and_then(|it| it.value())
+        {
+            Err(ClientError::Refused(Refusal::BadOperation)) => false,
+            answer => answer.map_err(|error| self.failure(error))?.takes_callers,
+        };
+        Ok(*self.takes_callers.get_or_init(|| takes))
     }
 
     /// Follows the pages of a range, all in the state of the first. Values are cut to `value_bytes_max`.
@@ -129,14 +168,14 @@ impl Revisions {
             let seconds = ttl
                 .as_secs()
                 .saturating_add((ttl.subsec_nanos() > 0).into());
-            let granted = self.call(&Grant::new(seconds))?;
+            let granted = self.call_as_owner(Grant::new(seconds))?;
             lease = Some(granted.map_err(|why| self.refused(why))?.id);
             put.lease = lease;
         }
         let changed = self.change(put.key, Step::Put(put).into(), expected)?;
         if let Some(id) = lease.filter(|_| changed.revision.is_none()) {
             // If this fails, the unused lease ends by its time.
-            let _ = self.call(&Revoke(id));
+            let _ = self.call_as_owner(Revoke(id));
         }
         Ok(changed)
     }
@@ -180,7 +219,7 @@ impl Revisions {
         Ok(listing.known.first().map(|it| it.version))
     }
 
-    /// Deletes a prefix in one revision. While it has too many keys for that, its first page goes alone.
+    /// Deletes a prefix in one revision. If an older version has too many keys for that, pages of them go first.
     pub(super) fn delete_prefix(&self, prefix: &[u8], count: &mut u64) -> Result<(), Failure> {
         let mut range = Range::new(Keys::Prefix(prefix));
         range.pairs_max = 0;
@@ -206,9 +245,9 @@ impl Revisions {
 
     /// Compacts up to a revision, by default the newest. Returns the oldest that is left.
     pub(super) fn compact(&self, revision: Option<u64>) -> Result<u64, Failure> {
-        let newest = || self.ask(&Status, QueryLevel::Linearizable, |it| Ok(it.revision));
+        let newest = || self.status(QueryLevel::Linearizable).map(|it| it.revision);
         let revision = revision.map_or_else(newest, Ok)?;
-        match self.call(&Compact(revision))? {
+        match self.call_as_owner(Compact(revision))? {
             Ok(_) => Ok(revision),
             Err(Refused::Compacted(oldest)) => Ok(oldest),
             Err(why) => Err(self.refused(why)),
@@ -223,6 +262,9 @@ impl Revisions {
 
     /// The largest value of a `map` needs two commands here, because a transaction has more around it.
     fn commit(&self, txn: &Txn<'_>) -> Result<Result<Committed, Refused>, Failure> {
+        if self.takes_callers()? {
+            return self.commit_as_owner(txn.clone().into());
+        }
         let mut bytes = Vec::new();
         txn.encode(&mut bytes);
         if bytes.len() <= COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES {
@@ -232,6 +274,33 @@ impl Revisions {
         match self.call(&Stage(first))? {
             Ok(id) => self.call(&Staged(id, rest)),
             Err(why) => Ok(Err(why)),
+        }
+    }
+
+    fn commit_as_owner(
+        &self,
+        transaction: Transaction<'_>,
+    ) -> Result<Result<Committed, Refused>, Failure> {
+        let (mut bytes, mut ticket) = (Vec::new(), 0);
+        transaction.encode(&mut bytes);
+        if bytes.len() < COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES {
+            return self.call(&As(Caller::Owner, transaction));
+        }
+        for piece in bytes.chunks(COMMAND_BYTES_MAX / 2) {
+            ticket = self
+                .call(&Upload(ticket, piece))?
+                .map_err(|why| self.refused(why))?;
+        }
+        self.call(&As(Caller::Owner, Uploaded(ticket, false)))
+    }
+
+    fn call_as_owner<C: Command<Kv>>(&self, command: C) -> Result<C::Output, Failure>
+    where
+        As<'static, C>: Command<Kv, Output = C::Output>,
+    {
+        match self.takes_callers()? {
+            true => self.call(&As(Caller::Owner, command)),
+            false => self.call(&command),
         }
     }
 
@@ -257,7 +326,10 @@ impl Revisions {
                     "delete keys, then: margay kv compact {}",
                     self.name
                 ))
-                .remedy("or create a keyspace with a larger bytes_max")
+                .remedy(format!(
+                    "or: margay keyspace alter {} --options bytes_max=..",
+                    self.name
+                ))
         } else {
             failure
         }

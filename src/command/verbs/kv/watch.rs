@@ -10,7 +10,7 @@ use margay_client::sync::{Events, Watcher};
 use margay_client::watch::{ResetReason, Update, WatchError, WatchOptions};
 use margay_client::{EventError, QueryLevel};
 use margay_engine::codes::{Exit, Failure};
-use margay_resources::kv::{Changes, Keys, Moved, Position, Range, Refused, Status};
+use margay_resources::kv::{Changes, Keys, Moved, Position, Range, Refused};
 use serde::Serialize;
 use std::time::Duration;
 
@@ -238,7 +238,7 @@ impl Watch {
             }
             return Ok(present.before);
         }
-        let standing = kv.ask(&Status, self.level(), Ok)?;
+        let standing = kv.status(self.level())?;
         let after = self.revision.map(|it| it - 1).or(self.after);
         let after = after.unwrap_or(standing.revision);
         if after > standing.revision {

@@ -1,0 +1,188 @@
+//! A snapshot of etcd, or the `db` of a stopped member, as the source of a restore.
+
+use super::source::{Content, Source};
+use crate::terminal::{Console, counted, rough_size};
+use margay_doors::etcd::{Imported, SnapshotError, SnapshotFile};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::CHECKPOINT_CHUNK_BYTES;
+use margay_machine::{Outline, Sink, Stream, era_of};
+use serde::Serialize;
+use std::fs::{File, TryLockError};
+use std::path::{Path, PathBuf};
+use xxhash_rust::xxh3::Xxh3;
+
+/// What a file has, for programs.
+#[derive(Serialize)]
+pub(super) struct Summary {
+    file: String,
+    revision: u64,
+    compacted_revision: u64,
+    keys: u64,
+    leases: u64,
+    users: u64,
+    roles: u64,
+    auth_enabled: bool,
+    has_hash: bool,
+    /// The size of the store, and the limit that a restore gives it.
+    bytes: u64,
+    bytes_max: u64,
+    #[serde(skip)]
+    keeps_revision: bool,
+}
+
+impl Summary {
+    fn contents(&self) -> String {
+        let count =
+            |number: u64, noun| counted(usize::try_from(number).unwrap_or(usize::MAX), noun);
+        format!(
+            "revision {}, {}, {}, {}, {}, authentication {}; {} of a limit of {}",
+            self.revision,
+            count(self.keys, "key"),
+            count(self.leases, "lease"),
+            count(self.users, "user"),
+            count(self.roles, "role"),
+            if self.auth_enabled { "on" } else { "off" },
+            rough_size(self.bytes),
+            rough_size(self.bytes_max),
+        )
+    }
+
+    /// What a restore has made of it.
+    pub(super) fn outcome(&self) -> String {
+        let revisions = match self.keeps_revision {
+            true => "the revision and the history are kept, so running clients go on",
+            false => {
+                "the revision is now far higher and the history is compacted, so clients read again"
+            }
+        };
+        format!(
+            "from etcd: {}\n{revisions}\nleases begin to run when the first door or client connects",
+            self.contents()
+        )
+    }
+}
+
+/// The file of etcd that a path means: the path itself, or the `db` in the directory of a member.
+pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
+    [path.to_owned(), path.join("member/snap/db")]
+        .into_iter()
+        .find(|it| it.is_file())
+}
+
+/// Reads all of a file, and prints what it has.
+pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
+    let (_, summary) = import(console, path, true)?;
+    console.result(&summary, |it| {
+        format!("{} is a whole file of etcd: {}", it.file, it.contents())
+    });
+    Ok(())
+}
+
+/// Makes the state. `kept_revision` is the last revision of the stopped source.
+pub(super) fn read(
+    console: &Console,
+    path: &Path,
+    kept_revision: Option<u64>,
+) -> Result<(Source, Summary), Failure> {
+    let (imported, summary) = import(console, path, kept_revision.is_some())?;
+    if let Some(wanted) = kept_revision.filter(|it| *it != imported.revision) {
+        return Err(Failure::new(Code::BackupUnfit)
+            .with("file", path.display())
+            .with("reason", format!("it has revision {}, and --keep-revision names {wanted}", imported.revision))
+            .with("changed", "nothing")
+            .remedy("name the last revision of the source, and a file that has it: clients would miss changes otherwise;")
+            .remedy("or leave out --keep-revision, so that they read again"));
+    }
+    let mut measure = Measure::default();
+    imported.state.encode_to(&mut measure);
+    let mut outline =
+        Outline::read(&mut Stream::of(measure.head)).expect("this binary has written it");
+    // The source may have got its revisions from a keyspace.
+    outline.era = era_of(imported.revision);
+    let content = Content::Frozen(Box::new(imported.state), measure.bytes);
+    Ok((
+        Source {
+            content,
+            outline,
+            hash: measure.hash.digest128(),
+        },
+        summary,
+    ))
+}
+
+fn import(
+    console: &Console,
+    path: &Path,
+    keeps_revision: bool,
+) -> Result<(Imported, Summary), Failure> {
+    let file = File::open(path).map_err(|error| failure(path, &error.into()))?;
+    // etcd has the lock for as long as it runs. A file system without locks cannot tell.
+    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
+        return Err(Failure::new(Code::BackupUnfit)
+            .with("file", path.display())
+            .with("reason", "an etcd is using it")
+            .remedy("stop that etcd, or take a snapshot: etcdctl snapshot save FILE"));
+    }
+    let imported = SnapshotFile::open(file).and_then(|it| it.import(keeps_revision));
+    let it = imported.map_err(|error| failure(path, &error))?;
+    if !it.has_hash {
+        console.warn(
+            "warning: the file has no hash, as the db of a member. A changed byte in a value goes unnoticed,\n\
+             and if the member was killed, the file lacks its last writes. Compare the revision",
+        );
+    }
+    if it.was_corrupt {
+        console.warn("warning: this etcd had the alarm CORRUPT: its members differ, and this one may be the wrong one");
+    }
+    let summary = Summary {
+        file: path.display().to_string(),
+        revision: it.revision,
+        compacted_revision: it.compacted,
+        keys: it.keys,
+        leases: it.leases,
+        users: it.users,
+        roles: it.roles,
+        auth_enabled: it.is_auth_enabled,
+        has_hash: it.has_hash,
+        bytes: it.bytes,
+        bytes_max: it.bytes_max,
+        keeps_revision,
+    };
+    Ok((it, summary))
+}
+
+fn failure(path: &Path, error: &SnapshotError) -> Failure {
+    let (code, remedy) = match error {
+        SnapshotError::Unfit(_) => (Code::BackupUnfit, "see \"Coming from etcd\" in the manual"),
+        SnapshotError::NoSnapshot => (
+            Code::BackupDamaged,
+            "name the directory of a backup, or the uncompressed file of `etcdctl snapshot save`",
+        ),
+        SnapshotError::Unreadable(_) => (Code::BackupDamaged, "check the file and its rights"),
+        SnapshotError::CutShort(..) | SnapshotError::Damaged(_) | _ => (
+            Code::BackupDamaged,
+            "use another copy of the file, or take a new snapshot",
+        ),
+    };
+    Failure::new(code)
+        .with("file", path.display())
+        .with("reason", error)
+        .remedy(remedy)
+}
+
+/// The size, the hash and the beginning of a state.
+#[derive(Default)]
+struct Measure {
+    bytes: u64,
+    hash: Box<Xxh3>,
+    head: Vec<u8>,
+}
+
+impl Sink for Measure {
+    fn put(&mut self, bytes: &[u8]) {
+        self.bytes += bytes.len() as u64;
+        self.hash.update(bytes);
+        self.head
+            .extend(bytes.iter().take(CHECKPOINT_CHUNK_BYTES - self.head.len()));
+    }
+}

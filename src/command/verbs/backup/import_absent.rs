@@ -1,0 +1,34 @@
+//! Stands for `import` in a binary without the feature `etcd`. A file is then no backup.
+
+use super::source::Source;
+use crate::terminal::Console;
+use margay_engine::codes::{Code, Failure};
+use serde::Serialize;
+use std::path::{Path, PathBuf};
+
+#[derive(Serialize)]
+pub(super) enum Summary {}
+
+impl Summary {
+    pub(super) fn outcome(&self) -> String {
+        match *self {}
+    }
+}
+
+pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
+    path.is_file().then(|| path.to_owned())
+}
+
+pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
+    read(console, path, None).map(drop)
+}
+
+pub(super) fn read(_: &Console, path: &Path, _: Option<u64>) -> Result<(Source, Summary), Failure> {
+    Err(Failure::new(Code::BackupUnfit)
+        .with("file", path.display())
+        .with(
+            "reason",
+            "a backup is a directory, and this binary reads no files of etcd",
+        )
+        .remedy("use a binary with the feature `etcd`"))
+}

@@ -1,0 +1,286 @@
+//! Restores one keyspace: asks the cluster for obstacles, creates it, and fills and opens its groups.
+
+use super::filling::{Filling, Reached};
+use super::manifest::SavedGroup;
+use super::nodes::{Nodes, is_deleted};
+use super::pace::Pace;
+use super::plan::Found;
+use super::source::Source;
+use crate::cluster::{MachineOffers, Named, node_names, operator_failure};
+use crate::terminal::{Globals, refused};
+use margay_client::operator::{Deadline, ask_cluster};
+use margay_engine::codes::{Code, Failure};
+use margay_types::{GroupId, Rules};
+use margay_wire::Refusal;
+use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored};
+use margay_wire::admin::{Intent, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal};
+use serde::Serialize;
+
+/// One keyspace to restore.
+pub(super) struct Job {
+    pub(super) found: Found,
+    pub(super) sources: Vec<Option<Source>>,
+    pub(super) request: KeyspaceRestore,
+    /// The value of `--replicas`.
+    pub(super) replicas: Option<u16>,
+    /// The era that an earlier command must have asked for at least, so that this one goes on with it.
+    pub(super) era_of_repeat: u32,
+}
+
+/// A keyspace that serves.
+#[derive(Serialize)]
+pub(super) struct Restored {
+    pub(super) name: String,
+    pub(super) machine: String,
+    /// Whether an earlier command had restored it, so that this one has left it alone.
+    pub(super) existed: bool,
+    pub(super) groups: Vec<u32>,
+    /// Those of `groups` that the backup lacks. They have begun empty.
+    pub(super) empty_groups: Vec<u32>,
+    pub(super) replicas: usize,
+    pub(super) bytes: u64,
+    /// The sessions in the backup, which have ended.
+    pub(super) sessions: usize,
+}
+
+impl Job {
+    /// Any node may get a replica, now or later.
+    pub(super) fn demand_machine(
+        &self,
+        offers: &MachineOffers<'_>,
+        nodes: &Nodes,
+    ) -> Result<(), Failure> {
+        let KeyspaceCreate {
+            machine,
+            machine_version,
+            ..
+        } = &self.request.asked;
+        let outlines = || self.sources.iter().flatten().map(|it| &it.outline);
+        let oldest = outlines()
+            .map(|it| it.version_oldest)
+            .fold(*machine_version, u32::min);
+        let rules = outlines().map(|it| it.rules).fold(Rules::FIRST, Rules::max);
+        if let Some(in_force) = offers.rules_in_force().filter(|it| *it < rules) {
+            return Err(self.rules_needed(rules).with("in force", in_force));
+        }
+        let lacking = offers.lacking(machine, oldest, *machine_version);
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        let versions = match oldest == *machine_version {
+            true => format!("version {oldest}"),
+            false => format!("versions {oldest} to {machine_version}"),
+        };
+        Err(self
+            .found
+            .unfit(&format!("it needs {versions} of the machine `{machine}`"))
+            .with("lacking on", node_names(&nodes.map, lacking))
+            .remedy("run all nodes with a binary that has it; margay upgrade status   shows what they have"))
+    }
+
+    /// Asks group 0. Returns the keyspace, unless this is only a plan and there is none yet.
+    pub(super) fn ask(
+        &self,
+        globals: &Globals,
+        intent: Intent,
+    ) -> Result<Option<Keyspace>, Failure> {
+        let mut request = self.request.clone();
+        request.intent = intent;
+        if intent == Intent::Plan {
+            // A repeat that names no number goes on with any.
+            request.asked.replicas = self.replicas.unwrap_or(0);
+            request.era = self.era_of_repeat;
+        }
+        match ask_cluster(
+            &globals.addresses(),
+            &request,
+            Deadline::after(globals.timeout()),
+        ) {
+            Ok(KeyspaceRestored::Answered(
+                KeyspaceCreated::Created(it) | KeyspaceCreated::Existed(it),
+            )) => Ok(Some(it)),
+            Ok(KeyspaceRestored::Answered(KeyspaceCreated::Refused(refusal))) => {
+                Err(self.refused(&refusal))
+            }
+            Ok(KeyspaceRestored::RulesNeeded(rules)) => Err(self.rules_needed(rules)),
+            Ok(KeyspaceRestored::EarlierEra) => {
+                Err(self.differs("with lower versions and fences than --above asks for"))
+            }
+            Ok(KeyspaceRestored::OtherKeys) => Err(self.differs("with other --keys")),
+            Ok(KeyspaceRestored::OtherReplicas(count)) => {
+                Err(self.differs(&format!("with --replicas {count}")))
+            }
+            Ok(KeyspaceRestored::NoEraLeft) => Err(self.found.unfit(
+                "no versions and fences are left above those of the backup and of this cluster",
+            )),
+            Ok(KeyspaceRestored::Possible | _) => Ok(None),
+            Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
+                Err(self.rules_needed(Rules::RESTORING))
+            }
+            Err(error) => Err(operator_failure(error, Named::WithEndpoints)),
+        }
+    }
+
+    /// `known` is the keyspace, if an earlier command has created it for these states.
+    pub(super) fn run(
+        &self,
+        known: Option<Keyspace>,
+        nodes: &mut Nodes,
+        pace: &mut Pace<'_>,
+    ) -> Result<Restored, Failure> {
+        let is_new = known.is_none();
+        let keyspace = match known {
+            Some(known) => Some(known),
+            None => self.ask(&nodes.globals, Intent::Begin)?,
+        };
+        let keyspace = keyspace.ok_or_else(|| self.rules_needed(Rules::RESTORING))?;
+        nodes.refresh();
+        let sources = keyspace.groups.iter().zip(&self.sources);
+        let groups: Vec<(GroupId, &Source)> = sources
+            .filter_map(|(id, it)| Some((*id, it.as_ref()?)))
+            .collect();
+        let is_open = |&(group, source): &(GroupId, &Source)| {
+            Filling {
+                nodes,
+                pace,
+                group,
+                source,
+            }
+            .reached()
+                == Reached::Open
+        };
+        let existed = !is_new && groups.iter().all(is_open);
+        if !existed {
+            self.note_caveats(pace);
+        }
+        for goal in [Reached::Filled, Reached::Ready, Reached::Open] {
+            for (done, &(group, source)) in groups.iter().enumerate() {
+                pace.enter(done, groups.len());
+                Filling {
+                    nodes,
+                    pace,
+                    group,
+                    source,
+                }
+                .reach(goal)
+                .map_err(|it| self.unfinished(&it, &nodes.globals, &keyspace))?;
+            }
+        }
+        let sources = keyspace.groups.iter().zip(&self.sources);
+        let empty = sources.filter(|(_, source)| source.is_none());
+        let empty_groups = empty.map(|(group, _)| group.number()).collect();
+        Ok(Restored {
+            empty_groups,
+            replicas: keyspace
+                .groups
+                .first()
+                .map_or(0, |it| nodes.members(*it).len()),
+            name: keyspace.name,
+            machine: keyspace.machine,
+            existed,
+            groups: keyspace.groups.iter().map(|it| it.number()).collect(),
+            bytes: groups.iter().map(|(_, it)| it.plain_bytes()).sum(),
+            sessions: groups
+                .iter()
+                .filter_map(|(_, it)| it.saved().map(|_| it.outline.sessions))
+                .sum(),
+        })
+    }
+
+    fn note_caveats(&self, pace: &Pace<'_>) {
+        let name = &self.found.keyspace.name;
+        for caveat in self
+            .sources
+            .iter()
+            .flatten()
+            .filter_map(Source::saved)
+            .flat_map(SavedGroup::caveats)
+        {
+            pace.note(&format!("note: in the backup of {name}, {caveat}"));
+        }
+    }
+
+    /// If the keyspace is gone, its name may be that of somebody else's. Then nothing is to be deleted.
+    fn unfinished(&self, cause: &Failure, globals: &Globals, keyspace: &Keyspace) -> Failure {
+        let name = &self.request.asked.name;
+        if is_deleted(globals, keyspace) {
+            return refused::keyspace(name)
+                .because("it was deleted while it was being restored")
+                .remedy("if it is still wanted, restore it again, under a name that is free");
+        }
+        let failure = Failure::new(Code::RestoreUnfinished).with("keyspace", name);
+        let failure = cause
+            .facts()
+            .fold(failure, |all, (key, value)| all.with(key, value));
+        failure
+            .remedy("repeat the command: it goes on where it was;")
+            .remedy(format!("or give up: margay keyspace delete {name} --yes"))
+    }
+
+    pub(super) fn exists(&self, reason: &str) -> Failure {
+        refused::keyspace(&self.request.asked.name)
+            .because(reason)
+            .with("changed", "nothing")
+            .remedy(format!(
+                "restore it beside that one: --keyspace {} --as NAME",
+                self.found.keyspace.name
+            ))
+            .remedy("or delete that one first, or name the other keyspaces with --keyspace")
+    }
+
+    /// An earlier command has created it for the same backup, and in another way.
+    fn differs(&self, how: &str) -> Failure {
+        let name = &self.request.asked.name;
+        refused::keyspace(name)
+            .because(format!("an earlier restore has created it {how}"))
+            .with("changed", "nothing")
+            .remedy(format!(
+                "delete it first, with all that it has got since: margay keyspace delete {name}"
+            ))
+            .remedy("or go on with it as it is: repeat the earlier command")
+    }
+
+    fn rules_needed(&self, rules: Rules) -> Failure {
+        self.found
+            .unfit(&format!(
+                "to restore it needs rules {rules}, but older ones are in force"
+            ))
+            .remedy(
+                "margay upgrade finalize   puts them in force once all nodes run the new version",
+            )
+    }
+
+    fn refused(&self, refusal: &KeyspaceRefusal) -> Failure {
+        let KeyspaceCreate {
+            name,
+            machine,
+            machine_version,
+            groups,
+            ..
+        } = &self.request.asked;
+        let failure = refused::keyspace(name);
+        match refusal {
+            KeyspaceRefusal::Exists => self.exists("a keyspace with this name exists"),
+            KeyspaceRefusal::BadName => failure
+                .because("this is no name for a keyspace")
+                .remedy("give it one with --as"),
+            KeyspaceRefusal::UnknownMachine => self
+                .found
+                .unfit(&format!(
+                    "version {machine_version} of the machine `{machine}` is not in force"
+                ))
+                .remedy("run all nodes with a binary that has it, then: margay upgrade finalize"),
+            KeyspaceRefusal::BadOptions => self.found.unfit(&format!(
+                "the machine `{machine}` of the nodes does not accept its options"
+            )),
+            KeyspaceRefusal::BadGroupCount { max } => failure.because(format!(
+                "it has {groups} groups, and the cluster has room for {max}"
+            )),
+            KeyspaceRefusal::BadReplicaCount { max } => failure
+                .because(format!(
+                    "with the nodes that answer, a group can have at most {max} members"
+                ))
+                .remedy("start the nodes that are down, or choose another number with --replicas"),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Requests and answers at etcd's limits, and a full store.
+
+use super::door::{Door, base64, cluster, revision};
+use super::grpc::{Grpc, Message};
+use crate::harness::Cluster;
+use serde_json::json;
+
+fn door_with(cluster: &Cluster, options: &[&str]) -> Door {
+    Door::start_with(
+        cluster,
+        &cluster.endpoints(),
+        &[&["--timeout", "30s"], options].concat(),
+    )
+}
+
+#[test]
+fn the_flags_of_etcd_raise_the_limits_and_any_number_of_keys_goes_in_one_revision() {
+    const KEYS: u64 = 50_000;
+    let cluster = cluster(3);
+    let door = door_with(
+        &cluster,
+        &["--max-txn-ops", "50000", "--max-request-bytes", "10485760"],
+    );
+    let grpc = Grpc::connect(&door);
+    let put = |it| Message::default().with(2, Message::of(format!("k/{it}")).with(2, "v"));
+    let txn = (0..KEYS).fold(Message::default(), |txn, it| txn.with(2, put(it)));
+    let answer = grpc.call("KV/Txn", &txn).unwrap();
+    assert_eq!((answer.revision(), answer.all(3).len() as u64), (2, KEYS));
+    assert_eq!(
+        grpc.call("KV/Txn", &txn.with(2, put(KEYS))).unwrap_err().1,
+        "etcdserver: too many operations in txn request"
+    );
+    let (key, value) = ("k".repeat(100_000), vec![7; 9 << 20]);
+    assert_eq!(grpc.put(&key, &value), 3);
+    assert!(
+        grpc.call("KV/Range", &Message::of(&key))
+            .unwrap()
+            .field(2)
+            .field(5)
+            .0
+            == value
+    );
+
+    let all = Message::of("k/").with(2, "k0");
+    let same = json!({"compare": [{"target": "VERSION", "key": base64("k/"), "range_end": base64("k0"), "version": 1}]});
+    assert_eq!(door.call("kv/txn", &same)["succeeded"], true);
+    let mut watch = grpc.watch(&all);
+    let deleted = grpc.call("KV/DeleteRange", &all).unwrap();
+    assert_eq!((deleted.revision(), deleted.number(2)), (4, KEYS));
+    assert_eq!(watch.events(1).len() as u64, KEYS);
+}
+
+#[test]
+fn a_page_that_no_answer_can_hold_ends_early_and_a_late_watcher_gets_small_responses() {
+    let cluster = cluster(1);
+    let door = door_with(&cluster, &["--memory-budget", "64MiB"]);
+    let (grpc, all) = (Grpc::connect(&door), Message::of("k/").with(2, "k0"));
+    for number in 10..40 {
+        grpc.put(&format!("k/{number}"), vec![7; 1_400_000]);
+    }
+    assert_eq!(
+        grpc.call("KV/Range", &all).unwrap_err().1,
+        "etcdserver: request is too large"
+    );
+    let page = grpc
+        .call("KV/Range", &all.clone().with_number(3, 10_000))
+        .unwrap();
+    let keys = Vec::from_iter(page.all(2).iter().map(|it| it.field(1).0));
+    assert_eq!(
+        keys,
+        Vec::from_iter((10..33).map(|it| format!("k/{it}").into_bytes()))
+    );
+    assert_eq!([3, 4].map(|tag| page.number(tag)), [1, 30]);
+    let mut watch = grpc.watch(&all.with_number(3, 2));
+    assert_eq!(
+        watch.events(1).len(),
+        2,
+        "three would be above the 4 MiB of most clients"
+    );
+}
+
+#[test]
+fn a_full_store_has_an_alarm_until_its_quota_is_raised() {
+    let cluster = cluster(1);
+    let door = door_with(&cluster, &["--quota-backend-bytes", "100000"]);
+    door.http.measures("etcd_server_quota_backend_bytes", |it| {
+        it.total_cmp(&100_000.0).is_eq()
+    });
+    let put = |key| json!({"key": base64(key), "value": base64([7; 60_000])});
+    door.call("kv/put", &put("a"));
+    door.post("kv/put", "", &put("b").to_string())
+        .demand_refusal(429, 8, "etcdserver: mvcc: database space exceeded");
+    assert_eq!(
+        door.call("maintenance/alarm", &json!({}))["alarms"][0]["alarm"],
+        "NOSPACE"
+    );
+    door.http.says("/health", 503, "ALARM NOSPACE");
+    door.http.says("/health?exclude=NOSPACE", 200, "true");
+    door.http.says(
+        "/metrics",
+        200,
+        r#"grpc_server_handled_total{grpc_code="ResourceExhausted",grpc_method="Put""#,
+    );
+    door_with(&cluster, &["--quota-backend-bytes", "1MiB"]).stop();
+    door.http.says("/health", 200, "true");
+    assert_eq!(revision(&door.call("kv/put", &put("b"))), 3);
+}

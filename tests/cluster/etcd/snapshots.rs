@@ -1,0 +1,139 @@
+//! The snapshots of real etcds go in, and come out again. `tests/etcd/snapshots/make` says what they hold.
+
+use super::door::{Door, base64, changed_at, cluster, number, revision};
+use super::grpc::{Grpc, Message};
+use crate::harness::{Cluster, text};
+use serde_json::{Value, json};
+use std::path::PathBuf;
+
+fn real(version: &str) -> String {
+    format!(
+        "{}/tests/etcd/snapshots/{version}.db",
+        env!("CARGO_MANIFEST_DIR")
+    )
+}
+
+fn door_of(cluster: &Cluster, keyspace: &str) -> Door {
+    Door::start_with(
+        cluster,
+        &cluster.endpoints(),
+        &["--timeout", "30s", "--no-create", "--keyspace", keyspace],
+    )
+}
+
+/// The keys, the history and the leases, as `root` sees them.
+fn contents(door: &Door) -> (Value, Vec<Value>, Value) {
+    let root = door.log_in("root", "root-secret");
+    let mut all = json!({"key": base64([0]), "range_end": base64([0])});
+    let mut keys = door.call_as(&root, "kv/range", &all);
+    (all["start_revision"], all["prev_kv"]) = (json!(204), json!(true));
+    let mut watch = door.post("watch", &root, &json!({"create_request": all}).to_string());
+    watch.result();
+    let events = watch.events_through(revision(&keys));
+    (
+        keys["kvs"].take(),
+        events,
+        door.call_as(&root, "lease/leases", &json!({}))["leases"].take(),
+    )
+}
+
+fn save(cluster: &Cluster, door: &Door) -> PathBuf {
+    let (grpc, root) = (Grpc::connect(door), door.log_in("root", "root-secret"));
+    let mut stream = grpc.open_with(
+        "Maintenance/Snapshot",
+        &[("token", root["Authorization: ".len()..].trim())],
+    );
+    stream.send_only(&Message::default());
+    let (mut file, path) = (Vec::new(), cluster.directory().join("saved.db"));
+    loop {
+        match stream.receive() {
+            Ok(response) => file.extend(response.field(3).0),
+            Err(status) => break assert_eq!(status, (0, String::new())),
+        }
+    }
+    std::fs::write(&path, file).expect("there is room");
+    path
+}
+
+#[test]
+fn an_etcd_moves_in_with_its_history_leases_and_users_and_comes_out_the_same() {
+    let cluster = cluster(3);
+    let said = cluster.succeeds(&["restore", "--from", &real("3.4"), "--keep-revision", "208"]);
+    assert!(
+        said.contains("revision 208, 103 keys, 1 lease, 3 users"),
+        "{said}"
+    );
+    let door = door_of(&cluster, "etcd");
+    let (keys, events, leases) = contents(&door);
+    let pair = json!({"key": base64("app/a"), "value": base64("two"), "create_revision": "202", "mod_revision": "205", "version": "2"});
+    assert_eq!((&keys[0], &keys[2]["lease"]), (&pair, &leases[0]["ID"]));
+    let changed = events.iter().find(|it| changed_at(it) == 205).unwrap();
+    assert_eq!(changed["prev_kv"]["value"], base64("one"));
+    let app = door.log_in("app", "app-secret");
+    let left = door.call_as(&app, "lease/timetolive", &leases[0]);
+    assert!((500..=600).contains(&number(&left["TTL"])), "{left}");
+    let put = json!({"key": base64("app/long"), "value": base64([7; 700_000])});
+    assert_eq!(revision(&door.call_as(&app, "kv/put", &put)), 209);
+    door.post("kv/put", &app, r#"{"key": "YQ=="}"#)
+        .demand_refusal(403, 7, "etcdserver: permission denied");
+
+    let saved = save(&cluster, &door);
+    assert!(
+        cluster
+            .succeeds(&["backup", "verify", text(&saved)])
+            .contains("revision 209, 104 keys")
+    );
+    cluster.succeeds(&[
+        "restore",
+        "--from",
+        text(&saved),
+        "--keep-revision",
+        "209",
+        "--keyspace",
+        "again",
+    ]);
+    assert!(contents(&door_of(&cluster, "again")) == contents(&door));
+}
+
+#[test]
+fn the_revision_is_kept_only_when_it_is_named_and_only_once() {
+    let cluster = cluster(1);
+    let (file, backup) = (real("3.7"), cluster.directory().join("backup"));
+    let (cut, text_file) = (
+        cluster.directory().join("cut.db"),
+        cluster.directory().join("notes.txt"),
+    );
+    std::fs::write(&cut, &std::fs::read(&file).unwrap()[..20_000]).unwrap();
+    std::fs::write(&text_file, "no snapshot").unwrap();
+    for (from, words) in [
+        (&file[..], "it has revision 208"),
+        (text(&cut), "cut short"),
+        (text(&text_file), "no snapshot of etcd"),
+    ] {
+        let refused = cluster.operator(&["restore", "--from", from, "--keep-revision", "209"]);
+        assert!(
+            String::from_utf8_lossy(&refused.stderr).contains(words),
+            "{refused:?}"
+        );
+    }
+    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("etcd"));
+    cluster.succeeds(&["restore", "--from", &file, "--keep-revision", "208"]);
+    // No client has touched the keyspace yet.
+    cluster.succeeds(&["backup", "create", "--to", text(&backup)]);
+    cluster.succeeds(&[
+        "restore",
+        "--from",
+        text(&backup),
+        "--keyspace",
+        "etcd",
+        "--as",
+        "restored",
+    ]);
+    cluster.succeeds(&["restore", "--from", &file, "--keyspace", "bumped"]);
+    let revisions = ["etcd", "restored", "bumped"]
+        .map(|it| revision(&door_of(&cluster, it).call("auth/status", &json!({}))));
+    assert!(
+        revisions[0] == 208 && revisions[1..].iter().all(|it| *it > 1 << 40),
+        "{revisions:?}"
+    );
+}

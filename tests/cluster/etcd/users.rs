@@ -1,0 +1,136 @@
+//! Logins and rights. The differential test of `tests/etcd` compares them with a real etcd.
+
+use super::door::{Door, base64, cluster, revision};
+use super::grpc::{Grpc, Message};
+use serde_json::json;
+
+const DENIED: &str = "etcdserver: permission denied";
+
+/// Makes `root`, and `app` with the right to `app/`. Each has its name as its password. Returns the login of `root`.
+fn enable_users(door: &Door) -> String {
+    let perm = json!({"permType": "READWRITE", "key": base64("app/"), "range_end": base64("app0")});
+    door.call("auth/role/add", &json!({"name": "app"}));
+    door.call("auth/role/grant", &json!({"name": "app", "perm": perm}));
+    for name in ["root", "app"] {
+        door.call("auth/user/add", &json!({"name": name, "password": name}));
+        door.call("auth/user/grant", &json!({"user": name, "role": name}));
+    }
+    door.call("auth/enable", &json!({}));
+    door.log_in("root", "root")
+}
+
+#[test]
+fn a_token_is_valid_at_each_door_for_the_keys_of_its_roles_until_its_user_goes() {
+    let cluster = cluster(1);
+    let (one, other) = (Door::start(&cluster), Door::start(&cluster));
+    let (root, app) = (enable_users(&one), one.log_in("app", "app"));
+    let wrong = other.post(
+        "auth/authenticate",
+        "",
+        r#"{"name": "app", "password": "root"}"#,
+    );
+    wrong.demand_refusal(400, 3, "etcdserver: authentication failed");
+    let [own, foreign] =
+        ["app/a", "secret"].map(|it| json!({"key": base64(it), "value": base64("v")}));
+    other.call_as(&root, "kv/put", &foreign);
+    other.call_as(&app, "kv/put", &own);
+    let peek = json!({"failure": [{"request_range": foreign}]});
+    let lock = json!({"name": base64("secret")});
+    for (path, request) in [
+        ("kv/put", &foreign),
+        ("kv/range", &foreign),
+        ("kv/deleterange", &foreign),
+        ("kv/txn", &peek),
+        ("lock/lock", &lock),
+        ("election/leader", &lock),
+        ("auth/user/list", &json!({})),
+        ("auth/disable", &json!({})),
+    ] {
+        other
+            .post(path, &app, &request.to_string())
+            .demand_refusal(403, 7, DENIED);
+        other.post(path, "", &request.to_string()).demand_refusal(
+            400,
+            3,
+            "etcdserver: user name is empty",
+        );
+    }
+    assert_eq!(
+        other.post("maintenance/snapshot", &app, "").message()["error"]["message"],
+        DENIED
+    );
+    other.call_as(&app, "lock/lock", &json!({"name": base64("app/lock")}));
+    let (grpc, token) = (Grpc::connect(&other), app["Authorization: ".len()..].trim());
+    let mut range = grpc.open_with("KV/Range", &[("token", token)]);
+    range.send_only(&Message::of("app/a"));
+    assert_eq!(range.receive().unwrap().number(4), 1);
+    assert_eq!(
+        cluster.succeeds(&["kv", "get", "etcd", "secret"]).trim(),
+        "v"
+    );
+
+    one.call_as(&root, "auth/user/delete", &json!({"name": "app"}));
+    other
+        .post("kv/range", &app, &own.to_string())
+        .demand_refusal(401, 16, "etcdserver: invalid auth token");
+}
+
+#[test]
+fn a_watch_ends_at_another_door_before_it_shows_what_came_after_its_right() {
+    let cluster = cluster(1);
+    let (one, other) = (Door::start(&cluster), Door::start(&cluster));
+    let (key, denied) = (
+        json!({"key": base64("app/a")}),
+        format!("rpc error: code = PermissionDenied desc = {DENIED}"),
+    );
+    let mut anonymous = other.watch(&key);
+    let (root, app) = (enable_users(&one), one.log_in("app", "app"));
+    let ended = anonymous.result();
+    assert!(
+        ended["cancel_reason"]
+            .as_str()
+            .unwrap()
+            .ends_with("user name is empty"),
+        "{ended}"
+    );
+    let watch = |key: &str| {
+        other.post(
+            "watch",
+            &app,
+            &json!({"create_request": {"key": base64(key)}}).to_string(),
+        )
+    };
+    assert_eq!(watch("secret").result()["cancel_reason"], denied);
+    for _ in 0..10 {
+        let mut allowed = watch("app/a");
+        assert_eq!(allowed.result()["canceled"], json!(null));
+        // A change of other rights leaves it alone.
+        one.call_as(
+            &root,
+            "auth/user/grant",
+            &json!({"user": "root", "role": "app"}),
+        );
+        one.call_as(
+            &root,
+            "auth/user/revoke",
+            &json!({"name": "root", "role": "app"}),
+        );
+        allowed.events_through(revision(&one.call_as(&root, "kv/put", &key)));
+        // The door is stopped meanwhile, so that it learns of both changes at once.
+        other.process.signal(rustix::process::Signal::STOP);
+        one.call_as(
+            &root,
+            "auth/user/revoke",
+            &json!({"name": "app", "role": "app"}),
+        );
+        one.call_as(&root, "kv/put", &key);
+        other.process.signal(rustix::process::Signal::CONT);
+        let ended = allowed.result();
+        assert_eq!(ended["cancel_reason"], denied, "{ended}");
+        one.call_as(
+            &root,
+            "auth/user/grant",
+            &json!({"user": "app", "role": "app"}),
+        );
+    }
+}

@@ -19,10 +19,12 @@ HERE = Path(__file__).resolve().parent
 # Not below the repository: Patroni runs as the user postgres, who must be able to read it.
 TOOLS = Path(os.environ.get("TOOLS") or Path(os.environ.get("TMPDIR", "/tmp")) / "margay-judges").resolve()
 JUDGE = TOOLS / "judge"
+DEBIAN = TOOLS / "deb/root/usr/bin"
 # Below the ports of outgoing connections, and above those of the recipes.
 PORTS = itertools.count(24_000)
 
 Words = Sequence[str | Path]
+ETCD: Words = [JUDGE, "etcd", "--watch-progress-notify-interval", "1s"]
 
 
 class Failed(Exception):
@@ -56,10 +58,11 @@ def eventually(what: str, attempt: Callable[[], Any], seconds: float = 60) -> An
     raise Failed(f"not within {seconds} s: {what}\n{said}")
 
 
-def ask(address: str, path: str, body: object = None) -> bytes:
-    link = http.client.HTTPConnection(address, timeout=10)
+def ask(address: str, path: str, body: object = None, token: str = "", seconds: float = 10) -> bytes:
+    link = http.client.HTTPConnection(address, timeout=seconds)
     try:
-        link.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body))
+        link.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body),
+                     {"Authorization": token} if token else {})
         answer = link.getresponse()
         content = answer.read()
     finally:
@@ -83,6 +86,10 @@ class Server:
     def kill(self) -> None:
         self.process.kill()
         self.process.wait()
+
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.wait(60)
 
     def demand_running(self) -> None:
         if self.process.poll() is not None:
@@ -140,6 +147,11 @@ class Store:
         self.servers.append(Server(address, command, self.directory / f"{name}.log"))
         return self.servers[-1]
 
+    def retire(self, server: Server) -> None:
+        """Stops it in order, and for good."""
+        server.stop()
+        self.servers.remove(server)
+
     def form(self) -> None:
         raise NotImplementedError
 
@@ -171,12 +183,16 @@ class Margay(Store):
     def form(self) -> None:
         nodes = ",".join(self.add_node().address for _ in range(3))
         eventually("a cluster", lambda: output(self.command("bootstrap", "--name", "judges", "--nodes", nodes)))
-        addresses = [new_address() for _ in range(self.door_count)]
+        self.open_doors([new_address() for _ in range(self.door_count)])
+
+    def open_doors(self, addresses: list[str], *flags: str) -> None:
         urls = ",".join(f"http://{address}" for address in addresses)
         for number, address in enumerate(addresses, 1):
             command = self.command("etcd", "--listen", address, "--keyspace", "etcd", "--progress-interval", "1s",
-                                   "--advertise", urls, "--threads", "3")
+                                   "--advertise", urls, "--threads", "3", *flags)
             self.doors.append(self.start(f"door{number}", address, command))
+        for door in self.doors:
+            door.await_health()
 
     def led_group(self) -> Any:
         def find() -> Any:
@@ -204,14 +220,18 @@ class Etcd(Store):
         self.peers = {f"etcd{number + 1}": f"http://{new_address()}" for number in range(members)}
 
     def form(self) -> None:
+        for name in self.peers:
+            self.add_member(ETCD, name, new_address())
+
+    def identity(self, name: str) -> Words:
         cluster = ",".join(f"{name}={url}" for name, url in self.peers.items())
-        for name, peer in self.peers.items():
-            address = new_address()
-            self.nodes.append(self.start(name, address, [
-                JUDGE, "etcd", "--name", name, "--data-dir", self.data / name, "--initial-cluster", cluster,
-                "--listen-client-urls", f"http://{address}", "--advertise-client-urls", f"http://{address}",
-                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-                "--watch-progress-notify-interval", "1s", "--log-level", "error"]))
+        return ["--name", name, "--data-dir", self.data / name, "--initial-cluster", cluster,
+                "--initial-advertise-peer-urls", self.peers[name]]
+
+    def add_member(self, program: Words, name: str, address: str) -> None:
+        self.nodes.append(self.start(name, address, [
+            *program, *self.identity(name), "--listen-peer-urls", self.peers[name], "--log-level", "error",
+            "--listen-client-urls", f"http://{address}", "--advertise-client-urls", f"http://{address}"]))
         self.doors = self.nodes
 
     def leader(self) -> Server:
@@ -220,6 +240,19 @@ class Etcd(Store):
             return bool(status.get("leader") == status["header"]["member_id"])
         found: Server = eventually("a leader", lambda: next(filter(leads, self.nodes), None))
         return found
+
+
+class Restored(Etcd):
+    """One member of a real etcd that starts from a snapshot: 3.7, or Debian's older one."""
+
+    def __init__(self, directory: Path, snapshot: Path, address: str, debian: bool = False) -> None:
+        super().__init__(directory, 1)
+        self.snapshot, self.address, self.debian = snapshot, address, debian
+
+    def form(self) -> None:
+        tool: Words = [DEBIAN / "etcdctl"] if self.debian else [JUDGE, "etcdutl"]
+        output([*tool, "snapshot", "restore", self.snapshot, *self.identity("etcd1")])
+        self.add_member([DEBIAN / "etcd"] if self.debian else ETCD, "etcd1", self.address)
 
 
 def positive(text: str) -> int:

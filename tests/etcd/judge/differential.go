@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
@@ -28,6 +29,8 @@ type outcome struct {
 	answers []proto.Message
 	code    codes.Code
 	text    string
+	// Of a login. It is taken out of the answer.
+	token string
 }
 
 func (o outcome) equals(other outcome) bool {
@@ -50,6 +53,7 @@ func differential() {
 	etcdAt, subjectAt := flags.String("etcd", "", "a real etcd"), flags.String("subject", "", "the store to judge")
 	seed, count := flags.Uint64("seed", 1, ""), flags.Int("requests", 3000, "")
 	differencesMax := flags.Int("differences", 1, "end after so many; later ones may follow from the first")
+	withAuth := flags.Bool("auth", false, "with users, roles and callers")
 	must(flags.Parse(os.Args[1:]))
 	connect := func(address string) *grpc.ClientConn {
 		link, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -58,10 +62,14 @@ func differential() {
 	}
 	etcd, subject := connect(*etcdAt), connect(*subjectAt)
 	d := &dice{Rand: rand.New(rand.NewPCG(*seed, 0)), revision: 1}
+	users, next := newAccounts(d), func() (proto.Message, caller) { return d.request(), caller{} }
+	if *withAuth {
+		next = users.next
+	}
 	refused, differences := 0, 0
 	for number := 1; number <= *count && differences < *differencesMax; number++ {
-		request := d.request()
-		wanted, got := ask(etcd, request), ask(subject, request)
+		request, from := next()
+		wanted, got := ask(etcd, request, from.etcd), ask(subject, request, from.subject)
 		if wanted.code == codes.Unavailable || wanted.code == codes.DeadlineExceeded {
 			must(fmt.Errorf("seed %d, request %d: the real etcd fails on %v: %v", *seed, number, request, wanted))
 		}
@@ -69,19 +77,20 @@ func differential() {
 		if read, _ := request.(*pb.RangeRequest); read.GetSerializable() {
 			for end := time.Now().Add(2 * time.Second); !got.equals(wanted) && time.Now().Before(end); {
 				time.Sleep(10 * time.Millisecond)
-				got = ask(subject, request)
+				got = ask(subject, request, from.subject)
 			}
 		}
 		if !got.equals(wanted) {
 			differences++
-			fmt.Printf("seed %d, request %d, at revision %d, compacted %d\n  %s {%s}\n  etcd:    %v\n  subject: %v\n",
-				*seed, number, d.revision, d.compacted, proto.MessageName(request).Name(),
+			fmt.Printf("seed %d, request %d, at revision %d, compacted %d, from %q\n  %s {%s}\n  etcd:    %v\n  subject: %v\n",
+				*seed, number, d.revision, d.compacted, from.name, proto.MessageName(request).Name(),
 				(prototext.MarshalOptions{}).Format(request), wanted, got)
 		}
 		if wanted.code != codes.OK {
 			refused++
 			continue
 		}
+		users.learn(request, wanted, got)
 		d.revision = max(d.revision, wanted.answers[0].(interface{ GetHeader() *pb.ResponseHeader }).GetHeader().GetRevision())
 		if compaction, is := request.(*pb.CompactionRequest); is {
 			d.compacted = compaction.Revision
@@ -94,9 +103,12 @@ func differential() {
 		*seed, *count, refused, d.revision)
 }
 
-func ask(link *grpc.ClientConn, request proto.Message) outcome {
+func ask(link *grpc.ClientConn, request proto.Message, token string) outcome {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
+	if token != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, "token", token)
+	}
 	answers, err := call(ctx, link, request)
 	if err != nil {
 		return outcome{code: status.Code(err), text: status.Convert(err).Message()}
@@ -104,7 +116,11 @@ func ask(link *grpc.ClientConn, request proto.Message) outcome {
 	for _, answer := range answers {
 		level(answer.ProtoReflect())
 	}
-	return outcome{answers: answers}
+	result := outcome{answers: answers}
+	if login, is := answers[0].(*pb.AuthenticateResponse); is {
+		result.token, login.Token = login.Token, ""
+	}
+	return result
 }
 
 func single[T proto.Message](answer T, err error) ([]proto.Message, error) {
@@ -143,7 +159,7 @@ func call(ctx context.Context, link *grpc.ClientConn, request proto.Message) ([]
 	case *pb.WatchCreateRequest:
 		return replay(ctx, link, request)
 	}
-	panic(request)
+	return callAuth(ctx, link, request)
 }
 
 // replay reads a watch until it is cancelled, or a progress request is answered. A store may cut the events into

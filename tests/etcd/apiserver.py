@@ -18,7 +18,7 @@ WRITES_OF_A_STEP = 20
 class Api:
     """A kube-apiserver, which ends with the store."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, compaction_interval: str = "5s") -> None:
         self.address, self.token = new_address(), secrets.token_hex(16)
         key, tokens = store.data / "accounts.key", store.data / "tokens"
         output(["openssl", "genrsa", "-out", key, "2048"])
@@ -26,8 +26,8 @@ class Api:
         # It signs its own certificate.
         self.tls = ssl.create_default_context()
         self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
-        store.start("apiserver", self.address, [
-            TOOLS / "k8s/bin/kube-apiserver", "--etcd-compaction-interval", "5s",
+        self.server = store.start("apiserver", self.address, [
+            TOOLS / "k8s/bin/kube-apiserver", "--etcd-compaction-interval", compaction_interval,
             "--etcd-servers", ",".join(f"http://{door.address}" for door in store.doors),
             "--bind-address", "127.0.0.1", "--advertise-address", "127.0.0.1",
             "--secure-port", self.address.split(":")[1], "--endpoint-reconciler-type", "none",

@@ -149,8 +149,8 @@ def kubernetes(options: argparse.Namespace, directory: Path) -> str:
         margay.servers.remove(fresh.server)
         with moves.back():
             goes_on("back")
-    caches, asked = (f"{there - before} and {back - there}" for before, there, back in zip(*counts))
-    return f"{moves}; {caches} caches filled again, {asked} lists; a fresh one is ready in {ready_seconds:.0f} s"
+    same("caches that kube-apiserver has filled", counts[0][0], counts[-1][0])
+    return f"{moves}; {counts[-1][1] - counts[0][1]} new lists; a fresh one is ready in {ready_seconds:.0f} s"
 
 
 def watchers(address: str) -> int:

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
@@ -122,7 +123,36 @@ func (a *accounts) next() (proto.Message, caller) {
 		}
 		return request, a.caller()
 	}
-	return a.request(), a.caller()
+	request := a.request()
+	if inverted(request.ProtoReflect()) {
+		// Whether etcd lets others ask for such a range depends on the shape of its tree of permissions.
+		return request, a.latest["root"]
+	}
+	return request, a.caller()
+}
+
+// inverted says whether any range of a request ends at or before its first key.
+func inverted(message protoreflect.Message) (found bool) {
+	if keys, is := message.Interface().(interface {
+		GetKey() []byte
+		GetRangeEnd() []byte
+	}); is {
+		end := string(keys.GetRangeEnd())
+		return end > "\x00" && end <= string(keys.GetKey())
+	}
+	message.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+		switch {
+		case field.Message() == nil:
+		case field.IsList():
+			for at := range value.List().Len() {
+				found = found || inverted(value.List().Get(at).Message())
+			}
+		default:
+			found = inverted(value.Message())
+		}
+		return !found
+	})
+	return found
 }
 
 // learn takes note of a request that the real etcd has carried out.

@@ -242,10 +242,7 @@ pub const PROPOSALS_MAX: usize = 16_384;
 /// Most bytes of these commands. More are refused: `Overloaded`.
 /// Test: `what_is_under_way_has_a_bound_in_bytes`.
 pub const PROPOSAL_BYTES_MAX: usize = 64 * MIB;
-/// A command that would take more memory than this is admitted only if it fits below the full mark. Once committed, it
-/// could not be applied. Otherwise it is refused: `NoSpace`.
-/// Test: `a_command_that_cannot_fit_into_memory_is_refused`.
-pub const GROWTH_UNCHECKED_BYTES_MAX: usize = 8 * MIB;
+
 /// Greatest age of the oldest of these commands. Beyond it new commands are refused (`Overloaded`), because their
 /// clients would give up before the answer. This holds however slow the disk is.
 /// Test: `a_leader_that_is_behind_takes_nothing_that_would_wait_too_long`.
@@ -442,7 +439,7 @@ pub const STREAM_USELESS_NS: u64 = 60_000_000_000;
 /// Test: `nobody_keeps_a_checkpoint_for_a_member_that_is_gone_again`.
 pub const STREAM_PATIENCE_NS: u64 = 10_000_000_000;
 /// A state is offered when most voters have had the same results. If they do not say so for this long, it is offered
-/// all the same: they may be away.
+/// all the same: they may be away. Test: `a_wrong_state_and_its_copy_do_not_outvote_the_replica_that_is_right`.
 pub const VOUCHERS_NS: u64 = 1_000_000_000;
 /// A member that got the state, and then falls so far behind that it needs another one, waits for that: first this
 /// long, and each time twice as long.

@@ -279,6 +279,7 @@ pub(crate) fn registry(has_counter: bool, has_next_shelf: bool) -> Registry {
         .with_limits(limits)
         .machine::<System>(system::MACHINE)
         .machine::<margay_resources::map::Map>("map")
+        .machine::<margay_resources::kv::Kv>("kv")
         .machine::<Stranger>("stranger");
     match has_counter {
         true if has_next_shelf => others

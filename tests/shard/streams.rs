@@ -45,6 +45,13 @@ fn refills(world: &mut World, place: usize) -> u64 {
     replicas.find(|it| it.group == GROUP).unwrap().refills
 }
 
+fn awaits_witness(world: &mut World, place: usize) -> bool {
+    world
+        .shard(place)
+        .replicas()
+        .any(|it| it.group == GROUP && it.awaits_witness)
+}
+
 fn floor(world: &mut World, place: usize) -> Index {
     let mut replicas = world.shard(place).replicas();
     let replica = replicas.find(|it| it.group == GROUP).unwrap();
@@ -551,7 +558,7 @@ fn copy_without_witness(stage: &mut Stage, is_leader_wrong: bool) -> usize {
     world.until("it has the state", |world| {
         (refills(world, away) == 1 && state(world, away) == state(world, leader)).then_some(())
     });
-    assert!(world.shard(leader).awaits_witness(GROUP));
+    assert!(awaits_witness(world, leader));
     witness
 }
 
@@ -585,7 +592,7 @@ fn a_replica_whose_state_is_confirmed_late_has_its_vote_again() {
     world.steps(200);
     world.cuts.clear();
     world.until("it is confirmed", |world| {
-        (!world.shard(leader).awaits_witness(GROUP)).then_some(())
+        (!awaits_witness(world, leader)).then_some(())
     });
     assert_eq!(state(world, witness), state(world, leader));
     assert!((0..3).all(|place| group(world, place, GROUP).unwrap().stopped.is_none()));

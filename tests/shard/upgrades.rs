@@ -285,3 +285,22 @@ fn a_keyspace_waits_for_the_newest_version_of_its_machine() {
     assert!(matches!(raise(&mut world, 2), Told::Done(_)));
     assert!(matches!(create(&mut world), KeyspaceCreated::Created(_)));
 }
+
+#[test]
+fn a_kv_is_not_created_while_a_binary_without_it_may_be_put_back() {
+    use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal};
+    for (rules, is_refused) in [(Rules::EVENTS, true), (Rules::NEWEST, false)] {
+        let mut world = crate::client::formed_by(rules, 1, 0);
+        let asked = KeyspaceCreate {
+            machine: "kv".to_owned(),
+            machine_version: 3,
+            ..crate::client::keyspace(1)
+        };
+        let answer = Client::operate(&mut world, 0, 1).admin(&mut world, &asked);
+        assert_eq!(
+            answer == KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine),
+            is_refused,
+            "{answer:?}"
+        );
+    }
+}

@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 62] = [
+const ROOMS: [Room; 63] = [
     room("command", "build", &[]),
     room("command", "arguments", &["help", "verbs", "terminal"]),
     room("command", "help", &[]),
@@ -50,6 +50,8 @@ const ROOMS: [Room; 62] = [
     room("command/verbs", "dev", &["bootstrap", "etcd", "format"]),
     // The unit of a door has the options of a door.
     room("command/verbs", "generate", &["etcd"]),
+    // A door can set the limit of its keyspace.
+    room("command/verbs", "etcd", &["keyspace"]),
     // A worker's command runs under the guard of `margay lock`.
     room("command/verbs", "queue", &["lock"]),
     // The files of a stopped node are read in one way.

@@ -91,3 +91,8 @@ impl MemoryUse {
         }
     }
 }
+
+/// A command that would take more memory than this is admitted only if it fits below the full mark. Once committed, it
+/// could not be applied. Otherwise it is refused: `NoSpace`.
+/// Test: `a_command_that_cannot_fit_into_memory_is_refused`.
+pub const GROWTH_UNCHECKED_BYTES_MAX: usize = 8 << 20;

@@ -28,6 +28,8 @@ pub struct ReplicaView<'a> {
     pub waiters_count: usize,
     /// How often the replica got the state of another one.
     pub refills: u64,
+    /// Whether it has sent its state to another one while too few voters had confirmed it, and waits for them.
+    pub awaits_witness: bool,
 }
 
 impl<S: Seams> Shard<S> {
@@ -47,14 +49,8 @@ impl<S: Seams> Shard<S> {
             stopped: group.machine.stopped.as_deref(),
             waiters_count: group.leader_state().map_or(0, LeaderState::waiters_count),
             refills: self.context.log.stream_epoch(group.id()),
+            awaits_witness: group.awaits_witness(),
         })
-    }
-
-    /// Has this replica sent its state to another one while too few voters had confirmed it, and waits for them?
-    pub fn awaits_witness(&self, group: GroupId) -> bool {
-        self.groups
-            .get(&group)
-            .is_some_and(|it| it.awaits_witness())
     }
 
     /// Groups whose replicas here are damaged, and take no part.

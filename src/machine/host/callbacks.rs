@@ -5,10 +5,9 @@ use crate::entries::limits::TIMERS_PER_ENTRY_MAX;
 use crate::entries::payload::Callback;
 use crate::host::any_machine::AnyMachine;
 use crate::host::host::{Entry, Host};
+use crate::host::pause::{Cause, Pause};
 use crate::host::stopped::{StopReason, Stopped};
-use crate::interface::context::SessionChange;
 use crate::interface::surroundings::Surroundings;
-use crate::interface::timers::TimerKey;
 use crate::results::code::Code;
 use crate::results::effects::{Effects, SideEffects, TimerChange};
 use crate::results::event::Event;
@@ -18,19 +17,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use margay_types::{OperationId, Rules, SessionId};
+use margay_types::Rules;
 
 /// An event for one session is copied into the session's buffer up to this size. A larger one is worth an allocation.
 const COPIED_BYTES_MAX: usize = 1 << 10;
-
-/// Why the machine is called.
-#[derive(Clone, Copy)]
-pub(crate) enum Cause {
-    Command(OperationId),
-    Session(SessionId, SessionChange),
-    /// With the number of its deadlines that have passed.
-    Timer(TimerKey, u64),
-}
 
 impl Host {
     /// The callback that has stopped this host, if one has.
@@ -50,11 +40,7 @@ impl Host {
     /// A committed entry skips this callback. The host must know that before it applies the entry of the callback.
     pub fn announce_skip(&mut self, callback: Callback) {
         // A callback that has begun here cannot be passed over. The skip then comes late.
-        if self
-            .pause
-            .as_ref()
-            .is_none_or(|it| it.callback() != callback)
-        {
+        if self.pause.as_ref().is_none_or(|it| it.callback != callback) {
             self.skips
                 .get_or_insert_default()
                 .announced
@@ -112,7 +98,7 @@ impl Host {
             self.number_events(entry, &mut effects.side);
         }
         if effects.side.is_paused {
-            self.on_paused(callback, cause, effects);
+            self.pause = Some(Pause::begin(callback, cause, effects));
         }
         Ok(result)
     }

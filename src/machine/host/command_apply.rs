@@ -9,8 +9,8 @@
 use crate::entries::command_header::{CommandView, Level};
 use crate::entries::limits::OUTPUT_OVERHEAD_BYTES;
 use crate::entries::payload::Callback;
-use crate::host::callbacks::Cause;
 use crate::host::host::{Entry, Host, Mode};
+use crate::host::pause::Cause;
 use crate::host::stopped::{StopReason, Stopped};
 use crate::interface::operations::{Call, SKIP, Unfit};
 use crate::results::answers::{Answers, HostAnswer, Recipient};

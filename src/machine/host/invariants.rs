@@ -7,12 +7,12 @@ use crate::sessions::session_table::SessionTable;
 use alloc::collections::BTreeSet;
 
 impl Host {
-    /// Checks the invariants of this host. A stopped host is not checked, because it may have stopped within an entry.
+    /// Checks the invariants of this host. A stopped or paused host is not checked, because it may be within an entry.
     ///
     /// # Panics
     /// If an invariant is broken, which is a bug.
     pub fn check(&self) {
-        if self.stopped.is_some() {
+        if self.stopped.is_some() || self.is_paused() {
             return;
         }
         self.sessions.check();

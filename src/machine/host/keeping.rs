@@ -6,9 +6,9 @@
 //! ```
 
 use crate::entries::input::Input;
-use crate::host::callbacks::Cause;
 use crate::host::handles::Remains;
 use crate::host::host::{Entry, Host};
+use crate::host::pause::Cause;
 use crate::host::stopped::{StopReason, Stopped};
 use crate::interface::operations::{Call, Unfit};
 use crate::kept::entry::{KeepingEntry, Live};

@@ -38,6 +38,7 @@ pub(crate) mod raising;
 pub(crate) mod reading;
 pub(crate) mod registry;
 pub(crate) mod restoring;
+mod resuming;
 pub(crate) mod revoking;
 pub(crate) mod session_apply;
 pub(crate) mod skips;

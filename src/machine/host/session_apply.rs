@@ -6,8 +6,8 @@
 
 use crate::entries::payload::{Open, Refresh, SessionNumber};
 use crate::entries::serials::{ERA_SERIALS, serial_base};
-use crate::host::callbacks::Cause;
 use crate::host::host::{Entry, Host, Mode};
+use crate::host::pause::Cause;
 use crate::host::revoking::answer_as_expired;
 use crate::host::stopped::Stopped;
 use crate::interface::context::SessionChange;

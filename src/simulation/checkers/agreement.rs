@@ -360,7 +360,7 @@ impl Agreement {
         let chart = self.charts.get(&view.group);
         if !is_unloaded && chart.is_some_and(|chart| chart.is_at(Mistake::Differs, place)) {
             agreed.mistaken_chains.insert(applied, view.host.chain());
-            agreed.is_mistake_copied |= shard.awaits_witness(view.group);
+            agreed.is_mistake_copied |= view.awaits_witness;
         } else if !is_unloaded && !agreed.is_mistake_copied {
             agreed.note_chain(view.host)?;
         }

@@ -416,7 +416,8 @@ impl Node {
             if self.is_checked && has_worked {
                 shard.check();
             }
-            has_more |= shard.has_more();
+            // An entry that has paused goes on at the next tick or input, so that faults fall into the pause.
+            has_more |= shard.has_more() && !shard.replicas().any(|it| it.host.is_paused());
             failed = failed.or_else(|| shard.take_failure());
             let mut put = self.outboxes[usize::from(number.number())].take();
             for (to, message) in put.siblings.drain(..) {

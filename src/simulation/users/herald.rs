@@ -81,12 +81,12 @@ operations! { Herald { command 1 Append<'_>; query 1 Mine; query 2 Total; residu
 const FITS: &str = "events are small, and timers are few";
 
 impl Herald {
-    /// Some entries pause up to 40 times. Returns whether this call has.
+    /// Some entries pause up to 20 times. Returns whether this call has.
     fn pauses(&mut self, context: &mut Context<Self>) -> bool {
         let Self(total, _, Pauses { is_on, count }) = self;
         let wanted = Random::new(context.index().number())
             .below(160)
-            .saturating_sub(120);
+            .saturating_sub(140);
         let is_paused = *is_on && *count < wanted && context.pause();
         (*total, *count) = match is_paused {
             true => (*total | HALF_DONE, *count + 1),

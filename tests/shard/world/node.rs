@@ -250,7 +250,9 @@ impl Node {
                 true => Vec::new(),
                 false => std::mem::take(&mut self.held),
             };
-            if !is_first && returned.is_empty() && !shard.has_more() {
+            // Each part of an entry that pauses takes a tick.
+            let is_paused = shard.replicas().any(|it| it.host.is_paused());
+            if !is_first && returned.is_empty() && (is_paused || !shard.has_more()) {
                 break;
             }
             shard.begin_turn();

@@ -174,7 +174,7 @@ impl Leader<'_> {
         let Some((at, since_ns)) = stream.map(|stream| (stream.at.index, stream.begun_ns)) else {
             return;
         };
-        if !self.may_send_state(context, to, at, now_ns - since_ns > VOUCHERS_NS) {
+        if !self.seek_vouchers(context, to, at, now_ns - since_ns > VOUCHERS_NS) {
             return;
         }
         let Some(stream) = self.stream_to(to) else {

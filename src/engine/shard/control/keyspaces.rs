@@ -155,10 +155,10 @@ fn plan_creation<S: Seams>(
         Err(refusal) => return Ok(Err(refusal)),
     };
     system.demand_leader()?;
-    // Its kept commands would be refused.
+    // Its kept commands would be refused. Binaries of these rules lack `kv`, and may still be put back.
     let version = Settings::decode(&settings).map_or(1, |it| it.machine_version);
     if system.context.rules() < Rules::KEEPING
-        && system.context.registry.keeps(&asked.machine, version)
+        && (asked.machine == "kv" || system.context.registry.keeps(&asked.machine, version))
     {
         return Ok(Err(KeyspaceRefusal::UnknownMachine));
     }

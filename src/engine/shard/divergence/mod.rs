@@ -331,10 +331,10 @@ impl Leader<'_> {
         }
     }
 
-    /// May the checkpoint `at` be sent to a member? Most voters must have the results that led to it: if this machine is
-    /// wrong, it would soon have a majority. Asks them. If they are `is_overdue`, the state goes without their word, and
-    /// this replica gives up its vote until they have spoken.
-    pub(crate) fn may_send_state<S: Seams>(
+    /// Returns whether the checkpoint `at` may be sent to a member. Most voters must have the results that led to it:
+    /// if this machine is wrong, it would soon have a majority. If they are overdue, the state goes without their word,
+    /// and this replica gives up its vote until they have spoken.
+    pub(crate) fn seek_vouchers<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,

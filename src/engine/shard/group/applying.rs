@@ -9,13 +9,9 @@
 use crate::limits::APPLY_BYTES_PER_TURN;
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
-use crate::shard::group::answers::{leaves_number_free, respond};
-use crate::shard::group::leader::Leader;
 use crate::shard::health::BUDGET_NS;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
-use crate::shard::requests::attachments::Attachment;
-use crate::shard::requests::requester::Purpose;
 use crate::shard::schedule::cold::{ColdDone, LoadFor};
 use crate::storage::record::{self, RecordKind, RecordView};
 use crate::storage::{Disk, Lent, Loaded, StorageError};
@@ -23,10 +19,8 @@ use margay_machine::{
     Answers, CommandView, Host, Input, InputError, KeepingEntry, Recipient, Stopped,
 };
 use margay_raft::{Configuration, EntryKind, Position};
+use margay_types::Index;
 use margay_types::mutant::{self, Mutant};
-use margay_types::{Index, SequenceNumber, SessionId};
-use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
-use margay_wire::refusal::Refusal;
 use std::cell::Cell;
 
 /// Whether a read of committed entries from disk is under way.
@@ -399,114 +393,4 @@ pub(crate) fn keeping_entry<'a>(record: &RecordView<'a>) -> Result<KeepingEntry<
     );
     let bytes = u32::try_from(record.bytes().len()).expect("a record is small");
     KeepingEntry::decode(place, (record.checksum(), bytes), record.payload())
-}
-
-/// What a client receives when an entry has opened its session. The attachment number is set later, when the session is
-/// attached to the connection.
-fn opened(host: &Host, session: SessionId, incarnation: u32) -> Attached {
-    let applied = host.session(session).map(|view| view.applied);
-    Attached {
-        session,
-        next: applied.unwrap_or(SequenceNumber::new(0)).next(),
-        attachment: AttachmentNumber::NONE,
-        incarnation,
-        window: u32::from(host.limits().window),
-    }
-}
-
-impl Leader<'_> {
-    /// Sends the answers of the entry at `index` to the requests that wait for them here.
-    fn route_answers<S: Seams>(
-        &mut self,
-        context: &mut ShardContext<S>,
-        index: Index,
-        answers: &Answers,
-    ) {
-        let term = self.replica.term();
-        let appended_ns = self.state.waiters.oldest_ns();
-        let mut requester = self.state.waiters.take_appended(index, |_| {
-            unreachable!("every appended entry that somebody waits for is applied in order")
-        });
-        if let (Some(Purpose::Output), Some(appended_ns)) =
-            (requester.map(|to| to.purpose), appended_ns)
-        {
-            context.meters.on_command(context.now_ns - appended_ns);
-        }
-        for answer in answers.iter() {
-            let head = ResponseHead {
-                term,
-                index: answer.index,
-                events: answer.event_counter,
-            };
-            match answer.recipient {
-                Recipient::Command { session, sequence } => {
-                    let may_wait = !answers.events().is_empty() || answer.index != index;
-                    let waits = may_wait && self.machine.host.awaited(session, sequence).is_some();
-                    let attached = self.state.waiters.take_attached((session, sequence));
-                    for to in requester.into_iter().chain(attached) {
-                        match waits {
-                            true => self.answer_when_received(context, to, (session, sequence)),
-                            false => respond(context, to, head, &answer),
-                        }
-                    }
-                    if leaves_number_free(answer.code) {
-                        self.forget_numbers(context, session, head);
-                    }
-                }
-                Recipient::WithoutSession => {
-                    if let Some(to) = requester {
-                        respond(context, to, head, &answer);
-                    }
-                }
-                Recipient::Opening {
-                    client, session, ..
-                } => {
-                    let Some(to) = requester else { continue };
-                    let Some(session) = session else {
-                        respond(context, to, head, &answer);
-                        continue;
-                    };
-                    if self.is_of_another(context, to, session) {
-                        context.refuse(to, head, &Refusal::DENIED);
-                        continue;
-                    }
-                    let attachment = Attachment {
-                        group: self.id(),
-                        session,
-                        client,
-                    };
-                    let incarnation = self.identity.created().recovery_number;
-                    let attached = opened(&self.machine.host, session, incarnation);
-                    context.attach(to, head, attachment, attached);
-                }
-                Recipient::Ended { session } => {
-                    self.state.sequencing.forget(session);
-                    for to in self.state.waiters.take_attached_of(session) {
-                        respond(context, to, head, &answer);
-                    }
-                    if let Some(to) = requester.take_if(|to| to.purpose == Purpose::Close) {
-                        context.answer(to, head, &[]);
-                    }
-                }
-            }
-        }
-    }
-
-    /// A command was not applied when its turn came. The later ones of its session that were counted are not applied
-    /// either, and some may be in no log.
-    #[cold]
-    #[inline(never)]
-    fn forget_numbers<S: Seams>(
-        &mut self,
-        context: &mut ShardContext<S>,
-        session: SessionId,
-        head: ResponseHead,
-    ) {
-        self.state.sequencing.forget(session);
-        let applied = self.machine.host.session(session).map(|view| view.applied);
-        let next = applied.unwrap_or(SequenceNumber::new(0)).next();
-        for to in self.state.waiters.take_attached_of(session) {
-            context.refuse(to, head, &Refusal::NextIs { sequence: next });
-        }
-    }
 }

@@ -33,6 +33,7 @@ mod accounts;
 mod auth;
 mod bounds;
 mod commands;
+mod committing;
 mod guarded;
 mod history;
 mod import;
@@ -41,6 +42,7 @@ mod leases;
 mod leasing;
 mod machine;
 mod managing;
+mod operations;
 mod past;
 mod queries;
 mod reading;
@@ -51,6 +53,7 @@ mod state;
 mod stored;
 mod tokens;
 mod transaction;
+mod uploading;
 mod uploads;
 mod versions;
 
@@ -65,9 +68,9 @@ pub use bounds::{
 };
 pub use commands::{
     Committed, Compact, Compare, Field, FreeRoom, Grant, Lease, Listen, Moved, Put, Refused,
-    Relation, Remaining, Renew, Renewed, Revoke, Stage, Staged, Step, Txn,
+    Relation, Remaining, Renew, Renewed, Revoke, Stage, Staged, Step, Transaction, Txn,
 };
-pub use guarded::{Follow, Overview, Pin, Pinned, RenewAs, Situation, Transaction};
+pub use guarded::{Follow, Overview, Pin, Pinned, RenewAs, Situation};
 pub use import::Import;
 pub use keys::{Keys, Position};
 pub use machine::{Kv, Limits};

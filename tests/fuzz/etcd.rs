@@ -33,7 +33,8 @@ pub(crate) fn requests() -> Vec<Decoder> {
         RangeRequest, TxnRequest, UnlockRequest, WatchRequest
     };
     let accounts = both_dialects! { accounts:
-        GrantPermissionRequest, GrantRoleRequest, PasswordRequest, RevokePermissionRequest, UserAddRequest
+        GrantPermissionRequest, GrantRoleRequest, PasswordRequest, RevokePermissionRequest,
+        UserAddRequest
     };
     pairs.into_iter().chain(accounts).flatten().collect()
 }

@@ -72,7 +72,7 @@ impl<'a> MachineOffers<'a> {
         }
     }
 
-    /// Does the machine keep entries, which the rules in force do not allow yet?
+    /// Is the machine `kv`, or does it keep entries, which the rules in force do not allow yet?
     pub(crate) fn waits_for_rules(&self, machine: &str, endpoints: &[String]) -> bool {
         if self
             .told
@@ -80,6 +80,9 @@ impl<'a> MachineOffers<'a> {
             .any(|it| it.rules_in_force >= Rules::KEEPING)
         {
             return false;
+        }
+        if machine == "kv" {
+            return true;
         }
         let addresses = locate(endpoints, &self.map.nodes, Deadline::after(PATIENCE_MIN));
         let told = self

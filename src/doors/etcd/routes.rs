@@ -196,6 +196,9 @@ const LOCK: &str = "v3lockpb.Lock";
 const ELECTION: &str = "v3electionpb.Election";
 const HEALTH: &str = "grpc.health.v1.Health";
 
+const ONE_WAY: &str = "server_stream";
+const BOTH_WAYS: &str = "bidi_stream";
+
 const fn method(service: &'static str, name: &'static str, kind: &'static str) -> Method {
     Method {
         service,
@@ -204,65 +207,128 @@ const fn method(service: &'static str, name: &'static str, kind: &'static str) -
     }
 }
 
+macro_rules! unary {
+    ($call:ident, $service:expr, $name:expr, $serve:expr) => {
+        Box::pin($call.single(method($service, $name, "unary"), $serve))
+    };
+}
+
 /// Each method has its path in gRPC, and those in JSON.
-#[rustfmt::skip]
 fn route(call: Call, path: &str) -> Answer {
-    macro_rules! unary {
-        ($service:expr, $name:expr, $serve:expr) => { Box::pin(call.single(method($service, $name, "unary"), $serve)) };
+    let prefixes = [
+        "/etcdserverpb.",
+        "/v3lockpb.",
+        "/v3electionpb.",
+        "/grpc.health.v1.",
+        "/v3/",
+        "/v3beta/",
+    ];
+    match prefixes
+        .iter()
+        .find_map(|it| path.strip_prefix(it))
+        .unwrap_or_default()
+    {
+        "KV/Range" | "kv/range" => unary!(call, KV, "Range", range::range),
+        "KV/Put" | "kv/put" => unary!(call, KV, "Put", txn::put),
+        "KV/DeleteRange" | "kv/deleterange" => unary!(call, KV, "DeleteRange", txn::delete),
+        "KV/Txn" | "kv/txn" => unary!(call, KV, "Txn", txn::txn),
+        "KV/Compact" | "kv/compaction" => unary!(call, KV, "Compact", txn::compact),
+        "KV/RangeStream" => call.stream(method(KV, "RangeStream", ONE_WAY), Streamed::Range),
+        "Watch/Watch" | "watch" => call.stream(
+            method("etcdserverpb.Watch", "Watch", BOTH_WAYS),
+            Streamed::Watch,
+        ),
+        "Lease/LeaseKeepAlive" | "lease/keepalive" => call.stream(
+            method(LEASE, "LeaseKeepAlive", BOTH_WAYS),
+            Streamed::KeepAlive,
+        ),
+        "Lease/LeaseGrant" | "lease/grant" => unary!(call, LEASE, "LeaseGrant", lease::grant),
+        "Lease/LeaseRevoke" | "lease/revoke" | "kv/lease/revoke" => {
+            unary!(call, LEASE, "LeaseRevoke", lease::revoke)
+        }
+        "Lease/LeaseTimeToLive" | "lease/timetolive" | "kv/lease/timetolive" => {
+            unary!(call, LEASE, "LeaseTimeToLive", lease::time_to_live)
+        }
+        "Lease/LeaseLeases" | "lease/leases" | "kv/lease/leases" => {
+            unary!(call, LEASE, "LeaseLeases", lease::leases)
+        }
+        name => route_services(call, name, path),
     }
-    let (one_way, both_ways) = ("server_stream", "bidi_stream");
-    let prefixes = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb.", "/grpc.health.v1.", "/v3/", "/v3beta/"];
-    match prefixes.iter().find_map(|it| path.strip_prefix(it)).unwrap_or_default() {
-        "KV/Range" | "kv/range"  => unary!(KV, "Range", range::range),
-        "KV/Put" | "kv/put"  => unary!(KV, "Put", txn::put),
-        "KV/DeleteRange" | "kv/deleterange"  => unary!(KV, "DeleteRange", txn::delete),
-        "KV/Txn" | "kv/txn"  => unary!(KV, "Txn", txn::txn),
-        "KV/Compact" | "kv/compaction"  => unary!(KV, "Compact", txn::compact),
-        "KV/RangeStream" => call.stream(method(KV, "RangeStream", one_way), Streamed::Range),
-        "Watch/Watch" | "watch" => call.stream(method("etcdserverpb.Watch", "Watch", both_ways), Streamed::Watch),
-        "Lease/LeaseKeepAlive" | "lease/keepalive" =>
-            call.stream(method(LEASE, "LeaseKeepAlive", both_ways), Streamed::KeepAlive),
-        "Lease/LeaseGrant" | "lease/grant"  => unary!(LEASE, "LeaseGrant", lease::grant),
-        "Lease/LeaseRevoke" | "lease/revoke" | "kv/lease/revoke"  => unary!(LEASE, "LeaseRevoke", lease::revoke),
-        "Lease/LeaseTimeToLive" | "lease/timetolive" | "kv/lease/timetolive"  =>
-            unary!(LEASE, "LeaseTimeToLive", lease::time_to_live),
-        "Lease/LeaseLeases" | "lease/leases" | "kv/lease/leases"  => unary!(LEASE, "LeaseLeases", lease::leases),
-        "Lock/Lock" | "lock/lock" => Box::pin(call.campaign::<LockResponse>(method(LOCK, "Lock", "unary"))),
-        "Lock/Unlock" | "lock/unlock"  => unary!(LOCK, "Unlock", election::unlock),
-        "Election/Campaign" | "election/campaign" =>
-            Box::pin(call.campaign::<CampaignResponse>(method(ELECTION, "Campaign", "unary"))),
-        "Election/Proclaim" | "election/proclaim"  => unary!(ELECTION, "Proclaim", election::proclaim),
-        "Election/Resign" | "election/resign"  => unary!(ELECTION, "Resign", election::resign),
-        "Election/Leader" | "election/leader"  => unary!(ELECTION, "Leader", election::leader),
-        "Election/Observe" | "election/observe" => call.stream(method(ELECTION, "Observe", one_way), Streamed::Observe),
-        "Health/Check"  => unary!(HEALTH, "Check", maintenance::check),
-        "Health/Watch" => call.stream(method(HEALTH, "Watch", one_way), Streamed::Health),
-        "Cluster/MemberList" | "cluster/member/list" =>
-            Box::pin(call.members(method("etcdserverpb.Cluster", "MemberList", "unary"))),
-        "Maintenance/Status" | "maintenance/status"  => unary!(MAINTENANCE, "Status", maintenance::status),
-        "Maintenance/Alarm" | "maintenance/alarm"  => unary!(MAINTENANCE, "Alarm", maintenance::alarm),
-        "Maintenance/Defragment" | "maintenance/defragment"  =>
-            unary!(MAINTENANCE, "Defragment", maintenance::defragment),
-        "Maintenance/Snapshot" | "maintenance/snapshot" =>
-            call.stream(method(MAINTENANCE, "Snapshot", one_way), Streamed::Snapshot),
-        "Auth/Authenticate" | "auth/authenticate"  => unary!(AUTH, "Authenticate", auth::authenticate),
-        "Auth/AuthStatus" | "auth/status"  => unary!(AUTH, "AuthStatus", auth::status),
-        "Auth/AuthEnable" | "auth/enable"  => unary!(AUTH, "AuthEnable", auth::enable),
-        "Auth/AuthDisable" | "auth/disable"  => unary!(AUTH, "AuthDisable", auth::disable),
-        "Auth/UserAdd" | "auth/user/add"  => unary!(AUTH, "UserAdd", auth::add_user),
-        "Auth/UserGet" | "auth/user/get"  => unary!(AUTH, "UserGet", auth::user),
-        "Auth/UserList" | "auth/user/list"  => unary!(AUTH, "UserList", auth::users),
-        "Auth/UserDelete" | "auth/user/delete"  => unary!(AUTH, "UserDelete", auth::delete_user),
-        "Auth/UserChangePassword" | "auth/user/changepw"  => unary!(AUTH, "UserChangePassword", auth::set_password),
-        "Auth/UserGrantRole" | "auth/user/grant"  => unary!(AUTH, "UserGrantRole", auth::grant_role),
-        "Auth/UserRevokeRole" | "auth/user/revoke"  => unary!(AUTH, "UserRevokeRole", auth::revoke_role),
-        "Auth/RoleAdd" | "auth/role/add"  => unary!(AUTH, "RoleAdd", auth::add_role),
-        "Auth/RoleGet" | "auth/role/get"  => unary!(AUTH, "RoleGet", auth::role),
-        "Auth/RoleList" | "auth/role/list"  => unary!(AUTH, "RoleList", auth::roles),
-        "Auth/RoleDelete" | "auth/role/delete"  => unary!(AUTH, "RoleDelete", auth::delete_role),
-        "Auth/RoleGrantPermission" | "auth/role/grant"  => unary!(AUTH, "RoleGrantPermission", auth::grant_permission),
-        "Auth/RoleRevokePermission" | "auth/role/revoke"  =>
-            unary!(AUTH, "RoleRevokePermission", auth::revoke_permission),
+}
+
+fn route_services(call: Call, name: &str, path: &str) -> Answer {
+    match name {
+        "Lock/Lock" | "lock/lock" => {
+            Box::pin(call.campaign::<LockResponse>(method(LOCK, "Lock", "unary")))
+        }
+        "Lock/Unlock" | "lock/unlock" => unary!(call, LOCK, "Unlock", election::unlock),
+        "Election/Campaign" | "election/campaign" => {
+            Box::pin(call.campaign::<CampaignResponse>(method(ELECTION, "Campaign", "unary")))
+        }
+        "Election/Proclaim" | "election/proclaim" => {
+            unary!(call, ELECTION, "Proclaim", election::proclaim)
+        }
+        "Election/Resign" | "election/resign" => unary!(call, ELECTION, "Resign", election::resign),
+        "Election/Leader" | "election/leader" => unary!(call, ELECTION, "Leader", election::leader),
+        "Election/Observe" | "election/observe" => {
+            call.stream(method(ELECTION, "Observe", ONE_WAY), Streamed::Observe)
+        }
+        "Health/Check" => unary!(call, HEALTH, "Check", maintenance::check),
+        "Health/Watch" => call.stream(method(HEALTH, "Watch", ONE_WAY), Streamed::Health),
+        "Cluster/MemberList" | "cluster/member/list" => {
+            Box::pin(call.members(method("etcdserverpb.Cluster", "MemberList", "unary")))
+        }
+        "Maintenance/Status" | "maintenance/status" => {
+            unary!(call, MAINTENANCE, "Status", maintenance::status)
+        }
+        "Maintenance/Alarm" | "maintenance/alarm" => {
+            unary!(call, MAINTENANCE, "Alarm", maintenance::alarm)
+        }
+        "Maintenance/Defragment" | "maintenance/defragment" => {
+            unary!(call, MAINTENANCE, "Defragment", maintenance::defragment)
+        }
+        "Maintenance/Snapshot" | "maintenance/snapshot" => {
+            call.stream(method(MAINTENANCE, "Snapshot", ONE_WAY), Streamed::Snapshot)
+        }
+        name => route_auth(call, name, path),
+    }
+}
+
+fn route_auth(call: Call, name: &str, path: &str) -> Answer {
+    match name {
+        "Auth/Authenticate" | "auth/authenticate" => {
+            unary!(call, AUTH, "Authenticate", auth::authenticate)
+        }
+        "Auth/AuthStatus" | "auth/status" => unary!(call, AUTH, "AuthStatus", auth::status),
+        "Auth/AuthEnable" | "auth/enable" => unary!(call, AUTH, "AuthEnable", auth::enable),
+        "Auth/AuthDisable" | "auth/disable" => unary!(call, AUTH, "AuthDisable", auth::disable),
+        "Auth/UserAdd" | "auth/user/add" => unary!(call, AUTH, "UserAdd", auth::add_user),
+        "Auth/UserGet" | "auth/user/get" => unary!(call, AUTH, "UserGet", auth::user),
+        "Auth/UserList" | "auth/user/list" => unary!(call, AUTH, "UserList", auth::users),
+        "Auth/UserDelete" | "auth/user/delete" => {
+            unary!(call, AUTH, "UserDelete", auth::delete_user)
+        }
+        "Auth/UserChangePassword" | "auth/user/changepw" => {
+            unary!(call, AUTH, "UserChangePassword", auth::set_password)
+        }
+        "Auth/UserGrantRole" | "auth/user/grant" => {
+            unary!(call, AUTH, "UserGrantRole", auth::grant_role)
+        }
+        "Auth/UserRevokeRole" | "auth/user/revoke" => {
+            unary!(call, AUTH, "UserRevokeRole", auth::revoke_role)
+        }
+        "Auth/RoleAdd" | "auth/role/add" => unary!(call, AUTH, "RoleAdd", auth::add_role),
+        "Auth/RoleGet" | "auth/role/get" => unary!(call, AUTH, "RoleGet", auth::role),
+        "Auth/RoleList" | "auth/role/list" => unary!(call, AUTH, "RoleList", auth::roles),
+        "Auth/RoleDelete" | "auth/role/delete" => {
+            unary!(call, AUTH, "RoleDelete", auth::delete_role)
+        }
+        "Auth/RoleGrantPermission" | "auth/role/grant" => {
+            unary!(call, AUTH, "RoleGrantPermission", auth::grant_permission)
+        }
+        "Auth/RoleRevokePermission" | "auth/role/revoke" => {
+            unary!(call, AUTH, "RoleRevokePermission", auth::revoke_permission)
+        }
         _ => Box::pin(ready(Err(maintenance::not_offered(path)))),
     }
 }

@@ -99,8 +99,9 @@ pub(super) struct Store {
     pub(super) scans: Semaphore,
     /// The highest revision that a range was read at. No later one may be older, at whichever thread.
     pub(super) newest_read: AtomicU64,
-    /// The newest epoch of rights that has come with events. No watcher gets those before its rights are checked again.
-    pub(super) rights_epoch: AtomicU64,
+    /// The epoch of rights that has last come with events, and how often it has changed. A recovery can lower it.
+    rights_epoch: AtomicU64,
+    rights_changes: AtomicU64,
     pub(super) threads: Threads,
     sessions: watch::Sender<Arc<DoorSessions>>,
     /// The last answer; `None` while the store has no leader.
@@ -131,6 +132,7 @@ impl Store {
             scans: Semaphore::new(SCANS_MAX),
             newest_read: AtomicU64::new(0),
             rights_epoch: AtomicU64::new(0),
+            rights_changes: AtomicU64::new(0),
             threads,
             sessions: watch::Sender::new(Arc::new(sessions)),
             situation: watch::Sender::new(Some(first)),
@@ -185,6 +187,18 @@ impl Store {
     /// How it stood a moment ago, unless it has no leader.
     pub(super) fn situation(&self) -> Option<Situation> {
         *self.situation.borrow()
+    }
+
+    /// Events have come with this epoch of rights. Only the thread of the watches calls it.
+    pub(super) fn note_rights(&self, epoch: u64) {
+        if self.rights_epoch.swap(epoch, Relaxed) != epoch {
+            self.rights_changes.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// When it has grown, no watcher gets events before its right is checked again.
+    pub(super) fn rights_changes(&self) -> u64 {
+        self.rights_changes.load(Relaxed)
     }
 
     pub(super) fn takes_callers(&self) -> bool {
@@ -290,7 +304,7 @@ impl Store {
             tracing::info!("the door has found its keyspace anew; all streams begin again");
             self.takes_callers
                 .store(found.renewals.first.takes_callers, Relaxed);
-            self.rights_epoch.store(0, Relaxed);
+
             self.sessions.send_replace(Arc::new(found));
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Writes. Each is one transaction of the machine. What it has read or replaced is fetched afterwards.
 
 use super::acting::Acting;
-use super::failure::{COMPACTED, Code, Failure, Result, TIMED_OUT, TOO_LARGE};
+use super::failure::{Code, Failure, Result, TIMED_OUT, TOO_LARGE};
 use super::protocol::messages::{
     self, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, HeaderResponse, KeyValue,
     PutRequest, PutResponse, RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
@@ -78,7 +78,7 @@ pub(super) async fn compact(
     request: CompactionRequest,
     _: &mut Share,
 ) -> Result<HeaderResponse> {
-    let compact = Compact(u64::try_from(request.revision).map_err(|_| COMPACTED)?);
+    let compact = Compact(positive(request.revision).unwrap_or(0));
     let header = acting.store.header(acting.call(compact).await??);
     Ok(HeaderResponse { header })
 }

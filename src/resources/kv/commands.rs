@@ -117,6 +117,30 @@ impl<'a> From<Step<'a>> for Txn<'a> {
     }
 }
 
+/// A [`Txn`] that may compare and delete any number of keys, and give a lease any number. Send it with
+/// [`As`](super::As): as a command, or as a query like [`Check`](super::Check), which has the plain limits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Transaction<'a> {
+    /// What it does. With more than [`DIRECT_STEPS_MAX`](super::DIRECT_STEPS_MAX) steps, it must be
+    /// [uploaded](super::Upload).
+    #[serde(borrow)]
+    pub txn: Txn<'a>,
+    /// The keys that the sender will read for the caller afterwards, in either branch.
+    #[serde(borrow)]
+    pub reads: Vec<Keys<'a>>,
+}
+
+impl<'a> From<Txn<'a>> for Transaction<'a> {
+    fn from(txn: Txn<'a>) -> Self {
+        Self {
+            txn,
+            reads: Vec::new(),
+        }
+    }
+}
+
 /// A part of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]

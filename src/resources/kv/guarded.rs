@@ -3,7 +3,7 @@
 use super::accounts::demand;
 use super::auth::{Access, As, Caller};
 use super::bounds::{DIRECT_STEPS_MAX, RENEWALS_MAX};
-use super::commands::{Committed, Compact, Grant, Lease, Refused, Revoke, Txn};
+use super::commands::{Committed, Compact, Grant, Lease, Refused, Revoke, Step, Transaction};
 use super::keys::{Keys, Position};
 use super::machine::{COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, session_of};
 use super::queries::{Attached, ChangePage, Changes, Leases, Page, Range, Standing, Value};
@@ -13,29 +13,6 @@ use super::transaction::Bounds;
 use alloc::vec::Vec;
 use margay_machine::{Answer, Apply, Commit, Context, Shortage, View};
 use serde::{Deserialize, Serialize};
-
-/// A [`Txn`] that may compare and delete any number of keys, and give a lease any number. Send it with [`As`]: as a
-/// command, or as a query in the place of [`Check`](super::Check), whose limits it then has.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Transaction<'a> {
-    /// What it does. With more than [`DIRECT_STEPS_MAX`] steps, it must be [uploaded](super::Upload).
-    #[serde(borrow)]
-    pub txn: Txn<'a>,
-    /// The keys that the sender will read for the caller afterwards, in either branch.
-    #[serde(borrow)]
-    pub reads: Vec<Keys<'a>>,
-}
-
-impl<'a> From<Txn<'a>> for Transaction<'a> {
-    fn from(txn: Txn<'a>) -> Self {
-        Self {
-            txn,
-            reads: Vec::new(),
-        }
-    }
-}
 
 /// Renews leases for several callers. Returns the revision of the store, and the time to live of each lease: 0 for one
 /// that has ended. A caller must be allowed to write all keys of the lease.
@@ -114,6 +91,21 @@ impl Kv {
         self.rights(Caller::Anonymous).map(|_| ())
     }
 
+    /// As in etcd, a transaction that names no key needs no user.
+    fn admit(&self, caller: Caller<'_>, transaction: &Transaction<'_>) -> Result<(), Refused> {
+        let is_empty =
+            |it: &Step<'_>| matches!(it, Step::If { compares, .. } if compares.is_empty());
+        if caller == Caller::Anonymous
+            && transaction.reads.is_empty()
+            && transaction.txn.steps.iter().all(is_empty)
+        {
+            return Ok(());
+        }
+        Ok(self
+            .rights(caller)?
+            .demand_transaction(transaction, &self.state.leases)?)
+    }
+
     pub(super) fn commit_as(
         &mut self,
         caller: Caller<'_>,
@@ -121,8 +113,7 @@ impl Kv {
         context: &mut Context<Self>,
     ) -> Result<Committed, Refused> {
         if !self.paused.is_any() {
-            self.rights(caller)?
-                .demand_transaction(transaction, &self.state.leases)?;
+            self.admit(caller, transaction)?;
         }
         self.commit(&transaction.txn, Bounds::WIDE, context)
     }
@@ -303,8 +294,7 @@ impl Answer<As<'_, Transaction<'_>>> for Kv {
         As(caller, transaction): As<'_, Transaction<'_>>,
         _: &View,
     ) -> Self::Output<'a> {
-        self.rights(caller)?
-            .demand_transaction(&transaction, &self.state.leases)?;
+        self.admit(caller, &transaction)?;
         self.check(&transaction.txn)
     }
 }

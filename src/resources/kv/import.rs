@@ -5,33 +5,12 @@ use super::auth::Manage;
 use super::bounds::{LONG_KEY_BYTES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
 use super::commands::Refused;
 use super::keys::{Keys, Position};
-use super::leases::{LEASE_BYTES, LeaseTable};
+use super::leases::LEASE_BYTES;
 use super::machine::{Kv, Limits};
 use super::queries::Pair;
 use super::state::State;
 use crate::shared_bytes::SharedBytes;
-use margay_machine::{Residual, shared};
-use serde::{Deserialize, Serialize};
-
-/// What an imported store has yet to do.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Arrival {
-    /// The entry that opens the group does not raise the revision. Any later restore does.
-    pub(super) keeps_revision: bool,
-    /// The seconds that each lease has left. They begin with the first session: nobody could renew them before.
-    waiting: shared::Map<i64, u64>,
-}
-
-impl Arrival {
-    /// Returns whether there were any.
-    pub(super) fn start_leases(&mut self, leases: &mut LeaseTable, now_ns: u64) -> bool {
-        let waiting = core::mem::take(&mut self.waiting);
-        for (id, seconds) in waiting.iter() {
-            leases.set_remaining(*id, *seconds, now_ns);
-        }
-        !waiting.is_empty()
-    }
-}
+use margay_machine::Residual;
 
 /// A store that is being built. Give it its leases, users and roles, and its changes in their order.
 #[derive(Debug)]

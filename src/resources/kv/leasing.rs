@@ -5,7 +5,7 @@ use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, TTL_SECONDS_MAX, TTL_SECONDS
 use super::commands::{Grant, Lease, Refused, Remaining, Renew, Renewed, Revoke};
 use super::keys::Position;
 use super::leases::LEASE_BYTES;
-use super::machine::{EXPIRY, Kv, OUTPUT_BYTES, PAUSED, set_timer};
+use super::machine::{EXPIRY, Ending, Kv, OUTPUT_BYTES, PAUSED, set_timer};
 use super::room::{DELETION_BYTES, TIGHT_VERSIONS_MAX, must_compact_first};
 use super::state::State;
 use super::transaction::{SLICE_KEYS, delete_each};
@@ -19,15 +19,6 @@ const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 
 /// Longer than the time between two cleanups.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(3);
-
-/// A lease whose end has paused.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Ending {
-    /// The keys that it has lost.
-    deleted: u32,
-    /// The leases and keys that the same expiry has ended before it.
-    ended_before: usize,
-}
 
 impl Kv {
     pub(super) fn expire(&mut self, context: &mut Context<Self>, may_pause: bool) {

@@ -1,31 +1,21 @@
-//! The machine: its state, its commands and its timers.
+//! The machine: its options, its history and its timers.
 
 use super::auth::{As, Caller};
-use super::bounds::{KEYS_AT_ONCE_MAX, STAGED_MAX};
-use super::commands::{
-    Committed, Compact, FreeRoom, Listen, Moved, Refused, Stage, Staged, Step, Txn,
-};
-use super::guarded::Transaction;
+use super::commands::Transaction;
+use super::commands::{Compact, FreeRoom, Listen, Moved, Refused, Step, Txn};
 use super::history::{GRACE, SHORT_GRACE};
-use super::keys::{Keys, Position};
+use super::keys::Position;
 use super::leases::LEASE_BYTES;
-use super::leasing::Ending;
-use super::room::{self, DELETION_BYTES, FLOOR_BYTES_MAX, must_compact_first};
+use super::room::{self, FLOOR_BYTES_MAX};
 use super::state::State;
 use super::tokens::Tokens;
-use super::transaction::{Bounds, Run, SLICE_KEYS};
+use super::transaction::Run;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use margay_machine::shared;
-use margay_machine::{DecodeError, Sink, Stream};
-
-use core::borrow::Borrow;
 use core::time::Duration;
-use margay_machine::Gauges;
-
 use margay_machine::{
-    Apply, Cleanup, Commit, Context, Decode, Fullness, Machine, Residual, SessionChange, SessionId,
-    Shortage, TimerKey, Upcoming, era_of, serial_at,
+    Apply, Cleanup, Commit, Context, DecodeError, Fullness, Gauges, Machine, Residual,
+    SessionChange, SessionId, Sink, Stream, TimerKey, Upcoming, era_of, serial_at, shared,
 };
 use serde::{Deserialize, Serialize};
 
@@ -38,11 +28,8 @@ pub(super) const TOKEN_END: TimerKey = (3, 0);
 /// How often a store whose history is pinned looks whether it still is.
 const PINNED_PAUSE: Duration = Duration::from_secs(1);
 
-/// A leader counts this many keys of a deletion. If there are more, it reckons with all keys of the store.
-const COUNTED_KEYS_MAX: usize = 16 * KEYS_AT_ONCE_MAX;
-
 /// Changes that one call of a timer reclaims.
-const RECLAIMED_AT_ONCE: usize = 1_000;
+pub(super) const RECLAIMED_AT_ONCE: usize = 1_000;
 
 /// The largest output of a transaction: most of its steps need one byte.
 pub(super) const COMMITTED_BYTES_MAX: usize = 2_048;
@@ -65,7 +52,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    const fn history_bytes(&self) -> u64 {
+    pub(super) const fn history_bytes(&self) -> u64 {
         match self.history_bytes_max {
             0 => self.bytes_max / 4,
             bytes => bytes,
@@ -83,10 +70,19 @@ impl Default for Limits {
     }
 }
 
+/// A lease whose end has paused.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ending {
+    /// The keys that it has lost.
+    pub(super) deleted: u32,
+    /// The leases and keys that the same expiry has ended before it.
+    pub(super) ended_before: usize,
+}
+
 /// What a callback that has paused remembers. It is empty between entries, so no checkpoint needs it.
 #[derive(Debug, Default)]
 pub(super) struct Paused {
-    transaction: Option<Box<Run>>,
+    pub(super) transaction: Option<Box<Run>>,
     /// The bytes of an upload.
     pub(super) joined: Option<Vec<u8>>,
     pub(super) ending: Option<Ending>,
@@ -211,82 +207,10 @@ impl Kv {
         }
     }
 
-    /// Runs a transaction, or goes on with the one that has paused.
-    pub(super) fn commit(
-        &mut self,
-        txn: &Txn<'_>,
-        bounds: Bounds,
-        context: &mut Context<Self>,
-    ) -> Result<Committed, Refused> {
-        let mut run = match self.paused.transaction.take() {
-            Some(run) => *run,
-            None => Run::new(txn, bounds, self.state.history.revision())?,
-        };
-        while !self.run_slice(&mut run, txn, context.version())? {
-            if context.pause() {
-                self.paused.transaction = Some(Box::new(run));
-                return Err(PAUSED);
-            }
-        }
-        let State {
-            history, versions, ..
-        } = &mut self.state;
-        if run.has_changes() {
-            history.advance();
-        }
-        let committed = run.into_output(history.revision());
-        // Writers help, so that reclaiming keeps up with any number of them.
-        versions.reclaim(
-            history.floor(),
-            (2 * committed.changes as usize).min(RECLAIMED_AT_ONCE),
-        );
-        Ok(committed)
-    }
-
-    /// Returns whether the transaction has made all its changes.
-    fn run_slice(&mut self, run: &mut Run, txn: &Txn<'_>, version: u32) -> Result<bool, Refused> {
-        // A long transaction is decoded again after each pause, which should not take most of its time.
-        let fuel = &mut SLICE_KEYS.max(txn.steps.len() / 16);
-        if !run.plan(&self.state, txn, fuel)? {
-            return Ok(false);
-        }
-        if !run.has_begun()
-            && let Err(full) = self.take_room(run.bytes())
-        {
-            let State {
-                history, versions, ..
-            } = &mut self.state;
-            // Halving takes a grace for each step, and frees nothing while the room is held by the newest revisions.
-            if versions.history_bytes() > self.limits.history_bytes() * u64::from(version == 1) {
-                let _ = history.compact(history.revision());
-            }
-            return Err(full);
-        }
-        Ok(run.execute(&mut self.state, txn, fuel))
-    }
-
     pub(super) fn compact(&mut self, caller: Caller<'_>, revision: u64) -> Result<u64, Refused> {
         self.rights(caller)?.demand_root()?;
         self.state.history.compact(revision)?;
         Ok(self.state.history.revision())
-    }
-
-    /// About the memory that the deletions of a [`Transaction`] take.
-    pub(super) fn deletion_bytes(&self, txn: &Txn<'_>) -> usize {
-        let versions = &self.state.versions;
-        let ranges = txn.steps.iter().filter_map(|step| match step {
-            Step::Delete(keys) if !matches!(keys, Keys::One(_)) => {
-                Some(versions.living(*keys, &[]))
-            }
-            Step::Delete(_) | Step::Put(_) | Step::Read(_) | Step::If { .. } => None,
-        });
-        let count = ranges.flatten().take(COUNTED_KEYS_MAX).count();
-        DELETION_BYTES
-            * if count < COUNTED_KEYS_MAX {
-                count
-            } else {
-                versions.live.len()
-            }
     }
 
     /// Does a snapshot read the history, and is there room to wait for it?
@@ -429,90 +353,6 @@ impl Machine for Kv {
 
     fn cleanup(&self) -> Option<Cleanup<Self>> {
         (self.has_history_to_free() || self.has_many_leased_keys()).then(|| Cleanup::new(&FreeRoom))
-    }
-}
-
-impl Apply<Txn<'_>> for Kv {
-    type Output = Result<Committed, Refused>;
-    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
-
-    fn needs_room(&self, txn: &Txn<'_>, shortage: Shortage) -> bool {
-        txn.steps.iter().any(|step| {
-            matches!(step, Step::Put(_))
-                || (matches!(step, Step::Delete(_))
-                    && must_compact_first(&self.state.versions, shortage))
-        })
-    }
-
-    fn growth_bytes(&self, txn: &Txn<'_>) -> usize {
-        let (mut deleted, mut visited) = (0, 0);
-        for step in &txn.steps {
-            if let Step::Delete(keys) = step
-                && !matches!(keys, Keys::One(_))
-            {
-                if visited > KEYS_AT_ONCE_MAX {
-                    return KEYS_AT_ONCE_MAX * DELETION_BYTES;
-                }
-                let count = self
-                    .state
-                    .versions
-                    .living(*keys, &[])
-                    .take(KEYS_AT_ONCE_MAX + 1)
-                    .count();
-                visited += count;
-                // A deletion of more keys is refused.
-                deleted += if count > KEYS_AT_ONCE_MAX { 0 } else { count };
-            }
-        }
-        deleted * DELETION_BYTES
-    }
-
-    fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
-            kv.admit_anonymous()?;
-            kv.commit(&commit.command, Bounds::PLAIN, context)
-        })
-    }
-}
-
-impl Apply<Stage<'_>> for Kv {
-    type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
-
-    fn apply(&mut self, commit: Commit<Stage<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
-            let (staged, session) = (&mut kv.state.staged, session_of(&commit));
-            if staged.len() >= STAGED_MAX && !staged.contains_key(&session) {
-                return Err(Refused::NotStaged);
-            }
-            staged.insert(session, (context.serial(), commit.command.0.into()));
-            Ok(context.serial())
-        })
-    }
-}
-
-impl Apply<Staged<'_>> for Kv {
-    type Output = Result<Committed, Refused>;
-    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
-
-    fn apply(&mut self, commit: Commit<Staged<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
-            let Staged(ticket, rest) = commit.command;
-            let bytes = kv.paused.joined.take().or_else(|| {
-                let (_, first) = kv
-                    .state
-                    .staged
-                    .take(&session_of(&commit))
-                    .filter(|it| it.0 == ticket)?;
-                Some([first.borrow(), rest].concat())
-            });
-            let bytes = bytes.ok_or(Refused::NotStaged)?;
-            kv.admit_anonymous()?;
-            let txn = Txn::decode(&bytes).map_err(|_| Refused::NotStaged)?;
-            let committed = kv.commit(&txn, Bounds::PLAIN, context);
-            kv.paused.joined = kv.paused.is_any().then_some(bytes);
-            committed
-        })
     }
 }
 

@@ -3,7 +3,7 @@
 use super::accounts::{Accounts, ROOT, User};
 use super::auth::{Access, Caller, Denial, Permission};
 use super::commands::Step;
-use super::guarded::Transaction;
+use super::commands::Transaction;
 use super::keys::Keys;
 use super::leases::LeaseTable;
 use alloc::vec::Vec;

@@ -2,7 +2,6 @@
 
 use super::accounts::Accounts;
 use super::history::History;
-use super::import::Arrival;
 use super::leases::LeaseTable;
 use super::uploads::Uploads;
 use super::versions::Versions;
@@ -39,6 +38,26 @@ pub(super) struct Added {
     /// The size of the last write that found the store full, unless one has fitted since.
     pub(super) refused_bytes: u64,
     pub(super) arrival: Arrival,
+}
+
+/// What an imported store has yet to do.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Arrival {
+    /// The entry that opens the group does not raise the revision. Any later restore does.
+    pub(super) keeps_revision: bool,
+    /// The seconds that each lease has left. They begin with the first session: nobody could renew them before.
+    pub(super) waiting: shared::Map<i64, u64>,
+}
+
+impl Arrival {
+    /// Returns whether there were any.
+    pub(super) fn start_leases(&mut self, leases: &mut LeaseTable, now_ns: u64) -> bool {
+        let waiting = core::mem::take(&mut self.waiting);
+        for (id, seconds) in waiting.iter() {
+            leases.set_remaining(*id, *seconds, now_ns);
+        }
+        !waiting.is_empty()
+    }
 }
 
 impl State {

@@ -4,7 +4,6 @@ use super::accounts::demand;
 use super::bounds::{KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, LONG_KEY_BYTES_MAX, STEPS_MAX};
 use super::commands::{Committed, Compare, Field, Put, Refused, Relation, Step, Txn};
 use super::keys::{Keys, Position};
-use super::machine::Kv;
 use super::past::Version;
 use super::state::State;
 use super::versions::version_bytes;
@@ -288,17 +287,6 @@ impl Run {
             Some(_) => None,
             None => Some(value),
         }
-    }
-}
-
-impl Kv {
-    /// Which way a transaction would take. A query cannot pause, so it has the plain limits.
-    pub(super) fn check(&self, txn: &Txn<'_>) -> Result<Committed, Refused> {
-        let revision = self.state.history.revision();
-        let mut run = Run::new(txn, Bounds::PLAIN, revision)?;
-        run.plan(&self.state, txn, &mut { usize::MAX })?;
-        self.check_room(run.bytes())?;
-        Ok(run.into_output(revision))
     }
 }
 

@@ -1,16 +1,12 @@
 //! Transactions that are too long for one command, or whose results are too long for one output.
 
 use super::accounts::demand;
-use super::auth::As;
 use super::bounds::{DIRECT_STEPS_MAX, UPLOAD_BYTES_MAX};
-use super::commands::{Committed, Refused};
-use super::guarded::Transaction;
-use super::machine::{COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, session_of};
-use super::room::DELETION_BYTES;
+use super::commands::Refused;
 use crate::shared_bytes::{SharedBytes, whole};
 use alloc::vec::Vec;
 use core::borrow::Borrow;
-use margay_machine::{Answer, Apply, Commit, Context, Decode, SessionId, Shortage, View, shared};
+use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
 /// An upload that has not changed for this long makes way for others.
@@ -19,7 +15,7 @@ const ABANDONED_NS: u64 = 60_000_000_000;
 /// The results of one [`LaterSteps`].
 const PAGE_STEPS_MAX: usize = 65_536;
 
-/// Adds a piece to the encoded [`Transaction`] that this session uploads, and returns its ticket.
+/// Adds a piece to the encoded [`Transaction`](super::Transaction) of this session, and returns its ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Upload<'a>(
@@ -30,8 +26,8 @@ pub struct Upload<'a>(
     pub &'a [u8],
 );
 
-/// Runs the transaction that was uploaded. Send it with [`As`]. Its output has at most
-/// [`DIRECT_STEPS_MAX`](super::DIRECT_STEPS_MAX) steps; if it has that many, [`LaterSteps`] reads the others.
+/// Runs the transaction that was uploaded. Send it with [`As`](super::As). Its output has at most
+/// [`DIRECT_STEPS_MAX`] steps; if it has that many, [`LaterSteps`] reads the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Uploaded(
@@ -41,7 +37,8 @@ pub struct Uploaded(
     pub bool,
 );
 
-/// Asks for a page of [`Committed::steps`], in the session of the upload. There are no more when the answer has none.
+/// Asks for a page of [`Committed::steps`](super::Committed::steps), in the session of the upload. There are no more
+/// when the answer has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct LaterSteps(
@@ -83,11 +80,11 @@ impl Uploads {
         self.0.remove(&session);
     }
 
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.0.iter().map(|(_, it)| it.bytes()).sum()
     }
 
-    fn add(
+    pub(super) fn add(
         &mut self,
         session: u64,
         Upload(ticket, piece): Upload<'_>,
@@ -124,7 +121,7 @@ impl Uploads {
         Ok(ticket)
     }
 
-    fn take(&mut self, session: u64, ticket: u64) -> Result<Vec<u8>, Refused> {
+    pub(super) fn take(&mut self, session: u64, ticket: u64) -> Result<Vec<u8>, Refused> {
         let slot = self
             .0
             .take(&session)
@@ -133,8 +130,34 @@ impl Uploads {
         Ok(pieces.iter().map(bytes_of).collect::<Vec<_>>().concat())
     }
 
+    pub(super) fn later_steps(
+        &self,
+        session: u64,
+        LaterSteps(ticket, from): LaterSteps,
+    ) -> Result<Vec<u32>, Refused> {
+        let steps = self
+            .0
+            .get(&session)
+            .filter(|it| it.ticket == ticket)
+            .and_then(|it| it.steps.as_ref());
+        let all = bytes_of(steps.ok_or(Refused::NotStaged)?)
+            .as_chunks()
+            .0
+            .iter();
+        let later = all.skip(usize::try_from(from).unwrap_or(usize::MAX));
+        Ok(later
+            .take(PAGE_STEPS_MAX)
+            .map(|it| u32::from_le_bytes(*it))
+            .collect())
+    }
+
     /// Keeps the steps that the output has no room for.
-    fn cut(&mut self, session: u64, (ticket, changed_ns): (u64, u64), steps: &mut Vec<u32>) {
+    pub(super) fn cut(
+        &mut self,
+        session: u64,
+        (ticket, changed_ns): (u64, u64),
+        steps: &mut Vec<u32>,
+    ) {
         if steps.len() >= DIRECT_STEPS_MAX {
             let bytes: Vec<u8> = steps.iter().flat_map(|it| it.to_le_bytes()).collect();
             steps.truncate(DIRECT_STEPS_MAX);
@@ -149,90 +172,5 @@ impl Uploads {
                 },
             );
         }
-    }
-}
-
-impl Apply<Upload<'_>> for Kv {
-    type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
-    const SINCE: u32 = 3;
-
-    fn needs_room(&self, Upload(_, piece): &Upload<'_>, _: Shortage) -> bool {
-        !piece.is_empty()
-    }
-
-    fn apply(&mut self, commit: Commit<Upload<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, context| {
-            let now = (context.serial(), commit.time.number());
-            kv.state
-                .added
-                .uploads
-                .add(session_of(&commit), commit.command, now)
-        })
-    }
-}
-
-impl Apply<As<'_, Uploaded>> for Kv {
-    type Output = Result<Committed, Refused>;
-    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
-    const SINCE: u32 = 3;
-
-    fn growth_bytes(&self, &As(_, Uploaded(_, deletes_ranges)): &As<'_, Uploaded>) -> usize {
-        let keys = self.state.versions.live.len() * usize::from(deletes_ranges);
-        self.state.added.uploads.bytes() + keys * DELETION_BYTES
-    }
-
-    fn apply(
-        &mut self,
-        commit: Commit<As<'_, Uploaded>>,
-        context: &mut Context<Self>,
-    ) -> Self::Output {
-        self.around(context, |kv, context| {
-            let (As(caller, Uploaded(ticket, _)), session) = (commit.command, session_of(&commit));
-            let bytes = match kv.paused.joined.take() {
-                Some(bytes) => bytes,
-                None => kv.state.added.uploads.take(session, ticket)?,
-            };
-            let transaction = Transaction::decode(&bytes).map_err(|_| Refused::NotStaged)?;
-            let mut committed = kv.commit_as(caller, &transaction, context);
-            if kv.paused.is_any() {
-                kv.paused.joined = Some(bytes);
-            } else if let Ok(Committed { steps, .. }) = &mut committed {
-                kv.state
-                    .added
-                    .uploads
-                    .cut(session, (ticket, commit.time.number()), steps);
-            }
-            committed
-        })
-    }
-}
-
-impl Answer<LaterSteps> for Kv {
-    type Output<'a> = Result<Vec<u32>, Refused>;
-
-    fn answer(
-        &self,
-        LaterSteps(ticket, from): LaterSteps,
-        view: &View,
-    ) -> Result<Vec<u32>, Refused> {
-        let slot = self
-            .state
-            .added
-            .uploads
-            .0
-            .get(&view.session.map_or(0, SessionId::number));
-        let steps = slot
-            .filter(|it| it.ticket == ticket)
-            .and_then(|it| it.steps.as_ref());
-        let all = bytes_of(steps.ok_or(Refused::NotStaged)?)
-            .as_chunks()
-            .0
-            .iter();
-        let later = all.skip(usize::try_from(from).unwrap_or(usize::MAX));
-        Ok(later
-            .take(PAGE_STEPS_MAX)
-            .map(|it| u32::from_le_bytes(*it))
-            .collect())
     }
 }

@@ -42,7 +42,9 @@ fn the_flags_of_etcd_raise_the_limits_and_any_number_of_keys_goes_in_one_revisio
     );
 
     let all = Message::of("k/").with(2, "k0");
-    let same = json!({"compare": [{"target": "VERSION", "key": base64("k/"), "range_end": base64("k0"), "version": 1}]});
+    let same =
+        json!({"target": "VERSION", "key": base64("k/"), "range_end": base64("k0"), "version": 1});
+    let same = json!({"compare": [same]});
     assert_eq!(door.call("kv/txn", &same)["succeeded"], true);
     let mut watch = grpc.watch(&all);
     let deleted = grpc.call("KV/DeleteRange", &all).unwrap();

@@ -175,7 +175,7 @@ fn without_a_quorum_serializable_reads_go_on_at_whichever_node_is_left_and_renew
     let mut cluster = cluster(3);
     let door = Door::start_with(&cluster, &cluster.endpoints(), &["--timeout", "8s"]);
     door.put("a", "kept");
-    let group = cluster.groups()[0];
+    let group = margay_types::GroupId::new(1);
     for is_leader_left in [true, false] {
         cluster.demand_agreement(group);
         let left = (cluster.leader(group) + usize::from(!is_leader_left)) % 3;

@@ -65,7 +65,10 @@ fn an_etcd_moves_in_with_its_history_leases_and_users_and_comes_out_the_same() {
     );
     let door = door_of(&cluster, "etcd");
     let (keys, events, leases) = contents(&door);
-    let pair = json!({"key": base64("app/a"), "value": base64("two"), "create_revision": "202", "mod_revision": "205", "version": "2"});
+    let pair = json!({
+        "key": base64("app/a"), "value": base64("two"),
+        "create_revision": "202", "mod_revision": "205", "version": "2",
+    });
     assert_eq!((&keys[0], &keys[2]["lease"]), (&pair, &leases[0]["ID"]));
     let changed = events.iter().find(|it| changed_at(it) == 205).unwrap();
     assert_eq!(changed["prev_kv"]["value"], base64("one"));

@@ -33,6 +33,7 @@ fn a_watch_replays_the_history_that_is_left_and_goes_on_in_the_present() {
 
     // An open stream does not hold up the end.
     door.stop();
+    assert_eq!(watch.message()["error"]["code"], 14);
     assert_eq!(watch.line(), None);
 }
 

@@ -121,7 +121,9 @@ func (d *dice) operations(depth int) (all []*pb.RequestOp) {
 		case roll < 7 && depth < 2:
 			one.Request = &pb.RequestOp_RequestTxn{RequestTxn: d.txn(depth + 1)}
 		default:
-			one.Request = &pb.RequestOp_RequestRange{RequestRange: d.read()}
+			read := d.read()
+			read.Revision = max(read.Revision, 0)
+			one.Request = &pb.RequestOp_RequestRange{RequestRange: read}
 		}
 		all = append(all, one)
 	}

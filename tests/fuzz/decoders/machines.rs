@@ -1,6 +1,6 @@
 //! The payloads of entries, and the operations, options, outputs and events of the ready machines.
 
-use super::{Decoder, IN_PLACE, POSTCARD, Verdict};
+use super::{Bound, Decoder, IN_PLACE, POSTCARD, Verdict};
 use margay_machine::{
     Command, Decode, Index, Input, InputError, Limits, LogTime, OperationId, Operations, Query,
     Rules, SessionId, Settings, Unfit, View,
@@ -11,6 +11,12 @@ use std::hint::black_box;
 
 /// Queries are looked for below this number.
 const QUERIES_MAX: u16 = 256;
+
+/// A query is put to a new machine, whose empty maps take memory, too.
+const ASKED: Bound = Bound {
+    fixed_bytes: 2 * POSTCARD.fixed_bytes,
+    ..POSTCARD
+};
 
 /// The decoders of a machine, with those of the outputs of these commands and queries.
 macro_rules! machine {
@@ -65,9 +71,12 @@ pub(crate) fn machines() -> Vec<Decoder> {
     decoders.extend(machine!(
         kv::Kv,
         [
-            Txn, Stage, Staged, Grant, Revoke, Renew, Remaining, Compact, Listen
+            Txn, Stage, Staged, Grant, Revoke, Renew, Remaining, Compact, Listen, RenewAs
         ],
-        [Range, Changes, Value, Check, Leases, Attached, Status]
+        [
+            Range, Changes, Value, Check, Leases, Attached, Status, Follow, LaterSteps, Overview,
+            Salt
+        ]
     ));
     decoders.extend([
         event::<map::Map>(),
@@ -116,7 +125,7 @@ fn operations<M: Operations>() -> Vec<Decoder> {
     for id in (0..QUERIES_MAX).map(OperationId::new) {
         if ask::<M>(id, &[]) != Err(Unfit::Unknown) {
             let read = move |bytes: &[u8]| accepts(ask::<M>(id, bytes));
-            decoders.push(Decoder::new(format!("{name}: query {id}"), POSTCARD, read));
+            decoders.push(Decoder::new(format!("{name}: query {id}"), ASKED, read));
         }
     }
     decoders

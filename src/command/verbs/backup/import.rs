@@ -86,11 +86,13 @@ pub(super) fn read(
 ) -> Result<(Source, Summary), Failure> {
     let (imported, summary) = import(console, path, kept_revision.is_some())?;
     if let Some(wanted) = kept_revision.filter(|it| *it != imported.revision) {
+        let found = imported.revision;
+        let reason = format!("it has revision {found}, and --keep-revision names {wanted}");
         return Err(Failure::new(Code::BackupUnfit)
             .with("file", path.display())
-            .with("reason", format!("it has revision {}, and --keep-revision names {wanted}", imported.revision))
+            .with("reason", reason)
             .with("changed", "nothing")
-            .remedy("name the last revision of the source, and a file that has it: clients would miss changes otherwise;")
+            .remedy("name the last revision of the source, and a file that has it, or clients would miss changes;")
             .remedy("or leave out --keep-revision, so that they read again"));
     }
     let mut measure = Measure::default();

@@ -15,7 +15,10 @@ mod above;
 mod create;
 mod files;
 mod filling;
-#[cfg_attr(not(feature = "etcd"), path = "import_absent.rs")]
+#[cfg(feature = "etcd")]
+mod import;
+#[cfg(not(feature = "etcd"))]
+#[path = "import_absent.rs"]
 mod import;
 mod job;
 mod manifest;

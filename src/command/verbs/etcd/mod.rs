@@ -74,7 +74,7 @@ impl Etcd {
                 ),
                 Err(failure) => {
                     return Err(failure.remedy(format!(
-                        "or leave out --quota-backend-bytes, and run once: margay keyspace alter {keyspace} --options bytes_max={bytes}"
+                        "or drop the flag, and run: margay keyspace alter {keyspace} --options bytes_max={bytes}"
                     )));
                 }
             }

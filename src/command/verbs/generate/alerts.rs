@@ -183,7 +183,8 @@ fn doors(job: &str) -> Vec<Alert> {
             format!("max by (job) ({}) > 0", of("no_space"));
         "StoreFilling", warning, 5, "Keys and leases take over 85 % of the store of the etcd doors",
             "Delete keys, or raise `bytes_max` with `margay keyspace alter`.",
-            format!("max by (job) (({} - {}) / {}) > 0.85", of("store_bytes"), of("history_bytes"), of("store_limit_bytes"));
+            format!("max by (job) (({} - {}) / {}) > 0.85",
+                of("store_bytes"), of("history_bytes"), of("store_limit_bytes"));
         "DoorFailing", warning, 10, "Over 5 % of the calls at the etcd door {{ $labels.instance }} fail",
             "The metric `grpc_server_handled_total` has their methods and codes.",
             format!("{} / {} > 0.05", calls(",grpc_code=~\"Unavailable|ResourceExhausted\""), calls(""));

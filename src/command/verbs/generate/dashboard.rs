@@ -82,13 +82,15 @@ const DOOR_PANELS: [(&str, &str, &str, &str); 6] = [
     ),
     (
         "Calls",
-        "sum by (job, grpc_code) (rate(grpc_server_handled_total[$__rate_interval]) and on (job, instance) margay_etcd_has_leader)",
+        "sum by (job, grpc_code) (rate(grpc_server_handled_total[$__rate_interval]) \
+         and on (job, instance) margay_etcd_has_leader)",
         "{{job}} {{grpc_code}}",
         "ops",
     ),
     (
         "Time of a call, p99",
-        "histogram_quantile(0.99, sum by (job, method, le) (rate(margay_etcd_request_duration_seconds_bucket[$__rate_interval])))",
+        "histogram_quantile(0.99, sum by (job, method, le) \
+         (rate(margay_etcd_request_duration_seconds_bucket[$__rate_interval])))",
         "{{job}} {{method}}",
         "s",
     ),
@@ -110,9 +112,10 @@ const DOOR_PANELS: [(&str, &str, &str, &str); 6] = [
 /// A row that is closed, since many clusters have no door.
 fn door_row(id: usize, top: usize) -> Value {
     let panel = |(place, (title, query, legend, unit)): (usize, (&str, &str, &str, &str))| {
+        let (x, y) = (place % COLUMNS * WIDTH, top + 1 + place / COLUMNS * HEIGHT);
         json!({
             "id": id + 1 + place, "type": "timeseries", "title": title, "datasource": source(),
-            "gridPos": { "x": place % COLUMNS * WIDTH, "y": top + 1 + place / COLUMNS * HEIGHT, "w": WIDTH, "h": HEIGHT },
+            "gridPos": { "x": x, "y": y, "w": WIDTH, "h": HEIGHT },
             "fieldConfig": { "defaults": { "unit": unit, "min": 0 }, "overrides": [] },
             "targets": [{ "refId": "A", "expr": query, "legendFormat": legend }],
         })

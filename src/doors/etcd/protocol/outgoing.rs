@@ -226,7 +226,7 @@ impl Outlet {
         Ok(())
     }
 
-    /// A range may have most of the store, so it is not encoded as a whole. The fields of a message may come in any order.
+    /// A range may have most of the store, so it is not encoded as a whole. Its fields may come in any order.
     async fn send_pair_by_pair(&mut self, mut range: RangeResponse, bytes: usize) -> Result<()> {
         const KVS_TAG: u32 = 2;
         let (pairs, mut buffer) = (std::mem::take(&mut range.kvs), prefix(bytes, 0));

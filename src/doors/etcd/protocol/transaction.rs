@@ -30,7 +30,8 @@ pub(super) fn decode(
             .len()
             .max(txn.success.len())
             .max(txn.failure.len());
-        if longest > limits.operations || *items > limits.items() {
+        // Of a nested one, etcd finds other faults first.
+        if (depth == 0 && longest > limits.operations) || *items > limits.items() {
             return Err(TOO_MANY_OPERATIONS);
         }
     }

@@ -14,11 +14,10 @@ const PAGE_BYTES: usize = 4_096;
 
 /// `tests/etcd/snapshots/make` says what they hold.
 fn real(version: &str) -> Vec<u8> {
-    std::fs::read(format!(
-        "{}/../../tests/etcd/snapshots/{version}.db",
-        env!("CARGO_MANIFEST_DIR")
-    ))
-    .unwrap()
+    match version {
+        "3.4" => include_bytes!("../../../../tests/etcd/snapshots/3.4.db").to_vec(),
+        _ => include_bytes!("../../../../tests/etcd/snapshots/3.7.db").to_vec(),
+    }
 }
 
 /// Without the hash, changed bytes reach the reader.

@@ -7,7 +7,6 @@ use crate::Budget;
 use crate::etcd::failure::{Result, TOO_LARGE};
 use crate::etcd::limits::{CATCH_UPS_MAX, PULL_SHARE, RING_SHARE, WATCH_ROOM_SHARE};
 use margay_client::clock::now_ns;
-use std::sync::atomic::Ordering::Relaxed;
 
 use crate::etcd::store::Store;
 use crate::room::Room;
@@ -96,7 +95,7 @@ impl Hub {
     /// Follows the store in one session, until there are no watchers.
     async fn listen(&self, store: &Store) -> Result<()> {
         let session = store.sessions().reads.open().await?;
-        let (mut head_bytes, mut seen, mut rights_epoch) = (VALUE_HEAD_BYTES, None, 0);
+        let (mut head_bytes, mut seen, mut rights_changes) = (VALUE_HEAD_BYTES, None, 0);
         loop {
             let began_ns = now_ns();
             let index = self
@@ -108,8 +107,8 @@ impl Hub {
                 sleep(POLL).await;
             }
             let mut ring = self.ring();
-            let newest = store.rights_epoch.load(Relaxed);
-            if std::mem::replace(&mut rights_epoch, newest) != newest {
+            let newest = store.rights_changes();
+            if std::mem::replace(&mut rights_changes, newest) != newest {
                 ring.wake_all();
             }
             if ring.watcher_count() == 0 {

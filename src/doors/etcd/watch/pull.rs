@@ -11,7 +11,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use margay_client::{Answered, QueryLevel, Session};
 use margay_resources::kv::{Change, ChangePage, Changes, Follow, Kv, Pair, Refused};
 use margay_types::Index;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// The hub gets this much of every value, and asks for the rest only if the key is watched. Otherwise it could not keep
 /// up with writers of long values.
@@ -81,7 +80,7 @@ pub(super) async fn pull(
             answer = Asked::of(store, session, query, QueryLevel::Linearizable).await?;
         }
         let (index, rights_epoch, page) = answer.read()?;
-        store.rights_epoch.fetch_max(rights_epoch, Relaxed);
+        store.note_rights(rights_epoch);
         let page = match page {
             Err(Refused::Compacted(revision)) => return Ok(Pulled::Compacted(revision)),
             page => page?,

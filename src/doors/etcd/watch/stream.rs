@@ -22,7 +22,6 @@ use margay_resources::kv::{Authorize, Caller, Changes, Position, Situation};
 use prost::Message;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
@@ -46,6 +45,7 @@ pub(in crate::etcd) async fn serve(
         caller,
         user: None,
         rights_epoch: 0,
+        rights_changes: store.rights_changes(),
         hub,
         outlet,
         number,
@@ -65,6 +65,8 @@ struct Stream<'a> {
     user: Option<Credential>,
     /// The epoch of rights in which all watchers were allowed.
     rights_epoch: u64,
+    /// The changes of rights that the stream has followed.
+    rights_changes: u64,
     hub: &'a Hub,
     outlet: &'a mut Outlet,
     number: u64,
@@ -163,7 +165,8 @@ impl Stream<'_> {
     }
 
     async fn follow_rights(&mut self) -> Result<()> {
-        while self.store.rights_epoch.load(Relaxed) > self.rights_epoch {
+        while self.rights_changes < self.store.rights_changes() {
+            self.rights_changes = self.store.rights_changes();
             Box::pin(self.look()).await?;
         }
         Ok(())

@@ -1,0 +1,184 @@
+//! The commands that run a transaction, and what leaders ask about them.
+
+use super::bounds::{KEYS_AT_ONCE_MAX, STAGED_MAX};
+use super::commands::{Committed, Refused, Stage, Staged, Step, Txn};
+use super::keys::Keys;
+use super::machine::{
+    COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, PAUSED, RECLAIMED_AT_ONCE, session_of,
+};
+use super::room::{DELETION_BYTES, must_compact_first};
+use super::state::State;
+use super::transaction::{Bounds, Run, SLICE_KEYS};
+use alloc::boxed::Box;
+use core::borrow::Borrow;
+use margay_machine::{Apply, Commit, Context, Decode, Shortage};
+
+/// A leader counts this many keys of a deletion. If there are more, it reckons with all keys of the store.
+const COUNTED_KEYS_MAX: usize = 16 * KEYS_AT_ONCE_MAX;
+
+impl Kv {
+    /// Which way a transaction would take. A query cannot pause, so it has the plain limits.
+    pub(super) fn check(&self, txn: &Txn<'_>) -> Result<Committed, Refused> {
+        let revision = self.state.history.revision();
+        let mut run = Run::new(txn, Bounds::PLAIN, revision)?;
+        run.plan(&self.state, txn, &mut { usize::MAX })?;
+        self.check_room(run.bytes())?;
+        Ok(run.into_output(revision))
+    }
+
+    /// Runs a transaction, or goes on with the one that has paused.
+    pub(super) fn commit(
+        &mut self,
+        txn: &Txn<'_>,
+        bounds: Bounds,
+        context: &mut Context<Self>,
+    ) -> Result<Committed, Refused> {
+        let mut run = match self.paused.transaction.take() {
+            Some(run) => *run,
+            None => Run::new(txn, bounds, self.state.history.revision())?,
+        };
+        while !self.run_slice(&mut run, txn, context.version())? {
+            if context.pause() {
+                self.paused.transaction = Some(Box::new(run));
+                return Err(PAUSED);
+            }
+        }
+        let State {
+            history, versions, ..
+        } = &mut self.state;
+        if run.has_changes() {
+            history.advance();
+        }
+        let committed = run.into_output(history.revision());
+        // Writers help, so that reclaiming keeps up with any number of them.
+        versions.reclaim(
+            history.floor(),
+            (2 * committed.changes as usize).min(RECLAIMED_AT_ONCE),
+        );
+        Ok(committed)
+    }
+
+    /// Returns whether the transaction has made all its changes.
+    fn run_slice(&mut self, run: &mut Run, txn: &Txn<'_>, version: u32) -> Result<bool, Refused> {
+        // A long transaction is decoded again after each pause, which should not take most of its time.
+        let fuel = &mut SLICE_KEYS.max(txn.steps.len() / 16);
+        if !run.plan(&self.state, txn, fuel)? {
+            return Ok(false);
+        }
+        if !run.has_begun()
+            && let Err(full) = self.take_room(run.bytes())
+        {
+            let State {
+                history, versions, ..
+            } = &mut self.state;
+            // Halving takes a grace for each step, and frees nothing while the room is held by the newest revisions.
+            if versions.history_bytes() > self.limits.history_bytes() * u64::from(version == 1) {
+                let _ = history.compact(history.revision());
+            }
+            return Err(full);
+        }
+        Ok(run.execute(&mut self.state, txn, fuel))
+    }
+
+    /// About the memory that the deletions of a [`Transaction`](super::Transaction) take.
+    pub(super) fn deletion_bytes(&self, txn: &Txn<'_>) -> usize {
+        let versions = &self.state.versions;
+        let ranges = txn.steps.iter().filter_map(|step| match step {
+            Step::Delete(keys) if !matches!(keys, Keys::One(_)) => {
+                Some(versions.living(*keys, &[]))
+            }
+            Step::Delete(_) | Step::Put(_) | Step::Read(_) | Step::If { .. } => None,
+        });
+        let count = ranges.flatten().take(COUNTED_KEYS_MAX).count();
+        DELETION_BYTES
+            * if count < COUNTED_KEYS_MAX {
+                count
+            } else {
+                versions.live.len()
+            }
+    }
+}
+
+impl Apply<Txn<'_>> for Kv {
+    type Output = Result<Committed, Refused>;
+    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
+
+    fn needs_room(&self, txn: &Txn<'_>, shortage: Shortage) -> bool {
+        txn.steps.iter().any(|step| {
+            matches!(step, Step::Put(_))
+                || (matches!(step, Step::Delete(_))
+                    && must_compact_first(&self.state.versions, shortage))
+        })
+    }
+
+    fn growth_bytes(&self, txn: &Txn<'_>) -> usize {
+        let (mut deleted, mut visited) = (0, 0);
+        for step in &txn.steps {
+            if let Step::Delete(keys) = step
+                && !matches!(keys, Keys::One(_))
+            {
+                if visited > KEYS_AT_ONCE_MAX {
+                    return KEYS_AT_ONCE_MAX * DELETION_BYTES;
+                }
+                let count = self
+                    .state
+                    .versions
+                    .living(*keys, &[])
+                    .take(KEYS_AT_ONCE_MAX + 1)
+                    .count();
+                visited += count;
+                // A deletion of more keys is refused.
+                deleted += if count > KEYS_AT_ONCE_MAX { 0 } else { count };
+            }
+        }
+        deleted * DELETION_BYTES
+    }
+
+    fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, context| {
+            kv.admit_anonymous()?;
+            kv.commit(&commit.command, Bounds::PLAIN, context)
+        })
+    }
+}
+
+impl Apply<Stage<'_>> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+
+    fn apply(&mut self, commit: Commit<Stage<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, context| {
+            let (staged, session) = (&mut kv.state.staged, session_of(&commit));
+            if staged.len() >= STAGED_MAX && !staged.contains_key(&session) {
+                return Err(Refused::NotStaged);
+            }
+            staged.insert(session, (context.serial(), commit.command.0.into()));
+            Ok(context.serial())
+        })
+    }
+}
+
+impl Apply<Staged<'_>> for Kv {
+    type Output = Result<Committed, Refused>;
+    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
+
+    fn apply(&mut self, commit: Commit<Staged<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, context| {
+            let Staged(ticket, rest) = commit.command;
+            let bytes = kv.paused.joined.take().or_else(|| {
+                let (_, first) = kv
+                    .state
+                    .staged
+                    .take(&session_of(&commit))
+                    .filter(|it| it.0 == ticket)?;
+                Some([first.borrow(), rest].concat())
+            });
+            let bytes = bytes.ok_or(Refused::NotStaged)?;
+            kv.admit_anonymous()?;
+            let txn = Txn::decode(&bytes).map_err(|_| Refused::NotStaged)?;
+            let committed = kv.commit(&txn, Bounds::PLAIN, context);
+            kv.paused.joined = kv.paused.is_any().then_some(bytes);
+            committed
+        })
+    }
+}

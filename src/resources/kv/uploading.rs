@@ -1,0 +1,76 @@
+//! Applies and answers the operations about uploads.
+
+use super::auth::As;
+use super::commands::{Committed, Refused, Transaction};
+use super::machine::{COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, session_of};
+use super::room::DELETION_BYTES;
+use super::uploads::{LaterSteps, Upload, Uploaded};
+use alloc::vec::Vec;
+use margay_machine::{Answer, Apply, Commit, Context, Decode, SessionId, Shortage, View};
+
+impl Apply<Upload<'_>> for Kv {
+    type Output = Result<u64, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 3;
+
+    fn needs_room(&self, Upload(_, piece): &Upload<'_>, _: Shortage) -> bool {
+        !piece.is_empty()
+    }
+
+    fn apply(&mut self, commit: Commit<Upload<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, context| {
+            let now = (context.serial(), commit.time.number());
+            kv.state
+                .added
+                .uploads
+                .add(session_of(&commit), commit.command, now)
+        })
+    }
+}
+
+impl Apply<As<'_, Uploaded>> for Kv {
+    type Output = Result<Committed, Refused>;
+    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
+    const SINCE: u32 = 3;
+
+    fn growth_bytes(&self, &As(_, Uploaded(_, deletes_ranges)): &As<'_, Uploaded>) -> usize {
+        let keys = self.state.versions.live.len() * usize::from(deletes_ranges);
+        self.state.added.uploads.bytes() + keys * DELETION_BYTES
+    }
+
+    fn apply(
+        &mut self,
+        commit: Commit<As<'_, Uploaded>>,
+        context: &mut Context<Self>,
+    ) -> Self::Output {
+        self.around(context, |kv, context| {
+            let (As(caller, Uploaded(ticket, _)), session) = (commit.command, session_of(&commit));
+            let bytes = match kv.paused.joined.take() {
+                Some(bytes) => bytes,
+                None => kv.state.added.uploads.take(session, ticket)?,
+            };
+            let transaction = Transaction::decode(&bytes).map_err(|_| Refused::NotStaged)?;
+            let mut committed = kv.commit_as(caller, &transaction, context);
+            if kv.paused.is_any() {
+                kv.paused.joined = Some(bytes);
+            } else if let Ok(Committed { steps, .. }) = &mut committed {
+                kv.state
+                    .added
+                    .uploads
+                    .cut(session, (ticket, commit.time.number()), steps);
+            }
+            committed
+        })
+    }
+}
+
+impl Answer<LaterSteps> for Kv {
+    type Output<'a> = Result<Vec<u32>, Refused>;
+
+    fn answer(&self, query: LaterSteps, view: &View) -> Result<Vec<u32>, Refused> {
+        self.state
+            .added
+            .uploads
+            .later_steps(view.session.map_or(0, SessionId::number), query)
+    }
+}

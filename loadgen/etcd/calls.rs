@@ -4,12 +4,13 @@ use super::http2::{Arrival, Connection};
 use super::jobs::{Answers, Call, Job, Outcome};
 use super::keys::Keys;
 use super::ledger::Ledger;
-use super::messages::{self, Compare, Number, Step, Txn, Watch};
+use super::messages::{self, Compare, Login, Number, Step, Token, Txn, Watch};
 use crate::failure::{Exit, Failure};
 use crate::load::worker::{DRAIN_TIME, nanoseconds};
 use crate::plan::etcd::Etcd;
 use crate::stop::Stop;
 use margay_client::clock::now_ns;
+use prost::Message;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -23,6 +24,7 @@ const TURN_NS_MAX: u64 = 100_000_000;
 const READ_BYTES: usize = 256 << 10;
 /// No lease ends by itself in a round, and that of a failed call does not stay for long.
 const LEASE_SECONDS: i64 = 60;
+const CLOSED: &str = "it has closed the connection, as one that wants TLS would";
 
 struct Link {
     address: String,
@@ -31,7 +33,7 @@ struct Link {
 }
 
 impl Link {
-    fn connect(address: &str) -> io::Result<Self> {
+    fn connect(address: &str, user: Option<&(String, String)>) -> io::Result<Self> {
         let mut socket = Err(ErrorKind::AddrNotAvailable.into());
         for resolved in address.to_socket_addrs()? {
             socket =
@@ -39,12 +41,51 @@ impl Link {
         }
         let socket = socket?;
         socket.set_nodelay(true)?;
-        socket.set_nonblocking(true)?;
-        Ok(Self {
+        let mut link = Self {
             address: address.to_owned(),
             socket,
             connection: Connection::new(),
-        })
+        };
+        if let Some((name, password)) = user.cloned() {
+            link.log_in(&Login { name, password })?;
+        }
+        link.socket.set_nonblocking(true)?;
+        Ok(link)
+    }
+
+    /// As etcd's clients do, it goes on without a token where the users are off.
+    fn log_in(&mut self, login: &Login) -> io::Result<()> {
+        let call = Call {
+            job: Job::Get(0),
+            began_ns: 0,
+            floors: (0, 0),
+        };
+        self.connection.call(messages::LOGIN, login, call, false);
+        self.socket.set_read_timeout(Some(DRAIN_TIME))?;
+        let (mut answer, mut buffer) = (None, [0; 1_024]);
+        while answer.is_none() {
+            self.socket
+                .write_all(&std::mem::take(&mut self.connection.out))?;
+            let count = self.socket.read(&mut buffer)?;
+            if count == 0 {
+                return Err(io::Error::other(CLOSED));
+            }
+            let deliver = |_, arrival: Arrival<'_>| {
+                answer = Some(match arrival {
+                    Arrival::Message(bytes) => Token::decode(bytes).map_err(|it| it.to_string()),
+                    Arrival::Failure(reason) => Err(reason.unwrap_or_default()),
+                });
+            };
+            self.connection
+                .receive(&buffer[..count], deliver)
+                .map_err(io::Error::other)?;
+        }
+        match answer.transpose() {
+            Ok(answer) => self.connection.show(answer.unwrap_or_default().token),
+            Err(reason) if reason.contains("authentication is not enabled") => {}
+            Err(reason) => return Err(io::Error::other(format!("the login failed: {reason}"))),
+        }
+        Ok(())
     }
 
     fn flush(&mut self) -> Result<(), Failure> {
@@ -89,7 +130,9 @@ impl<'a> Calls<'a> {
     ) -> Result<Self, Failure> {
         let count = usize::from(options.connections);
         let addresses = endpoints.iter().cycle().take(count);
-        let links = addresses.map(|it| Link::connect(it).map_err(|error| unreached(it, error)));
+        let links = addresses.map(|it| {
+            Link::connect(it, options.user.as_ref()).map_err(|error| unreached(it, error))
+        });
         Ok(Self {
             options,
             stop,
@@ -302,10 +345,7 @@ impl<'a> Calls<'a> {
         let link = &mut self.links[at];
         let bytes = match link.socket.read(&mut self.buffer) {
             Ok(0) => {
-                return Err(unreached(
-                    &link.address,
-                    "it has closed the connection, as one that wants TLS would",
-                ));
+                return Err(unreached(&link.address, CLOSED));
             }
             Ok(count) => &self.buffer[..count],
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),

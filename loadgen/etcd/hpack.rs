@@ -21,7 +21,9 @@ const CHARACTERS: [&str; 8] = [
 /// Writes each field whole once, and then as its index, as the clients of etcd do. Its few fields never fill the table.
 #[derive(Debug, Default)]
 pub(super) struct Encoder {
-    values: Vec<&'static str>,
+    values: Vec<String>,
+    /// Every request shows it.
+    pub(super) token: Option<String>,
 }
 
 impl Encoder {
@@ -33,20 +35,30 @@ impl Encoder {
             ("content-type", "application/grpc"),
             ("te", "trailers"),
         ];
-        let small =
-            |number: usize| u8::try_from(number).expect("names, values and the table are short");
-        for (name, value) in fields {
-            if let Some(age) = self.values.iter().rev().position(|it| *it == value) {
-                out.push(0x80 | small(NEWEST + age));
+        let token = self.token.as_deref().map(|it| ("token", it));
+        for (name, value) in fields.into_iter().chain(token) {
+            if let Some(age) = self.values.iter().rev().position(|it| it == value) {
+                put_number(0x80, NEWEST + age, out);
                 continue;
             }
-            self.values.push(value);
+            self.values.push(value.to_owned());
             out.push(0x40);
             for text in [name, value] {
-                out.push(small(text.len()));
+                put_number(0, text.len(), out);
                 out.extend(text.as_bytes());
             }
         }
+    }
+}
+
+/// Writes a number that begins in the seven bits after a flag.
+fn put_number(flag: u8, number: usize, out: &mut Vec<u8>) {
+    let low = |number: usize| number.to_le_bytes()[0] & 0x7f;
+    out.push(flag | low(number.min(0x7f)));
+    let mut rest = number.checked_sub(0x7f);
+    while let Some(number) = rest {
+        rest = Some(number >> 7).filter(|it| *it > 0);
+        out.push(low(number) | (u8::from(rest.is_some()) << 7));
     }
 }
 
@@ -125,6 +137,15 @@ mod tests {
     use super::*;
 
     /// The first request of RFC 7541, C.4.
+    #[test]
+    fn the_length_of_a_long_token_is_read_back() {
+        for number in [0, 126, 127, 128, 254, 255, 1_337, 20_000] {
+            let mut out = Vec::new();
+            put_number(0x80, number, &mut out);
+            assert_eq!(take_number(&mut &out[..], 7), Some(number));
+        }
+    }
+
     #[test]
     fn a_coded_value_is_read_and_a_cut_one_is_not() {
         let block = b"\x82\x86\x84\x41\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff";

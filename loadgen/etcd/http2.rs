@@ -119,6 +119,11 @@ impl<Tag: Copy> Connection<Tag> {
         }
     }
 
+    /// All later calls show this token.
+    pub(super) fn show(&mut self, token: String) {
+        self.encoder.token = Some(token);
+    }
+
     /// Begins a call with one request.
     pub(super) fn call(
         &mut self,

@@ -9,6 +9,7 @@ pub(super) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 pub(super) const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 pub(super) const RENEW: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 pub(super) const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
+pub(super) const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
 
 /// The target of a comparison that looks at the revision of the last change.
 pub(super) const MOD_REVISION: i32 = 2;
@@ -35,6 +36,20 @@ pub(super) struct Put {
     pub(super) value: Vec<u8>,
     #[prost(int64, tag = "3")]
     pub(super) lease: i64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Login {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(string, tag = "2")]
+    pub(super) password: String,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Token {
+    #[prost(string, tag = "2")]
+    pub(super) token: String,
 }
 
 /// The answer of a put or a revocation.

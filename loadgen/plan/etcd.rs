@@ -49,6 +49,11 @@ pub(crate) struct Etcd {
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = address)]
     pub(crate) against: Vec<String>,
 
+    /// Log in at each cluster whose users are on
+    #[arg(long, value_name = "NAME:PASSWORD", value_parser = user)]
+    #[arg(env = "ETCDCTL_USER", hide_env_values = true)]
+    pub(crate) user: Option<(String, String)>,
+
     /// Measurements of each cluster [default: 1, or 5 with --against]
     #[arg(long, value_parser = value_parser!(u16).range(1..=999))]
     rounds: Option<u16>,
@@ -155,6 +160,11 @@ fn address(text: &str) -> Result<String, &'static str> {
         }
         Some(_) | None => Err("write a host and a port, such as 10.0.0.1:2379"),
     }
+}
+
+fn user(text: &str) -> Result<(String, String), &'static str> {
+    let (name, password) = text.split_once(':').ok_or("write NAME:PASSWORD")?;
+    Ok((name.to_owned(), password.to_owned()))
 }
 
 fn value_size(text: &str) -> Result<u32, String> {

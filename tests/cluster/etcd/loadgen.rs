@@ -1,6 +1,7 @@
 //! `loadgen etcd` at doors.
 
 use super::door::{Door, base64, cluster};
+use super::users::enable_users;
 use crate::harness::Verb;
 use crate::open_loop::generator;
 use serde_json::{Value, json};
@@ -107,5 +108,27 @@ fn a_lost_key_fails_the_check_and_a_full_store_is_named() {
     assert!(
         output.status.code() == Some(5) && said.contains("database space exceeded"),
         "{said}"
+    );
+}
+
+#[test]
+fn a_user_logs_in_where_the_users_are_on() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    let run = |user: &str| {
+        let words = format!("--rate 200 --duration 100ms --connections 1 --user {user}");
+        let output = loadgen(&door, &words).output().unwrap();
+        (
+            output.status.code(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
+    };
+    assert!(matches!(run("root:root"), (Some(0 | 11), _)));
+    enable_users(&door);
+    assert!(matches!(run("root:root"), (Some(0 | 11), _)));
+    let (code, told) = run("root:wrong");
+    assert!(
+        code == Some(4) && told.contains("invalid user ID or password"),
+        "{told}"
     );
 }

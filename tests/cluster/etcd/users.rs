@@ -7,7 +7,7 @@ use serde_json::json;
 const DENIED: &str = "etcdserver: permission denied";
 
 /// Makes `root`, and `app` with the right to `app/`. Each has its name as its password. Returns the login of `root`.
-fn enable_users(door: &Door) -> String {
+pub(super) fn enable_users(door: &Door) -> String {
     let perm = json!({"permType": "READWRITE", "key": base64("app/"), "range_end": base64("app0")});
     door.call("auth/role/add", &json!({"name": "app"}));
     door.call("auth/role/grant", &json!({"name": "app", "perm": perm}));

@@ -183,3 +183,9 @@ fn a_wrong_state_goes_only_to_a_group_that_has_no_other() {
 fn entries_take_many_turns_under_all_faults() {
     demand_kept(&[Trial::Pauses], 2_000, 0..6);
 }
+
+/// Three errands are left for three nodes, and each keeps meeting a node that does not lead its group.
+#[test]
+fn the_operator_meets_each_node_with_each_errand() {
+    demand_kept(&[], 2_000, [8_100_037]);
+}

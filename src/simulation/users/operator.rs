@@ -21,6 +21,8 @@ use std::collections::BTreeMap;
 const PATIENCE_NS: u64 = 1_500_000_000;
 /// The most that is added to the pause before a refused order is repeated.
 const JITTER_NS: u64 = 200_000_000;
+/// After so many failures in a row it skips a node. As many errands as nodes can each meet the wrong one for ever.
+const FAILURES_PER_SKIP: usize = 500;
 
 /// A connection with a request that has no answer yet.
 struct Call {
@@ -41,6 +43,7 @@ pub struct Operator {
     errand_count: u64,
     call: Option<Call>,
     next_node: Place,
+    failures_in_a_row: usize,
     /// Whether nodes join and leave. Only then can the voters of group 0 have a quorum while the nodes that can take a
     /// new group have none.
     pub(crate) do_nodes_change: bool,
@@ -66,6 +69,7 @@ impl Operator {
             errand_count: 0,
             call: None,
             next_node: 0,
+            failures_in_a_row: 0,
             do_nodes_change: false,
             lack_count: 0,
             alter_count: 0,
@@ -171,6 +175,10 @@ impl Operator {
 
     fn try_later(&mut self, now_ns: u64, network: &mut Network) {
         if let Some(errand) = self.hang_up(now_ns, network) {
+            self.failures_in_a_row += 1;
+            if self.failures_in_a_row.is_multiple_of(FAILURES_PER_SKIP) {
+                self.next_node = (self.next_node + 1) % self.node_count;
+            }
             // At an equal pace, two orders for one keyspace would undo each other before either is confirmed.
             let jitter_ns = match matches!(errand, Errand::Moving(_)) {
                 true => Random::new(self.errand_count).below(JITTER_NS),
@@ -234,6 +242,7 @@ impl Operator {
         let Some(errand) = self.hang_up(now_ns, network) else {
             return;
         };
+        self.failures_in_a_row = 0;
         if self.do_nodes_change && errand.lacks_nodes(output) {
             self.lack_count += 1;
             return self.add(now_ns + errand.pause_ns(), errand);

@@ -2,12 +2,13 @@
 
 use super::accounts::{Accounts, ROOT, User};
 use super::auth::{Access, Caller, Denial, Permission};
-use super::commands::Step;
-use super::commands::Transaction;
+use super::commands::{Step, Transaction};
 use super::keys::Keys;
 use super::leases::LeaseTable;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
+use core::cell::OnceCell;
 
 /// The rights of a caller who is known.
 #[derive(Clone, Copy)]
@@ -61,39 +62,17 @@ impl<'a> Rights<'a> {
     }
 
     pub(super) fn demand(self, access: Access, keys: Keys<'_>) -> Result<(), Denial> {
-        // Nearly always, one permission has all of them.
-        let has_all = |it: &Permission| match (it.keys(), keys) {
-            (own, Keys::One(key)) => own.contains(key),
-            (Keys::Between(first, last), Keys::Between(start, end)) => {
-                first <= start && start < last && end <= last
-            }
-            _ => false,
-        };
-        if self.is_root || self.permissions(access).any(has_all) {
-            return Ok(());
-        }
-        let (mut from, end) = (keys.start().to_vec(), keys.end());
-        while let Some(next) = self
-            .reach(access, &from)?
-            .filter(|it| end.as_ref().is_none_or(|end| it < end))
-        {
-            from = next;
-        }
-        Ok(())
+        Allowed::new(self, access).demand(keys)
     }
 
-    /// The right to each key of a lease. It takes a step for each permission, however many keys there are.
+    /// The right to each key of a lease.
     pub(super) fn demand_lease(
         self,
         access: Access,
         leases: &LeaseTable,
         id: i64,
     ) -> Result<(), Denial> {
-        let mut from = (!self.is_root).then(Vec::new);
-        while let Some(key) = from.and_then(|from| leases.keys(id, &from).next()) {
-            from = self.reach(access, key.borrow())?;
-        }
-        Ok(())
+        Allowed::new(self, access).demand_lease(leases, id)
     }
 
     /// The rights to both branches, whichever is taken.
@@ -105,43 +84,124 @@ impl<'a> Rights<'a> {
         if self.is_root {
             return Ok(());
         }
+        let [read, write] = [Access::Read, Access::Write].map(|it| Allowed::new(self, it));
+        let mut checked_leases = BTreeSet::new();
         transaction
             .reads
             .iter()
-            .try_for_each(|keys| self.demand(Access::Read, *keys))?;
+            .try_for_each(|keys| read.demand(*keys))?;
         transaction
             .txn
             .steps
             .iter()
             .try_for_each(|step| match step {
                 Step::Put(put) => {
-                    self.demand(Access::Write, Keys::One(put.key))?;
-                    let lease = put.lease.filter(|it| *it != 0);
-                    lease.map_or(Ok(()), |id| self.demand_lease(Access::Write, leases, id))
+                    write.demand(Keys::One(put.key))?;
+                    let lease = put
+                        .lease
+                        .filter(|it| *it != 0 && checked_leases.insert(*it));
+                    lease.map_or(Ok(()), |id| write.demand_lease(leases, id))
                 }
-                Step::Delete(keys) => self.demand(Access::Write, *keys),
-                Step::If { compares, .. } => compares
-                    .iter()
-                    .try_for_each(|it| self.demand(Access::Read, it.keys)),
+                Step::Delete(keys) => write.demand(*keys),
+                Step::If { compares, .. } => {
+                    compares.iter().try_for_each(|it| read.demand(it.keys))
+                }
                 Step::Read(_) => Ok(()),
             })
     }
 
-    /// The end of the longest permission that has this key. `None` if it has no end.
-    fn reach(self, access: Access, key: &[u8]) -> Result<Option<Vec<u8>>, Denial> {
-        let ends = self
-            .permissions(access)
-            .filter(|it| it.keys().contains(key))
-            .map(|it| it.keys().end());
-        ends.reduce(|one, other| Some(one?.max(other?)))
+    /// The permissions of each role, in the order of their first keys.
+    fn roles(self) -> impl Iterator<Item = &'a Vec<Permission>> {
+        let roles = self.user.into_iter().flat_map(|it| &it.roles);
+        roles.filter_map(move |role| self.accounts.roles.get(role.as_str()))
+    }
+}
+
+/// The first key of a range, and the first one after it unless it has no end.
+type Span<'a> = (&'a [u8], Option<Vec<u8>>);
+
+/// The keys that a caller may read, or write. One request may ask thousands of times about thousands of permissions.
+struct Allowed<'a> {
+    rights: Rights<'a>,
+    access: Access,
+    /// The union of the permissions, in order and with gaps between them. Most requests do without it.
+    spans: OnceCell<Vec<Span<'a>>>,
+}
+
+impl<'a> Allowed<'a> {
+    const fn new(rights: Rights<'a>, access: Access) -> Self {
+        Self {
+            rights,
+            access,
+            spans: OnceCell::new(),
+        }
+    }
+
+    fn demand(&self, keys: Keys<'_>) -> Result<(), Denial> {
+        if self.rights.is_root || (self.spans.get().is_none() && self.is_in_nearest(keys)) {
+            return Ok(());
+        }
+        let reach = self.reach(keys.start())?;
+        let has_all = reach.is_none_or(|reach| keys.end().is_some_and(|end| *end <= *reach));
+        has_all.then_some(()).ok_or(Denial::Forbidden)
+    }
+
+    /// It takes a step for each span with keys of the lease, however many keys there are.
+    fn demand_lease(&self, leases: &LeaseTable, id: i64) -> Result<(), Denial> {
+        let mut from = (!self.rights.is_root).then_some(&[][..]);
+        while let Some(key) = from.and_then(|from| leases.keys(id, from).next()) {
+            from = self.reach(key.borrow())?;
+        }
+        Ok(())
+    }
+
+    /// Nearly always, the permission of a role that begins last before the keys has all of them.
+    fn is_in_nearest(&self, keys: Keys<'_>) -> bool {
+        let has_all = |it: &Permission| match (it.keys(), keys) {
+            (own, Keys::One(key)) => own.contains(key),
+            (Keys::Between(_, last), Keys::Between(start, end)) => start < last && end <= last,
+            _ => false,
+        };
+        let nearest = |all: &'a Vec<Permission>| {
+            all[..all.partition_point(|it| *it.key <= *keys.start())].last()
+        };
+        self.rights
+            .roles()
+            .filter_map(nearest)
+            .any(|it| self.is_given_by(it) && has_all(it))
+    }
+
+    /// The end of the span that has this key.
+    fn reach(&self, key: &[u8]) -> Result<Option<&[u8]>, Denial> {
+        let spans = self.spans.get_or_init(|| self.merge());
+        let before = spans[..spans.partition_point(|it| it.0 <= key)].last();
+        let end = before.map(|it| it.1.as_deref());
+        end.filter(|end| end.is_none_or(|end| key < end))
             .ok_or(Denial::Forbidden)
     }
 
-    fn permissions(self, access: Access) -> impl Iterator<Item = &'a Permission> {
-        let roles = self.user.into_iter().flat_map(|it| &it.roles);
-        let all = roles
-            .filter_map(move |role| self.accounts.roles.get(role.as_str()))
-            .flatten();
-        all.filter(move |it| it.access == access || it.access == Access::ReadWrite)
+    fn merge(&self) -> Vec<Span<'a>> {
+        let given = self
+            .rights
+            .roles()
+            .flatten()
+            .filter(|it| self.is_given_by(it));
+        let mut spans: Vec<Span<'a>> = given.map(|it| (&*it.key, it.keys().end())).collect();
+        spans.sort_by_key(|it| it.0);
+        spans.dedup_by(|next, (_, end)| {
+            let touches = end.as_deref().is_none_or(|end| next.0 <= end);
+            if touches {
+                *end = end
+                    .take()
+                    .zip(next.1.take())
+                    .map(|(one, other)| one.max(other));
+            }
+            touches
+        });
+        spans
+    }
+
+    fn is_given_by(&self, permission: &Permission) -> bool {
+        permission.access == self.access || permission.access == Access::ReadWrite
     }
 }

@@ -5,6 +5,7 @@ use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use std::time::{Duration, UNIX_EPOCH};
+use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// How the organisational unit of a node's certificate begins. The name of its cluster follows.
@@ -39,13 +40,19 @@ pub(crate) fn host_of(address: &str) -> Option<ServerName<'static>> {
     ServerName::try_from(host.to_owned()).ok()
 }
 
-/// The common name in a certificate, if it has exactly one. etcd knows a user by that alone.
+/// The last common name in a certificate. etcd knows a user by that alone.
 #[must_use]
 pub fn common_name(der: &[u8]) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(der).ok()?;
-    match parsed.subject().iter_common_name().collect::<Vec<_>>()[..] {
-        [only] => only.as_str().ok().map(str::to_owned),
-        _ => None,
+    let name = parsed.subject().iter_common_name().last()?;
+    let bytes = name.as_slice();
+    match name.attr_value().tag() {
+        Tag::BmpString => {
+            let units = bytes.as_chunks().0.iter().copied().map(u16::from_be_bytes);
+            char::decode_utf16(units).map(Result::ok).collect()
+        }
+        Tag::T61String => Some(bytes.iter().copied().map(char::from).collect()),
+        _ => name.as_str().ok().map(str::to_owned),
     }
 }
 

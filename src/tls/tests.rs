@@ -305,3 +305,21 @@ proptest! {
         prop_assert!(heard.is_empty());
     }
 }
+
+#[test]
+fn a_common_name_is_read_in_each_encoding_that_etcd_reads() {
+    use rcgen::{CertificateParams, DnType, DnValue, KeyPair};
+    for name in [
+        DnValue::Utf8String("app".into()),
+        DnValue::BmpString("app".try_into().unwrap()),
+        DnValue::TeletexString("app".try_into().unwrap()),
+    ] {
+        // The first common name is rcgen's own.
+        let mut params = CertificateParams::default();
+        params
+            .distinguished_name
+            .push(DnType::CustomDnType(vec![2, 5, 4, 3]), name);
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        assert_eq!(common_name(certificate.der()).as_deref(), Some("app"));
+    }
+}

@@ -48,8 +48,7 @@ impl accounts::Permission {
 
 pub(super) async fn authenticate(
     acting: Acting<'_>,
-    request: PasswordRequest,
-    _: &mut Share,
+    request: &PasswordRequest,
 ) -> Result<AuthenticateResponse> {
     // Clients that were given a password go on without it after this answer.
     acting.demand_version_3().await.map_err(|it| {

@@ -3,18 +3,19 @@
 use super::acting::{Acting, Credential};
 use super::election::{self, Candidate};
 use super::failure::{
-    Code, Failure, GONE, NO_LEADER, REPLACED, Result, STOPPED, TIMED_OUT, TOO_MANY,
+    Code, Failure, GONE, NO_LEADER, REPLACED, Result, STOPPED, TIMED_OUT, TOO_MANY, WRONG_PASSWORD,
 };
 use super::lease::{self, Renewer};
 use super::limits::{SMALL_BYTES_MAX, STALL, UNREAD_SHARE};
 use super::maintenance::{self, SERVICE_UNKNOWN, SERVING};
 use super::metrics::Method;
+use super::protocol::accounts::PasswordRequest;
 use super::protocol::messages::{
     CampaignResponse, Empty, HealthRequest, LeaseId, LeaseResponse, RangeResponse,
 };
 use super::protocol::{self, Body, Dialect, Inlet, Message, Outlet};
 use super::routes::{Connection, Routes};
-use super::{range, snapshot, tokens, watch};
+use super::{auth, range, snapshot, tokens, watch};
 use crate::room::Share;
 use futures_util::FutureExt;
 use hyper::body::Incoming;
@@ -117,7 +118,10 @@ impl Call {
                 let (request, caller) = (self.request().await?, self.connection.credential.caller());
                 let answer = serve(Acting { store, caller }, request, &mut share).await;
                 routes.metrics.note_request(method.name, Duration::from_nanos(now_ns() - began_ns));
-                answer.inspect(|_| store.used_tokens.note(caller))
+                if !matches!(code_of(&answer), Some(Code::Unauthenticated | Code::InvalidArgument)) {
+                    store.used_tokens.note(caller);
+                }
+                answer
             } => answer,
             late = deadline(patience) => Err(late),
         };
@@ -129,6 +133,19 @@ impl Call {
         let own_address = self.connection.own_address;
         let serve = async move |acting: Acting<'_>, _: Empty, _: &mut Share| {
             Ok(maintenance::members(acting.store, own_address))
+        };
+        self.single(method, serve).await
+    }
+
+    pub(super) async fn log_in(self, method: Method) -> Result<Response<Body>> {
+        let login = Arc::clone(&self.connection.login);
+        let serve = async move |acting: Acting<'_>, request: PasswordRequest, _: &mut Share| {
+            let _turn = login.lock().await;
+            let answer = auth::authenticate(acting, &request).await;
+            if answer.as_ref().err() == Some(&WRONG_PASSWORD) {
+                acting.store.passwords.note_failure(&request.name);
+            }
+            answer
         };
         self.single(method, serve).await
     }

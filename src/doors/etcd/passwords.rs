@@ -8,6 +8,7 @@ use base64::alphabet::BCRYPT;
 use base64::engine::GeneralPurpose;
 use base64::engine::general_purpose::NO_PAD;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
@@ -26,6 +27,11 @@ const DIGEST_BYTES: usize = 31;
 pub(super) struct Passwords {
     hashing: Arc<Semaphore>,
     waiting: Semaphore,
+    /// Two ways lead to `hashing`. If all went by the queue, a long one would give each turn to a caller who is about
+    /// to give up, and nobody would get in. So a new arrival may pass it.
+    queue: Semaphore,
+    passing: Semaphore,
+    failures: AtomicU64,
 }
 
 impl Passwords {
@@ -33,6 +39,18 @@ impl Passwords {
         Self {
             hashing: Arc::new(Semaphore::new(threads.max(1))),
             waiting: Semaphore::new(HASHES_WAITING_MAX),
+            queue: Semaphore::new(threads.max(1)),
+            passing: Semaphore::new(threads.max(1)),
+            failures: AtomicU64::new(0),
+        }
+    }
+
+    /// A login had a wrong name or password. The more do, the rarer the lines in the log.
+    pub(super) fn note_failure(&self, name: &str) {
+        let count = self.failures.fetch_add(1, Relaxed) + 1;
+        if count.is_power_of_two() {
+            let user = &name[..name.floor_char_boundary(64)];
+            tracing::warn!(user, count, "a login has failed");
         }
     }
 
@@ -64,6 +82,10 @@ impl Passwords {
 
     async fn hash(&self, password: &str, cost: u32, salt: [u8; 16]) -> Result<String> {
         let _place = self.waiting.try_acquire().map_err(|_| TOO_MANY)?;
+        let _way = match self.passing.try_acquire() {
+            Ok(way) => way,
+            Err(_) => self.queue.acquire().await.map_err(|_| GONE)?,
+        };
         let turn = Arc::clone(&self.hashing)
             .acquire_owned()
             .await
@@ -118,6 +140,22 @@ mod tests {
                 .code,
             Code::FailedPrecondition
         );
+    }
+
+    #[tokio::test]
+    async fn a_new_arrival_does_not_wait_for_a_long_queue() {
+        let (passwords, done) = (Passwords::new(1), std::cell::Cell::new(0));
+        let hash = async || {
+            passwords.hash("secret", 4, [0; 16]).await.unwrap();
+            done.replace(done.get() + 1)
+        };
+        let again = async {
+            hash().await;
+            hash().await
+        };
+        let (place, _) =
+            tokio::join!(biased; again, futures_util::future::join_all((0..50).map(|_| hash())));
+        assert!(place < 25, "{place}");
     }
 
     #[tokio::test]

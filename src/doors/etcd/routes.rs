@@ -20,7 +20,7 @@ use std::future::ready;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use tokio::sync::{Mutex, Notify, Semaphore, mpsc, watch};
 
 /// Everything that serves calls.
 pub(super) struct Routes {
@@ -48,6 +48,8 @@ pub(super) struct Connection {
     /// Closes it.
     pub(super) hang_up: Arc<Notify>,
     pub(super) unread: Unread,
+    /// Its logins take turns, so that many of them hold up no other connection.
+    pub(super) login: Arc<Mutex<()>>,
     /// The name in its certificate.
     pub(super) credential: Credential,
 }
@@ -297,7 +299,7 @@ fn route_services(call: Call, name: &str, path: &str) -> Answer {
 fn route_auth(call: Call, name: &str, path: &str) -> Answer {
     match name {
         "Auth/Authenticate" | "auth/authenticate" => {
-            unary!(call, AUTH, "Authenticate", auth::authenticate)
+            Box::pin(call.log_in(method(AUTH, "Authenticate", "unary")))
         }
         "Auth/AuthStatus" | "auth/status" => unary!(call, AUTH, "AuthStatus", auth::status),
         "Auth/AuthEnable" | "auth/enable" => unary!(call, AUTH, "AuthEnable", auth::enable),

@@ -169,7 +169,8 @@ async fn greet(
         .get_ref()
         .1
         .peer_certificates()
-        .and_then(<[_]>::first);
+        .and_then(<[_]>::first)
+        .filter(|_| routes.store.settings.takes_common_names);
     let name = certificate.and_then(|it| margay_tls::common_name(it));
     let name = name.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len()));
     let credential = name.map_or(Credential::Nothing, |it| Credential::Name(it.into()));
@@ -193,6 +194,7 @@ async fn converse(
         own_address,
         credential,
         hang_up: Arc::default(),
+        login: Arc::default(),
         unread: routes.unread.sibling(),
     };
     let hang_up = Arc::clone(&connection.hang_up);

@@ -68,11 +68,13 @@ impl Contact {
         })
     }
 
-    /// What tells its store from another one of the same name.
-    pub(super) fn place(&self) -> (ClusterId, GroupId, u64) {
+    pub(super) fn identity(&self) -> Identity {
         (self.cluster, self.session.group(), self.first.standing.id)
     }
 }
+
+/// What tells a store from another one of the same name.
+pub(super) type Identity = (ClusterId, GroupId, u64);
 
 /// The sessions of one thread.
 pub(super) struct Sessions {
@@ -90,13 +92,10 @@ impl Sessions {
         &self.clients[1]
     }
 
-    async fn open(
-        settings: Settings,
-        place: (ClusterId, GroupId, u64),
-    ) -> Result<Arc<Self>, ClientError> {
+    async fn open(settings: Settings, identity: Identity) -> Result<Arc<Self>, ClientError> {
         let open = || Contact::open_with(&settings, Options::default());
         let (writes, reads) = tokio::try_join!(open(), open())?;
-        if [writes.place(), reads.place()] != [place; 2] {
+        if [writes.identity(), reads.identity()] != [identity; 2] {
             // As if it were not there yet, so that the caller tries again.
             return Err(ClientError::NoKeyspace(settings.keyspace));
         }
@@ -129,9 +128,9 @@ impl DoorSessions {
         settings: &Settings,
         threads: &Threads,
     ) -> Result<Self, ClientError> {
-        let place = renewals.place();
+        let identity = renewals.identity();
         let opened = threads.handles().map(|thread| {
-            let task = thread.spawn(Sessions::open(settings.clone(), place));
+            let task = thread.spawn(Sessions::open(settings.clone(), identity));
             async {
                 task.await
                     .unwrap_or_else(|error| Err(settings.not_reached(&error)))

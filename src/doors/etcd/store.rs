@@ -4,7 +4,7 @@ use super::failure::{Failure, NO_SPACE, Result};
 use super::limits::{LEADERLESS, ROOM_SHARE, RequestLimits, SCANS_MAX};
 use super::passwords::Passwords;
 use super::protocol::messages::ResponseHeader;
-use super::sessions::{self, Contact, DoorSessions, Sessions};
+use super::sessions::{self, Contact, DoorSessions, Identity, Sessions};
 use super::threads::{self, Threads};
 use super::tokens::UsedTokens;
 use crate::Budget;
@@ -55,6 +55,8 @@ pub struct Settings {
     pub request_bytes_max: usize,
     /// Whether clients may speak TLS 1.2, too.
     pub takes_tls12: bool,
+    /// Whether the common name in a client's certificate is a user, as with etcd's `--client-cert-auth`.
+    pub takes_common_names: bool,
 }
 
 impl Settings {
@@ -74,6 +76,7 @@ impl Settings {
             txn_operations_max: RequestLimits::DEFAULT.operations,
             request_bytes_max: RequestLimits::DEFAULT.write_bytes,
             takes_tls12: false,
+            takes_common_names: false,
         }
     }
 
@@ -108,6 +111,8 @@ pub(super) struct Store {
     situation: watch::Sender<Option<Situation>>,
     /// Whether version 3 of the machine is known to be in force.
     takes_callers: AtomicBool,
+    /// The highest revision that a client may have seen.
+    seen: AtomicU64,
     pub(super) passwords: Passwords,
     pub(super) used_tokens: UsedTokens,
     pub(super) member_id: u64,
@@ -137,6 +142,7 @@ impl Store {
             sessions: watch::Sender::new(Arc::new(sessions)),
             situation: watch::Sender::new(Some(first)),
             takes_callers: first.takes_callers.into(),
+            seen: first.standing.revision.into(),
         })
     }
 
@@ -162,12 +168,20 @@ impl Store {
     }
 
     pub(super) fn header(&self, revision: u64) -> Option<ResponseHeader> {
+        self.note_seen(revision);
         Some(ResponseHeader {
             cluster_id: self.sessions.borrow().renewals.first.standing.id,
             member_id: self.member_id,
             revision: revision.cast_signed(),
             raft_term: 1,
         })
+    }
+
+    fn note_seen(&self, revision: u64) {
+        // Reads leave the threads' caches alone.
+        if self.seen.load(Relaxed) < revision {
+            self.seen.fetch_max(revision, Relaxed);
+        }
     }
 
     /// Asks how the store stands now.
@@ -231,7 +245,7 @@ impl Store {
 
     /// Looks at the store for ever. It asks beside the renewals, so that a queue of reads is not taken for an outage.
     pub(super) async fn observe(&self) {
-        let (mut revision, mut told) = (self.all_sessions().renewals.first.standing.revision, None);
+        let (mut told, mut behind) = (None, None);
         loop {
             let session = self.renewals().within(LEADERLESS);
             let now = self.look_through(&session).await;
@@ -241,8 +255,8 @@ impl Store {
                 .is_some();
             match now {
                 Ok(now) => {
-                    (revision, told) = (now.standing.revision, None);
-
+                    self.note_seen(now.standing.revision);
+                    told = None;
                     if !had_leader {
                         tracing::info!("the keyspace answers again");
                     }
@@ -251,7 +265,8 @@ impl Store {
                     if had_leader {
                         tracing::warn!(%error, "the keyspace does not answer");
                     }
-                    if let Err(why) = Box::pin(self.find_again(error.conclusion(), revision)).await
+                    if let Err(why) =
+                        Box::pin(self.find_again(error.conclusion(), &mut behind)).await
                         && told.replace(why.clone()).as_ref() != Some(&why)
                     {
                         tracing::warn!(why, "the door has no store to serve");
@@ -263,14 +278,15 @@ impl Store {
     }
 
     /// A keyspace that was deleted may be restored under its name. The door never creates it again, which would take
-    /// the name from the restore. Clients may have seen the revision `seen`. An error says why nothing fit was found.
+    /// the name from the restore. An error says why nothing fit was found.
+    /// A store that was once `behind` stays unfit: it gives those revisions to other changes.
     async fn find_again(
         &self,
         conclusion: Conclusion,
-        seen: u64,
+        behind: &mut Option<Identity>,
     ) -> std::result::Result<(), String> {
         let (all, mut settings) = (self.all_sessions(), self.settings.clone());
-        let known = &all.renewals;
+        let (known, seen) = (&all.renewals, self.seen.load(Relaxed));
         // The nodes of the start may all have left.
         if let Ok(map) = known.client.within(LOOK).driver().refresh_map().await {
             let addresses = map.nodes.into_iter().map(|it| it.address);
@@ -287,13 +303,14 @@ impl Store {
                     .to_owned(),
             );
         }
-        if found.first.standing.revision < seen {
+        if found.first.standing.revision < seen || *behind == Some(found.identity()) {
+            *behind = Some(found.identity()).filter(|it| *it != known.identity());
             return Err(format!(
                 "its revision is below {seen}, so watchers would miss changes; delete it, and restore with `--above` \
                  that number, or restart all clients and then the door"
             ));
         }
-        if found.place() != known.place() || conclusion == Conclusion::Refused {
+        if found.identity() != known.identity() || conclusion == Conclusion::Refused {
             let found = opened(
                 timeout(
                     LEADERLESS,

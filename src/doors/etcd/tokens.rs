@@ -42,7 +42,7 @@ pub(super) fn random_bytes<const N: usize>() -> Result<[u8; N]> {
 pub(super) struct UsedTokens(Mutex<BTreeSet<TokenHash>>);
 
 impl UsedTokens {
-    /// A call of this caller has succeeded.
+    /// The store has known this caller.
     pub(super) fn note(&self, caller: Caller<'_>) {
         if let Caller::Token(token) = caller {
             let mut all = self.all();

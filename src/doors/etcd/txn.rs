@@ -268,12 +268,13 @@ impl Replay<'_> {
     async fn read(&mut self, request: &RangeRequest) -> Result<messages::RangeResponse> {
         let position = positive(request.revision).map_or(self.next, Position::after);
         let read = Box::pin(range_before(self.store, request, position, self.share)).await;
-        read.map_err(|failure| {
-            if self.committed.changes > 0 {
-                TIMED_OUT
-            } else {
-                failure
-            }
+        read.map_err(|failure| match failure {
+            _ if self.committed.changes == 0 => failure,
+            _ if failure == TOO_LARGE => Failure::new(
+                Code::Unknown,
+                "the write was applied, but its answer is too large for the door's --memory-budget",
+            ),
+            _ => TIMED_OUT,
         })
     }
 

@@ -122,24 +122,21 @@ fn writes_go_on_when_what_filled_the_memory_is_deleted() {
     cap(&mut cluster, 230);
     let door = Door::start_with(&cluster, &cluster.endpoints(), &["--timeout", "3s"]);
     let value = base64([7; 900_000]);
-    let put = |key: u32| {
-        door.post(
-            "kv/put",
-            "",
-            &json!({"key": base64(key.to_be_bytes()), "value": value}).to_string(),
-        )
-    };
+    let request = |key: u32| json!({"key": base64(key.to_be_bytes()), "value": value}).to_string();
+    let put = |key: u32| door.post("kv/put", "", &request(key));
+    // The node hovers at its limit, so the next put may be taken again: one answer must say it all.
     let refused = (0..500)
-        .map(put)
-        .find(|it| it.status == 429)
+        .map(|key| std::io::read_to_string(door.send("kv/put", "", &request(key))).unwrap())
+        .find(|it| &it[9..12] == "429")
         .expect("the cap holds no 450 MB");
-    refused.demand_refusal(429, 8, "etcdserver: mvcc: database space exceeded");
-    let again = json!({"key": base64("a"), "value": value}).to_string();
-    let head = std::io::read_to_string(door.send("kv/put", "", &again)).expect("it answers");
-    assert!(
-        head.contains("margay-full: node 1 (") && head.contains("MiB of memory"),
-        "{head}"
-    );
+    for words in [
+        "\"code\":8",
+        "etcdserver: mvcc: database space exceeded",
+        "margay-full: node 1 (",
+        "MiB of memory",
+    ] {
+        assert!(refused.contains(words), "{refused}");
+    }
     door.process.says("MiB of memory");
     door.call(
         "kv/deleterange",

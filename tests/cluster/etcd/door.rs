@@ -35,14 +35,14 @@ pub(super) fn revision(answer: &Value) -> u64 {
 }
 
 /// It is killed when this is dropped.
-pub(super) struct Door {
+pub(crate) struct Door {
     pub(super) process: Verb,
-    pub(super) http: Http,
+    pub(crate) http: Http,
 }
 
 impl Door {
     /// Starts one, and waits until it is healthy. Its requests outlast an election.
-    pub(super) fn start(cluster: &Cluster) -> Self {
+    pub(crate) fn start(cluster: &Cluster) -> Self {
         Self::start_at(cluster, &cluster.endpoints())
     }
 
@@ -124,7 +124,7 @@ impl Door {
 
     /// Returns the revision.
     #[track_caller]
-    pub(super) fn put(&self, key: &str, value: &str) -> u64 {
+    pub(crate) fn put(&self, key: &str, value: &str) -> u64 {
         let request = json!({"key": base64(key), "value": base64(value)});
         revision(&self.call("kv/put", &request))
     }

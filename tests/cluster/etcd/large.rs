@@ -73,12 +73,18 @@ fn a_page_that_no_answer_can_hold_ends_early_and_a_late_watcher_gets_small_respo
         Vec::from_iter((10..33).map(|it| format!("k/{it}").into_bytes()))
     );
     assert_eq!([3, 4].map(|tag| page.number(tag)), [1, 30]);
-    let mut watch = grpc.watch(&all.with_number(3, 2));
+    let mut watch = grpc.watch(&all.clone().with_number(3, 2));
     assert_eq!(
         watch.events(1).len(),
         2,
         "three would be above the 4 MiB of most clients"
     );
+    let told = grpc
+        .call("KV/DeleteRange", &all.clone().with_number(3, 1))
+        .unwrap_err()
+        .1;
+    assert!(told.contains("the write was applied"), "{told}");
+    assert_eq!(grpc.call("KV/Range", &all).unwrap().number(4), 0);
 }
 
 #[test]

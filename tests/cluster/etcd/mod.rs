@@ -12,7 +12,7 @@
 //! * `loadgen` — the load generator as their client.
 //! * `outages` — killed leaders and doors, a lost quorum, and a restore.
 
-mod door;
+pub(crate) mod door;
 mod grpc;
 
 mod bounds;

@@ -140,3 +140,24 @@ fn the_revision_is_kept_only_when_it_is_named_and_only_once() {
         "{revisions:?}"
     );
 }
+
+#[test]
+fn a_door_never_serves_a_store_that_has_given_its_revisions_to_other_changes() {
+    let (cluster, file) = (cluster(1), real("3.7"));
+    let restore = ["restore", "--from", &file, "--keep-revision", "208"];
+    cluster.succeeds(&restore);
+    let door = door_of(&cluster, "etcd");
+    let root = door.log_in("root", "root-secret");
+    door.call_as(&root, "kv/put", &json!({"key": base64("a")}));
+    cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
+    let both = cluster.operator(&[&restore[..], &["--above", "209"]].concat());
+    assert_eq!(both.status.code(), Some(2), "{both:?}");
+    cluster.succeeds(&restore);
+    door.process.says("its revision is below 209");
+    for _ in 0..2 {
+        cluster.succeeds(&["kv", "put", "etcd", "b", "other"]);
+    }
+    // The door looks at the store twice a second.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    door.http.says("/health", 503, "false");
+}

@@ -73,6 +73,14 @@ fn a_token_is_valid_at_each_door_for_the_keys_of_its_roles_until_its_user_goes()
     other
         .post("kv/range", &app, &own.to_string())
         .demand_refusal(401, 16, "etcdserver: invalid auth token");
+    other
+        .post(
+            "auth/authenticate",
+            "",
+            r#"{"name": "app", "password": "app"}"#,
+        )
+        .demand_refusal(400, 3, "etcdserver: authentication failed");
+    other.process.says("a login has failed");
 }
 
 #[test]
@@ -93,6 +101,7 @@ fn a_watch_ends_at_another_door_before_it_shows_what_came_after_its_right() {
             .ends_with("user name is empty"),
         "{ended}"
     );
+    assert!(anonymous.message()["error"].is_object());
     let watch = |key: &str| {
         other.post(
             "watch",

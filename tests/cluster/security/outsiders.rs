@@ -156,21 +156,20 @@ fn a_door_asks_for_certificates_and_acts_as_its_own_principal() {
     certs.make("client door --hosts 127.0.0.1");
     certs.administer(&cluster, "access grant door admin etcd");
     let [ca, cert, key] = certs.files("door");
-    let mut command = crate::harness::margay(&["etcd", "--timeout", "30s"]);
-    command.args(["-e", &cluster.nodes[0].address(), "--listen", &http.address]);
-    command.args(["--cert-file", &cert, "--key-file", &key]);
-    certs.add_to(
-        command.args([
-            "--trusted-ca-file",
-            &ca,
-            "--client-cert-auth",
-            "--tls-min-version",
-            "TLS1.2",
-        ]),
-        "door",
-    );
-    let door = crate::harness::Verb::of(&cluster, command);
-    door.says("serving the API of etcd");
+    let start = |http: &Http, option: &str| {
+        let mut command = crate::harness::margay(&["etcd", "--timeout", "30s", option]);
+        command.args(["-e", &cluster.nodes[0].address(), "--listen", &http.address]);
+        command.args(["--cert-file", &cert, "--key-file", &key]);
+        certs.add_to(
+            command.args(["--trusted-ca-file", &ca, "--tls-min-version", "TLS1.2"]),
+            "door",
+        );
+        let door = crate::harness::Verb::of(&cluster, command);
+        door.says("serving the API of etcd");
+        door
+    };
+    let (door, nameless) = (start(&http, "--client-cert-auth"), Http::draw());
+    let _other = start(&nameless, "--no-create");
     let call = |name, path: &str| {
         let url = format!("https://{}/v3/{path}", http.address);
         let body = if path.starts_with("kv") {
@@ -203,6 +202,8 @@ fn a_door_asks_for_certificates_and_acts_as_its_own_principal() {
     }
     assert!(post("app", "auth/enable", "{}").ends_with("200"));
     assert!(call(Some("app"), "kv/range").ends_with("403"));
+    let url = format!("https://{}/v3/auth/disable", nameless.address);
+    assert!(curl(&certs, Some("door"), &[&url, "-d", "{}"]).contains("user name is empty"));
     assert!(post("door", "auth/disable", "{}").ends_with("200"));
     certs.administer(&cluster, "access grant door read etcd");
     assert!(call(Some("app"), "kv/range").contains(r#""count":"1""#));

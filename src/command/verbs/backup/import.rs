@@ -23,7 +23,7 @@ pub(super) struct Summary {
     roles: u64,
     auth_enabled: bool,
     has_hash: bool,
-    /// The size of the store, and the limit that a restore gives it.
+    /// The size of the store, and the limit that a restore without `--options` gives it.
     bytes: u64,
     bytes_max: u64,
     #[serde(skip)]
@@ -35,7 +35,7 @@ impl Summary {
         let count =
             |number: u64, noun| counted(usize::try_from(number).unwrap_or(usize::MAX), noun);
         format!(
-            "revision {}, {}, {}, {}, {}, authentication {}; {} of a limit of {}",
+            "revision {}, {}, {}, {}, {}, authentication {}; {}, and a default limit of {}",
             self.revision,
             count(self.keys, "key"),
             count(self.leases, "lease"),
@@ -64,8 +64,10 @@ impl Summary {
 
 /// The file of etcd that a path means: the path itself, or the `db` in the directory of a member.
 pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
-    [path.to_owned(), path.join("member/snap/db")]
+    let inside = ["member/snap/db", "snap/db"].map(|it| path.join(it));
+    [path.to_owned()]
         .into_iter()
+        .chain(inside)
         .find(|it| it.is_file())
 }
 

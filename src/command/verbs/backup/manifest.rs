@@ -155,8 +155,12 @@ impl Manifest {
         }
         let (path, hash_path) = (directory.join(MANIFEST), directory.join(MANIFEST_HASH));
         if !path.try_exists().unwrap_or(directory.is_dir()) {
-            let reason =
-                format!("it has no {MANIFEST}: it is no backup, or one that was not finished");
+            let reason = match directory.exists() {
+                true => {
+                    format!("it has no {MANIFEST}: it is no backup, or one that was not finished")
+                }
+                false => "there is no such file or directory".to_owned(),
+            };
             return Err(Failure::new(Code::BackupDamaged)
                 .with("directory", directory.display())
                 .with("reason", reason)

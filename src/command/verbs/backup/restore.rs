@@ -61,7 +61,7 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "N", value_parser = Above::parse)]
     above: Option<Above>,
     /// Keep the history of an etcd that was stopped at revision N
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", conflicts_with = "above")]
     keep_revision: Option<u64>,
     /// Groups that a stopped node did not have begin empty
     #[arg(long)]

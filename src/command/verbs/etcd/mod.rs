@@ -25,6 +25,9 @@ use options::DoorOptions;
 use std::io;
 use std::sync::Arc;
 
+/// Half of the budget is for large requests, and one of JSON is there four times.
+const WRITE_SHARE: usize = 8;
+
 /// Serve the API of etcd from a keyspace, until told to stop
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
@@ -100,6 +103,16 @@ pub(super) fn open(
     if store::provide(globals, keyspace, !options.no_create)? {
         tracing::info!(keyspace, machine = store::MACHINE, "created the keyspace");
     }
+    let write_bytes = budget.bytes() / WRITE_SHARE;
+    if options
+        .max_request_bytes
+        .is_some_and(|it| it as usize > write_bytes)
+    {
+        tracing::warn!(
+            write_bytes,
+            "--memory-budget allows smaller writes than --max-request-bytes: raise it"
+        );
+    }
     let (cluster, endpoints) = globals.addresses_for_client();
     let deadline = Deadline::after(globals.timeout());
     loop {
@@ -108,6 +121,7 @@ pub(super) fn open(
         settings.tls = tls.cloned();
         settings.budget = budget;
         settings.takes_tls12 = options.takes_tls12();
+        settings.takes_common_names = options.client_cert_auth.is_some();
         settings.txn_operations_max = options
             .max_txn_ops
             .map_or(settings.txn_operations_max, |it| it as usize);

@@ -61,11 +61,11 @@ pub(crate) struct DoorOptions {
     #[command(flatten)]
     pub(crate) admission: Admission,
 
-    /// Accepted as in etcd; implied by --trusted-ca-file
+    /// The common name in a client's certificate is a user
     #[arg(long, value_name = "true", requires = "trusted_ca_file", value_parser = ["true"])]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]
-    client_cert_auth: Option<String>,
+    pub(super) client_cert_auth: Option<String>,
 }
 
 impl DoorOptions {
@@ -120,6 +120,7 @@ impl DoorOptions {
                 self.quota_backend_bytes.map(|it| it.to_string()),
             ),
             ("--tls-min-version", self.tls_min_version.clone()),
+            ("--client-cert-auth", self.client_cert_auth.clone()),
             ("--progress-interval", interval.map(|it| it.to_string())),
             (
                 "--memory-budget",

@@ -301,22 +301,20 @@ fn add_change(import: &mut Import, place: &[u8], stored: &KeyValue) -> Result<()
     })
 }
 
-/// Older versions of etcd take permissions without keys, and several for one range. The role gets what they allow.
-fn add_role(import: &mut Import, role: &StoredRole) -> Result<()> {
+/// Older versions of etcd take several permissions for one range, and ones that allow nothing, such as those with an
+/// empty first key. The role gets what they allow.
+pub(super) fn add_role(import: &mut Import, role: &StoredRole) -> Result<()> {
     let unfit =
         |why| SnapshotError::Unfit(format!("the role {:?} cannot be taken: {why}", role.name));
     import.manage(&Manage::AddRole(&role.name)).map_err(unfit)?;
     let mut merged: BTreeMap<(Vec<u8>, Vec<u8>), Access> = BTreeMap::new();
     for Permission {
         access,
-        mut key,
+        key,
         range_end,
         ..
     } in role.permissions.iter().filter_map(|it| it.for_machine())
     {
-        if key.is_empty() && !range_end.is_empty() {
-            key.push(0);
-        }
         let known = merged.entry((key, range_end)).or_insert(access);
         if *known != access {
             *known = Access::ReadWrite;

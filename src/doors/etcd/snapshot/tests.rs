@@ -1,11 +1,13 @@
 //! Reads the snapshots of real etcds, those of the writer, and damaged ones.
 
+use super::import::add_role;
 use super::pages::{BRANCH, HEADER_BYTES};
 use super::reader::{Reader, SnapshotError};
 use super::writer::{Buckets, Layout};
 use super::{HASH_BYTES, Imported, SnapshotFile};
+use crate::etcd::protocol::accounts::{Permission, StoredRole};
 use margay_machine::{Host, Registry};
-use margay_resources::kv::Kv;
+use margay_resources::kv::{Import, Kv, Manage};
 use margay_types::Random;
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -156,5 +158,20 @@ fn what_is_written_is_read_back_at_each_depth_of_the_tree() {
             reader.walk(&buckets[name.as_bytes()], take).unwrap();
             assert!(found == wanted, "{name} of {count}");
         }
+    }
+}
+
+#[test]
+fn a_permission_with_an_empty_first_key_allows_nothing_as_in_etcd() {
+    for (key, allows_all) in [("", false), ("\0", true)] {
+        let (mut import, name) = (Import::new(0, true), "role".into());
+        let permissions = vec![Permission {
+            kind: 2,
+            key: key.into(),
+            range_end: "\0".into(),
+        }];
+        add_role(&mut import, &StoredRole { name, permissions }).unwrap();
+        let revoked = import.manage(&Manage::RevokePermission("role", b"\0", b"\0"));
+        assert_eq!(revoked.is_ok(), allows_all);
     }
 }

@@ -48,6 +48,7 @@ pub(in crate::etcd) async fn serve(
         rights_changes: store.rights_changes(),
         hub,
         outlet,
+        is_open: true,
         number,
         next_id: 0,
         last_served: 0,
@@ -69,6 +70,8 @@ struct Stream<'a> {
     rights_changes: u64,
     hub: &'a Hub,
     outlet: &'a mut Outlet,
+    /// Whether more requests may come. The watchers of a client that has no more to say live on.
+    is_open: bool,
     number: u64,
     next_id: i64,
     last_served: i64,
@@ -97,8 +100,6 @@ impl Stream<'_> {
         );
         period.set_missed_tick_behavior(MissedTickBehavior::Delay);
         period.reset();
-        // The watchers of a client that has no more to say live on.
-        let mut is_open = true;
         loop {
             self.follow_rights().await?;
             let moved = self.hub.moved();
@@ -109,9 +110,9 @@ impl Stream<'_> {
             let is_early = !self.progress_wanted.is_empty();
             tokio::select! {
                 biased;
-                requests = inlet.batch::<WatchRequest>(REQUESTS_AT_ONCE), if is_open => {
+                requests = inlet.batch::<WatchRequest>(REQUESTS_AT_ONCE), if self.is_open => {
                     let requests = requests?;
-                    is_open = !requests.is_empty();
+                    self.is_open = !requests.is_empty();
                     self.on_requests(requests).await?;
                 }
                 _ = period.tick() => self.tell_quiet_watchers().await?,
@@ -190,8 +191,12 @@ impl Stream<'_> {
             .filter_map(std::future::ready);
         for (id, reason) in denied.collect::<Vec<_>>().await {
             let mut response = self.response(id, self.revision);
-            response.cancel_reason = reason;
+            response.cancel_reason.clone_from(&reason);
             self.cancel(id, response).await?;
+            // Some clients of JSON overlook a cancellation, and would wait for ever.
+            if !self.is_open && self.hub.ring().watchers(self.number).next().is_none() {
+                return Err(Failure::new(Code::PermissionDenied, reason));
+            }
         }
         Ok(())
     }

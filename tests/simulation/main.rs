@@ -17,7 +17,9 @@ const FAULTY_MS: u64 = 2_000;
 /// Promises hold under faults, and everything ends well once they are over.
 #[test]
 fn a_hundred_seeds_keep_every_promise() {
-    let reports = demand_kept(&[], FAULTY_MS, 1..=100);
+    let mut reports = demand_kept(&[], FAULTY_MS, 1..=100);
+    // Only one short run in twenty suspends a session, and two long ones in five.
+    reports.extend(demand_kept(&[], 4 * FAULTY_MS, 101..=112));
     let commands: u64 = reports.iter().map(|report| report.commands).sum();
     assert!(
         commands > 5_000,

@@ -42,6 +42,7 @@
 extern crate alloc;
 
 mod agreement;
+mod hard_state;
 mod interface;
 mod invariants;
 mod leadership;

@@ -130,8 +130,10 @@ pub struct Replica {
     pub(crate) election_timeout_ticks: u32,
     pub(crate) hard_state: HardState,
     /// The hard state as last given to the log, and by which write.
-    saved: HardState,
+    pub(crate) saved: HardState,
     pub(crate) saved_by: WriteId,
+    /// The write that has the newest [`HardState::copied_to`].
+    pub(crate) copy_saved_by: WriteId,
     pub(crate) commit_index: Index,
     pub(crate) stable_index: Index,
     reported: (Role, Term, Option<ReplicaNumber>),
@@ -210,6 +212,7 @@ impl Replica {
             hard_state,
             saved: hard_state,
             saved_by: WriteId(0),
+            copy_saved_by: WriteId(0),
             held: HeldMessages::new(),
             random: Random::new(seed),
             age_ticks: 0,
@@ -377,37 +380,6 @@ impl Replica {
             .durability
             .issue_entries(position.index, position.index);
         Proposed { position, write }
-    }
-
-    /// Gives the hard state to the log if it changed since the last time.
-    #[inline]
-    pub(crate) fn save_hard_state(&mut self, effects: &mut Vec<Effect>) {
-        if self.hard_state != self.saved {
-            self.write_hard_state(effects);
-        }
-    }
-
-    #[cold]
-    #[inline(never)]
-    fn write_hard_state(&mut self, effects: &mut Vec<Effect>) {
-        let (now, before) = (self.hard_state, self.saved);
-        let keeps_vote = before.voted_for.is_none() || now.voted_for == before.voted_for;
-        let may_vote = now.term > before.term || keeps_vote;
-        assert!(
-            now.term >= before.term && may_vote,
-            "{before:?} is followed by {now:?}"
-        );
-        let write = self.durability.issue();
-        self.saved = self.hard_state;
-        self.saved_by = write;
-        let standing = self.memory.stored_standing.unwrap_or(now.standing);
-        let hard_state = HardState { standing, ..now };
-        effects.push(Effect::SaveHardState { write, hard_state });
-    }
-
-    /// Are term and vote, as they are now, on disk?
-    pub(crate) fn is_hard_state_durable(&self) -> bool {
-        self.hard_state == self.saved && self.durability.is_durable(self.saved_by)
     }
 
     /// Sends when the hard state is durable; a promise of nothing else.

@@ -210,6 +210,7 @@ impl Ledger {
             }
             Content::Message(Message::RequestVoteResponse(it)) if it.granted => {
                 let durable = HardState {
+                    copied_to: None,
                     term: it.term,
                     voted_for: Some(envelope.to),
                     standing: Standing::Whole,
@@ -239,6 +240,7 @@ impl Ledger {
             "term {term} has two leaders: n{number} and {known:?}"
         );
         let durable = HardState {
+            copied_to: None,
             term,
             voted_for: Some(number),
             standing: Standing::Whole,

@@ -584,6 +584,47 @@ fn a_wrong_state_and_its_copy_do_not_outvote_the_replica_that_is_right() {
     mend(Mended::Nowhere);
 }
 
+fn restart(world: &mut World, place: usize) {
+    world.crash(place);
+    world.start(place);
+    world.steps(300);
+}
+
+#[test]
+fn a_restart_gives_the_sender_of_a_wrong_state_no_vote() {
+    let mut stage = stage_of_strangers();
+    let (leader, witness) = (stage.leader(), copy_without_witness(&mut stage, true));
+    let world = &mut stage.world;
+    world.crash(leader);
+    world.cuts.clear();
+    world.start(leader);
+    world.steps(1_800);
+    assert_eq!(refills(world, witness), 0, "its state was replaced");
+    for place in 0..3 {
+        let reason = group(world, place, GROUP).unwrap().stopped.unwrap();
+        assert!(reason.contains("none has a majority"), "{reason}");
+    }
+    mend(Mended::Nowhere);
+}
+
+#[test]
+fn a_state_is_confirmed_after_a_restart_and_for_good() {
+    let mut stage = stage_of_strangers();
+    let (leader, witness) = (stage.leader(), copy_without_witness(&mut stage, false));
+    let world = &mut stage.world;
+    restart(world, leader);
+    assert!(awaits_witness(world, leader));
+    world.cuts.clear();
+    world.until("it is confirmed", |world| {
+        (!awaits_witness(world, leader)).then_some(())
+    });
+    world.steps(100);
+    world.isolate(witness);
+    restart(world, leader);
+    assert!(!awaits_witness(world, leader));
+    mend(Mended::Nowhere);
+}
+
 #[test]
 fn a_replica_whose_state_is_confirmed_late_has_its_vote_again() {
     let mut stage = stage_of_strangers();

@@ -226,11 +226,13 @@ impl Workload {
             },
             Some(_) if now.standing != standing => HardState { standing, ..now },
             _ if self.random.chance(1, 2) => HardState {
+                copied_to: now.voted_for,
                 term: now.term.next(),
                 voted_for: None,
                 standing,
             },
             _ => HardState {
+                copied_to: None,
                 term: now.term.next(),
                 voted_for: Some(vote),
                 standing,
@@ -287,6 +289,7 @@ impl Workload {
     fn learn_term(&mut self, world: &mut World, group: GroupId) -> bool {
         let model = &world.model.state()[&group];
         let next = HardState {
+            copied_to: model.hard_state.copied_to,
             term: model.last().term.max(model.hard_state.term).next(),
             voted_for: None,
             standing: model.hard_state.standing,

@@ -155,6 +155,8 @@ pub struct HardState {
     pub voted_for: Option<ReplicaNumber>,
     /// May others count on it?
     pub standing: Standing,
+    /// The member that got this replica's state before most voters had confirmed it. The core only stores it.
+    pub copied_to: Option<ReplicaNumber>,
 }
 
 impl HardState {

@@ -74,6 +74,7 @@ impl fmt::Display for Event {
                 term,
                 voted_for,
                 standing,
+                ..
             }) => {
                 write!(formatter, "saved @{term} ")?;
                 match voted_for {

@@ -186,6 +186,11 @@ impl Task for Checkpoints {
 }
 
 impl Checkpoints {
+    /// The index of the newest checkpoint on disk.
+    pub(crate) const fn newest(&self) -> Index {
+        self.newest
+    }
+
     /// The newest checkpoint whose pointer is in the log.
     pub(crate) fn index(&self) -> Index {
         self.newest

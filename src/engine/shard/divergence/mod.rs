@@ -42,13 +42,21 @@ pub(crate) struct OwnChain {
     checked: Index,
     /// Did the machine stop because most replicas have a different chain?
     is_outvoted: bool,
-    witnesses: Witnesses,
+    /// `None` also after a restart, until they are recalled from the hard state.
+    witnesses: Option<Witnesses>,
+}
+
+impl OwnChain {
+    fn awaited(&self) -> &[ReplicaNumber] {
+        self.witnesses.as_ref().map_or(&[], Witnesses::awaited)
+    }
 }
 
 /// A follower reports its chain, and a leader decides about the differences that it has heard of.
 impl Task for OwnChain {
     fn is_due<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
         group.owes_chain()
+            || group.must_save_witnesses()
             || group.reaches_witness(context)
             || group.has_divergence()
             || group.must_split(context)
@@ -100,7 +108,42 @@ impl Group {
 
     /// Has this replica passed on a state that is not confirmed yet? Until it is, its chain counts for nothing.
     pub(crate) fn awaits_witness(&self) -> bool {
-        self.machine.stopped.is_none() && !self.machine.chain.witnesses.awaited().is_empty()
+        let is_unconfirmed = match &self.machine.chain.witnesses {
+            Some(witnesses) => witnesses.copied_to(),
+            None => self.replica.hard_state().copied_to,
+        };
+        self.machine.stopped.is_none() && is_unconfirmed.is_some()
+    }
+
+    /// Do the hard state and the witnesses differ?
+    fn must_save_witnesses(&self) -> bool {
+        let copied_to = self
+            .machine
+            .chain
+            .witnesses
+            .as_ref()
+            .and_then(Witnesses::copied_to);
+        self.machine.stopped.is_none() && copied_to != self.replica.hard_state().copied_to
+    }
+
+    /// After a restart, it is not known who had confirmed which checkpoint. So the newest one needs a whole majority.
+    fn recall_witnesses(&mut self) {
+        if self.machine.chain.witnesses.is_none()
+            && let Some(copied_to) = self.replica.hard_state().copied_to
+        {
+            let voters = &self.replica.configuration().voters;
+            let others = voters
+                .iter()
+                .map(|it| it.number)
+                .filter(|it| *it != self.replica.number());
+            let witnesses = Witnesses::new(
+                copied_to,
+                self.checkpoints.newest(),
+                others.collect(),
+                voters.len() / 2,
+            );
+            self.machine.chain.witnesses = Some(witnesses);
+        }
     }
 
     /// Is there a witness to ask, or one to forget?
@@ -109,28 +152,31 @@ impl Group {
             let node = self.routing().node_of(*voter);
             node.is_none_or(|node| context.peers.is_up(node, self.id()))
         };
-        self.awaits_witness()
-            && self
-                .machine
-                .chain
-                .witnesses
-                .awaited()
-                .iter()
-                .any(is_reached)
+        self.awaits_witness() && self.machine.chain.awaited().iter().any(is_reached)
     }
 
     /// Asks the awaited voters for their chains, since they report to a leader only.
     fn ask_witnesses<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        if !self.awaits_witness() {
+        if self.machine.stopped.is_some() {
             return;
         }
+        self.recall_witnesses();
+        let Some(witnesses) = &mut self.machine.chain.witnesses else {
+            return;
+        };
         let members = self.replica.configuration();
-        self.machine
-            .chain
-            .witnesses
-            .retain(|voter| members.is_voter(voter));
+        witnesses.retain(|voter| members.is_voter(voter));
+        let copied_to = witnesses.copied_to();
+        if copied_to.is_none() {
+            self.machine.chain.witnesses = None;
+        }
+        if copied_to != self.replica.hard_state().copied_to {
+            self.step(context, |replica, effects| {
+                replica.save_copied_to(copied_to, effects)
+            });
+        }
         let (index, chain) = (self.machine.host.applied_index(), self.machine.host.chain());
-        for voter in self.machine.chain.witnesses.awaited() {
+        for voter in self.machine.chain.awaited() {
             self.routing()
                 .send_chain(context, *voter, index, chain, ChainSays::WhatIsYours);
         }
@@ -154,11 +200,14 @@ impl Group {
     fn on_chain<S: Seams>(&mut self, context: &mut ShardContext<S>, word: &ChainWord) {
         let from = word.envelope.from;
         let own = chain_at(context, self.id(), &self.machine.host, word.index);
-        let is_witness = self.machine.chain.witnesses.awaited().contains(&from);
+        self.recall_witnesses();
+        let is_witness = self.machine.chain.awaited().contains(&from);
         match word.says {
             ChainSays::Mine if is_witness => match own {
                 Some(own) if own == word.chain => {
-                    self.machine.chain.witnesses.confirm(from, word.index);
+                    if let Some(witnesses) = &mut self.machine.chain.witnesses {
+                        witnesses.confirm(from, word.index);
+                    }
                     if let Some(mut leader) = self.as_leader() {
                         leader.on_report(word, Some(own), context.now_ns);
                     }
@@ -343,7 +392,7 @@ impl Leader<'_> {
     ) -> bool {
         let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
         let numbers = voters.iter().map(|member| member.number);
-        let mut silent: Vec<ReplicaNumber> = numbers
+        let silent: Vec<ReplicaNumber> = numbers
             .filter(|voter| *voter != own && !self.state.chains.is_equal(*voter, at))
             .collect();
         let missing_count = (voters.len() / 2 + 1).saturating_sub(voters.len() - silent.len());
@@ -355,12 +404,17 @@ impl Leader<'_> {
             self.routing()
                 .send_chain(context, *voter, at, chain, ChainSays::WhatIsYours);
         }
-        let may_send = is_overdue && !self.state.chains.is_disputed();
-        if may_send {
-            silent.retain(|voter| *voter != to);
-            self.machine.chain.witnesses = Witnesses::new(at, silent, missing_count);
+        if !is_overdue || self.state.chains.is_disputed() {
+            return false;
         }
-        may_send
+        let witnesses = Witnesses::new(to, at, silent, missing_count);
+        let is_saved =
+            witnesses.copied_to().is_none() || self.replica.durable_copied_to().is_some();
+        self.machine.chain.witnesses = Some(witnesses);
+        if !is_saved {
+            context.upkeep.add(self.id());
+        }
+        is_saved
     }
 }
 

@@ -2,13 +2,16 @@
 //!
 //! A group with one voter away and one far behind can go on only if the leader sends its state unconfirmed. The copy
 //! then agrees with the leader, right or wrong, and the two would outvote the voter that comes back. So the sender
-//! gives up its own vote until enough of the absent voters have the same results.
+//! gives up its own vote until enough of the absent voters have the same results. Its hard state names the member
+//! that has the copy, so a restart gives no vote back.
 
 use margay_types::{Index, ReplicaNumber};
 
-/// The voters that can still confirm a state. Empty if there is nothing to confirm.
-#[derive(Debug, Default)]
+/// The voters that can still confirm a state.
+#[derive(Debug)]
 pub(super) struct Witnesses {
+    /// The member that has the copy.
+    copied_to: ReplicaNumber,
     /// The index of the newest state that was passed on.
     at: Index,
     awaited: Vec<ReplicaNumber>,
@@ -17,14 +20,25 @@ pub(super) struct Witnesses {
 }
 
 impl Witnesses {
-    /// Waits for `missing_count` of the voters `awaited`.
-    pub(super) fn new(at: Index, awaited: Vec<ReplicaNumber>, missing_count: usize) -> Self {
-        assert!(missing_count > 0, "a confirmed state needs no witness");
+    /// Waits for `missing_count` of the `silent` voters. The one that gets the copy is no witness.
+    pub(super) fn new(
+        copied_to: ReplicaNumber,
+        at: Index,
+        mut silent: Vec<ReplicaNumber>,
+        missing_count: usize,
+    ) -> Self {
+        silent.retain(|voter| *voter != copied_to && missing_count > 0);
         Self {
+            copied_to,
             at,
-            awaited,
+            awaited: silent,
             missing_count,
         }
+    }
+
+    /// The member that has the copy, while a witness is awaited.
+    pub(super) fn copied_to(&self) -> Option<ReplicaNumber> {
+        (!self.awaited.is_empty()).then_some(self.copied_to)
     }
 
     /// The voters whose chains are wanted.
@@ -55,7 +69,8 @@ mod tests {
     #[test]
     fn each_voter_confirms_once_and_only_from_the_state_on() {
         let voters = [3, 4, 5].map(ReplicaNumber::new);
-        let mut witnesses = Witnesses::new(Index::new(10), voters.to_vec(), 2);
+        let mut witnesses =
+            Witnesses::new(ReplicaNumber::new(2), Index::new(10), voters.to_vec(), 2);
         witnesses.confirm(voters[0], Index::new(9));
         witnesses.confirm(ReplicaNumber::new(2), Index::new(10));
         assert_eq!(witnesses.awaited(), voters);

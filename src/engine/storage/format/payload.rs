@@ -6,7 +6,7 @@
 //!  kind               header term   header index     payload
 //!  created            recovery no.  0                replica number u16 · zero u16 · name length u32 · incarnation 16
 //!                                                     · name · description (written by the shard)
-//!  hard state         term          0                voted for u16 (0: nobody) · standing u16 · zero u32
+//!  hard state         term          0                voted for u16 (0: nobody) · standing u16 · copied to u16 · zero 2
 //!  head               hard term     last index       see [`Head`]
 //!  truncation         term          first gone       nothing
 //!  marks              0             greatest `released by`   items: index u64 · released by u64 · part u16 · zero 6
@@ -104,7 +104,8 @@ impl Created {
 struct HardStateLayout {
     voted_for: U16,
     standing: U16,
-    zero: U32,
+    copied_to: U16,
+    zero: U16,
 }
 
 /// Encodes the payload of a hard state. The term goes into the header.
@@ -113,7 +114,8 @@ pub fn encode_hard_state(hard_state: &HardState) -> [u8; 8] {
     let layout = HardStateLayout {
         voted_for: number(hard_state.voted_for),
         standing: U16::new(hard_state.standing.number()),
-        zero: U32::ZERO,
+        copied_to: number(hard_state.copied_to),
+        zero: U16::ZERO,
     };
     zerocopy::transmute!(layout)
 }
@@ -129,6 +131,7 @@ pub fn parse_hard_state(record: &RecordView<'_>) -> Option<HardState> {
         term: record.term(),
         voted_for: replica(layout.voted_for),
         standing: Standing::from_number(layout.standing.get())?,
+        copied_to: replica(layout.copied_to),
     })
 }
 
@@ -137,7 +140,7 @@ pub fn parse_hard_state(record: &RecordView<'_>) -> Option<HardState> {
 /// ```text
 ///   0 incarnation 16   16 replica u16   18 voted for u16   20 last term u32
 ///  24 checkpoint u64   32 stream epoch u64   40 configuration index u64   48 recovery number u32   52 standing u16
-///  54 zero u16
+///  54 copied to u16
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
@@ -172,7 +175,7 @@ struct HeadLayout {
     configuration: U64,
     recovery_number: U32,
     standing: U16,
-    zero: U16,
+    copied_to: U16,
 }
 
 /// Bytes of the payload of a head record.
@@ -193,7 +196,7 @@ impl Head {
             configuration: U64::new(self.configuration.number()),
             recovery_number: U32::new(self.recovery_number),
             standing: U16::new(self.hard_state.standing.number()),
-            zero: U16::ZERO,
+            copied_to: number(self.hard_state.copied_to),
         };
         zerocopy::transmute!(layout)
     }
@@ -213,6 +216,7 @@ impl Head {
                 term: record.term(),
                 voted_for: replica(layout.voted_for),
                 standing: Standing::from_number(layout.standing.get())?,
+                copied_to: replica(layout.copied_to),
             },
             last: Position {
                 term: Term::new(layout.last_term.get()),

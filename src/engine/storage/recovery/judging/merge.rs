@@ -295,10 +295,11 @@ impl Merged {
             term,
             voted_for,
             standing,
+            copied_to,
         } = hard_state;
         let known = &mut self.hard_state;
         if term >= known.term {
-            known.standing = standing;
+            (known.standing, known.copied_to) = (standing, copied_to);
         }
         match (known.term.cmp(&term), known.voted_for, voted_for) {
             (std::cmp::Ordering::Less, _, _) => *known = hard_state,

@@ -30,6 +30,8 @@ pub const MISFIT_NS_MIN: u64 = 10_000_000_000;
 pub const MISFIT_NS_MAX: u64 = 600_000_000_000;
 /// The ticks between two looks at which states have shrunk.
 pub const SHRINK_TICKS: u64 = 300;
+/// The ticks between two looks at the memory that machines want kept free.
+pub const RESERVE_TICKS: u64 = 5;
 /// The ticks between two cleanups of a machine that lacks disk space or memory.
 pub const CLEANUP_TICKS: u64 = 200;
 /// The first one comes when room has been lacking for so many ticks, or when memory is tight.

@@ -20,6 +20,8 @@ pub struct Fullness {
     pub state_bytes: u64,
     /// How much of the nearest limit is used. At 1 the machine refuses to grow. `None` if it has no limit.
     pub ratio: Option<f64>,
+    /// The memory that its timers may take at once. Nobody can refuse a timer, so a node keeps that much free.
+    pub reserve_bytes: Option<u64>,
 }
 
 impl Fullness {
@@ -29,6 +31,16 @@ impl Fullness {
         Self {
             state_bytes,
             ratio: None,
+            reserve_bytes: None,
+        }
+    }
+
+    /// Sets [`Self::reserve_bytes`]. Call it also while that is zero, so that the node keeps looking.
+    #[must_use]
+    pub const fn reserving(self, bytes: u64) -> Self {
+        Self {
+            reserve_bytes: Some(bytes),
+            ..self
         }
     }
 

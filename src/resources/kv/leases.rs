@@ -2,11 +2,15 @@
 
 use super::commands::Refused;
 use crate::shared_bytes::SharedBytes;
+use alloc::vec::Vec;
 use margay_machine::{TIMER_NS_MAX, shared};
 use serde::{Deserialize, Serialize};
 
 /// Size of a lease, as it counts towards the limit of the store.
 pub(super) const LEASE_BYTES: u64 = 128;
+
+/// A lease with this many keys is large: its expiry takes noticeable memory.
+const LARGE_KEY_COUNT: usize = 4_096;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -23,6 +27,9 @@ pub(super) struct LeaseTable {
     leases: shared::Map<i64, Lease>,
     deadlines: shared::Map<(u64, i64), ()>,
     attached: shared::Map<(i64, SharedBytes), ()>,
+    /// The leases that have been large. No result depends on it.
+    #[serde(skip)]
+    large: Vec<i64>,
 }
 
 impl LeaseTable {
@@ -33,6 +40,24 @@ impl LeaseTable {
     /// The number of all keys that have a lease.
     pub(super) fn attached_count(&self) -> usize {
         self.attached.len()
+    }
+
+    /// The number of keys of the largest lease, or 0 if none is large.
+    pub(super) fn largest_key_count(&self) -> usize {
+        self.large
+            .iter()
+            .filter_map(|id| self.key_count(*id))
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// A table that was read from a checkpoint does not know its large leases yet.
+    pub(super) fn find_large(&mut self) {
+        let large = self
+            .leases
+            .iter()
+            .filter(|(_, it)| it.key_count >= LARGE_KEY_COUNT);
+        self.large = large.map(|(id, _)| *id).collect();
     }
 
     /// The number of a lease's keys, if there is such a lease.
@@ -107,6 +132,7 @@ impl LeaseTable {
     pub(super) fn remove(&mut self, id: i64) {
         if let Some(lease) = self.leases.take(&id) {
             assert_eq!(lease.key_count, 0, "lease {id} ends before its keys");
+            self.large.retain(|it| *it != id);
             self.deadlines.remove(&(lease.deadline_ns, id));
         }
     }
@@ -122,6 +148,9 @@ impl LeaseTable {
         }
         if let Some(lease) = self.leases.get_mut(&to) {
             lease.key_count += 1;
+            if lease.key_count == LARGE_KEY_COUNT && !self.large.contains(&to) {
+                self.large.push(to);
+            }
             self.attached.insert((to, key.clone()), ());
         }
     }

@@ -348,7 +348,9 @@ impl Machine for Kv {
     }
 
     fn fullness(&self) -> Option<Fullness> {
-        Some(Fullness::new(self.bytes()).limited(self.bytes(), self.limits.bytes_max))
+        let expiry_bytes = self.state.leases.largest_key_count() * super::room::DELETION_BYTES;
+        let fullness = Fullness::new(self.bytes()).limited(self.bytes(), self.limits.bytes_max);
+        Some(fullness.reserving(expiry_bytes as u64))
     }
 
     fn cleanup(&self) -> Option<Cleanup<Self>> {
@@ -416,7 +418,8 @@ impl Residual for Kv {
         self.state.clone()
     }
 
-    fn restore(limits: Limits, state: State) -> Self {
+    fn restore(limits: Limits, mut state: State) -> Self {
+        state.leases.find_large();
         Self {
             state,
             limits,

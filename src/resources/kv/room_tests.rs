@@ -92,6 +92,27 @@ fn a_deletion_weighs_as_much_as_the_keys_that_it_finds() {
     assert_eq!(kv.growth_bytes(&Txn::delete(Keys::Prefix(b"none"))), 0);
 }
 
+#[test]
+fn a_store_reserves_what_its_largest_lease_needs_to_expire_also_after_a_restart() {
+    let mut store = Store::new();
+    let reserve = |store: &Store| {
+        margay_machine::Machine::fullness(store.host.machine())
+            .unwrap()
+            .reserve_bytes
+    };
+    let grant = Grant {
+        id: 0,
+        ttl_seconds: 5,
+    };
+    let leases = [(); 2].map(|()| store.call(&grant).unwrap().id);
+    assert_eq!(reserve(&store), Some(0));
+    (0..90).for_each(|batch| put_many(&mut store, batch, leases[usize::from(batch < 40)]));
+    store.host.rebuild();
+    assert_eq!(reserve(&store), Some(50 * 128 * DELETION_BYTES as u64));
+    store.call(&Revoke(leases[0])).unwrap();
+    assert_eq!(reserve(&store), Some(40 * 128 * DELETION_BYTES as u64));
+}
+
 /// After a large deletion the floor is ahead of the revision, so the next deletion is at the floor.
 #[test]
 fn each_cleanup_frees_a_deletion_whatever_the_size_of_the_one_before() {

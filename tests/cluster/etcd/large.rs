@@ -113,3 +113,58 @@ fn a_full_store_has_an_alarm_until_its_quota_is_raised() {
     door.http.says("/health", 200, "true");
     assert_eq!(revision(&door.call("kv/put", &put("b"))), 3);
 }
+
+/// Without a reserve, the expiry took the node past its limit at each replay, and the keyspace never served again.
+#[test]
+fn a_lease_that_has_filled_the_memory_can_expire() {
+    crate::harness::take_turn_alone();
+    let mut cluster = cluster(1);
+    crate::memory::cap(&mut cluster, 400);
+    let door = Door::start_with(
+        &cluster,
+        &cluster.endpoints(),
+        &["--timeout", "5s", "--max-txn-ops", "4000"],
+    );
+    let grpc = Grpc::connect(&door);
+    door.call("lease/grant", &json!({"ID": 7, "TTL": 10}));
+    let refusal = (0..).find_map(|batch| {
+        door.post("lease/keepalive", "", r#"{"ID": 7}"#).message();
+        let put = |it| {
+            Message::default().with(2, Message::of(format!("{batch:4}{it:4}")).with_number(3, 7))
+        };
+        grpc.call(
+            "KV/Txn",
+            &(0..4_000).fold(Message::default(), |txn, it| txn.with(2, put(it))),
+        )
+        .err()
+    });
+    assert!(refusal.unwrap().1.contains("database space exceeded"));
+    let all = json!({"key": base64([0]), "range_end": base64([0]), "count_only": true}).to_string();
+    crate::harness::eventually("the lease has expired", || {
+        let answer = door.post("kv/range", "", &all).message();
+        (answer["header"].is_object() && answer["count"].is_null())
+            .then_some(())
+            .ok_or(answer.to_string())
+    });
+    assert!(
+        !cluster.nodes[0].log().contains("M256"),
+        "it has dropped its state"
+    );
+}
+
+#[test]
+fn a_preface_of_http2_may_come_in_pieces() {
+    use std::io::{Read, Write};
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    for cut in [3, 16, 23] {
+        let mut socket = std::net::TcpStream::connect(&door.http.address).unwrap();
+        let (first, rest) = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".split_at(cut);
+        socket.write_all(first).unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        socket.write_all(rest).unwrap();
+        let mut head = [0; 9];
+        socket.read_exact(&mut head).unwrap();
+        assert_eq!(head[3], 4, "{cut}: its first frame has its settings");
+    }
+}

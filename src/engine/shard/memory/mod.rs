@@ -10,6 +10,7 @@
 //! No mark changes what an entry comes to: it is refused before it is appended, or applied later. Group 0 is exempt,
 //! so keyspaces can always be deleted.
 
+mod reserve;
 mod unloading;
 
 use crate::codes::Code;
@@ -26,6 +27,7 @@ use crate::shard::links::seams::Seams;
 use crate::storage::Disk;
 use margay_raft::Replica;
 use margay_types::{GroupId, ReplicaNumber, ShardId};
+use reserve::Reserve;
 
 pub(crate) use unloading::Unloading;
 
@@ -53,6 +55,7 @@ pub(crate) struct Memory {
     has_lone_holder: bool,
     /// What the last heavy command would take, and the ticks since it was admitted.
     heavy: Option<(u64, u64)>,
+    reserve: Reserve,
 }
 
 impl Default for Memory {
@@ -64,6 +67,7 @@ impl Default for Memory {
             unload_tick: None,
             has_lone_holder: false,
             heavy: None,
+            reserve: Reserve::default(),
         }
     }
 }
@@ -161,8 +165,14 @@ impl Memory {
             limit_bytes,
         } = self.usage.unwrap_or(MemoryUse::new(0, 0));
         let percent = (used_bytes * 100).checked_div(limit_bytes).unwrap_or(0);
+        let reserve = match self.reserve.bytes() >> 20 {
+            0 => String::new(),
+            mib => format!(
+                ", and keeps {mib} MiB free for timers, such as the expiry of a large lease"
+            ),
+        };
         format!(
-            "it uses {} of {} MiB of memory ({percent} %)",
+            "it uses {} of {} MiB of memory ({percent} %){reserve}",
             used_bytes >> 20,
             limit_bytes >> 20
         )
@@ -170,11 +180,18 @@ impl Memory {
 
     /// Returns whether the mark has changed.
     fn measure(&mut self, usage: MemoryUse) -> bool {
-        let calm = MemoryUse::new(
-            usage.used_bytes + usage.limit_bytes / CALM_SHARE,
-            usage.limit_bytes,
-        );
-        let mark = self.mark.clamp(usage.mark(), calm.mark());
+        let mark_with = |more_bytes: u64| {
+            MemoryUse::new(usage.used_bytes + more_bytes, usage.limit_bytes).mark()
+        };
+        // The reserve only stops growth. It is there to be used.
+        let mark_at = |more_bytes: u64| {
+            mark_with(more_bytes + self.reserve.bytes())
+                .min(MemoryMark::Full)
+                .max(mark_with(more_bytes))
+        };
+        let mark = self
+            .mark
+            .clamp(mark_at(0), mark_at(usage.limit_bytes / CALM_SHARE));
         self.heavy = self
             .heavy
             .map(|(bytes, ticks)| (bytes, ticks + 1))
@@ -234,6 +251,10 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
     };
     let (tick, shard) = (context.alarms.tick(), context.facts.shard);
     let was_critical = context.memory.is_above(MEMORY_CRITICAL_PERCENT);
+    context
+        .memory
+        .reserve
+        .on_tick(tick, groups, context.log.disk());
     if context.memory.measure(usage) {
         let text = format!("there is enough memory again: {}", context.memory.figures());
         let relief = (shard == ShardId::FIRST).then_some(News {

@@ -105,6 +105,11 @@ pub trait Disk: Clone + 'static {
         None
     }
 
+    /// Changes this shard's part of the memory that the process keeps free. Returns the sum of all shards.
+    fn reserve_memory(&self, _before_bytes: u64, bytes: u64) -> u64 {
+        bytes
+    }
+
     /// Waits, so that cold work leaves the disk to the foreground.
     ///
     /// # Errors

@@ -199,6 +199,10 @@ impl Disk for RingDisk {
         memory::usage()
     }
 
+    fn reserve_memory(&self, before_bytes: u64, bytes: u64) -> u64 {
+        memory::reserve(before_bytes, bytes)
+    }
+
     async fn free_bytes(&self, path: &Path) -> io::Result<u64> {
         let JobAnswer::FreeBytes(bytes) = self.io.ask(Job::FreeBytes(path.to_owned())).await?
         else {

@@ -31,6 +31,17 @@ static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
 /// What is in use besides the allocator's count.
 static UNCOUNTED_BYTES: AtomicI64 = AtomicI64::new(0);
 
+/// What the shards keep free for the timers of their machines.
+static RESERVED_BYTES: AtomicU64 = AtomicU64::new(0);
+
+/// Replaces one shard's part of the reserve, and returns the whole.
+pub(crate) fn reserve(before_bytes: u64, bytes: u64) -> u64 {
+    let change = bytes.wrapping_sub(before_bytes);
+    RESERVED_BYTES
+        .fetch_add(change, Relaxed)
+        .wrapping_add(change)
+}
+
 /// The memory of this process right now, if it is watched.
 #[must_use]
 pub fn usage() -> Option<MemoryUse> {

@@ -152,7 +152,12 @@ pub(super) async fn grant_permission(
 }
 
 pub(super) async fn enable(acting: Acting<'_>, _: Empty, _: &mut Share) -> Result<HeaderResponse> {
-    manage(acting, Manage::Enable).await
+    let enabled = manage(acting, Manage::Enable).await?;
+    // Those doors cannot read the refusal, and so cannot tell their own operator.
+    tracing::warn!(
+        "users are enabled; a door that is too old for them answers only `request timed out` until it is upgraded"
+    );
+    Ok(enabled)
 }
 
 pub(super) async fn disable(acting: Acting<'_>, _: Empty, _: &mut Share) -> Result<HeaderResponse> {

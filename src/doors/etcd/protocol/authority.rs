@@ -28,12 +28,18 @@ const KEPT_BYTES_MAX: usize = 8;
 pub(in crate::etcd) struct Lenient<S> {
     socket: S,
     frames: Frames,
+    /// The first bytes, until they tell the protocol. The library takes a preface that comes in pieces for HTTP/1.
+    start: Vec<u8>,
 }
 
 impl<S> Lenient<S> {
     pub(in crate::etcd) fn new(socket: S) -> Self {
         let frames = Frames::default();
-        Self { socket, frames }
+        Self {
+            socket,
+            frames,
+            start: Vec::new(),
+        }
     }
 }
 
@@ -43,6 +49,21 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        while self.frames.greeted < PREFACE.len() && !self.frames.is_other_protocol {
+            let mut bytes = [0; PREFACE.len()];
+            let mut piece = ReadBuf::new(&mut bytes[self.frames.greeted..]);
+            ready!(Pin::new(&mut self.socket).poll_read(context, &mut piece))?;
+            if piece.filled().is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+            self.frames.pass(piece.filled_mut());
+            self.start.extend_from_slice(piece.filled());
+        }
+        if !self.start.is_empty() {
+            let count = self.start.len().min(buffer.remaining());
+            buffer.put_slice(self.start.drain(..count).as_slice());
+            return Poll::Ready(Ok(()));
+        }
         let known = buffer.filled().len();
         ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
         self.frames.pass(&mut buffer.filled_mut()[known..]);

@@ -18,6 +18,8 @@ const PAGE_BYTES: usize = 4_096;
 fn real(version: &str) -> Vec<u8> {
     match version {
         "3.4" => include_bytes!("../../../../tests/etcd/snapshots/3.4.db").to_vec(),
+        "3.5" => include_bytes!("../../../../tests/etcd/snapshots/3.5.db").to_vec(),
+        "3.6" => include_bytes!("../../../../tests/etcd/snapshots/3.6.db").to_vec(),
         _ => include_bytes!("../../../../tests/etcd/snapshots/3.7.db").to_vec(),
     }
 }
@@ -42,7 +44,7 @@ fn checkpoint(imported: &Imported) -> Vec<u8> {
 
 #[test]
 fn snapshots_of_real_etcds_are_read_and_always_give_the_same_state() {
-    for version in ["3.4", "3.7"] {
+    for version in ["3.4", "3.5", "3.6", "3.7"] {
         let it = import(&real(version), true).unwrap();
         assert_eq!(
             [it.revision, it.compacted, it.keys, it.leases, it.users],

@@ -90,12 +90,20 @@ fn read(path: &Path) -> Result<String, String> {
         return Ok((*text).to_owned());
     }
     let names = BUILT_IN.map(|(name, _)| name).join(", ");
-    std::fs::read_to_string(path).map_err(|error| {
-        match error.kind() == std::io::ErrorKind::InvalidData {
-            true => "it is not UTF-8 text: save it as UTF-8".to_owned(),
-            false => format!("{error}\nbuilt in are {names}"),
-        }
-    })
+    let bytes = std::fs::read(path).map_err(|error| format!("{error}\nbuilt in are {names}"))?;
+    // Editors of Windows save UTF-16, and then begin with a byte order mark.
+    let wide = |units: &[u8], unit: fn([u8; 2]) -> u16| {
+        String::from_utf16(&Vec::from_iter(
+            units.as_chunks().0.iter().copied().map(unit),
+        ))
+        .ok()
+    };
+    let text = match &bytes[..] {
+        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        _ => String::from_utf8(bytes).ok(),
+    };
+    text.ok_or_else(|| "it is not UTF-8 text: save it as UTF-8".to_owned())
 }
 
 /// The keys of a file, each with its word for the command line.

@@ -176,7 +176,8 @@ fn protection(config: &Config, security: &Security) -> Option<Protection> {
     Some(Protection {
         store: Arc::clone(&security.store),
         clients: http.client_certificates()?,
-        allows_plain: http == HttpTls::Auto && security.mode == SecurityMode::Mixed,
+        allows_plain: http != HttpTls::Server && security.mode == SecurityMode::Mixed,
+        has_open_probes: http == HttpTls::OpenProbes,
     })
 }
 
@@ -194,6 +195,7 @@ fn monitor(
             shards: shards.to_vec(),
             clients_max,
             describe: describe_cluster,
+            refuses_other_hosts: config.refuses_other_hosts,
             protection: security.and_then(|it| protection(config, it)),
         })
     };

@@ -11,7 +11,7 @@ const HEADINGS: [(&str, &str); 4] = [
         "dev status health bootstrap node group session change backup restore recover upgrade access audit",
     ),
     ("Node", "format run check config inspect"),
-    ("Tools", "etcd gateway machine certs generate explain"),
+    ("Tools", "etcd gateway machine certs generate debug explain"),
 ];
 
 /// Gives the command that page. clap cannot group verbs, so this hides them from clap and lists them itself. Use the

@@ -7,7 +7,10 @@ pub mod etcd;
 mod full_nodes;
 pub mod gateway;
 mod listening;
+mod probes;
+mod roles;
 mod room;
 mod tls;
 
 pub use budget::Budget;
+pub use roles::Roles;

@@ -1,7 +1,7 @@
 //! TLS towards the clients of a door.
 
 use crate::listening::new_thread;
-use margay_tls::{ClientCertificates, Failure, Store};
+use margay_tls::{Chain, ClientCertificates, Failure, Store};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,6 +18,38 @@ pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 /// After a refused handshake is logged, others are only counted for this time. Connections look as often whether their
 /// authority is still trusted.
 const REFUSALS_PAUSE: Duration = Duration::from_secs(2);
+
+/// What a client has shown, and the epoch of the credentials that have vouched for it.
+pub(crate) struct Trusted {
+    pub(crate) chain: Chain,
+    epoch: u64,
+}
+
+/// The name, the description and the value of each metric about the certificates of a process.
+pub(crate) fn counts(for_callers: Option<&Store>) -> Vec<(&'static str, &'static str, usize)> {
+    let own = margay_client::tls::default_store();
+    let stores = || for_callers.into_iter().chain(own.as_deref());
+    let Some(expiry) = stores()
+        .map(|it| it.current().first_to_expire().expiry_seconds())
+        .min()
+    else {
+        return Vec::new();
+    };
+    let has_problem =
+        |it: &&Store| it.refusal().is_some() || it.current().expiry_warning().is_some();
+    vec![
+        (
+            "certificate_expiry_timestamp_seconds",
+            "When the first of its certificates expires",
+            usize::try_from(expiry).unwrap_or(usize::MAX),
+        ),
+        (
+            "certificate_problems",
+            "Its certificates that expire soon, or whose successors were refused",
+            stores().filter(has_problem).count(),
+        ),
+    ]
+}
 
 /// Does handshakes on a thread of their own, so that they hold up no request or renewal.
 pub(crate) struct Handshakes {
@@ -51,8 +83,11 @@ impl Handshakes {
         })))
     }
 
-    /// Returns the connection with the epoch of its credentials. Clients need certificates if there are authorities.
-    pub(crate) async fn accept(&self, socket: TcpStream) -> Option<(TlsStream<TcpStream>, u64)> {
+    /// Returns the connection with what its client has shown. Clients need certificates if there are authorities.
+    pub(crate) async fn accept(
+        &self,
+        socket: TcpStream,
+    ) -> Option<(TlsStream<TcpStream>, Trusted)> {
         let (credentials, client) = (self.store.current(), socket.peer_addr().ok()?);
         let server = match self.takes_tls12 {
             true => credentials.server_from_tls12(self.protocols),
@@ -61,7 +96,10 @@ impl Handshakes {
         let accept = TlsAcceptor::from(server).accept(socket);
         let task = self.thread.spawn(timeout(HANDSHAKE_TIME, accept));
         let error = match task.await.ok()?.ok()? {
-            Ok(stream) => return Some((stream, credentials.epoch())),
+            Ok(stream) => {
+                let (chain, epoch) = (Chain::of(stream.get_ref().1), credentials.epoch());
+                return Some((stream, Trusted { chain, epoch }));
+            }
             Err(error) => error,
         };
         // Otherwise the client has only left.
@@ -79,10 +117,26 @@ impl Handshakes {
         None
     }
 
-    /// Ends when an authority of this epoch is trusted no more.
-    pub(crate) async fn distrust(&self, epoch: u64) {
-        while self.store.current().epoch() == epoch {
+    /// Ends when no authority vouches for this client any more.
+    pub(crate) async fn distrust(&self, mut client: Trusted) {
+        loop {
             sleep(REFUSALS_PAUSE).await;
+            let credentials = self.store.current();
+            if std::mem::replace(&mut client.epoch, credentials.epoch()) == credentials.epoch() {
+                continue;
+            }
+            let chain = client.chain.clone();
+            if !self
+                .thread
+                .spawn(async move { credentials.trusts(&chain) })
+                .await
+                .unwrap_or(false)
+            {
+                return tracing::warn!(
+                    name = client.chain.name(),
+                    "a connection is closed, because its authority is trusted no more"
+                );
+            }
         }
     }
 }

@@ -348,6 +348,8 @@ codes! {
     AccessDenied = 277, Refused, "access is denied";
     /// One side refuses the certificate of the other, or only one has TLS.
     TlsRefused = 278, Refused, "TLS was refused";
+    /// The unit in the certificates of the nodes names another cluster.
+    CertificateOfOtherCluster = 279, Done, "the certificates are for another cluster";
 
     /// A group has no leader, although a quorum of its voters answers: an election is under way, or they cannot reach
     /// each other.

@@ -6,6 +6,30 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 /// How the text of every failure of TLS begins.
 pub const PREFIX: &str = "TLS: ";
 
+/// Faults that the library tells only by these names.
+const FAULTS: [(&str, &str); 5] = [
+    (
+        "UnsupportedCertVersion",
+        "is of X.509 version 1: sign it with extensions",
+    ),
+    (
+        "CaUsedAsEndEntity",
+        "is that of an authority: have it sign one",
+    ),
+    (
+        "UnsupportedSignatureAlgorithm",
+        "has a signature that cannot be checked: sign with SHA-256 or SHA-384, and not with a P-521 key",
+    ),
+    (
+        "NameConstraint",
+        "breaks a name constraint of its authority; constraints on subjects are never met",
+    ),
+    (
+        "CriticalExtension",
+        "has a critical extension that is not understood, such as a policy: do not mark it critical",
+    ),
+];
+
 /// Why a connection with TLS cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{PREFIX}{0}")]
@@ -45,12 +69,15 @@ pub(crate) fn fault_of(fault: &CertificateError) -> String {
         "is not signed by an authority that this side trusts".to_owned()
     } else if let Fault::InvalidPurposeContext { required, .. } = fault {
         format!("lacks the extended key usage for {required}")
-    } else if fault.to_string().contains("UnsupportedCertVersion") {
-        "is of X.509 version 1: sign it with extensions".to_owned()
-    } else if fault.to_string().contains("CaUsedAsEndEntity") {
-        "is that of an authority: have it sign one".to_owned()
     } else {
-        format!("is not valid: {fault}")
+        let text = format!("{fault:?}");
+        let known = FAULTS.iter().find(|(name, _)| text.contains(name));
+        // After its name, a fault may list many bytes.
+        let name = text.split(['{', '[']).next().unwrap_or_default().trim();
+        known.map_or_else(
+            || format!("is not valid: {name}"),
+            |(_, words)| (*words).to_owned(),
+        )
     }
 }
 

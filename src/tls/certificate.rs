@@ -67,6 +67,8 @@ pub struct Certificate {
     issuer: Vec<u8>,
     /// The first and the last second in which it is valid.
     valid: (u64, u64),
+    /// Whether its extended key usage, if it has one, allows a server.
+    pub(crate) is_for_servers: bool,
 }
 
 impl Certificate {
@@ -81,6 +83,10 @@ impl Certificate {
         let name = match common[..] {
             [] => hosts.first().map(String::as_str),
             [only] => only.as_str().ok(),
+            // Active Directory puts each account into such a container.
+            [container, own] if matches!(container.as_str(), Ok("Users" | "Computers")) => {
+                own.as_str().ok()
+            }
             _ => None,
         };
         let is_fit = |name: &&str| {
@@ -88,6 +94,7 @@ impl Certificate {
         };
         let units = subject.iter_organizational_unit();
         let units = units.filter_map(|it| it.as_str().ok().map(str::to_owned));
+        let usage = parsed.extended_key_usage().ok().flatten();
         let validity = parsed.validity();
         let [from, until] = [validity.not_before, validity.not_after]
             .map(|time| u64::try_from(time.timestamp()).unwrap_or(0));
@@ -97,6 +104,7 @@ impl Certificate {
             subject: subject.as_raw().to_vec(),
             issuer: parsed.issuer().as_raw().to_vec(),
             valid: (from, until),
+            is_for_servers: usage.is_none_or(|it| it.value.server_auth),
             hosts,
             der: der.clone(),
         })

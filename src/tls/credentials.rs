@@ -1,7 +1,8 @@
 //! A certificate with its key, and the authorities that one side trusts: read, checked, and ready for connections.
 
 use crate::causes::fault_of;
-use crate::certificate::{Certificate, NODE_UNIT};
+use crate::certificate::{Certificate, NODE_UNIT, unix_seconds};
+use crate::chain::Chain;
 use crate::files::{self, Contents, FileError, Files};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring};
@@ -13,6 +14,11 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use std::path::Path;
 use std::sync::Arc;
+
+/// An expiry is told so long before. But at most one part in [`NOTICE_SHARE`] of the certificate's life is left by
+/// then: one for a day, which is renewed twice a day, is no problem.
+const NOTICE_SECONDS: u64 = 14 * 24 * 3_600;
+const NOTICE_SHARE: u64 = 4;
 
 /// What credentials are for. It says how much is checked when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,10 +53,12 @@ pub struct Credentials {
     open_server: Arc<ServerConfig>,
     /// Like `server`, and it speaks TLS 1.2, too.
     older_server: Arc<ServerConfig>,
+    trust: Trust,
     pub(crate) epoch: u64,
 }
 
 /// The authorities, in the forms in which they check servers and clients.
+#[derive(Debug)]
 struct Trust {
     roots: Arc<RootCertStore>,
     verifier: Arc<dyn ClientCertVerifier>,
@@ -80,7 +88,7 @@ impl Credentials {
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .expect("the provider has TLS 1.3")
-            .with_root_certificates(trust.roots)
+            .with_root_certificates(Arc::clone(&trust.roots))
             .with_client_cert_resolver(Arc::clone(&own) as _);
         // A resumed session would outlive the trust in its authority.
         client.resumption = Resumption::disabled();
@@ -100,7 +108,8 @@ impl Credentials {
             client: Arc::new(client),
             server: server(Arc::clone(&trust.verifier), &[&TLS13]),
             open_server: server(WebPkiClientVerifier::no_client_auth(), &[&TLS13]),
-            older_server: server(trust.verifier, &[&TLS13, &TLS12]),
+            older_server: server(Arc::clone(&trust.verifier), &[&TLS13, &TLS12]),
+            trust,
             epoch: 0,
         })
     }
@@ -132,6 +141,42 @@ impl Credentials {
             }
         }
         first
+    }
+
+    /// Says that a certificate expires soon, or has expired. Nodes, doors and `check config` all go by this.
+    #[must_use]
+    pub fn expiry_warning(&self) -> Option<String> {
+        let first = self.first_to_expire();
+        let (name, date) = (first.name().unwrap_or("an authority"), first.expiry());
+        let notice_seconds = NOTICE_SECONDS.min(first.lifetime_seconds() / NOTICE_SHARE);
+        match first.expiry_seconds().checked_sub(unix_seconds()) {
+            None => Some(format!("the certificate of {name} has expired on {date}")),
+            Some(left) => (left < notice_seconds)
+                .then(|| format!("the certificate of {name} expires on {date}")),
+        }
+    }
+
+    /// Do these authorities vouch for the other side of a connection that earlier ones have let in?
+    #[must_use]
+    pub fn trusts(&self, chain: &Chain) -> bool {
+        let Some((own, between)) = chain.certificates.split_first() else {
+            return true;
+        };
+        let Trust { roots, verifier } = &self.trust;
+        let algorithms = provider().signature_verification_algorithms.all;
+        verifier
+            .verify_client_cert(own, between, chain.shown)
+            .is_ok()
+            || ParsedCertificate::try_from(own).is_ok_and(|own| {
+                verify_server_cert_signed_by_trust_anchor(
+                    &own,
+                    roots,
+                    between,
+                    chain.shown,
+                    algorithms,
+                )
+                .is_ok()
+            })
     }
 
     /// How often a [`Store`](crate::Store) had lost an authority when it read these. A connection of an earlier epoch

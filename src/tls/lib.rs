@@ -10,8 +10,10 @@
 
 mod causes;
 mod certificate;
+mod chain;
 mod credentials;
 mod files;
+mod hosts;
 #[cfg(feature = "issue")]
 pub mod issue;
 mod store;
@@ -19,8 +21,10 @@ mod stream;
 
 pub use causes::{Failure, PREFIX};
 pub use certificate::{Certificate, NODE_UNIT, common_name, unix_seconds};
+pub use chain::Chain;
 pub use credentials::{ClientCertificates, Credentials, Usage};
 pub use files::{FileError, Files};
+pub use hosts::{HostRule, HostVerdict};
 pub use store::{Reload, Store};
 pub use stream::{Stream, begins_handshake};
 

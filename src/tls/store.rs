@@ -1,5 +1,6 @@
 //! The credentials in use, which follow their files. Files that are not fit leave the old ones in use.
 
+use crate::certificate::Certificate;
 use crate::credentials::{Credentials, Usage};
 use crate::files::{Contents, FileError, Files};
 use std::fmt;
@@ -25,7 +26,7 @@ pub struct Store {
     reading: Mutex<Reading>,
     state: Mutex<(Arc<Credentials>, Option<FileError>)>,
     /// Where others reach this side.
-    address: Mutex<Option<String>>,
+    addresses: Mutex<Vec<String>>,
 }
 
 struct Reading {
@@ -57,7 +58,7 @@ impl Store {
             usage,
             reading: Mutex::new(Reading { in_use, last }),
             state: Mutex::new((Arc::new(credentials), None)),
-            address: Mutex::default(),
+            addresses: Mutex::default(),
         })
     }
 
@@ -69,7 +70,12 @@ impl Store {
 
     /// From now on, a certificate that names the host of this `host:port` is not replaced by one that does not.
     pub fn keep_host_of(&self, address: &str) {
-        *lock(&self.address) = Some(address.to_owned());
+        self.keep_hosts_of(vec![address.to_owned()]);
+    }
+
+    /// The same for several addresses.
+    pub fn keep_hosts_of(&self, addresses: Vec<String>) {
+        *lock(&self.addresses) = addresses;
     }
 
     /// Why the files are not in use, as long as they are not.
@@ -122,14 +128,37 @@ impl Store {
             let reason = format!("the certificate is for cluster {other}, not for {own}");
             return Err(FileError::new(&self.files.certificate, reason));
         }
-        let address = lock(&self.address).clone();
-        let is_lost = |it: &String| old.certificate().is_for(it) && !new.certificate().is_for(it);
-        if let Some(address) = address.filter(is_lost) {
-            let reason = format!("the certificate does not name the host of {address}");
-            return Err(FileError::new(&self.files.certificate, reason));
+        if let Some(loss) = self.loss(old.certificate(), new.certificate()) {
+            return Err(FileError::new(
+                &self.files.certificate,
+                format!("the certificate {loss}"),
+            ));
         }
         let mut before = old.authorities().iter();
         new.epoch = old.epoch + u64::from(before.any(|it| !new.authorities().contains(it)));
         Ok(new)
+    }
+
+    /// What clients would miss in a renewed certificate, as the rest of a sentence about it.
+    fn loss(&self, old: &Certificate, new: &Certificate) -> Option<String> {
+        let addresses = lock(&self.addresses).clone();
+        let named: Vec<&String> = addresses.iter().filter(|it| old.is_for(it)).collect();
+        if let Some(address) = named.iter().find(|it| !new.is_for(it)) {
+            return Some(format!("does not name the host of {address}"));
+        }
+        if self.usage != Usage::Server {
+            return None;
+        }
+        if old.is_for_servers && !new.is_for_servers {
+            return Some("lacks the extended key usage for servers".to_owned());
+        }
+        // A server that listens on all addresses does not know by which name it is reached.
+        let keeps_one = old.hosts().is_empty()
+            || old
+                .hosts()
+                .iter()
+                .any(|it| new.hosts().contains(it) || new.is_for(&format!("{it}:0")));
+        (named.is_empty() && !keeps_one)
+            .then(|| format!("names none of the hosts {}", old.hosts().join(", ")))
     }
 }

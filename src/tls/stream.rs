@@ -2,7 +2,9 @@
 
 use crate::causes::Failure;
 use crate::certificate::{Certificate, host_of};
+use crate::chain::Chain;
 use crate::credentials::Credentials;
+use rustls::pki_types::UnixTime;
 use rustls::{ClientConnection, Connection, ServerConnection};
 use std::io::{BufRead, Write};
 use std::sync::Arc;
@@ -23,6 +25,7 @@ pub struct Stream {
     connection: Connection,
     credentials: Arc<Credentials>,
     has_heard: bool,
+    began: UnixTime,
 }
 
 impl Stream {
@@ -58,6 +61,7 @@ impl Stream {
             connection,
             credentials,
             has_heard: false,
+            began: UnixTime::now(),
         })
     }
 
@@ -121,6 +125,16 @@ impl Stream {
     #[must_use]
     pub fn credentials(&self) -> &Credentials {
         &self.credentials
+    }
+
+    /// Has the other side shown a certificate for which these newer credentials vouch, too?
+    #[must_use]
+    pub fn is_trusted_by(&self, credentials: &Credentials) -> bool {
+        let chain = Chain {
+            shown: self.began,
+            ..Chain::of(&self.connection)
+        };
+        !self.is_handshaking() && credentials.trusts(&chain)
     }
 
     /// The certificate of the other side, once it has proved to have its key.

@@ -276,6 +276,69 @@ fn two_authorities_work_side_by_side_and_losing_one_begins_an_epoch() {
 }
 
 #[test]
+fn a_connection_outlives_the_loss_of_any_authority_but_its_own() {
+    let (old, new) = (Office::new("prod"), Office::new("prod"));
+    let files = old.save("n1", &old.node("prod"));
+    let trusting = |pem: &str| {
+        fs::write(files.authorities.as_ref().unwrap(), pem).unwrap();
+        Arc::new(Credentials::read(&files, Usage::Server).unwrap())
+    };
+    let (both, only_new) = (
+        trusting(&[&old.pem[..], &new.pem].concat()),
+        trusting(&new.pem),
+    );
+    for (office, stays) in [(&old, false), (&new, true)] {
+        let alice = old.side(&office.authority.client("alice", &[], year()).unwrap());
+        let mut sides = sides(alice, Arc::clone(&both), "n1:1");
+        assert!(!sides[1].is_trusted_by(&both), "it has shown nothing yet");
+        assert_eq!(talk(&mut sides), [None, None]);
+        assert_eq!(sides[1].is_trusted_by(&only_new), stays);
+        assert!(sides[0].is_trusted_by(&both) && !sides[0].is_trusted_by(&only_new));
+    }
+}
+
+#[test]
+fn a_server_takes_no_certificate_that_its_clients_would_refuse() {
+    let office = Office::new("prod");
+    let save = |hosts: &[&str]| {
+        let hosts: Vec<String> = hosts.iter().map(|it| (*it).to_owned()).collect();
+        office.save(
+            "door",
+            &office.authority.client("door", &hosts, year()).unwrap(),
+        )
+    };
+    let store = Store::open(save(&["door.example", "10.0.0.1"]), Usage::Server).unwrap();
+    let refuses = |hosts: &[&str], words: &str| {
+        save(hosts);
+        assert!(
+            matches!(store.reload(), Reload::Refused(it) if it.reason.contains(words)),
+            "{words}"
+        );
+    };
+    refuses(&[], "for servers");
+    refuses(&["other.example"], "none of the hosts");
+    store.keep_hosts_of(vec!["0.0.0.0:1".to_owned(), "10.0.0.1:1".to_owned()]);
+    refuses(&["door.example"], "10.0.0.1:1");
+    save(&["10.0.0.1"]);
+    assert_eq!(store.reload(), Reload::Changed);
+}
+
+#[test]
+fn an_expiry_is_told_in_the_last_two_weeks_but_only_in_the_last_quarter() {
+    let (office, now) = (Office::new("prod"), unix_seconds());
+    for (past_hours, left_hours, is_told) in [
+        (1, 71, false),
+        (60, 12, true),
+        (9_000, 340, false),
+        (9_000, 330, true),
+    ] {
+        let valid = now - past_hours * 3_600..=now + left_hours * 3_600;
+        let side = office.side(&office.authority.client("alice", &[], valid).unwrap());
+        assert_eq!(side.expiry_warning().is_some(), is_told, "{left_hours}");
+    }
+}
+
+#[test]
 fn an_authority_that_ends_before_a_certificate_is_the_first_to_expire() {
     let office = Office::new("prod");
     for (days, is_own) in [(10, true), (1_000, false)] {

@@ -256,6 +256,14 @@ kinds! {
         Options = 0x0448, Operator;
         /// The types of the machines of a node (`admin::TypesRequest`). Since protocol 11.
         Types = 0x0449, Operator;
+        /// The grants for the callers of a door (`admin::access::CallersRequest`). Since protocol 11.
+        Callers = 0x044A, Operator;
+        /// A backup is whole (`admin::backup_times::BackupFinished`). Since protocol 11.
+        BackupFinished = 0x044B, Operator;
+        /// The last backup of each keyspace (`admin::backup_times::BackupTimesRequest`). Since protocol 11.
+        BackupTimes = 0x044C, Operator;
+        /// The log, the settings and the host of a node (`admin::diagnosis::DiagnosisRequest`). Since protocol 11.
+        Diagnosis = 0x044D, Operator;
         /// Lets the tests of this crate take the way of an added kind.
         #[cfg(test)]
         Example = 0x04FF, Operator;

@@ -62,6 +62,7 @@ mod harness;
 mod addresses;
 mod backups;
 mod bootstraps;
+mod bundles;
 mod clocks;
 mod copies;
 mod crowds;

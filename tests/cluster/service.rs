@@ -132,6 +132,7 @@ fn the_log_is_json_only_if_it_goes_to_the_journal() {
             "{}",
             node.log()
         );
+        assert_eq!(node.log().contains("<6>{"), is_json, "{}", node.log());
         assert!(node.stop().success());
     }
 }
@@ -167,7 +168,11 @@ fn systemd_accepts_the_unit_also_with_odd_paths() {
         "90s",
     ];
     let door = cfg!(feature = "etcd").then_some(&door[..]);
-    for options in [&[][..], &odd].into_iter().chain(door) {
+    let tune = [&["--tune"], &odd[..]].concat();
+    for options in [&[][..], &odd, &tune, &["--gateway"]]
+        .into_iter()
+        .chain(door)
+    {
         let generated = margay(&["generate", "systemd"])
             .args(options)
             .output()

@@ -27,7 +27,7 @@ fn the_unit_runs_what_was_typed_and_waits_for_what_that_needs() {
         &[
             &format!("ExecStart=/opt/m run --config {path} --cores 2-5"),
             &format!("RequiresMountsFor=\"/srv/my 5%%\" /opt/m {path}"),
-            "ReadWritePaths=\"/srv/my 5%%\"",
+            "ReadWritePaths=\"-/srv/my 5%%\"",
             "Environment=MARGAY_LOG_SPARES=4",
             "Environment=MARGAY_HTTP_LISTEN=10.0.0.1:7480",
             "AmbientCapabilities=CAP_NET_BIND_SERVICE",
@@ -60,6 +60,49 @@ fn the_sandbox_hides_nothing_that_the_node_needs() {
         let run = margay(&["generate", "systemd", "--binary", "/opt/m", "--data", data]);
         demand_lines(run.succeeds(), &lines);
     }
+}
+
+#[test]
+fn a_gateway_gets_its_options_and_waits_for_no_node() {
+    let words = "generate systemd --gateway --binary /opt/m --listen 10.0.0.1:80 --insecure --silence-max 1s -e n1";
+    let run = margay(&words.split(' ').collect::<Vec<_>>());
+    demand_lines(
+        run.succeeds(),
+        &[
+            "ExecStart=/opt/m gateway --listen=10.0.0.1:80 --insecure --silence-max=1000ms --endpoints=n1:7400",
+            "After=network-online.target nss-lookup.target",
+            "ExecReload=/bin/kill -HUP $MAINPID",
+            "AmbientCapabilities=CAP_NET_BIND_SERVICE",
+        ],
+    );
+}
+
+#[test]
+fn a_backup_gets_a_service_and_a_timer_and_a_warning_if_its_user_cannot_read_a_file() {
+    let (folder, _) = file("");
+    let units = text(folder.path());
+    std::fs::set_permissions(units, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
+    let words = format!(
+        "generate systemd --backup --to /backups --keep 2 --schedule hourly \
+         --units {units} --user nobody --binary {units}/m -e n1"
+    );
+    let run = margay(&words.split(' ').collect::<Vec<_>>());
+    assert!(
+        run.stderr.contains(&format!("may not enter {units}")),
+        "{}",
+        run.stderr
+    );
+    let read = |kind| std::fs::read_to_string(format!("{units}/margay-backup.{kind}")).unwrap();
+    let command =
+        format!("ExecStart={units}/m backup create --to=/backups --keep=2 --endpoints=n1:7400");
+    demand_lines(
+        &read("service"),
+        &[&command, "ReadWritePaths=/backups", "User=nobody"],
+    );
+    demand_lines(
+        &read("timer"),
+        &["OnCalendar=hourly", "WantedBy=timers.target"],
+    );
 }
 
 #[test]
@@ -111,7 +154,7 @@ fn generated(name: &str, arguments: &[&str]) -> String {
 #[test]
 fn a_server_of_ones_own_gets_its_name_into_unit_and_pages() {
     let unit = generated("visits", &["systemd"]);
-    demand_lines(&unit, &["User=visits", "ReadWritePaths=/var/lib/visits"]);
+    demand_lines(&unit, &["User=visits", "ReadWritePaths=-/var/lib/visits"]);
     assert!(generated("visits", &["man"]).contains(".TH visits 1"));
     let folder = tempfile::tempdir().expect("it is writable");
     generated("visits", &["man", "--to", text(folder.path())]);

@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 63] = [
+const ROOMS: [Room; 64] = [
     room("command", "build", &[]),
     room("command", "arguments", &["help", "verbs", "terminal"]),
     room("command", "help", &[]),
@@ -48,15 +48,21 @@ const ROOMS: [Room; 63] = [
     room("command", "terminal", &[]),
     // A cluster on one machine is made of what operators do by hand for a real one.
     room("command/verbs", "dev", &["bootstrap", "etcd", "format"]),
-    // The unit of a door has the options of a door.
-    room("command/verbs", "generate", &["etcd"]),
+    // The unit of a door or a gateway has its options.
+    room("command/verbs", "generate", &["etcd", "gateway"]),
+    // A bundle has what `status` prints.
+    room("command/verbs", "debug", &["status"]),
     // A door can set the limit of its keyspace.
     room("command/verbs", "etcd", &["keyspace"]),
     // A worker's command runs under the guard of `margay lock`.
     room("command/verbs", "queue", &["lock"]),
     // The files of a stopped node are read in one way.
-    // A restore can end with other options.
-    room("command/verbs", "backup", &["inspect", "keyspace"]),
+    // A restore can end with other options, and with grants.
+    room(
+        "command/verbs",
+        "backup",
+        &["access", "inspect", "keyspace"],
+    ),
     room("command/verbs", "*", &[]),
     // Subjects and the structs that hold their state call each other: `subjects` checks that the state is private.
     // The parts below them know no shard and no group, only the data of some subjects.

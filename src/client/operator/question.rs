@@ -2,10 +2,12 @@
 
 use margay_types::Rules;
 use margay_wire::admin::MovesConfirm;
-use margay_wire::admin::access::{AccessChange, AccessListRequest};
+use margay_wire::admin::access::{AccessChange, AccessListRequest, CallersRequest};
 use margay_wire::admin::audit::AuditRequest;
 use margay_wire::admin::backup::HoldStep;
 use margay_wire::admin::backup::{BackupStep, KeyspaceRestore, RestoreStep};
+use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest};
+use margay_wire::admin::diagnosis::DiagnosisRequest;
 use margay_wire::admin::security::SecurityRequest;
 use margay_wire::admin::{
     AddressesSet, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest, Claim,
@@ -132,6 +134,26 @@ impl Question for ChangeListRequest {
 impl Question for SettingsRequest {
     const EFFECT: Effect = Effect::Changes;
     const SINCE: Rules = Rules::MEMBERS;
+}
+
+impl Question for CallersRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::TRUST;
+}
+
+impl Question for BackupFinished {
+    const EFFECT: Effect = Effect::Changes;
+    const SINCE: Rules = Rules::TRUST;
+}
+
+impl Question for BackupTimesRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::TRUST;
+}
+
+impl Question for DiagnosisRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::TRUST;
 }
 
 impl Question for TimingRequest {

@@ -11,6 +11,13 @@ pub fn set_default(tls: Option<Tls>) {
     *DEFAULT.lock().expect("nobody panics with it") = tls;
 }
 
+/// The files of that choice, for a server that is a client and watches over their expiry.
+#[doc(hidden)]
+#[must_use]
+pub fn default_store() -> Option<Arc<Store>> {
+    Tls::default_of_process().map(|it| it.store)
+}
+
 /// The certificate of a client, and the authorities that it trusts. It is cheap to clone.
 ///
 /// The files are read again for each new connection, so they can be replaced while the program runs. If they are not

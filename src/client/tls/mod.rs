@@ -16,7 +16,7 @@ mod channel;
 mod choice;
 
 pub(crate) use channel::Channel;
-pub use channel::{Tls, set_default};
+pub use channel::{Tls, default_store, set_default};
 pub use choice::{Choice, ChoiceError, Mode};
 pub use margay_tls::FileError;
 

@@ -4,6 +4,7 @@
 //!   survey ──> groups ──> reasons ──> overview      reports of the nodes, state of the groups, problems, summary
 //! ```
 
+mod backups;
 pub(crate) mod changes;
 mod choice;
 mod client_failure;
@@ -40,6 +41,7 @@ mod unanswered;
 mod usage;
 mod warning;
 
+pub(crate) use backups::{backup_line, last_backups};
 pub(crate) use choice::{choose, demand_named, with_members};
 pub(crate) use client_failure::{call_failure, client_failure};
 pub(crate) use fitting::Needs;
@@ -64,7 +66,7 @@ pub(crate) use polling::{attempts, retry};
 pub(crate) use reason::{Reason, reasons, rows};
 pub(crate) use replacing::{Patience, ReplicaPlace};
 pub(crate) use restores::groups_being_restored;
-pub(crate) use security::{SecurityOverview, older_rules};
+pub(crate) use security::{SecurityOverview, caller_roles, older_rules};
 pub(crate) use survey::Survey;
 pub(crate) use timing::TimingOverview;
 pub(crate) use unanswered::Unanswered;

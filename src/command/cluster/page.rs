@@ -1,8 +1,10 @@
 //! What the page of a node shows of its cluster: what `status`, `health`, `group list` and `change list` show.
 
+use super::backups::last_backups;
 use super::groups::GroupOverview;
 use super::overview::Overview;
 use super::reason::{Reason, rows};
+use super::security::SecurityOverview;
 use super::survey::Survey;
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::{Code, program};
@@ -27,6 +29,22 @@ pub fn describe_cluster(cluster: ClusterId, endpoints: &[String]) -> Result<Desc
     let mut page = describe(&survey);
     let usage = survey.usage();
     page["usage"] = json!({ "nodes": usage.nodes(), "keyspaces": usage.keyspaces(&survey.map) });
+    let deadline = Deadline::after(PAGE_CHANGES_TIME);
+    page["zones"] = survey
+        .rows()
+        .map(|it| json!({ "node": it.node, "zone": it.zone }))
+        .collect();
+    // The page is open to certificates without a role, which must not learn the administrators.
+    let security = SecurityOverview::all(&survey, deadline).into_iter();
+    let shown = |it: SecurityOverview| {
+        json!({
+            "node": it.node,
+            "mode": it.report.mode,
+            "expiry_seconds": it.report.expiry_seconds,
+        })
+    };
+    page["security"] = security.map(shown).collect();
+    page["backups"] = json!(last_backups(&survey, deadline));
     page["changes"] = changes(&up.collect::<Vec<_>>());
     Ok(Description {
         json: page.to_string(),

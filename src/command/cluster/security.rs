@@ -1,9 +1,11 @@
 //! How the nodes protect their connections, as `status` and `access` show it.
 
+use super::operator_failure::{Named, operator_failure};
 use super::parallel::at_once;
 use super::survey::Survey;
-use crate::terminal::{counted, date, refused, time};
+use crate::terminal::{Globals, counted, date, refused, time};
 use margay_client::operator::{Deadline, OperatorError, ask};
+use margay_doors::Roles;
 use margay_engine::codes::{Code, Failure};
 use margay_types::Rules;
 use margay_wire::Refusal;
@@ -11,6 +13,7 @@ use margay_wire::admin::security::{PlainSpeaker, SecurityReport, SecurityRequest
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 /// The security of a node, for programs.
 #[derive(Debug, Serialize)]
@@ -102,12 +105,26 @@ fn plain_line(node: u16, who: &PlainSpeaker) -> String {
 }
 
 /// The failure of a request for grants or the audit, if the cluster does not know them yet.
-pub(crate) fn older_rules(error: &OperatorError) -> Option<Failure> {
+pub(crate) fn older_rules(error: &OperatorError, needed: Rules) -> Option<Failure> {
     (error.refusal() == Some(&Refusal::BadRequest)).then(|| {
         refused::because(format!(
-            "this needs rules {}, but older ones are in force",
-            Rules::ACCESS
+            "this needs rules {needed}, but older ones are in force"
         ))
         .remedy("margay upgrade finalize   puts them in force once all nodes run the new version")
+    })
+}
+
+/// Follows the grants, for a door or a gateway at which they hold for callers.
+///
+/// # Errors
+/// No node tells them.
+pub(crate) fn caller_roles(globals: &Globals) -> Result<Arc<Roles>, Failure> {
+    Roles::follow(globals.addresses(), globals.timeout()).map_err(|error| {
+        match error.refusal() == Some(&Refusal::BadRequest) {
+            true => {
+                refused::because("--caller-roles needs nodes of this version: upgrade them first")
+            }
+            false => operator_failure(error, Named::WithEndpoints),
+        }
     })
 }

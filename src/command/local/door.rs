@@ -1,13 +1,16 @@
 //! What the gateway and the etcd door share: who may reach them, and how they begin and stop.
 
 use super::runtime_failure;
+
 use crate::terminal::{file_failure, rough_size};
 use clap::Args;
+use margay_client::tls;
 use margay_doors::Budget;
 use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::Signals;
-use margay_node::runtime::host::{memory, probe};
+use margay_node::runtime::host::{certificates, memory, probe};
 use margay_tls::{Files, Store, Usage};
+
 use std::cell::Cell;
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -32,13 +35,21 @@ pub(crate) struct Admission {
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
 
+    /// Give each client just the roles of the name in its certificate
+    #[arg(long, requires = "trusted_ca_file")]
+    pub(crate) caller_roles: bool,
+
+    /// Answer probes in plain text, too
+    #[arg(long, requires = "cert_file")]
+    pub(crate) open_probes: bool,
+
     /// Listen beyond loopback, though clients need no certificate
     #[arg(long)]
-    pub(crate) insecure: bool,
+    insecure: bool,
 
     /// Memory for its callers [default: half of the limit, up to 2GiB]
     #[arg(long, value_name = "SIZE", value_parser = budget_bytes)]
-    pub(crate) memory_budget: Option<u64>,
+    memory_budget: Option<u64>,
 }
 
 impl Admission {
@@ -95,20 +106,44 @@ impl Admission {
         Ok(Some(Arc::new(store)))
     }
 
-    /// The same, read again whenever their files change.
+    /// The same, read again whenever their files change, as is its own for the cluster. A successor must keep the hosts
+    /// of these addresses.
     ///
     /// # Errors
     /// A file is not fit, or no thread can be started.
-    pub(crate) fn followed_certificates(&self) -> Result<Option<Arc<Store>>, Failure> {
+    pub(crate) fn followed_certificates(
+        &self,
+        addresses: Vec<String>,
+    ) -> Result<Option<Arc<Store>>, Failure> {
         let store = self.certificates()?;
-        let followed = store
-            .iter()
-            .try_for_each(margay_node::runtime::host::certificates::follow);
-        followed.map(|()| store).map_err(runtime_failure)
+        if let Some(store) = &store {
+            store.keep_hosts_of(addresses);
+        }
+        let all: Vec<Arc<Store>> = store.iter().cloned().chain(tls::default_store()).collect();
+        if !all.is_empty() {
+            certificates::follow_and_warn(&all).map_err(runtime_failure)?;
+        }
+        Ok(store)
+    }
+
+    /// The options that the user has given, as arguments, without those that name files.
+    pub(crate) fn words(&self) -> impl Iterator<Item = String> {
+        let flags = [
+            ("--caller-roles", self.caller_roles),
+            ("--open-probes", self.open_probes),
+            ("--insecure", self.insecure),
+        ];
+        let flags = flags
+            .into_iter()
+            .filter(|(_, is_given)| *is_given)
+            .map(|(flag, _)| flag.to_owned());
+        self.memory_budget
+            .map(|it| format!("--memory-budget={it}"))
+            .into_iter()
+            .chain(flags)
     }
 
     /// The options that name files, each with its file if it was given.
-    #[cfg(feature = "etcd")]
     pub(crate) fn files(&self) -> [(&'static str, Option<PathBuf>); 3] {
         [
             ("--cert-file", self.cert_file.clone()),
@@ -153,6 +188,15 @@ pub(crate) fn stop_signal() -> Result<impl Fn() -> bool, Failure> {
         has_come.set(has_come.get() || signals.came_within(Duration::ZERO).unwrap_or(true));
         has_come.get()
     })
+}
+
+/// Reads an address to listen on.
+///
+/// # Errors
+/// The form of addresses.
+pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
+    let form = "write an IP address and a port, such as 127.0.0.1:2379 or [::1]:2379";
+    text.parse().map_err(|_| form.to_owned())
 }
 
 fn budget_bytes(text: &str) -> Result<u64, String> {

@@ -3,17 +3,21 @@
 //! Under a service manager, each line is an object for log collectors. On a terminal, it is a line for people.
 
 use crate::terminal::Globals;
-use margay_node::runtime::host::service_manager;
-use std::io::{self, IsTerminal};
+use margay_node::runtime::host::{diagnosis, service_manager};
+use std::fmt;
+use std::io::{self, IsTerminal, Write};
 use tracing::level_filters::LevelFilter;
+use tracing::{Event, Level, Subscriber};
 use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, format};
 use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// Starts to write the log to standard error. Dropping the guard writes the remaining lines.
 pub(crate) fn start(globals: &Globals) -> WorkerGuard {
-    let (writer, guard) = tracing_appender::non_blocking(io::stderr());
+    let (writer, guard) = tracing_appender::non_blocking(Remembering);
     let lines = tracing_subscriber::fmt()
         .with_writer(writer)
         .with_max_level(level(globals))
@@ -27,6 +31,7 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
         lines
             .json()
             .flatten_event(true)
+            .map_event_format(WithPriority)
             .finish()
             .with(sources)
             .init();
@@ -34,6 +39,45 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
         lines.finish().with(sources).init();
     }
     guard
+}
+
+/// Standard error, and a copy for `margay debug bundle`.
+struct Remembering;
+
+impl Write for Remembering {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        diagnosis::note_log(bytes);
+        io::stderr().write_all(bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
+
+/// Begins each line with the priority of syslog. The journal takes that off, and `journalctl -p` selects by it.
+struct WithPriority<F>(F);
+
+impl<S, N, F> FormatEvent<S, N> for WithPriority<F>
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+    F: FormatEvent<S, N>,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut line: format::Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        line.write_str(match *event.metadata().level() {
+            Level::ERROR => "<3>",
+            Level::WARN => "<4>",
+            Level::INFO => "<6>",
+            _ => "<7>",
+        })?;
+        self.0.format_event(context, line, event)
+    }
 }
 
 const fn level(globals: &Globals) -> LevelFilter {

@@ -23,7 +23,7 @@ pub(crate) use progress::Progress;
 pub(crate) use quantity::{counted, date, exact_size, rough_size, time};
 pub(crate) use rounds::{Rounds, has_reader};
 pub(crate) use table::{columns, paragraphs, table};
-pub(crate) use text::text_of;
+pub(crate) use text::{harmless_json, text_of};
 pub(crate) use tls::file_failure;
 pub(crate) use version::version;
 

@@ -1,4 +1,4 @@
-//! Text files as editors save them.
+//! Text as editors save it, and as terminals can show it.
 
 /// The text of a file in UTF-8, with or without a byte order mark, or in UTF-16 with one.
 pub(crate) fn text_of(bytes: &[u8]) -> Option<String> {
@@ -11,4 +11,13 @@ pub(crate) fn text_of(bytes: &[u8]) -> Option<String> {
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
     }
+}
+
+/// JSON with the same meaning that no terminal obeys: the library escapes only the controls of ASCII.
+pub(crate) fn harmless_json(json: &str) -> String {
+    let escape = |it: char| match it {
+        '\u{7f}'..='\u{9f}' => format!("\\u{:04x}", u32::from(it)),
+        _ => it.to_string(),
+    };
+    json.chars().map(escape).collect()
 }

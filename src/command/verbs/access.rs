@@ -10,7 +10,7 @@ use crate::terminal::{Console, Globals, Outcome, argument_value, refused, table}
 use clap::{Args, Subcommand};
 use margay_client::operator::{Deadline, OperatorError, PAUSE, ask, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure, program};
-use margay_types::NodeId;
+use margay_types::{NodeId, Rules};
 use margay_wire::Refusal;
 use margay_wire::admin::access::{
     ALL_KEYSPACES, AccessChange, AccessListRequest, AccessRevision, AccessTable, GRANTS_MAX, Grant,
@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 Roles: read (queries and watches), write (commands, too), admin (create, change and delete, too).
-Whoever is admin of '*' administers the cluster.
+Whoever is admin of '*' administers the cluster. The role backup, on '*', can only save.
 
 Examples:
   margay access grant billing write orders
@@ -41,7 +41,7 @@ enum Action {
         /// The common name in its certificate
         #[arg(value_parser = principal)]
         principal: String,
-        /// read, write or admin
+        /// read, write, admin or backup
         #[arg(value_parser = role)]
         role: Role,
         /// A keyspace, 'PREFIX*' or '*'
@@ -113,6 +113,10 @@ impl Action {
                 keyspaces,
             } => {
                 let change = AccessChange::new(principal.clone(), keyspaces.clone(), Some(*role));
+                if !change.is_valid() {
+                    return Err(Failure::new(Code::Misused)
+                        .with("reason", "the role backup is for all keyspaces: write '*'"));
+                }
                 Ok((Some(principal), vec![change]))
             }
             Self::Revoke {
@@ -135,13 +139,18 @@ impl Action {
     }
 }
 
-fn failure(error: OperatorError) -> Failure {
-    older_rules(&error).unwrap_or_else(|| operator_failure(error, Named::WithEndpoints))
+fn failure(error: OperatorError, needed: Rules) -> Failure {
+    older_rules(&error, needed).unwrap_or_else(|| operator_failure(error, Named::WithEndpoints))
 }
 
-fn make(globals: &Globals, change: &AccessChange) -> Result<AccessRevision, Failure> {
+pub(super) fn make(globals: &Globals, change: &AccessChange) -> Result<AccessRevision, Failure> {
     let deadline = Deadline::after(globals.timeout());
-    match ask_cluster(&globals.addresses(), change, deadline).map_err(failure)? {
+    let rules = if change.role == Some(Role::Backup) {
+        Rules::TRUST
+    } else {
+        Rules::ACCESS
+    };
+    match ask_cluster(&globals.addresses(), change, deadline).map_err(|it| failure(it, rules))? {
         Ok((_, revision)) => Ok(revision),
         Err(_) => Err(refused::because(format!(
             "the cluster has {GRANTS_MAX} grants, which is the limit"
@@ -170,7 +179,10 @@ fn newest(
     let tables = tables.filter(|it| it.revision >= wanted);
     let Some(table) = tables.max_by_key(|it| it.revision).cloned() else {
         let error = answers.into_iter().find_map(|(_, it)| it.err());
-        return Err(error.map_or_else(|| Failure::new(Code::TimedOut), failure));
+        return Err(error.map_or_else(
+            || Failure::new(Code::TimedOut),
+            |it| failure(it, Rules::ACCESS),
+        ));
     };
     let has_it = |node: &NodeId| {
         let mut answers = answers.iter();
@@ -269,10 +281,10 @@ fn principal(text: &str) -> Result<String, String> {
     }
 }
 
-fn role(text: &str) -> Result<Role, String> {
-    let mut roles = [Role::Read, Role::Write, Role::Admin].into_iter();
+pub(super) fn role(text: &str) -> Result<Role, String> {
+    let mut roles = [Role::Read, Role::Write, Role::Admin, Role::Backup].into_iter();
     let role = roles.find(|it| it.to_string() == text);
-    role.ok_or_else(|| "it must be read, write or admin".to_owned())
+    role.ok_or_else(|| "it must be read, write, admin or backup".to_owned())
 }
 
 fn keyspaces(text: &str) -> Result<String, String> {

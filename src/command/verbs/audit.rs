@@ -11,7 +11,7 @@ use serde::Serialize;
 /// Show what operators have done: who, when and from where
 #[derive(Args, Debug)]
 #[command(
-    after_help = "The cluster keeps the last 4096 actions. Each is there a moment after its answer."
+    after_help = "The cluster keeps 4096 actions, and drops the oldest of the principal that has the most."
 )]
 pub(crate) struct Audit {
     /// Show the last so many
@@ -56,7 +56,8 @@ impl Audit {
                 Deadline::after(globals.timeout()),
             );
             let page = page.map_err(|error| {
-                older_rules(&error).unwrap_or_else(|| operator_failure(error, Named::WithEndpoints))
+                older_rules(&error, margay_types::Rules::ACCESS)
+                    .unwrap_or_else(|| operator_failure(error, Named::WithEndpoints))
             })?;
             let Some((oldest, _)) = page.last() else {
                 break;

@@ -1,6 +1,6 @@
 //! `margay gateway`: serves the described machines as JSON over HTTP and WebSockets, until it is asked to stop.
 
-use crate::cluster::{choose, client_failure};
+use crate::cluster::{caller_roles, choose, client_failure};
 use crate::local::door::{self, Admission};
 use crate::local::logging;
 use crate::terminal::{Console, Globals, Outcome, argument_value, version};
@@ -16,8 +16,8 @@ use std::time::Duration;
 /// Serve machines as JSON over HTTP and WebSockets, until told to stop
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
-A gateway stores nothing: run as many as you like. It acts as the principal of --tls-cert for all
-its clients. /openapi.json describes all that it serves.
+A gateway stores nothing: run as many as you like. It acts as the principal of --tls-cert.
+--caller-roles tells its clients apart. /openapi.json describes all that it serves.
 
 Examples:
   margay gateway -e n1,n2,n3
@@ -27,9 +27,23 @@ pub(crate) struct Gateway {
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7580", value_parser = address)]
     listen: SocketAddr,
 
+    #[command(flatten)]
+    options: GatewayOptions,
+
+    #[command(flatten)]
+    admission: Admission,
+}
+
+/// The options that only a gateway has. `generate systemd --gateway` shares them.
+#[derive(Args, Debug)]
+pub(super) struct GatewayOptions {
     /// Let pages of this origin call from a browser; can be repeated
     #[arg(long, value_name = "ORIGIN", value_parser = origin)]
     allow_origin: Vec<String>,
+
+    /// Answer only requests for localhost or an IP address
+    #[arg(long)]
+    refuse_other_hosts: bool,
 
     /// End a WebSocket that is silent for this long [default: 10s]
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
@@ -42,9 +56,27 @@ pub(crate) struct Gateway {
     /// Remember an Idempotency-Key this long, 1s to 10m [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = idempotency_time)]
     idempotency_time: Option<Duration>,
+}
 
-    #[command(flatten)]
-    admission: Admission,
+impl GatewayOptions {
+    /// Those that the user has given, as arguments.
+    pub(super) fn words(&self) -> Vec<String> {
+        let time =
+            |flag: &str, time: Option<Duration>| Some(format!("{flag}={}ms", time?.as_millis()));
+        let given = [
+            time("--silence-max", self.silence_max),
+            time("--idempotency-time", self.idempotency_time),
+            self.refuse_other_hosts
+                .then(|| "--refuse-other-hosts".to_owned()),
+            self.refuse_holding_posts
+                .then(|| "--refuse-holding-posts".to_owned()),
+        ];
+        let origins = self
+            .allow_origin
+            .iter()
+            .map(|it| format!("--allow-origin={it}"));
+        origins.chain(given.into_iter().flatten()).collect()
+    }
 }
 
 impl Gateway {
@@ -59,19 +91,31 @@ impl Gateway {
         let (listener, address) = door::bind(address, "--listen", "another gateway")?;
         let _lines = logging::start(globals);
         let budget = self.admission.take_resources();
-        let tls = self.admission.followed_certificates()?;
+        let tls = self
+            .admission
+            .followed_certificates(vec![address.to_string()])?;
         let mut globals = globals.clone();
         let gateway = choose(console, &mut globals).and_then(|()| {
             let (cluster, endpoints) = globals.addresses_for_client();
             let mut settings = Settings::new(&endpoints.join(","), catalog.clone());
             settings.cluster = cluster.map(str::to_owned);
             settings.timeout = globals.timeout();
-            settings.silence_max = self.silence_max.unwrap_or(settings.silence_max);
-            settings.origins.clone_from(&self.allow_origin);
+            settings.silence_max = self.options.silence_max.unwrap_or(settings.silence_max);
+            settings.origins.clone_from(&self.options.allow_origin);
             settings.tls = tls;
+            settings.roles = self
+                .admission
+                .caller_roles
+                .then(|| caller_roles(&globals))
+                .transpose()?;
+            settings.has_open_probes = self.admission.open_probes;
+            settings.refuses_other_hosts = self.options.refuse_other_hosts;
             settings.budget = budget;
-            settings.refuses_holding_posts = self.refuse_holding_posts;
-            settings.idempotency_time = self.idempotency_time.unwrap_or(settings.idempotency_time);
+            settings.refuses_holding_posts = self.options.refuse_holding_posts;
+            settings.idempotency_time = self
+                .options
+                .idempotency_time
+                .unwrap_or(settings.idempotency_time);
             gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))
         });
         if should_stop() {

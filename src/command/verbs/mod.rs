@@ -17,6 +17,7 @@ mod certs;
 mod change;
 mod check;
 mod config;
+mod debug;
 mod dev;
 #[cfg(feature = "etcd")]
 mod etcd;
@@ -96,6 +97,7 @@ pub(crate) enum Verb {
     Config(config::Config),
     Upgrade(upgrade::Upgrade),
     Inspect(inspect::Inspect),
+    Debug(debug::Diagnose),
     Generate(generate::Generate),
     Explain(explain::Explain),
 }
@@ -141,6 +143,7 @@ impl Verb {
             Self::Config(config) => config.execute(console, globals),
             Self::Check(check) => check.execute(console, globals),
             Self::Generate(generate) => generate.execute(console, globals, definitions),
+            Self::Debug(debug) => debug.execute(console, globals),
             Self::Explain(explain) => explain.execute(console),
             Self::Inspect(inspect) => inspect.execute(console, globals, program.judge),
         }
@@ -179,6 +182,7 @@ impl Verb {
             | Self::Access(_)
             | Self::Audit(_)
             | Self::Machine(_)
+            | Self::Debug(_)
             | Self::Explain(_) => false,
         }
     }
@@ -220,6 +224,7 @@ impl Verb {
             | Self::Restore(_)
             | Self::Access(_)
             | Self::Audit(_)
+            | Self::Debug(_)
             | Self::Recover(_) => true,
             Self::Backup(backup) => backup.asks_cluster(),
             Self::Config(config) => config.asks_cluster(),

@@ -19,6 +19,8 @@ use margay_client::tls::{self, FileError, Tls};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_engine::storage::node_manifest::NodeManifest;
 use margay_node::config::{Config, SecurityConfig, SecurityMode};
+use margay_node::config::{SETTINGS, Setting};
+use margay_node::runtime::host::diagnosis;
 use margay_node::runtime::{DirectoryLock, HostCores, RuntimeError, ShardPlacement, Signals};
 use margay_node::runtime::{Security, huge_pages, probe};
 use std::sync::Arc;
@@ -65,6 +67,8 @@ impl Run {
         let layers = self.settings.layers(globals);
         let config = settings::resolve(console, &layers)?;
         let _lines = logging::start(globals);
+        let value = |it: &Setting| Some(format!("{} = {}\n", it.key, layers.get(it.key)?.0));
+        diagnosis::note_settings(SETTINGS.into_iter().filter_map(value).collect());
         let patience = Patience::new(globals);
         if patience
             .wait_for_directory(&config.data, &signals)?

@@ -5,12 +5,13 @@
 //!
 //! To add a new fact, change `shard/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
-use crate::cluster::{KeyspaceUsage, NodeUsage};
+use crate::cluster::{KeyspaceUsage, NodeUsage, backup_line, last_backups};
 use crate::cluster::{NodeOverview, Overview, SecurityOverview, Survey, TimingOverview, rows};
 use crate::terminal::{Console, Globals, Outcome, Rounds, argument_value, columns, table};
 use clap::Args;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit, Failure};
+use margay_wire::admin::backup_times::LastBackup;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -36,6 +37,7 @@ struct Report {
     security: Vec<SecurityOverview>,
     usage: Vec<NodeUsage>,
     keyspaces: Vec<KeyspaceUsage>,
+    backups: Vec<LastBackup>,
 }
 
 impl Status {
@@ -74,6 +76,14 @@ impl Status {
     }
 }
 
+/// What `status` prints, for people and for programs, with the survey that it is made of.
+pub(super) fn for_bundle(
+    globals: &Globals,
+) -> Result<(String, serde_json::Value, Survey), Failure> {
+    let (report, survey) = ask_nodes(globals)?;
+    Ok((text(&report), serde_json::json!(report), survey))
+}
+
 fn ask_nodes(globals: &Globals) -> Result<(Report, Survey), Failure> {
     let deadline = Deadline::after(globals.timeout());
     let survey = Survey::of(&globals.addresses_with_given_up(), deadline)?;
@@ -84,6 +94,7 @@ fn ask_nodes(globals: &Globals) -> Result<(Report, Survey), Failure> {
         overview: Overview::new(&survey),
         timing: TimingOverview::all(&survey, deadline.share(2)),
         security: SecurityOverview::all(&survey, deadline.share(2)),
+        backups: last_backups(&survey, deadline.share(2)),
     };
     Ok((report, survey))
 }
@@ -96,6 +107,7 @@ fn text(
         security,
         usage,
         keyspaces,
+        backups,
     }: &Report,
 ) -> String {
     let header = [
@@ -110,6 +122,7 @@ fn text(
     lines.extend(KeyspaceUsage::lines(keyspaces));
     lines.extend(TimingOverview::lines(timing));
     lines.extend(SecurityOverview::lines(security));
+    lines.extend(backup_line(backups));
     lines.extend(overview.warnings.iter().map(ToString::to_string));
     if !overview.is_healthy() {
         lines.push(columns(rows(&overview.health).into_iter()));

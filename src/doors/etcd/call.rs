@@ -11,11 +11,11 @@ use super::maintenance::{self, SERVICE_UNKNOWN, SERVING};
 use super::metrics::Method;
 use super::protocol::accounts::PasswordRequest;
 use super::protocol::messages::{
-    CampaignResponse, Empty, HealthRequest, LeaseId, LeaseResponse, RangeResponse,
+    CampaignResponse, Empty, HealthRequest, LeaseId, LeaseResponse, RangeResponse, TxnRequest,
 };
 use super::protocol::{self, Body, Dialect, Inlet, Message, Outlet};
 use super::routes::{Connection, Routes};
-use super::{auth, range, snapshot, tokens, watch};
+use super::{auth, needs, range, snapshot, tokens, txn, watch};
 use crate::room::Share;
 use futures_util::FutureExt;
 use hyper::body::Incoming;
@@ -110,7 +110,7 @@ impl Call {
         let answer = tokio::select! {
             biased;
             answer = async {
-                self.demand_leader()?;
+                self.admit(method)?;
                 let _place = routes.requests.try_acquire().map_err(|_| TOO_MANY)?;
                 if !self.connection.unread.allows_call(store.settings.budget.bytes() / UNREAD_SHARE) {
                     return Err(TOO_MANY);
@@ -127,6 +127,19 @@ impl Call {
         };
         routes.metrics.note_handled(method, code_of(&answer));
         Ok(protocol::answer(dialect, answer?, share))
+    }
+
+    pub(super) fn txn(self, method: Method) -> impl Future<Output = Result<Response<Body>>> {
+        let principal = self.connection.principal.clone();
+        self.single(
+            method,
+            async move |acting: Acting<'_>, request: TxnRequest, share: &mut Share| {
+                if let Some(principal) = &principal {
+                    needs::demand_for_txn(principal, &request, &acting.store.settings.keyspace)?;
+                }
+                txn::txn(acting, request, share).await
+            },
+        )
     }
 
     pub(super) async fn members(self, method: Method) -> Result<Response<Body>> {
@@ -157,7 +170,7 @@ impl Call {
     ) -> Result<Response<Body>> {
         let (routes, dialect, patience) = (Arc::clone(&self.routes), self.dialect, self.patience);
         let led = tokio::select! {
-            led = self.wait_to_lead() => led,
+            led = self.wait_to_lead(method) => led,
             late = deadline(patience) => Err(late),
         };
         routes.metrics.note_handled(method, code_of(&led));
@@ -168,8 +181,8 @@ impl Call {
         ))
     }
 
-    async fn wait_to_lead(mut self) -> Result<CampaignResponse> {
-        self.demand_leader()?;
+    async fn wait_to_lead(mut self, method: Method) -> Result<CampaignResponse> {
+        self.admit(method)?;
         let routes = Arc::clone(&self.routes);
         let place = Arc::clone(&routes.watch_streams).try_acquire_owned();
         let (place, request) = (place.map_err(|_| TOO_MANY)?, self.request().await?);
@@ -208,7 +221,7 @@ impl Call {
     }
 
     async fn open(mut self, method: Method, kind: Streamed) -> Result<Response<Body>> {
-        self.demand_leader()?;
+        self.admit(method)?;
         let routes = Arc::clone(&self.routes);
         let (calls, room, thread) = match kind {
             Streamed::Range | Streamed::Snapshot => {
@@ -348,7 +361,10 @@ impl Call {
         Ok(user.unwrap_or_else(|| credential.clone()))
     }
 
-    fn demand_leader(&self) -> Result<()> {
+    fn admit(&self, method: Method) -> Result<()> {
+        if let Some(principal) = &self.connection.principal {
+            needs::demand(principal, method, &self.routes.store.settings.keyspace)?;
+        }
         match self.needs_leader && self.routes.store.situation().is_none() {
             true => Err(NO_LEADER),
             false => Ok(()),

@@ -19,6 +19,7 @@ mod lease;
 mod limits;
 mod maintenance;
 mod metrics;
+mod needs;
 mod passwords;
 mod probes;
 mod protocol;

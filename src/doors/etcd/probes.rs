@@ -6,6 +6,15 @@ use hyper::{Response, StatusCode, Uri};
 use margay_resources::kv::Situation;
 use serde_json::json;
 
+/// The status of a probe. `None` for any other path.
+pub(super) fn status(uri: &Uri, situation: Option<Situation>) -> Option<StatusCode> {
+    let is_probe = matches!(
+        uri.path().split('/').nth(1),
+        Some("health" | "livez" | "readyz")
+    );
+    is_probe.then(|| answer(uri, situation).status())
+}
+
 pub(super) fn answer(uri: &Uri, situation: Option<Situation>) -> Response<Body> {
     let has_leader = situation.is_some();
     let status = |is_well: bool| match is_well {

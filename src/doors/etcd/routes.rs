@@ -13,6 +13,7 @@ use super::watch::Hub;
 use super::{auth, election, maintenance, probes, range, txn};
 use crate::decoding::Decoder;
 use crate::listening::Places;
+use crate::roles::Principal;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue, ORIGIN};
 use hyper::{Request, Response, StatusCode};
@@ -52,6 +53,26 @@ pub(super) struct Connection {
     pub(super) login: Arc<Mutex<()>>,
     /// The name in its certificate.
     pub(super) credential: Credential,
+    /// The same name, if the roles of the cluster hold for callers.
+    pub(super) principal: Option<Arc<Principal>>,
+}
+
+impl Connection {
+    pub(super) fn new(
+        own_address: SocketAddr,
+        credential: Credential,
+        principal: Option<Arc<Principal>>,
+        routes: &Routes,
+    ) -> Self {
+        Self {
+            own_address,
+            credential,
+            principal,
+            hang_up: Arc::default(),
+            login: Arc::default(),
+            unread: routes.unread.sibling(),
+        }
+    }
 }
 
 impl Routes {
@@ -185,7 +206,13 @@ impl Routes {
         );
         self.metrics.text(
             &self.store,
-            &[&counts[..], &self.places.counts(), &[budget]].concat(),
+            &[
+                &counts[..],
+                &self.places.counts(),
+                &[budget],
+                &crate::tls::counts(self.store.settings.tls.as_deref()),
+            ]
+            .concat(),
         )
     }
 }
@@ -233,7 +260,7 @@ fn route(call: Call, path: &str) -> Answer {
         "KV/Range" | "kv/range" => unary!(call, KV, "Range", range::range),
         "KV/Put" | "kv/put" => unary!(call, KV, "Put", txn::put),
         "KV/DeleteRange" | "kv/deleterange" => unary!(call, KV, "DeleteRange", txn::delete),
-        "KV/Txn" | "kv/txn" => unary!(call, KV, "Txn", txn::txn),
+        "KV/Txn" | "kv/txn" => Box::pin(call.txn(method(KV, "Txn", "unary"))),
         "KV/Compact" | "kv/compaction" => unary!(call, KV, "Compact", txn::compact),
         "KV/RangeStream" => call.stream(method(KV, "RangeStream", ONE_WAY), Streamed::Range),
         "Watch/Watch" | "watch" => call.stream(

@@ -1,15 +1,16 @@
 //! Accepts connections, and runs what a door does besides its calls.
 
 use super::acting::Credential;
-use super::lease;
 use super::limits::{CONNECTION_STREAMS_MAX, IDLE, SMALL_BYTES_MAX, STALL, STOPPING, WINDOW_BYTES};
 use super::protocol::{Lenient, gather};
 use super::routes::{Connection, Routes};
 use super::store::{Settings, Store};
 use super::threads::Threads;
+use super::{lease, probes};
 use crate::decoding::Decoder;
 use crate::listening::Activity;
 use crate::listening::{self, PAUSE, new_runtime, new_thread};
+use crate::probes::answer_if_plain;
 use crate::tls::{HANDSHAKE_TIME, Handshakes};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -17,8 +18,7 @@ use hyper_util::server::conn::auto::Builder;
 use margay_client::ClientError;
 use margay_resources::kv::{NAME_BYTES_MAX, RENEWALS_MAX};
 use std::convert::Infallible;
-use std::future::poll_fn;
-use std::net::SocketAddr;
+use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::{fmt, io};
@@ -161,42 +161,60 @@ async fn greet(
     let own_address = socket.local_addr().ok()?;
 
     let Some(handshakes) = handshakes else {
-        converse(&builder, socket, (own_address, Credential::Nothing), routes).await;
+        converse(
+            &builder,
+            socket,
+            Connection::new(own_address, Credential::Nothing, None, &routes),
+            routes,
+        )
+        .await;
         return Some(());
     };
-    let (mut stream, epoch) = handshakes.accept(socket).await?;
+    let settings = &routes.store.settings;
+    let socket = match settings.has_open_probes {
+        true => {
+            answer_if_plain(socket, |uri| probes::status(uri, routes.store.situation())).await?
+        }
+        false => socket,
+    };
+    let (mut stream, client) = handshakes.accept(socket).await?;
+    let principal = settings.roles.as_ref().map(|it| it.of(client.chain.name()));
     let certificate = stream
         .get_ref()
         .1
         .peer_certificates()
         .and_then(<[_]>::first)
-        .filter(|_| routes.store.settings.takes_common_names);
+        .filter(|_| settings.takes_common_names);
     let name = certificate.and_then(|it| margay_tls::common_name(it));
     let name = name.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len()));
     let credential = name.map_or(Credential::Nothing, |it| Credential::Name(it.into()));
     // Neither protocol times a connection before it is known which one it speaks.
     let first = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
     timeout(IDLE, first).await.ok()?.ok()?;
+    let connection = Connection::new(own_address, credential, principal.clone(), &routes);
+    let revoked = async {
+        match &principal {
+            Some(principal) => principal.loses_role(&settings.keyspace).await,
+            None => pending().await,
+        }
+    };
+    // Its streams end with the connection. The role is noted before the first call.
     tokio::select! {
-        () = converse(&builder, stream, (own_address, credential), routes) => Some(()),
-        () = handshakes.distrust(epoch) => None,
+        biased;
+        () = revoked => None,
+        () = converse(&builder, stream, connection, Arc::clone(&routes)) => Some(()),
+        () = handshakes.distrust(client) => None,
     }
 }
 
 async fn converse(
     builder: &Builder<TokioExecutor>,
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    (own_address, credential): (SocketAddr, Credential),
+    connection: Connection,
     routes: Arc<Routes>,
 ) {
     let mut stopping = routes.stopping.subscribe();
-    let connection = Connection {
-        own_address,
-        credential,
-        hang_up: Arc::default(),
-        login: Arc::default(),
-        unread: routes.unread.sibling(),
-    };
+
     let hang_up = Arc::clone(&connection.hang_up);
     let (places, activity) = (Arc::clone(&routes.places), Arc::new(Activity::default()));
     let calls = Arc::clone(&activity);

@@ -45,6 +45,10 @@ pub struct Settings {
     /// The certificate for the clients of etcd. If it comes with authorities, they need certificates, too. Towards the
     /// cluster, a door uses the TLS of its process.
     pub tls: Option<Arc<margay_tls::Store>>,
+    /// With these, each caller gets just what the cluster grants to the name in its certificate.
+    pub roles: Option<Arc<crate::Roles>>,
+    /// Whether probes are answered in plain text, although the port has TLS.
+    pub has_open_probes: bool,
     /// The memory for all that its callers cause.
     pub budget: Budget,
     /// The threads that serve connections, from 1 to 64. By default, half of the processors, and at most 8.
@@ -71,6 +75,8 @@ impl Settings {
             progress_interval: Duration::from_secs(5),
             timeout: margay_client::options::TIMEOUT,
             tls: None,
+            roles: None,
+            has_open_probes: false,
             budget: Budget::default(),
             threads: threads::default_count(),
             txn_operations_max: RequestLimits::DEFAULT.operations,

@@ -1,6 +1,5 @@
 //! The text of `/metrics`.
 
-use super::allowance::Allowance;
 use super::outcome::{Outcome, status_of};
 use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -24,14 +23,14 @@ impl Metrics {
         self.requests.get_or_create(&[("outcome", word)]).inc();
     }
 
-    pub(super) fn text(&self, allowance: &Allowance, is_connected: bool) -> String {
+    pub(super) fn text(&self, counts: Vec<(&str, &str, usize)>, is_connected: bool) -> String {
         let mut registry = Registry::with_prefix("margay_gateway");
         registry.register(
             "requests",
             "Commands and queries, by their status or the code of their error",
             self.requests.clone(),
         );
-        for (name, help, count) in allowance.counts().into_iter().chain([(
+        for (name, help, count) in counts.into_iter().chain([(
             "connected",
             "Whether a node is reached",
             is_connected.into(),

@@ -10,6 +10,7 @@
 //! serve one cluster.
 
 mod allowance;
+mod caller;
 mod idempotency;
 mod input;
 mod keyspaces;

@@ -1,6 +1,7 @@
 //! Answers requests of HTTP.
 
 use super::allowance::Allowance;
+use super::caller::Caller;
 use super::idempotency::{Key, KeyedPosts};
 use super::keyspaces::{Found, Keyspaces};
 use super::limits::{
@@ -23,9 +24,11 @@ use margay_client::clock::now_ns;
 use margay_client::encoded::{AnyMachine, Until};
 use margay_client::{Client, ClientState, Delivered, Fate, QueryLevel, Reply, Session};
 use margay_json::{Kind, Operation};
+use margay_tls::{HostRule, HostVerdict};
 use margay_types::Index;
+use margay_wire::admin::access::Role;
 use percent_encoding::percent_decode_str;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -49,6 +52,8 @@ pub(super) struct Routes {
     pub(super) keyspaces: Keyspaces,
     pub(super) allowance: Arc<Allowance>,
     pub(super) metrics: Arc<Metrics>,
+    /// Known once the gateway has its address.
+    pub(super) hosts: OnceLock<HostRule>,
     keyed: KeyedPosts,
     /// The last `/openapi.json`, with the version of its map and the time when it was made.
     document: tokio::sync::Mutex<Option<(Index, u64, Bytes)>>,
@@ -82,14 +87,46 @@ impl Routes {
             settings,
             allowance: Arc::new(allowance),
             metrics: Arc::default(),
+            hosts: OnceLock::new(),
             document: tokio::sync::Mutex::default(),
         }
     }
 
-    pub(super) async fn respond(&self, request: Request, upgrade: &Upgrade) -> Response {
+    pub(super) fn health_status(&self) -> StatusCode {
+        match self.keyspaces.client.state() == ClientState::Connected {
+            true => StatusCode::OK,
+            false => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+
+    pub(super) async fn respond(
+        &self,
+        request: Request,
+        caller: &Caller,
+        upgrade: &Upgrade,
+    ) -> Response {
+        let host = request.headers().get(header::HOST);
+        let verdict = self
+            .hosts
+            .get()
+            .map(|it| it.judge(host.map(HeaderValue::as_bytes)));
+        if verdict == Some(HostVerdict::Refuse) {
+            return refusal(
+                Cause::Forbidden
+                    .because("use localhost or an IP address: see --refuse-other-hosts"),
+            );
+        } else if verdict == Some(HostVerdict::Warn) {
+            tracing::warn!(
+                ?host,
+                "the gateway is asked by a foreign name; unless that is your proxy, add --refuse-other-hosts"
+            );
+        }
         // Browsers name the page in each POST and WebSocket. Otherwise any page could use the network of its reader.
         let Some(origin) = request.headers().get(header::ORIGIN).cloned() else {
-            return self.route(request, upgrade).await.unwrap_or_else(refusal);
+            return self
+                .route(request, caller, upgrade)
+                .await
+                .unwrap_or_else(refusal);
         };
         let mut allowed = self.settings.origins.iter();
         if !allowed.any(|it| it.as_bytes().eq_ignore_ascii_case(origin.as_bytes())) {
@@ -99,7 +136,7 @@ impl Routes {
         }
         let mut response = match request.method() == Method::OPTIONS {
             true => preflight(&request),
-            false => (Box::pin(self.route(request, upgrade)).await).unwrap_or_else(refusal),
+            false => (Box::pin(self.route(request, caller, upgrade)).await).unwrap_or_else(refusal),
         };
         let headers = response.headers_mut();
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
@@ -107,7 +144,12 @@ impl Routes {
         response
     }
 
-    async fn route(&self, mut request: Request, upgrade: &Upgrade) -> Result<Response, Failure> {
+    async fn route(
+        &self,
+        mut request: Request,
+        caller: &Caller,
+        upgrade: &Upgrade,
+    ) -> Result<Response, Failure> {
         // A client that is still sending would miss a refusal, so the body comes first.
         let (body, _share) = self
             .body(&mut request)
@@ -138,26 +180,29 @@ impl Routes {
         let keyspaces = &self.keyspaces;
         match route {
             Route::Call(keyspace, kind, name) => {
+                let role = if kind == Kind::Query {
+                    Role::Read
+                } else {
+                    Role::Write
+                };
+                caller
+                    .demand(role, keyspace)
+                    .inspect_err(|it| self.metrics.note(&Err(it.clone())))?;
                 let parameters = parameters_of(&request, kind, name, &body)?;
                 let call = |found| self.call(found, kind, name, &parameters, &body);
                 let outcome = keyspaces.with(keyspace, call).await;
                 self.metrics.note(&outcome);
                 Ok(told(outcome))
             }
-            Route::Session(keyspace) => Box::pin(self.open(keyspace, request, upgrade)).await,
+            Route::Session(keyspace) => {
+                Box::pin(self.open(keyspace, request, caller, upgrade)).await
+            }
             Route::Description => Ok(typed(
                 StatusCode::OK,
                 JSON,
                 Box::pin(self.document()).await?,
             )),
-            Route::Metrics => {
-                let is_connected = keyspaces.client.state() == ClientState::Connected;
-                Ok(typed(
-                    StatusCode::OK,
-                    metrics::CONTENT_TYPE,
-                    self.metrics.text(&self.allowance, is_connected).into(),
-                ))
-            }
+            Route::Metrics => Ok(self.metrics_page()),
             Route::Health if keyspaces.client.state() == ClientState::Connected => Ok(typed(
                 StatusCode::OK,
                 JSON,
@@ -165,6 +210,20 @@ impl Routes {
             )),
             Route::Health => Err(unreached()),
         }
+    }
+
+    fn metrics_page(&self) -> Response {
+        let is_connected = self.keyspaces.client.state() == ClientState::Connected;
+        let counts = [
+            self.allowance.counts(),
+            crate::tls::counts(self.settings.tls.as_deref()),
+        ]
+        .concat();
+        typed(
+            StatusCode::OK,
+            metrics::CONTENT_TYPE,
+            self.metrics.text(counts, is_connected).into(),
+        )
     }
 
     /// All who ask at about the same time get one document.
@@ -279,15 +338,24 @@ impl Routes {
         &self,
         keyspace: &str,
         mut request: Request,
+        caller: &Caller,
         upgrade: &Upgrade,
     ) -> Result<Response, Failure> {
+        caller.demand(Role::Read, keyspace)?;
         let parameters = Parameters::of_url(request.uri().query(), &["key", "group"])?;
         let response = match handshake(&mut request) {
             Ok(response) => response,
             Err(refusal) => return Ok(*refusal),
         };
         let place = Arc::new(self.allowance.place_for_socket()?);
-        let open = |found| Socket::open(found, &parameters, Arc::clone(&place));
+        let open = |found| {
+            Socket::open(
+                found,
+                (caller.clone(), keyspace.to_owned()),
+                &parameters,
+                Arc::clone(&place),
+            )
+        };
         let socket = self.keyspaces.with(keyspace, open).await?;
         *upgrade.lock().unwrap_or_else(PoisonError::into_inner) =
             Some((hyper::upgrade::on(&mut request), socket));

@@ -1,16 +1,19 @@
 //! Accepts the connections of a gateway, and ends them when it stops.
 
 use super::allowance::Allowance;
+use super::caller::{Caller, distrusted};
 use super::limits::{IDLE, LINGER, SMALL_BYTES_MAX, STALL};
 use super::routes::{Routes, Upgrade};
 use super::settings::Settings;
 use crate::listening::Activity;
 use crate::listening::{PAUSE, accept, new_runtime};
-use crate::tls::{HANDSHAKE_TIME, Handshakes};
+use crate::probes::answer_if_plain;
+use crate::tls::{HANDSHAKE_TIME, Handshakes, Trusted};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use margay_client::{Client, ClientError, ClientState, Options};
+use margay_tls::HostRule;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::{Arc, PoisonError};
@@ -74,6 +77,13 @@ impl Gateway {
         let stall_ms = u32::try_from(STALL.as_millis()).expect("it is short");
         rustix::net::sockopt::set_tcp_user_timeout(&listener, stall_ms)?;
         let Self { routes, runtime } = self;
+        let settings = &routes.settings;
+        let hosts = HostRule::new(
+            listener.local_addr()?,
+            settings.tls.is_some(),
+            settings.refuses_other_hosts,
+        );
+        routes.hosts.get_or_init(|| hosts);
         let handshakes = Handshakes::start(routes.settings.tls.clone(), &["http/1.1"], false)?;
         let (stop, stopping) = watch::channel(false);
         let (places, patience) = (
@@ -124,25 +134,46 @@ async fn greet(
     stopping: watch::Receiver<bool>,
 ) -> Option<()> {
     let Some(handshakes) = handshakes else {
-        return Box::pin(converse(socket, &routes, stopping)).await;
+        return Box::pin(converse(socket, None, &routes, stopping)).await;
     };
-    let (stream, epoch) = handshakes.accept(socket).await?;
-    tokio::select! {
-        ended = Box::pin(converse(stream, &routes, stopping)) => ended,
-        () = handshakes.distrust(epoch) => None,
-    }
+    let socket = match routes.settings.has_open_probes {
+        true => {
+            answer_if_plain(socket, |uri| {
+                (uri.path() == "/health").then(|| routes.health_status())
+            })
+            .await?
+        }
+        false => socket,
+    };
+    let (stream, client) = handshakes.accept(socket).await?;
+    Box::pin(converse(
+        stream,
+        Some((handshakes, client)),
+        &routes,
+        stopping,
+    ))
+    .await
 }
 
 async fn converse(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    tls: Option<(Arc<Handshakes>, Trusted)>,
     routes: &Routes,
     stopping: watch::Receiver<bool>,
 ) -> Option<()> {
     let (upgrade, activity) = (Upgrade::default(), Activity::default());
+    let caller = Caller(
+        routes
+            .settings
+            .roles
+            .as_ref()
+            .map(|it| it.of(tls.as_ref().and_then(|(_, client)| client.chain.name()))),
+    );
+    let mut distrusted = pin!(distrusted(tls));
     {
         let service = service_fn(|request| async {
             let _busy = activity.begin_call();
-            Ok::<_, Infallible>(routes.respond(request, &upgrade).await)
+            Ok::<_, Infallible>(routes.respond(request, &caller, &upgrade).await)
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
@@ -154,6 +185,7 @@ async fn converse(
             biased;
             ended = &mut connection => ended.ok()?,
             () = routes.allowance.places.displace(&activity) => return None,
+            () = &mut distrusted => return None,
             _ = stopping.changed() => {
                 connection.as_mut().graceful_shutdown();
                 connection.await.ok()?;
@@ -171,7 +203,7 @@ async fn converse(
         connection.await.ok()?,
         shared,
         routes.settings.silence_max,
-        stopping,
+        (stopping, distrusted),
     ))
     .await;
     Some(())

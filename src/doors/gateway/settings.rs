@@ -25,6 +25,12 @@ pub struct Settings {
     /// The certificate for its clients. If it comes with authorities, they need certificates, too. Towards the cluster,
     /// a gateway uses the TLS of its process.
     pub tls: Option<Arc<margay_tls::Store>>,
+    /// With these, each caller gets just what the cluster grants to the name in its certificate.
+    pub roles: Option<Arc<crate::Roles>>,
+    /// Whether probes are answered in plain text, although the port has TLS.
+    pub has_open_probes: bool,
+    /// Whether only requests for localhost or an IP address are answered.
+    pub refuses_other_hosts: bool,
     /// The memory for all that its callers cause.
     pub budget: Budget,
     /// Whether a command that holds something for its session is refused by POST, whose callers share one session.
@@ -45,6 +51,9 @@ impl Settings {
             silence_max: Duration::from_secs(10),
             origins: Vec::new(),
             tls: None,
+            roles: None,
+            has_open_probes: false,
+            refuses_other_hosts: false,
             budget: Budget::default(),
             refuses_holding_posts: false,
             idempotency_time: IdempotencyKey::LIFETIME_MAX,

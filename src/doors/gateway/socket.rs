@@ -5,6 +5,7 @@
 //! and the socket when the session does.
 
 use super::allowance::Allowance;
+use super::caller::Caller;
 use super::input::{self, Asked};
 use super::keyspaces::Found;
 use super::limits::{
@@ -18,19 +19,21 @@ use super::unanswered::{Answer, Place, Unanswered};
 use crate::room::Share;
 use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
+use margay_wire::admin::access::Role;
 
 use margay_client::encoded::{AnyMachine, Event, Until};
 use margay_client::{Client, EventError, Events, OwnSession};
 use margay_json::Kind;
 use serde_json::{Value, json};
 use std::future::ready;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
-use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::protocol::{self, CloseFrame, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 /// The pings that a client gets within the time that it may be silent.
@@ -44,6 +47,8 @@ const FOR_EVER: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
 
 /// A session that waits for its connection.
 pub(super) struct Socket {
+    caller: Caller,
+    keyspace: String,
     found: Arc<Found>,
     session: OwnSession<AnyMachine>,
     events: Events<Event>,
@@ -72,6 +77,7 @@ struct Conversation {
 impl Socket {
     pub(super) async fn open(
         found: Arc<Found>,
+        (caller, keyspace): (Caller, String),
         parameters: &Parameters,
         place: Arc<OwnedSemaphorePermit>,
     ) -> Result<Self, Failure> {
@@ -81,6 +87,8 @@ impl Socket {
         let _ = session.token().await;
         Ok(Self {
             found,
+            caller,
+            keyspace,
             session,
             events,
             _place: place,
@@ -92,7 +100,7 @@ impl Socket {
         connection: Upgraded,
         (client, allowance, metrics): (Client, Arc<Allowance>, Arc<Metrics>),
         silence_max: Duration,
-        stopping: watch::Receiver<bool>,
+        (stopping, distrusted): (watch::Receiver<bool>, Pin<&mut impl Future<Output = ()>>),
     ) {
         let sizes = WebSocketConfig::default()
             .read_buffer_size(SMALL_BYTES_MAX / 4)
@@ -102,10 +110,22 @@ impl Socket {
         let connection = Metered::new(connection, allowance.room.share());
         self.events
             .limit_unread(Arc::clone(&allowance.unread_bytes_max));
+        let (caller, keyspace) = (self.caller.clone(), self.keyspace.clone());
+        let shut_out = pin!(async {
+            tokio::select! {
+                () = distrusted => "the authority of the client's certificate is trusted no more",
+                () = caller.revoked(&keyspace) => "the role of the client was revoked",
+            }
+        });
         let mut conversation = Conversation {
             socket: self,
             client,
-            stream: WebSocketStream::from_raw_socket(connection, Role::Server, Some(sizes)).await,
+            stream: WebSocketStream::from_raw_socket(
+                connection,
+                protocol::Role::Server,
+                Some(sizes),
+            )
+            .await,
             silence_max,
             unanswered: Unanswered::default(),
             requests: allowance.share(),
@@ -115,7 +135,7 @@ impl Socket {
             is_flushed: true,
             sent_count: 0,
         };
-        let Err(end) = conversation.run(stopping).await;
+        let Err(end) = conversation.run(stopping, shut_out).await;
         conversation.end(end).await;
     }
 }
@@ -124,6 +144,7 @@ impl Conversation {
     async fn run(
         &mut self,
         mut stopping: watch::Receiver<bool>,
+        mut shut_out: Pin<&mut impl Future<Output = &'static str>>,
     ) -> Result<std::convert::Infallible, End> {
         let session = self.socket.session.id().number();
         self.tell(json!({"type": "opened", "session": session}))
@@ -136,6 +157,7 @@ impl Conversation {
                 && self.requests.bytes() < UNANSWERED_BYTES_MAX;
             tokio::select! {
                 biased;
+                reason = &mut shut_out => return Err((CloseCode::Policy, reason.to_owned())),
                 answers = self.unanswered.ready() => self.answer_in_order(answers).await?,
                 _ = stopping.changed() => {
                     self.answer_all().await?;
@@ -245,6 +267,9 @@ impl Conversation {
             .expect("it was found")
             .id();
         let until = parameters.level(&COMMAND_LEVELS)?;
+        self.socket
+            .caller
+            .demand(Role::Write, &self.socket.keyspace)?;
         let session = self.socket.session.within(FOR_EVER);
         let fate = session.submit_encoded(operation_id, bytes, until).await;
         self.unanswered.add_command(Box::pin(async move {

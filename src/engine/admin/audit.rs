@@ -1,4 +1,7 @@
 //! The newest records of what operators have done.
+//!
+//! When it is full, the principal with the most records loses its oldest one. So nobody can push out the records of a
+//! principal that has fewer. Under version 10, the oldest of all goes.
 
 use super::system::System;
 use crate::limits::AUDIT_RECORDS_MAX;
@@ -8,6 +11,10 @@ use margay_wire::admin::audit::{
     AUDIT_PAGE_RECORDS, AuditAppend, AuditPage, AuditRecord, AuditRequest, AuditStored,
 };
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+const SHARED_SINCE: u32 = 11;
 
 /// The records, by ascending number.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -26,15 +33,43 @@ impl Audit {
         self.records.last().map_or(1, |(number, _)| number + 1)
     }
 
-    fn append(&mut self, record: AuditRecord) {
-        let ((life, count), number) = (record.id, self.next());
-        if count <= self.stored(life) {
-            return;
+    fn append(&mut self, records: Vec<AuditRecord>, version: u32) {
+        for record in records {
+            let (life, count) = record.id;
+            if count > self.stored(life) {
+                self.stored.insert(life, count);
+                self.records.insert(self.next(), record);
+            }
+            if version < SHARED_SINCE {
+                self.drop_record(self.next().saturating_sub(AUDIT_RECORDS_MAX + 1));
+            }
         }
-        self.stored.insert(life, count);
-        self.records.insert(number, record);
-        let dropped = number.saturating_sub(AUDIT_RECORDS_MAX);
-        if let Some((life, count)) = self.records.take(&dropped).map(|it| it.id)
+        self.surplus()
+            .into_iter()
+            .for_each(|number| self.drop_record(number));
+    }
+
+    /// The numbers of the records beyond the limit.
+    fn surplus(&self) -> Vec<u64> {
+        let count = (self.records.len() as u64).saturating_sub(AUDIT_RECORDS_MAX);
+        let mut by_principal: BTreeMap<Option<&str>, Vec<u64>> = BTreeMap::new();
+        for (number, record) in self.records.iter_rev().take_while(|_| count > 0) {
+            by_principal
+                .entry(record.principal.as_deref())
+                .or_default()
+                .push(*number);
+        }
+        let take_oldest = |_| {
+            by_principal
+                .values_mut()
+                .max_by_key(|it| (it.len(), it.last().map(|it| Reverse(*it))))?
+                .pop()
+        };
+        (0..count).filter_map(take_oldest).collect()
+    }
+
+    fn drop_record(&mut self, number: u64) {
+        if let Some((life, count)) = self.records.take(&number).map(|it| it.id)
             && self.stored(life) == count
         {
             self.stored.remove(&life);
@@ -42,9 +77,14 @@ impl Audit {
     }
 
     fn page(&self, below: Option<u64>) -> AuditPage {
-        let numbers = (0..below.unwrap_or(u64::MAX).min(self.next())).rev();
-        let records = numbers.map_while(|it| Some((it, self.records.get(&it)?.clone())));
-        records.take(AUDIT_PAGE_RECORDS).collect()
+        let records = self
+            .records
+            .iter_rev()
+            .skip_while(|(number, _)| below.is_some_and(|it| **number >= it));
+        records
+            .take(AUDIT_PAGE_RECORDS)
+            .map(|(number, it)| (*number, it.clone()))
+            .collect()
     }
 }
 
@@ -52,10 +92,8 @@ impl Apply<AuditAppend> for System {
     type Output = ();
     const SINCE: u32 = 10;
 
-    fn apply(&mut self, commit: Commit<AuditAppend>, _: &mut Context<Self>) {
-        for record in commit.command.records {
-            self.audit.append(record);
-        }
+    fn apply(&mut self, commit: Commit<AuditAppend>, context: &mut Context<Self>) {
+        self.audit.append(commit.command.records, context.version());
     }
 }
 
@@ -85,8 +123,7 @@ mod tests {
         for life in 0..AUDIT_RECORDS_MAX + 10 {
             let mut record = AuditRecord::default();
             record.id = (ProcessLife::new(life), 1);
-            audit.append(record.clone());
-            audit.append(record);
+            audit.append(vec![record.clone(), record], SHARED_SINCE);
         }
         let counts = [audit.records.len(), audit.stored.len()];
         assert_eq!(counts.map(|it| it as u64), [AUDIT_RECORDS_MAX; 2]);
@@ -94,5 +131,31 @@ mod tests {
         assert_eq!(numbers(None).len(), AUDIT_PAGE_RECORDS);
         assert_eq!(numbers(None)[0], AUDIT_RECORDS_MAX + 10);
         assert_eq!(numbers(Some(13)), [12, 11]);
+    }
+
+    #[test]
+    fn a_flood_of_one_principal_pushes_out_only_its_own_records() {
+        for (version, oldest) in [(SHARED_SINCE, "root"), (SHARED_SINCE - 1, "flood")] {
+            let record = |count: u64| {
+                let mut record = AuditRecord::default();
+                record.id = (ProcessLife::new(1), count);
+                record.principal = Some(if count <= 3 { "root" } else { "flood" }.to_owned());
+                record
+            };
+            let mut audit = Audit::default();
+            for batch in 0..100 {
+                audit.append(
+                    (1..=100).map(|it| record(100 * batch + it)).collect(),
+                    version,
+                );
+            }
+            assert_eq!(audit.records.len() as u64, AUDIT_RECORDS_MAX);
+            let page = audit.page(Some(10_000 - AUDIT_RECORDS_MAX + 4));
+            assert_eq!(page.len(), 3);
+            assert!(
+                page.iter()
+                    .all(|(_, it)| it.principal.as_deref() == Some(oldest))
+            );
+        }
     }
 }

@@ -3,6 +3,7 @@
 
 use super::access::Grants;
 use super::audit::Audit;
+use super::backup_times::BackupTimes;
 use super::deletions::Deletions;
 use super::eras::Eras;
 use super::keyspace_creation::Founded;
@@ -15,9 +16,16 @@ use margay_wire::admin::system::{Creation, Placed};
 use margay_wire::admin::{Keyspace, Slots};
 use serde::{Deserialize, Serialize};
 
-/// The format of version 10, the newest.
+/// The format of version 11, the newest.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FrozenSystem {
+    first: FrozenSystem10,
+    backup_times: BackupTimes,
+}
+
+/// The format of version 10.
+#[derive(Clone, Serialize, Deserialize)]
+struct FrozenSystem10 {
     first: FrozenSystem7,
     grants: Grants,
     audit: Audit,
@@ -76,7 +84,7 @@ struct FrozenSystem1 {
 impl Residual for System {
     type Frozen = FrozenSystem;
 
-    const FROZEN_SINCE: u32 = 10;
+    const FROZEN_SINCE: u32 = 11;
 
     fn freeze(&self) -> FrozenSystem {
         let first = FrozenSystem6 {
@@ -85,22 +93,28 @@ impl Residual for System {
             placements: self.placements.clone(),
         };
         let eras = self.eras.clone();
-        FrozenSystem {
+        let first = FrozenSystem10 {
             first: FrozenSystem7 { first, eras },
             grants: self.grants.clone(),
             audit: self.audit.clone(),
+        };
+        FrozenSystem {
+            first,
+            backup_times: self.backup_times.clone(),
         }
     }
 
     fn restore(options: Founding, frozen: FrozenSystem) -> Self {
         Self {
-            grants: frozen.grants,
-            audit: frozen.audit,
-            ..Self::restore_7(options, frozen.first)
+            backup_times: frozen.backup_times,
+            ..Self::restore_10(options, frozen.first)
         }
     }
 
     fn restore_old(version: u32, options: Founding, bytes: &[u8]) -> Result<Self, DecodeError> {
+        if version > 9 {
+            return Ok(Self::restore_10(options, FrozenSystem10::decode(bytes)?));
+        }
         // There are checkpoints of versions 7 and 8 that lack the eras.
         if version > 6
             && let Ok(frozen) = FrozenSystem7::decode(bytes)
@@ -138,6 +152,10 @@ impl Residual for System {
     }
 
     fn write_old(version: u32, frozen: &FrozenSystem, sink: &mut dyn Sink) {
+        let frozen = &frozen.first;
+        if version > 9 {
+            return frozen.encode_to(sink);
+        }
         if version > 6 {
             return frozen.first.encode_to(sink);
         }
@@ -188,6 +206,14 @@ impl System {
             stamps: self.stamps.clone(),
             deletions: self.deletions.clone(),
             places: self.places.clone(),
+        }
+    }
+
+    fn restore_10(options: Founding, frozen: FrozenSystem10) -> Self {
+        Self {
+            grants: frozen.grants,
+            audit: frozen.audit,
+            ..Self::restore_7(options, frozen.first)
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod audit;
+mod backup_times;
 mod checkpoint;
 mod deletions;
 mod eras;

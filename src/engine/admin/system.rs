@@ -11,7 +11,8 @@
 //! the settings with which groups start, and the versions of machines that all nodes have. Version 3 can spread the
 //! keys of a keyspace over its groups, by slots. Version 4 stamps groups and deletes keyspaces: see `deletions`.
 //! Version 6 lets nodes and the members of groups change: see `nodes` and `placements`. Version 9 restores
-//! keyspaces: see `restoring`. Version 10 has grants and an audit: see `access` and `audit`.
+//! keyspaces: see `restoring`. Version 10 has grants and an audit: see `access` and `audit`. Version 11 shares the
+//! audit among principals, and knows the last backups: see `backup_times`.
 //!
 //! Invariants:
 //! * Group ids are assigned in ascending order and never reused.
@@ -20,6 +21,7 @@
 
 use super::access::Grants;
 use super::audit::Audit;
+use super::backup_times::BackupTimes;
 use super::deletions::Deletions;
 use super::eras::Eras;
 use super::keyspace_creation::Founded;
@@ -31,6 +33,7 @@ use margay_wire::admin::GroupsCountOn;
 use margay_wire::admin::access::{AccessChange, AccessRead};
 use margay_wire::admin::audit::{AuditAppend, AuditRequest, AuditStored};
 use margay_wire::admin::backup::{KeyspaceRestore, RestorePlace};
+use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest};
 use margay_wire::admin::placement::{
     GroupsOn, KeyspacePlace, KeyspacePlaceSpread, PlacementsEdit, PlacementsRead, SettingPut,
 };
@@ -72,6 +75,7 @@ pub struct System {
     pub(super) placements: Placements,
     pub(super) grants: Grants,
     pub(super) audit: Audit,
+    pub(super) backup_times: BackupTimes,
 }
 
 operations! { System {
@@ -90,6 +94,7 @@ operations! { System {
     command 40 RestorePlace;
     command 50 AccessChange;
     command 51 AuditAppend;
+    command 53 BackupFinished;
     query 1 Creations;
     query 2 Directory;
     query 3 KeyspaceListRequest;
@@ -107,6 +112,7 @@ operations! { System {
     query 50 AccessRead;
     query 51 AuditRequest;
     query 52 AuditStored;
+    query 53 BackupTimesRequest;
     residual
 } }
 
@@ -142,6 +148,7 @@ impl Machine for System {
             placements: Placements::new(options.rules()),
             grants: Grants::default(),
             audit: Audit::default(),
+            backup_times: BackupTimes::default(),
         }
     }
 }

@@ -185,6 +185,7 @@ impl Code {
             Self::Unprotected => &security::UNPROTECTED,
             Self::AccessDenied => &security::ACCESS_DENIED,
             Self::TlsRefused => &security::TLS_REFUSED,
+            Self::CertificateOfOtherCluster => &security::CERTIFICATE_OF_OTHER_CLUSTER,
             Self::GroupNotLed => &whole::GROUP_NOT_LED,
             Self::NoQuorum => &whole::NO_QUORUM,
             Self::ChangeStuck => &whole::CHANGE_STUCK,

@@ -1,6 +1,6 @@
 //! Limits of what principals can take, and of what is remembered of them.
 
-/// Most records in the audit of a cluster. Then the oldest goes.
+/// Most records in the audit of a cluster. Then the principal with the most loses its oldest.
 /// Test: `the_audit_keeps_each_record_once_and_only_the_newest`.
 pub const AUDIT_RECORDS_MAX: u64 = 4_096;
 /// Most records that wait at a node for group 0. Further ones are only counted, in a record of their own.

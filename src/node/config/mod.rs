@@ -53,6 +53,8 @@ pub struct Config {
     pub listen: SocketAddr,
     /// `http.listen`: the address of metrics, probes and the page, if there is one.
     pub http_listen: Option<SocketAddr>,
+    /// `http.hosts` is `local`.
+    pub refuses_other_hosts: bool,
     /// `shards.cores`: the cores that run a shard.
     pub cores: Cores,
     /// `log.*`.
@@ -116,6 +118,8 @@ impl Config {
         let memory_limit_bytes = layers.value(&setting::MEMORY_LIMIT, value::memory, problems);
         let timeout_ms = layers.value(&setting::ELECTION_TIMEOUT_MIN, value::number, problems);
         let security = SecurityConfig::read(layers, problems);
+        let refuses_other_hosts =
+            layers.value(&setting::HTTP_HOSTS, security::is_local_only, problems);
         Some(Self {
             lacks_security_mode: security::lacks_mode(layers),
             security,
@@ -124,6 +128,7 @@ impl Config {
             data: data?,
             listen: listen?,
             http_listen: http_listen?,
+            refuses_other_hosts: refuses_other_hosts?,
             cores: cores?,
             log: LogConfig {
                 in_flight_writes: in_flight_writes?,

@@ -38,6 +38,8 @@ pub enum HttpTls {
     Server,
     /// Only plain text.
     Off,
+    /// As `Auto`, and the probes answer in plain text, too.
+    OpenProbes,
 }
 
 impl HttpTls {
@@ -45,7 +47,7 @@ impl HttpTls {
     #[must_use]
     pub const fn client_certificates(self) -> Option<margay_tls::ClientCertificates> {
         match self {
-            Self::Auto => Some(margay_tls::ClientCertificates::Required),
+            Self::Auto | Self::OpenProbes => Some(margay_tls::ClientCertificates::Required),
             Self::Server => Some(margay_tls::ClientCertificates::Ignored),
             Self::Off => None,
         }
@@ -159,8 +161,18 @@ fn mode(_: &Setting, text: &str) -> Result<Option<SecurityMode>, String> {
 fn http(_: &Setting, text: &str) -> Result<HttpTls, String> {
     match text.trim() {
         "auto" => Ok(HttpTls::Auto),
+        "open-probes" => Ok(HttpTls::OpenProbes),
         "server" => Ok(HttpTls::Server),
         "off" => Ok(HttpTls::Off),
-        _ => Err("it must be auto, server or off".to_owned()),
+        _ => Err("it must be auto, open-probes, server or off".to_owned()),
+    }
+}
+
+/// Reads `http.hosts`: whether only local names are served.
+pub(super) fn is_local_only(_: &Setting, text: &str) -> Result<bool, String> {
+    match text.trim() {
+        "any" => Ok(false),
+        "local" => Ok(true),
+        _ => Err("it must be any or local".to_owned()),
     }
 }

@@ -268,14 +268,24 @@ pub(super) const HTTP_TLS: Setting = Setting {
     key: "http.tls",
     default: Some("auto"),
     range: None,
-    unit: "auto, server or off",
-    consequence: "TLS of the HTTP port; auto follows security.mode; server needs TLS but no certificate of the client, \
-                  for probes and browsers; off serves plain text only",
+    unit: "auto, open-probes, server or off",
+    consequence: "TLS of the HTTP port; auto follows security.mode; open-probes also answers /livez and /readyz in \
+                  plain text; server needs TLS but no certificate of the client, for browsers; off has no TLS",
+    restart: Restart::Needed,
+};
+
+pub(super) const HTTP_HOSTS: Setting = Setting {
+    key: "http.hosts",
+    default: Some("any"),
+    range: None,
+    unit: "any or local",
+    consequence: "with local, the HTTP port answers only requests for localhost or an IP address, so that no web page \
+                  can read it by turning its own name to this host",
     restart: Restart::Needed,
 };
 
 /// All settings, in the order of the reference.
-pub const SETTINGS: [&Setting; 16] = [
+pub const SETTINGS: [&Setting; 17] = [
     &DATA,
     &LISTEN,
     &HTTP_LISTEN,
@@ -292,10 +302,11 @@ pub const SETTINGS: [&Setting; 16] = [
     &SECURITY_KEY,
     &SECURITY_ADMIN,
     &HTTP_TLS,
+    &HTTP_HOSTS,
 ];
 
 /// An operator should be able to know all settings.
-const SETTINGS_MAX: usize = 16;
+const SETTINGS_MAX: usize = 17;
 
 const _: () = assert!(SETTINGS.len() <= SETTINGS_MAX);
 

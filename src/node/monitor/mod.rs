@@ -27,6 +27,7 @@ use crate::runtime::{
 use margay_engine::codes::Code;
 use margay_engine::limits::monitor::USAGE_PAUSE;
 use margay_engine::shard::Clock;
+use margay_tls::HostRule;
 use node::{Attached, Node};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -50,6 +51,7 @@ pub struct Setup {
     pub clients_max: usize,
     pub describe: Describe,
     pub protection: Option<Protection>,
+    pub refuses_other_hosts: bool,
 }
 
 /// The open port. It is closed when this is dropped.
@@ -94,7 +96,12 @@ impl Monitor {
             LocalSet::new().block_on(&runtime, async {
                 let node = Rc::new(node);
                 node.begin();
-                let routes = routes::Routes::begin(node, setup.describe);
+                let hosts = HostRule::new(
+                    setup.listen,
+                    setup.protection.is_some(),
+                    setup.refuses_other_hosts,
+                );
+                let routes = routes::Routes::begin(node, setup.describe, hosts);
                 spawn_local(server::serve(listener, routes, setup.protection));
                 let _ = stopped.await;
             });

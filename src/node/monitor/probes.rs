@@ -1,4 +1,4 @@
-//! Whether this node is live, and whether it is ready. Neither depends on another node.
+//! Whether this node is live, and whether it is ready. Only the first grants depend on another node.
 //!
 //! A node is live unless a shard hangs, because a restart helps against nothing else. It is ready if there is no
 //! [`Finding`] at all.
@@ -58,6 +58,12 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
             "it waits for a bootstrap, or to join".to_owned(),
         );
     }
+    if snapshot.first().is_some_and(|it| it.lacks_grants) {
+        find(
+            Code::AccessDenied,
+            "it knows no grants until it has caught up with group 0".to_owned(),
+        );
+    }
     let state = snapshot.first().and_then(|pulse| pulse.state);
     if let Some(state) = state.filter(|state| *state != NodeState::Active) {
         find(Code::NodeNotActive, format!("it is {state}"));
@@ -102,6 +108,8 @@ mod tests {
             peers: [(NodeId::new(2), ("n2:7400".to_owned(), false))].into(),
             counts: Counts::default(),
             expiry_seconds: None,
+            lacks_grants: false,
+            silent_ms: [].into(),
             address: None,
             turns: 1,
             requests: 0,

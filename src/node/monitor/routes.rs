@@ -7,9 +7,11 @@ use super::shared::Shared;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{self, HeaderValue};
+use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 use margay_engine::codes::program;
 use margay_engine::limits::monitor::{METRICS_FRESH, PAGE_FRESH};
+use margay_tls::{HostRule, HostVerdict};
 use margay_types::ClusterId;
 use margay_wire::admin::Formation;
 use prometheus_client::encoding::prometheus_text;
@@ -59,10 +61,11 @@ pub(super) struct Routes {
     node: Rc<Node>,
     metrics: Rc<Shared>,
     cluster: Rc<Shared>,
+    hosts: HostRule,
 }
 
 impl Routes {
-    pub(super) fn begin(node: Rc<Node>, describe: Describe) -> Rc<Self> {
+    pub(super) fn begin(node: Rc<Node>, describe: Describe, hosts: HostRule) -> Rc<Self> {
         let (measured, asking) = (Rc::clone(&node), Rc::clone(&node));
         let metrics = async move || (exposition(measured.full_snapshot().await), METRICS_FRESH);
         let cluster = async move || match description(&asking, describe).await {
@@ -76,10 +79,43 @@ impl Routes {
             node,
             metrics: Shared::begin(metrics),
             cluster: Shared::begin(cluster),
+            hosts,
         })
     }
 
-    pub(super) async fn answer(&self, method: &Method, path: &str) -> Response<Full<Bytes>> {
+    /// The answer to plain text, if the port needs TLS. An open probe has no reasons, because they name the cluster.
+    pub(super) fn answer_without_tls(
+        &self,
+        path: &str,
+        has_open_probes: bool,
+    ) -> Response<Full<Bytes>> {
+        if has_open_probes && matches!(path, "/livez" | "/readyz") {
+            let (status, verdict, _) = self.probe(path);
+            return response(status, TEXT, probes::text(verdict, &[]));
+        }
+        let text = "this port needs TLS: use https, and see the setting http.tls\n";
+        response(StatusCode::BAD_REQUEST, TEXT, text)
+    }
+
+    pub(super) async fn answer(&self, head: &Parts) -> Response<Full<Bytes>> {
+        let (method, path, host) = (
+            &head.method,
+            head.uri.path(),
+            head.headers.get(header::HOST),
+        );
+        let verdict = self.hosts.judge(host.map(HeaderValue::as_bytes));
+        if verdict == HostVerdict::Refuse {
+            return response(
+                StatusCode::FORBIDDEN,
+                TEXT,
+                "use localhost or an IP address, or see the setting http.hosts\n",
+            );
+        } else if verdict == HostVerdict::Warn {
+            tracing::warn!(
+                ?host,
+                "the HTTP port is asked by a foreign name; unless that is your proxy, set http.hosts to local"
+            );
+        }
         if method != Method::GET && method != Method::HEAD {
             let text = "this port changes nothing: use GET\n";
             let mut refusal = response(StatusCode::METHOD_NOT_ALLOWED, TEXT, text);
@@ -94,7 +130,10 @@ impl Routes {
                 prometheus_text::CONTENT_TYPE,
                 self.metrics.body().await,
             ),
-            "/livez" | "/readyz" => self.probe(path),
+            "/livez" | "/readyz" => {
+                let (status, verdict, findings) = self.probe(path);
+                response(status, TEXT, probes::text(verdict, &findings))
+            }
             "/page/node.json" => response(found, JSON, self.own_state().to_string()),
             "/page/cluster.json" => response(found, JSON, self.cluster.body().await),
             _ => match FILES.iter().find(|(known, ..)| *known == path) {
@@ -107,7 +146,7 @@ impl Routes {
         }
     }
 
-    fn probe(&self, path: &str) -> Response<Full<Bytes>> {
+    fn probe(&self, path: &str) -> (StatusCode, &'static str, Vec<probes::Finding>) {
         let snapshot = self.node.snapshot();
         let findings = probes::findings(&snapshot);
         let (status, verdict) = match path {
@@ -116,7 +155,7 @@ impl Routes {
             _ if findings.is_empty() => (StatusCode::OK, "ready"),
             _ => (StatusCode::SERVICE_UNAVAILABLE, "not ready"),
         };
-        response(status, TEXT, probes::text(verdict, &findings))
+        (status, verdict, findings)
     }
 
     /// What the page shows of this node. It needs no other node, and no answer of a shard.
@@ -136,7 +175,12 @@ impl Routes {
                 "remedy": program::short_commands(explanation.remedy),
             })
         });
+        let silences = snapshot.first().into_iter().flat_map(|it| &it.silent_ms);
+        let silences: Vec<Value> = silences
+            .map(|(node, ms)| json!({ "node": node.number(), "silent_ms": ms }))
+            .collect();
         json!({
+            "silences": silences,
             "name": name,
             "node": node,
             "findings": findings.collect::<Vec<_>>(),
@@ -154,12 +198,6 @@ async fn description(node: &Node, describe: Describe) -> Result<Description, Str
     let started = thread.spawn(move || drop(sender.send(describe(cluster, &endpoints))));
     started.map_err(|error| format!("cannot start a thread: {error}"))?;
     receiver.await.map_err(|_| "see the log of the node")?
-}
-
-/// The answer to plain text, if the port has only TLS.
-pub(super) fn use_tls() -> Response<Full<Bytes>> {
-    let text = "this port needs TLS: use https, and see the setting http.tls\n";
-    response(StatusCode::BAD_REQUEST, TEXT, text)
 }
 
 fn response(

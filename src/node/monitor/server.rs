@@ -1,7 +1,7 @@
 //! Accepts connections, and bounds their number and their time.
 
 use super::node::since;
-use super::routes::{Routes, use_tls};
+use super::routes::Routes;
 use super::tls::{Admitted, Protection, admit};
 use crate::runtime::BootClock;
 use hyper::Request;
@@ -71,6 +71,7 @@ impl Connection {
         let used_ns = Rc::new(Cell::new(BootClock.now_ns()));
         let (routes, used) = (Rc::clone(routes), Rc::clone(&used_ns));
         let task = spawn_local(async move {
+            let has_open_probes = protection.as_ref().is_some_and(|it| it.has_open_probes);
             let (socket, is_served) = match admit(socket, protection).await {
                 Some(Admitted::Served(socket)) => (socket, true),
                 Some(Admitted::Plain(socket)) => (socket, false),
@@ -81,8 +82,8 @@ impl Connection {
                 let (routes, (head, _)) = (Rc::clone(&routes), request.into_parts());
                 async move {
                     Ok::<_, Infallible>(match is_served {
-                        true => routes.answer(&head.method, head.uri.path()).await,
-                        false => use_tls(),
+                        true => routes.answer(&head).await,
+                        false => routes.answer_without_tls(head.uri.path(), has_open_probes),
                     })
                 }
             });

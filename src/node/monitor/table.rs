@@ -156,6 +156,9 @@ metrics! {
         MACHINE: Gauge "machine_gauge" ["keyspace", "name"], "Gauges of machines",
             "What the machine of the keyspace reports about the groups that this node leads.",
             machine_gauges;
+        BACKUP: Gauge "keyspace_backup_timestamp_seconds" ["keyspace"], "Last backup",
+            "When the last finished backup of the keyspace began, or 0. Only the 100 oldest have series.",
+            backups;
         OMITTED: Gauge "keyspaces_omitted" [], "Keyspaces without series",
             "Keyspaces that have no series, because only the 100 fullest have.",
             |it| one(it.inventory.keyspaces.len().saturating_sub(METRICS_KEYSPACES_MAX) as u64);
@@ -269,6 +272,15 @@ fn by_keyspace(snapshot: &Snapshot, of: fn(&KeyspaceInventory) -> Option<f64>) -
     let keyspaces = snapshot.keyspaces().into_iter();
     let keyspaces = keyspaces.filter_map(|(name, it)| Some((vec![name.clone()], of(it)?)));
     keyspaces.collect()
+}
+
+fn backups(snapshot: &Snapshot) -> Series {
+    let mut all: Vec<_> = snapshot.inventory.backups.iter().collect();
+    all.sort_by_key(|it| it.taken_seconds);
+    let oldest = all.into_iter().take(METRICS_KEYSPACES_MAX);
+    oldest
+        .map(|it| labelled(&it.keyspace, it.taken_seconds.unwrap_or(0)))
+        .collect()
 }
 
 fn machine_gauges(snapshot: &Snapshot) -> Series {

@@ -23,6 +23,8 @@ pub struct Protection {
     pub store: Arc<Store>,
     pub clients: ClientCertificates,
     pub allows_plain: bool,
+    /// Whether the probes answer in plain text, although nothing else does.
+    pub has_open_probes: bool,
 }
 
 pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin {}
@@ -32,7 +34,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}
 /// A connection that is ready for HTTP.
 pub(super) enum Admitted {
     Served(Box<dyn Socket>),
-    /// It is only told to use TLS.
+    /// It is only told to use TLS, or gets the verdict of a probe.
     Plain(Box<dyn Socket>),
 }
 

@@ -26,7 +26,7 @@ pub const HANDSHAKE_BYTES_MAX: usize = 24 << 10;
 /// Test: `begun_handshakes_go_first_then_the_newest_and_the_oldest_are_dropped`.
 pub const HANDSHAKE_STEPS_MAX: usize = 2_048;
 
-/// Connections that a core ends in one tick after an authority was removed, so that they do not all return at once.
+/// Connections that a core checks again in one tick after an authority was removed. Each check verifies signatures.
 pub const DISTRUSTED_PER_TICK: usize = 4;
 
 /// The pause between two looks at the files of certificates. New ones are taken at the second look.
@@ -35,11 +35,8 @@ pub const CERTIFICATES_PAUSE: Duration = Duration::from_millis(500);
 /// The ticks between two reports of a node's security to its first shard.
 pub const SECURITY_TICKS: u64 = 25;
 
-/// How long before a certificate expires that is a problem. `health` waits until at most one part in
-/// [`EXPIRY_NOTICE_SHARE`] of its life is left.
-pub const EXPIRY_NOTICE: Duration = Duration::from_hours(14 * 24);
-/// See [`EXPIRY_NOTICE`].
-pub const EXPIRY_NOTICE_SHARE: u64 = 4;
+/// A door repeats its warning about an expiry after this time.
+pub const EXPIRY_WARNING_PAUSE: Duration = Duration::from_hours(1);
 
 /// Hosts that are listed as speaking plain text. Further ones are counted together.
 /// Test: `hosts_beyond_the_limit_are_counted_together_and_closed_ones_are_remembered`.

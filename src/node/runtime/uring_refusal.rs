@@ -52,7 +52,10 @@ impl fmt::Display for UringRefusal {
             write!(
                 formatter,
                 "\n  seccomp  a filter is in force: allow io_uring_setup, io_uring_enter and \
-                 io_uring_register in the container's profile"
+                 io_uring_register in the container's profile\
+                 \n           for Docker and Podman: --security-opt seccomp=FILE, with the file that `{} generate \
+                 seccomp` prints",
+                margay_engine::codes::program::name()
             )?;
         }
         match self.error.raw_os_error() {

@@ -15,17 +15,19 @@ pub const GRANTS_MAX: usize = 3_072;
 /// Stands for all keyspaces. Whoever is their `admin` administers the cluster itself.
 pub const ALL_KEYSPACES: &str = "*";
 
-/// What a principal may do in a keyspace. Each role includes those before it.
+/// What a principal may do in a keyspace. Roles are ordered by what they include.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Role {
     /// Queries, sessions and their events.
-    Read,
+    Read = 0,
     /// Commands.
     Write,
     /// What operators do to a keyspace and its groups.
     Admin,
+    /// Saves keyspaces, grants and settings, and opens no session. Only for [`ALL_KEYSPACES`], since `Rules::TRUST`.
+    Backup = -1,
 }
 
 impl fmt::Display for Role {
@@ -34,6 +36,7 @@ impl fmt::Display for Role {
             Self::Read => "read",
             Self::Write => "write",
             Self::Admin => "admin",
+            Self::Backup => "backup",
         })
     }
 }
@@ -59,6 +62,13 @@ impl Grant {
             keyspaces,
             role,
         }
+    }
+
+    /// Whether both hold for some keyspace.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let covers = |one: &Self, other: &Self| one.covers(other.keyspaces.trim_end_matches('*'));
+        covers(self, other) || covers(other, self)
     }
 
     /// Whether it holds for this keyspace.
@@ -90,6 +100,15 @@ impl AccessTable {
         let first = self.grants.partition_point(|it| *it.principal < *principal);
         let grants = self.grants.iter().skip(first);
         grants.take_while(move |it| it.principal == principal)
+    }
+
+    /// The highest role of a principal in a keyspace.
+    #[must_use]
+    pub fn role_in(&self, principal: &str, keyspace: &str) -> Option<Role> {
+        self.of(principal)
+            .filter(|it| it.covers(keyspace))
+            .map(|it| it.role)
+            .max()
     }
 }
 
@@ -124,7 +143,10 @@ impl AccessChange {
             (1..=GRANT_NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
         };
         let prefix = self.keyspaces.strip_suffix('*').unwrap_or(&self.keyspaces);
-        is_fit(&self.principal) && is_fit(&self.keyspaces) && !prefix.contains('*')
+        is_fit(&self.principal)
+            && is_fit(&self.keyspaces)
+            && !prefix.contains('*')
+            && (self.role != Some(Role::Backup) || self.keyspaces == ALL_KEYSPACES)
     }
 }
 
@@ -152,6 +174,24 @@ impl SystemCommand for AccessChange {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AccessListRequest {}
+
+/// A door asks a node for the [`Callers`], unless their grants are of this revision.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CallersRequest {
+    /// The revision that the asker has.
+    pub known: Option<AccessRevision>,
+}
+
+/// Who may use the keyspaces in which the asker has a role.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Callers {
+    /// The grants for those keyspaces.
+    pub table: AccessTable,
+    /// The principals of the node's `security.admin`.
+    pub administrators: Vec<String>,
+}
 
 /// Asks group 0 for the grants, unless they are of this revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

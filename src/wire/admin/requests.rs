@@ -3,12 +3,15 @@
 //! A new request is a row here and an arm in the shard's dispatch. Requests may share a kind if no body decodes as two
 //! of them.
 
-use super::access::{AccessChange, AccessChanged, AccessListRequest, AccessTable};
+use super::access::{
+    AccessChange, AccessChanged, AccessListRequest, AccessTable, Callers, CallersRequest,
+};
 use super::audit::{AuditPage, AuditRequest};
 use super::backup::{
     BackupAnswer, BackupStep, HoldAnswer, HoldStep, KeyspaceRestore, KeyspaceRestored,
     RestoreStage, RestoreStep,
 };
+use super::backup_times::{BackupFinished, BackupTimesRequest, LastBackup};
 use super::ballots::{
     GroupsCountOn, RecoveryAnswer, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
@@ -16,6 +19,7 @@ use super::chain::{Chain, ChainRequest};
 use super::changes::{Change, ChangeListRequest, ChangeRefusal, ChangeRequest, Move};
 use super::claim::{Claim, Claimed};
 use super::cluster_map::MapFields;
+use super::diagnosis::{Diagnosis, DiagnosisRequest};
 use super::encoding::decode;
 use super::kept::{KeptReport, KeptRequest, LogsReport, LogsRequest};
 use super::keyspace::{
@@ -189,6 +193,10 @@ requests! {
     AccessList(AccessListRequest) = AccessList -> AccessTable, for Cluster;
     Audit(AuditRequest) = Audit -> AuditPage, for Cluster;
     Security(SecurityRequest) = Security -> SecurityReport, for Cluster;
+    Callers(CallersRequest) = Callers -> Option<Callers>, for Cluster;
+    BackupFinished(BackupFinished) = BackupFinished -> (), for Cluster;
+    BackupTimes(BackupTimesRequest) = BackupTimes -> Vec<LastBackup>, for Cluster;
+    Diagnosis(DiagnosisRequest) = Diagnosis -> Diagnosis, for Cluster;
     #[cfg(test)]
     Example(Example) = Example -> bool, for Group;
 }

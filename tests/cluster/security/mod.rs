@@ -1,7 +1,9 @@
 //! Nodes with TLS: who gets in, what each may do, and how a running cluster gets and changes its certificates.
 
+mod backups;
 mod changes;
 mod connections;
+mod edge;
 mod outsiders;
 mod roles;
 

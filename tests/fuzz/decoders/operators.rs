@@ -5,7 +5,7 @@ use super::{COPIED, Decoder, POSTCARD, Verdict};
 use margay_types::Incarnation;
 use margay_wire::admin::system::{SystemCommand, SystemQuery};
 use margay_wire::admin::{self, ClusterMap, MapFields, OperatorRequest, Request};
-use margay_wire::admin::{access, audit, backup, placement, system};
+use margay_wire::admin::{access, audit, backup, backup_times, diagnosis, placement, system};
 use margay_wire::frame::Sender;
 use margay_wire::genesis::{Genesis, GenesisNode};
 use serde::de::DeserializeOwned;
@@ -44,7 +44,9 @@ pub(crate) fn operators() -> Vec<Decoder> {
             ReplicaReplace, SessionExpire, SessionListRequest, SettingsRequest, SlotMapRequest,
             StatusRequest, TimingRequest, UpgradeRequest,
         }
-        access::{AccessChange, AccessListRequest}
+        access::{AccessChange, AccessListRequest, CallersRequest}
+        backup_times::{BackupFinished, BackupTimesRequest}
+        diagnosis::{DiagnosisRequest}
         audit::{AuditRequest}
         backup::{BackupStep, KeyspaceRestore, RestoreStep}
     ));
@@ -52,6 +54,7 @@ pub(crate) fn operators() -> Vec<Decoder> {
         admin::{NodeChange}
         access::{AccessChange}
         audit::{AuditAppend}
+        backup_times::{BackupFinished}
         backup::{RestorePlace}
         placement::{KeyspacePlace, KeyspacePlaceSpread, PlacementsEdit, SettingPut}
         system::{KeyspaceFound, KeyspaceFoundSpread, MachinesRaise, NodeReport, PlaceChange}

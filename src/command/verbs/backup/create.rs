@@ -4,27 +4,33 @@ use super::files::unwritten;
 use super::pace::{self, Pace};
 use super::running::Demand;
 use super::target::Target;
-use super::{report, running, stopped};
+use super::{cluster_data, report, retention, running, stopped, stream};
 use crate::terminal::{Console, Globals, Outcome, argument_value};
 use crate::verbs::inspect::StoppedNode;
 use clap::Args;
-use margay_engine::codes::{Exit, Failure, program};
+use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_machine::Registry;
 use std::path::{Path, PathBuf};
 
 /// Save keyspaces while they are in use, or the replicas of a stopped node
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
-The directory gets its name only when it is whole and verified.
+The directory gets its name only when it is whole and verified. With --keep, DIR is a folder of
+backups that are named by their times, and old ones are deleted after a new one is verified.
 
 Examples:
   margay backup create --to /backups/monday
+  margay backup create --to /backups --keep 7
+  margay backup create --to - | age -R recipients.txt > monday.tar.age
   margay backup create --to /backups/orders --keyspace orders --rate 20MiB
   margay backup create --data /var/lib/margay --to /backups/node-2"))]
 pub(super) struct Create {
-    /// Directory for the backup; it must not exist yet
+    /// Directory for the backup; it must not exist yet. `-` for a stream
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
+    /// Make the backup inside of DIR, and keep only the newest N there
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
     /// Save only this keyspace; can be repeated [default: all]
     #[arg(long, value_name = "NAME", value_parser = argument_value::name)]
     keyspace: Vec<String>,
@@ -50,15 +56,28 @@ impl Create {
         globals: &Globals,
         machines: &Registry,
     ) -> Outcome {
+        let is_stream = stream::is_dash(&self.to);
+        if is_stream && self.keep.is_some() {
+            return Ok(console.misused("--keep needs a folder, and `--to -` is a stream"));
+        } else if is_stream {
+            console.yield_output();
+        }
+        let path = self
+            .keep
+            .map_or_else(|| self.to.clone(), |_| retention::new_path(&self.to));
         let node = self
             .data
             .as_deref()
-            .map(|data| self.open(data, console))
+            .map(|data| open(data, Some(&*path).filter(|_| !is_stream), console))
             .transpose()?;
         let mut pace = Pace::new(console, self.rate);
         pace.catch_signals();
-        let target = Target::begin(&self.to)?;
-        let manifest = match &node {
+        let target = if is_stream {
+            Target::streaming()?
+        } else {
+            Target::begin(&path)?
+        };
+        let mut manifest = match &node {
             Some(node) => stopped::save(node, &self.keyspace, machines, &target, &mut pace),
             None => {
                 let demand = match self.one_moment {
@@ -68,25 +87,50 @@ impl Create {
                 running::save(globals, &self.keyspace, demand, &target, &mut pace)
             }
         }?;
+        manifest.chosen.clone_from(&self.keyspace);
+        manifest.chosen.sort();
+        target.finish(&manifest, &mut pace)?;
         drop(pace);
-        target.finish(&manifest)?;
-        report::print(console, &self.to, &manifest);
-        Ok(Exit::Done)
-    }
-
-    fn open(&self, data: &Path, console: &Console) -> Result<StoppedNode, Failure> {
-        let node = StoppedNode::open(data.to_owned(), console)?;
-        let to = std::path::absolute(&self.to).ok();
-        let parent = to.and_then(|it| it.parent()?.canonicalize().ok());
-        match parent
-            .zip(data.canonicalize().ok())
-            .is_some_and(|(parent, data)| parent.starts_with(data))
-        {
-            true => Err(unwritten(
-                &self.to,
-                "it is inside the data directory, which stays as it is",
-            )),
-            false => Ok(node),
+        if node.is_none() {
+            cluster_data::announce(console, globals, &manifest);
         }
+        if is_stream {
+            report::note(console, &manifest);
+            return Ok(Exit::Done);
+        }
+        let pruned = self
+            .keep
+            .map(|count| retention::prune(console, (&path, &manifest), count as usize))
+            .transpose();
+        report::print(
+            console,
+            &path,
+            &manifest,
+            pruned.as_ref().ok().and_then(Option::as_deref),
+        );
+        pruned.map(|_| Exit::Done).map_err(|error| {
+            Failure::new(Code::BackupNotWritten)
+                .with("path", self.to.display())
+                .with(
+                    "reason",
+                    format!("the new backup is whole, but an old one was not deleted: {error}"),
+                )
+        })
+    }
+}
+
+/// Opens the directory of a stopped node, whose backup goes to `to`.
+fn open(data: &Path, to: Option<&Path>, console: &Console) -> Result<StoppedNode, Failure> {
+    let node = StoppedNode::open(data.to_owned(), console)?;
+    let parent = to.and_then(|it| std::path::absolute(it).ok()?.parent()?.canonicalize().ok());
+    let is_inside = parent
+        .zip(data.canonicalize().ok())
+        .is_some_and(|(parent, data)| parent.starts_with(data));
+    match to.filter(|_| is_inside) {
+        Some(to) => Err(unwritten(
+            to,
+            "it is inside the data directory, which stays as it is",
+        )),
+        None => Ok(node),
     }
 }

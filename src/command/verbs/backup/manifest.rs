@@ -55,6 +55,28 @@ pub(super) struct Manifest {
     /// Why the groups of a running cluster were saved one by one.
     #[serde(default)]
     pub(super) why_one_by_one: Option<String>,
+    /// The keyspaces that the operator has named. Empty if all were to be saved.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) chosen: Vec<String>,
+    /// Missing if keyspaces were named, and for a stopped node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cluster_data: Option<ClusterData>,
+}
+
+/// What a cluster stores beside its keyspaces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ClusterData {
+    pub(super) grants: Vec<SavedGrant>,
+    /// Those that were set, each with its value.
+    pub(super) settings: Vec<(String, u64)>,
+}
+
+/// The role is a word, so that one of a later version does not make the backup unreadable.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SavedGrant {
+    pub(super) principal: String,
+    pub(super) role: String,
+    pub(super) keyspaces: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,7 +145,18 @@ impl Manifest {
             left_out: Vec::new(),
             one_moment: false,
             why_one_by_one: None,
+            chosen: Vec::new(),
+            cluster_data: None,
         }
+    }
+
+    /// When it was taken, in seconds since 1970.
+    pub(super) fn taken_seconds(&self) -> u64 {
+        let since = |text: &str| humantime::parse_rfc3339(text).ok();
+        let both = since(&self.taken).zip(since("1970-01-01T00:00:00Z"));
+        both.and_then(|(taken, first)| taken.duration_since(first).ok())
+            .unwrap_or_default()
+            .as_secs()
     }
 
     /// The hour in which it was taken, and the present one. A time that cannot be read counts as the first hour.

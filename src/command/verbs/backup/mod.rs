@@ -12,6 +12,7 @@
 //! other, and `import` builds a whole state from a snapshot of etcd.
 
 mod above;
+mod cluster_data;
 mod create;
 mod files;
 mod filling;
@@ -28,6 +29,7 @@ mod pace;
 mod plan;
 mod report;
 mod restore;
+mod retention;
 mod room;
 mod running;
 mod saved;
@@ -35,6 +37,7 @@ mod saving;
 mod shards;
 mod source;
 mod stopped;
+mod stream;
 mod target;
 mod verify;
 

@@ -59,6 +59,7 @@ pub(super) struct Pace<'a> {
     /// What is done of the present task, and its size.
     bytes: (u64, u64),
     is_interrupted: Arc<AtomicBool>,
+    is_catching: std::cell::Cell<bool>,
 }
 
 impl<'a> Pace<'a> {
@@ -73,12 +74,17 @@ impl<'a> Pace<'a> {
             part: (0, 1),
             text: String::new(),
             bytes: (0, 0),
+            is_catching: false.into(),
             is_interrupted: Arc::default(),
         }
     }
 
     /// From now on the first Ctrl-C is an error of the next step, so that the verb can tidy up. The second one kills.
     pub(super) fn catch_signals(&self) {
+        // With two pairs of handlers, the first signal would count as the second.
+        if self.is_catching.replace(true) {
+            return;
+        }
         for signal in [SIGINT, SIGTERM] {
             // Without a handler the signal kills at once, which is safe, too.
             let _ = flag::register_conditional_default(signal, Arc::clone(&self.is_interrupted))

@@ -3,7 +3,7 @@
 use super::manifest::{Manifest, SavedGroup, SavedKeyspace};
 use crate::terminal::{Console, counted, rough_size, table};
 use serde::Serialize;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A backup, for programs.
 #[derive(Serialize)]
@@ -11,22 +11,44 @@ struct Report<'a> {
     directory: String,
     #[serde(flatten)]
     manifest: &'a Manifest,
+    /// The old backups that `--keep` has deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted: Option<Vec<String>>,
 }
 
 /// Prints a backup whose files were all checked.
-pub(super) fn print(console: &Console, directory: &Path, manifest: &Manifest) {
+pub(super) fn print(
+    console: &Console,
+    directory: &Path,
+    manifest: &Manifest,
+    deleted: Option<&[PathBuf]>,
+) {
     let report = Report {
         directory: directory.display().to_string(),
         manifest,
+        deleted: deleted.map(|all| all.iter().map(|it| it.display().to_string()).collect()),
     };
     console.result(&report, text);
+}
+
+/// The same on standard error, because standard output has the backup.
+pub(super) fn note(console: &Console, manifest: &Manifest) {
+    let text = text(&Report {
+        directory: "-".to_owned(),
+        manifest,
+        deleted: None,
+    });
+    match manifest.left_out.is_empty() {
+        true => console.note(&text),
+        false => console.warn(&text),
+    }
 }
 
 fn text(
     Report {
         directory,
         manifest,
-        ..
+        deleted,
     }: &Report<'_>,
 ) -> String {
     let (count, taken) = (
@@ -41,6 +63,13 @@ fn text(
         lines.push(table(
             &["KEYSPACE", "MACHINE", "GROUPS", "SIZE", "COMPRESSED"],
             manifest.keyspaces.iter().map(row),
+        ));
+    }
+    if let Some(data) = &manifest.cluster_data {
+        lines.push(format!(
+            "with {} and {}",
+            counted(data.grants.len(), "grant"),
+            counted(data.settings.len(), "setting")
         ));
     }
     if let Some(node) = &manifest.stopped_node {
@@ -72,6 +101,7 @@ fn text(
             .iter()
             .map(|it| format!("  left out: {it}")),
     );
+    lines.extend(deleted.iter().flatten().map(|it| format!("deleted {it}")));
     lines.join("\n")
 }
 

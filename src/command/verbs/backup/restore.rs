@@ -6,13 +6,15 @@
 //! ```
 
 use super::above::{self, Above};
+use super::cluster_data::{self, Part};
 use super::import::{self, Summary};
 use super::job::{Job, Restored};
-use super::manifest::Keys;
+use super::manifest::{Keys, Manifest};
 use super::nodes::Nodes;
 use super::pace::{self, Pace};
 use super::plan::{self, Found};
 use super::source::Source;
+use super::stream;
 use crate::cluster::{MachineOffers, Needs, Usage};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, rough_size};
 use crate::verbs::keyspace::{alter_restored, check_options};
@@ -36,14 +38,35 @@ After an interruption, repeat the command.
 Examples:
   margay restore --from /backups/monday
   margay restore --from /backups/monday --keyspace orders --as orders-monday
+  margay restore --from /backups/monday --with grants,settings
+  age -d -i key.txt monday.tar.age | margay restore --from -
   margay restore --from snapshot.db --keep-revision 81422"))]
 pub(crate) struct Restore {
-    /// A backup, or a file of etcd; repeat it for several stopped nodes
+    /// A backup, a file of etcd, or `-`; repeat it for stopped nodes
     #[arg(long, value_name = "PATH", required = true)]
     from: Vec<PathBuf>,
     /// Restore only this keyspace; can be repeated [default: all]
     #[arg(long, value_name = "NAME")]
     keyspace: Vec<String>,
+    /// Also add the missing `grants` or `settings`, or both
+    #[arg(
+        long,
+        value_enum,
+        value_name = "PART,..",
+        value_delimiter = ',',
+        hide_possible_values = true
+    )]
+    with: Vec<Part>,
+    /// The same, and restore no keyspace
+    #[arg(
+        long,
+        value_enum,
+        value_name = "PART,..",
+        value_delimiter = ',',
+        hide_possible_values = true
+    )]
+    #[arg(conflicts_with_all = ["with", "keyspace"])]
+    only: Vec<Part>,
     /// Give that keyspace another name
     #[arg(long = "as", value_name = "NAME", value_parser = argument_value::name, requires = "keyspace")]
     new_name: Option<String>,
@@ -72,12 +95,15 @@ pub(crate) struct Restore {
 }
 
 /// What was restored, for programs.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Report {
     keyspaces: Vec<Restored>,
     /// What the file of etcd had.
     #[serde(skip_serializing_if = "Option::is_none")]
     etcd: Option<Summary>,
+    /// What has become of the grants and settings, line by line.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    cluster_data: Vec<String>,
 }
 
 impl Restore {
@@ -97,7 +123,49 @@ impl Restore {
             return Ok(console.misused(&format!("{flag} takes exactly one --keyspace")));
         }
         let mut pace = Pace::new(console, self.rate);
-        let (mut nodes, mut jobs, etcd) = self.plan(console, globals, &mut pace)?;
+        let received = self
+            .from
+            .iter()
+            .any(|it| stream::is_dash(it))
+            .then(|| stream::receive(&mut pace))
+            .transpose()?;
+        let path = |it: &PathBuf| {
+            received
+                .as_ref()
+                .filter(|_| stream::is_dash(it))
+                .map_or_else(|| it.clone(), |it| it.path().to_owned())
+        };
+        let (from, parts): (Vec<PathBuf>, _) = (
+            self.from.iter().map(path).collect(),
+            [&self.with[..], &self.only].concat(),
+        );
+        let saved = (!parts.is_empty())
+            .then(|| Manifest::read(&from[0]).and_then(cluster_data::of))
+            .transpose()?;
+        let mut report = match self.only.is_empty() {
+            true => self.restore_keyspaces(&from, pace, (console, globals), (catalog, machines))?,
+            false => Report::default(),
+        };
+        if let Some(saved) = &saved {
+            let restored = cluster_data::restore(globals, saved, &parts);
+            report.cluster_data = restored.map_err(|it| {
+                it.remedy(
+                    "to go on with the grants and settings alone, repeat the command with --only",
+                )
+            })?;
+        }
+        console.result(&report, text);
+        Ok(Exit::Done)
+    }
+
+    fn restore_keyspaces(
+        &self,
+        from: &[PathBuf],
+        mut pace: Pace<'_>,
+        (console, globals): (&Console, &Globals),
+        (catalog, machines): (&Catalog, &Registry),
+    ) -> Result<Report, Failure> {
+        let (mut nodes, mut jobs, etcd) = self.plan(from, console, globals, &mut pace)?;
         let mut previous = None;
         for Job { request, .. } in &mut jobs {
             request.beside = previous.replace(request.asked.name.clone());
@@ -149,20 +217,24 @@ impl Restore {
                 job.exists("it was restored from this backup already, and may have changed since")
             );
         }
-        console.result(&Report { keyspaces, etcd }, text);
-        Ok(Exit::Done)
+        Ok(Report {
+            keyspaces,
+            etcd,
+            cluster_data: Vec::new(),
+        })
     }
 
     /// Reads and checks all that is to be restored.
     fn plan(
         &self,
+        from: &[PathBuf],
         console: &Console,
         globals: &Globals,
         pace: &mut Pace<'_>,
     ) -> Result<(Nodes, Vec<Job>, Option<Summary>), Failure> {
         let unfit = |reason: &str| Failure::new(Code::BackupUnfit).with("reason", reason);
-        if let Some(file) = self.from.iter().find_map(|it| import::file_of(it)) {
-            if self.from.len() > 1 || self.keyspace.len() > 1 {
+        if let Some(file) = from.iter().find_map(|it| import::file_of(it)) {
+            if from.len() > 1 || self.keyspace.len() > 1 {
                 return Err(unfit(
                     "a file of etcd is restored alone, and becomes one keyspace",
                 ));
@@ -174,7 +246,7 @@ impl Restore {
             let job = self.prepare(found, vec![Some(source)], &nodes)?;
             return Ok((nodes, vec![job], Some(summary)));
         }
-        let all = plan::find(&self.from, &self.keyspace, pace)?;
+        let all = plan::find(from, &self.keyspace, pace)?;
         if self.keep_revision.is_some() {
             return Err(unfit(
                 "--keep-revision is for a file of etcd: clients may have seen later revisions than a backup has",
@@ -275,6 +347,7 @@ fn text(report: &Report) -> String {
         .iter()
         .map(line)
         .chain(report.etcd.iter().map(Summary::outcome))
+        .chain(report.cluster_data.iter().cloned())
         .collect::<Vec<_>>()
         .join("\n")
 }

@@ -1,5 +1,6 @@
 //! Saves the groups of a running cluster: at one moment if it can, and otherwise each at a moment of its own.
 
+use super::cluster_data;
 use super::manifest::{Keys, Manifest, SavedKeyspace};
 use super::moment::{Moment, Obstacle};
 use super::nodes::Nodes;
@@ -51,8 +52,17 @@ pub(super) fn save(
     pace: &mut Pace<'_>,
 ) -> Result<Manifest, Failure> {
     let mut nodes = Nodes::find(globals)?;
-    let manifest = Manifest::new(nodes.map.cluster);
+    let mut manifest = Manifest::new(nodes.map.cluster);
     let (list, slots) = confirmed_list(&mut nodes, pace)?;
+    if names.is_empty() {
+        match cluster_data::read(&nodes.globals) {
+            Ok(data) => manifest.cluster_data = Some(data),
+            // The keyspaces matter more.
+            Err(failure) => manifest
+                .left_out
+                .push(format!("grants and settings: {}", failure.summary())),
+        }
+    }
     let mut chosen = list.keyspaces;
     names
         .iter()

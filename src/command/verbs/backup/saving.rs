@@ -4,6 +4,7 @@ use super::manifest::SavedGroup;
 use super::nodes::{Nodes, is_deleted};
 use super::pace::{Pace, SHORT_PAUSE, Setback};
 use super::target::{GroupFiles, Target};
+use crate::cluster::{Named, operator_failure};
 use crate::terminal::Globals;
 use margay_client::operator::{Deadline, OperatorError, PAUSE, Question};
 use margay_engine::codes::{Code, Failure};
@@ -209,6 +210,12 @@ impl Saving<'_, '_> {
                 }
                 Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::SHORT_OF_SPACE => {
                     return Err(self.give_up(&format!("node {node} is {why} for a checkpoint")));
+                }
+                Err(error) if error.refusal() == Some(&Refusal::DENIED) => {
+                    return Err(Setback::Final(
+                        operator_failure(error, Named::WithEndpoints)
+                            .remedy("a backup needs the role backup on '*'"),
+                    ));
                 }
                 // One member without a state may only be behind the others.
                 Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::BEING_RESTORED => {

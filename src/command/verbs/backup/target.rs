@@ -5,6 +5,7 @@
 use super::files::{Writer, unwritten};
 use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, hash_text};
 use super::pace::Pace;
+use super::stream::{Outgoing, is_own_name};
 use margay_engine::codes::Failure;
 use margay_types::{GroupId, History};
 use std::ffi::OsString;
@@ -22,6 +23,8 @@ pub(super) struct Target {
     /// Opened first, so that a lack of rights shows before the work.
     parent: File,
     is_named: bool,
+    /// Where the files go from here, if the backup is a stream.
+    stream: Option<Outgoing>,
 }
 
 /// The two files of a group that is being saved.
@@ -35,6 +38,14 @@ pub(super) struct GroupFiles {
 }
 
 impl Target {
+    /// One whose files go on to standard output.
+    pub(super) fn streaming() -> Result<Self, Failure> {
+        let stream = Outgoing::new()?;
+        let mut target = Self::begin(&stream.folder.path().join("backup"))?;
+        target.stream = Some(stream);
+        Ok(target)
+    }
+
     pub(super) fn begin(path: &Path) -> Result<Self, Failure> {
         let path = std::path::absolute(path).map_err(|error| unwritten(path, error))?;
         let name = path
@@ -81,6 +92,7 @@ impl Target {
             directory,
             parent,
             is_named: false,
+            stream: None,
         })
     }
 
@@ -124,16 +136,28 @@ impl Target {
         let outline = saved.check(&self.partial, pace)?;
         (saved.index, saved.term) = (outline.index.number(), outline.term.number());
         saved.committed = saved.index;
+        if let Some(stream) = &self.stream {
+            stream.send(&self.partial.join(&saved.state.name))?;
+            stream.send(&self.partial.join(&saved.kept.name))?;
+        }
         Ok(saved)
     }
 
     /// Writes the manifest, and gives the directory its name.
-    pub(super) fn finish(mut self, manifest: &Manifest) -> Result<(), Failure> {
+    pub(super) fn finish(
+        mut self,
+        manifest: &Manifest,
+        pace: &mut Pace<'_>,
+    ) -> Result<(), Failure> {
         for (name, bytes) in manifest.files() {
             let path = self.partial.join(name);
             let written = File::create(&path)
                 .and_then(|mut it| it.write_all(&bytes).and_then(|()| it.sync_all()));
             written.map_err(|error| unwritten(&path, error))?;
+            self.stream.iter().try_for_each(|it| it.send(&path))?;
+        }
+        if let Some(stream) = &self.stream {
+            return stream.finish(pace);
         }
         self.demand_whole(manifest)?;
         let failed = |error| unwritten(&self.path, error);
@@ -191,27 +215,18 @@ fn take_over(path: &Path, directory: &File) -> io::Result<()> {
 }
 
 /// Empties a directory, if it has only files of a backup.
-fn clear(directory: &Path) -> io::Result<()> {
+pub(super) fn clear(directory: &Path) -> io::Result<()> {
     own_files(directory)?
         .iter()
         .try_for_each(|name| fs::remove_file(directory.join(name)))
 }
 
 /// The names in a directory, if it has only files of a backup.
-fn own_files(directory: &Path) -> io::Result<Vec<OsString>> {
-    let is_own = |name: &str| {
-        let group = name
-            .strip_prefix("group-")
-            .and_then(|it| it.split_once('.'));
-        let is_group = group.is_some_and(|(number, kind)| {
-            number.parse::<u32>().is_ok() && ["state.zst", "kept.zst"].contains(&kind)
-        });
-        is_group || [MANIFEST, MANIFEST_HASH].contains(&name)
-    };
+pub(super) fn own_files(directory: &Path) -> io::Result<Vec<OsString>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        if !entry.file_type()?.is_file() || !entry.file_name().to_str().is_some_and(is_own) {
+        if !entry.file_type()?.is_file() || !entry.file_name().to_str().is_some_and(is_own_name) {
             return Err(io::Error::other(
                 "it exists, and has files that no backup wrote",
             ));

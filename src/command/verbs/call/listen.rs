@@ -83,7 +83,7 @@ impl Listen {
                         json.map_err(|it| refused::because(format!("an event is lost: {it}")))?;
                     let event =
                         serde_json::from_str(&json).unwrap_or_else(|_| json.as_str().into());
-                    console.result(&Line { event }, |_| json);
+                    console.result(&Line { event }, |_| crate::terminal::harmless_json(&json));
                     console.demand_printed()?;
                     left -= 1;
                 }

@@ -153,5 +153,5 @@ fn print(console: &Console, connected: &Connected, output: String, received: Opt
         token: token.flatten().map(|it| it.to_string()),
         received,
     };
-    console.result(&report, |_| output);
+    console.result(&report, |_| crate::terminal::harmless_json(&output));
 }

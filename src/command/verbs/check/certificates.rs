@@ -3,8 +3,8 @@
 use crate::local::identity;
 use margay_engine::codes::Code;
 use margay_node::config::{Config, LACKS_MODE, Layers, Problem, Subject};
-use margay_node::runtime::limits::EXPIRY_NOTICE;
-use margay_node::runtime::security::{expiry_in_words, missing_host_in_words};
+
+use margay_node::runtime::security::missing_host_in_words;
 use margay_tls::{Credentials, Usage};
 
 /// A file that a start would refuse; or else a missing host, and an expiry that is near.
@@ -48,7 +48,7 @@ pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
         .any(|it| it != "localhost" && it.parse::<std::net::IpAddr>().is_err());
     let address = known.or(listen.filter(|_| !has_names).map(|it| it.to_string()));
     let host = address.and_then(|it| missing_host_in_words(credentials.certificate(), &it));
-    let expiry = expiry_in_words(&credentials, EXPIRY_NOTICE.as_secs());
+    let expiry = credentials.expiry_warning();
     let found = [
         (Code::CertificateLacksHost, host),
         (Code::CertificateExpires, expiry),

@@ -94,7 +94,7 @@ pub(crate) struct Dev {
     /// Serve the API of etcd, too [default: 127.0.0.1:2379]
     #[cfg(feature = "etcd")]
     #[arg(long, value_name = "IP:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:2379")]
-    #[arg(value_parser = super::etcd::options::address)]
+    #[arg(value_parser = crate::local::door::address)]
     etcd: Option<std::net::SocketAddr>,
 }
 

@@ -9,7 +9,7 @@
 pub(super) mod options;
 mod store;
 
-use crate::cluster::{choose, client_failure};
+use crate::cluster::{caller_roles, choose, client_failure};
 use crate::local::{door, logging};
 use crate::terminal::{Console, Globals, Outcome, version};
 use crate::verbs::keyspace::alter_options;
@@ -32,7 +32,8 @@ const WRITE_SHARE: usize = 8;
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 This door stores nothing: run several, and give clients the addresses of all.
-It acts as the principal of --tls-cert. Its clients are told apart by `etcdctl auth enable`.
+It acts as the principal of --tls-cert. --caller-roles and `etcdctl auth enable` tell its clients
+apart.
 
 Examples:
   margay etcd -e n1,n2,n3
@@ -52,7 +53,13 @@ impl Etcd {
         let should_stop = door::stop_signal()?;
         let (listener, address) = self.options.bind("--listen")?;
         let _lines = logging::start(globals);
-        let tls = self.options.admission.followed_certificates()?;
+        let tls = self.options.admission.followed_certificates(
+            self.options
+                .advertised()
+                .into_iter()
+                .chain([address.to_string()])
+                .collect(),
+        )?;
         let mut globals = globals.clone();
         let door = choose(console, &mut globals)
             .and_then(|()| open(&self.options, tls.as_ref(), &globals));
@@ -113,12 +120,19 @@ pub(super) fn open(
             "--memory-budget allows smaller writes than --max-request-bytes: raise it"
         );
     }
+    let roles = options
+        .admission
+        .caller_roles
+        .then(|| caller_roles(globals))
+        .transpose()?;
     let (cluster, endpoints) = globals.addresses_for_client();
     let deadline = Deadline::after(globals.timeout());
     loop {
         let mut settings = Settings::new(&endpoints.join(","), keyspace);
         settings.cluster = cluster.map(str::to_owned);
         settings.tls = tls.cloned();
+        settings.roles.clone_from(&roles);
+        settings.has_open_probes = options.admission.open_probes;
         settings.budget = budget;
         settings.takes_tls12 = options.takes_tls12();
         settings.takes_common_names = options.client_cert_auth.is_some();

@@ -1,6 +1,6 @@
 //! The options of a door, which `etcd`, `dev --etcd` and `generate systemd --etcd` share.
 
-use crate::local::door::{self, Admission};
+use crate::local::door::{self, Admission, address};
 use crate::terminal::argument_value;
 use clap::Args;
 use margay_engine::codes::Failure;
@@ -19,7 +19,7 @@ const REQUEST_BYTES_MAX: u32 = 120 << 20;
 pub(crate) struct DoorOptions {
     /// Address for the clients of etcd [default: 127.0.0.1:2379]
     #[arg(long, value_name = "IP:PORT", value_parser = address)]
-    listen: Option<SocketAddr>,
+    pub(crate) listen: Option<SocketAddr>,
 
     /// Keyspace to serve; created if it is missing [default: etcd]
     #[arg(long, value_name = "NAME", value_parser = argument_value::name)]
@@ -81,6 +81,12 @@ impl DoorOptions {
         self.keyspace.as_deref().unwrap_or(KEYSPACE_DEFAULT)
     }
 
+    /// Its own address for clients, if the user has named one.
+    pub(super) fn advertised(&self) -> Option<String> {
+        let (_, host) = self.advertise.first()?.split_once("://")?;
+        Some(host.to_owned())
+    }
+
     pub(super) fn takes_tls12(&self) -> bool {
         self.tls_min_version.as_deref() == Some(TLS12)
     }
@@ -101,12 +107,11 @@ impl DoorOptions {
         door::bind(self.address()?, option, "an etcd")
     }
 
-    /// The other options that the user has given, as arguments.
+    /// The options that the user has given and a gateway lacks, as arguments.
     pub(crate) fn words(&self) -> Vec<String> {
         let interval = self.progress_interval.map(humantime::format_duration);
         let advertise = Some(self.advertise.join(",")).filter(|it| !it.is_empty());
         let given = [
-            ("--listen", self.listen.map(|it| it.to_string())),
             ("--keyspace", self.keyspace.clone()),
             ("--advertise", advertise),
             ("--threads", self.threads.map(|it| it.to_string())),
@@ -122,27 +127,13 @@ impl DoorOptions {
             ("--tls-min-version", self.tls_min_version.clone()),
             ("--client-cert-auth", self.client_cert_auth.clone()),
             ("--progress-interval", interval.map(|it| it.to_string())),
-            (
-                "--memory-budget",
-                self.admission.memory_budget.map(|it| it.to_string()),
-            ),
         ];
         let given = given.into_iter();
         let words = given.filter_map(|(flag, value)| Some(format!("{flag}={}", value?)));
         words
             .chain(self.no_create.then(|| "--no-create".to_owned()))
-            .chain(self.admission.insecure.then(|| "--insecure".to_owned()))
             .collect()
     }
-}
-
-/// Reads an address to listen on.
-///
-/// # Errors
-/// The form of addresses.
-pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
-    let form = "write an IP address and a port, such as 127.0.0.1:2379 or [::1]:2379";
-    text.parse().map_err(|_| form.to_owned())
 }
 
 fn request_bytes(text: &str) -> Result<u32, String> {

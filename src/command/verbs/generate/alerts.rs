@@ -3,7 +3,7 @@
 use crate::terminal::{Console, Outcome, argument_value};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use margay_engine::codes::{Exit, program};
+use margay_engine::codes::{Code, Exit, program};
 use margay_node::monitor::table::{self, Metric};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -21,7 +21,16 @@ pub(super) struct Alerts {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     etcd_job: Option<String>,
 
-    /// Let each alert fire after this time, to try them [default: 1 to 15 minutes]
+    /// Add alerts for the gateways that this job scrapes
+    #[arg(long, value_name = "NAME")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    gateway_job: Option<String>,
+
+    /// Warn of a keyspace that has no backup as young as this
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time, default_value = "26h")]
+    backup_age: Duration,
+
+    /// Let each alert fire after this time, to try them [default: its own]
     #[arg(long = "for", value_name = "TIME", value_parser = argument_value::time)]
     patience: Option<Duration>,
 }
@@ -38,7 +47,7 @@ struct Alert {
 
 macro_rules! alerts {
     ($(
-        $name:literal, $severity:ident, $minutes:literal,
+        $name:literal, $severity:ident, $minutes:expr,
         $summary:literal, $remedy:literal, $expression:expr;
     )*) => {
         vec![$(Alert {
@@ -57,11 +66,10 @@ impl Alerts {
         // A string of JSON is one of PromQL, and of YAML.
         let job = format!("job={}", json!(self.job));
         let alerts = failures(&job).into_iter().chain(warnings(&job));
-        let alerts = alerts.chain(
-            self.etcd_job
-                .iter()
-                .flat_map(|it| doors(&format!("job={}", json!(it)))),
-        );
+        let named = |job: &String| format!("job={}", json!(job));
+        let alerts = alerts.chain(backups(&job, self.backup_age.as_secs()));
+        let alerts = alerts.chain(self.etcd_job.iter().flat_map(|it| doors(&named(it))));
+        let alerts = alerts.chain(self.gateway_job.iter().flat_map(|it| gateways(&named(it))));
         let rules: Vec<Value> = alerts.map(|alert| self.rule(&alert)).collect();
         let file = json!({ "groups": [{ "name": self.job, "rules": rules }] });
         console.bare_result(&file, |_| yaml(&self.job, &rules));
@@ -109,7 +117,7 @@ fn failures(job: &str) -> Vec<Alert> {
             format!("{reasons}{{{job},code=~\"{urgent}\"}} > 0");
         "Unwell", warning, 10, "{{ $labels.instance }} has reported {{ $labels.code }} for a while",
             "See `margay health`, and `margay explain {{ $labels.code }}`.",
-            format!("{reasons}{{{job},code!~\"{urgent}\"}} > 0");
+            format!("{reasons}{{{job},code!~\"{urgent}|{}\"}} > 0", Code::CertificateExpires);
         "PeerSilent", warning, 2, "{{ $labels.instance }} does not hear node {{ $labels.peer }}",
             "That node is down, or the network between the two is. See `margay health`.",
             format!("{} == 0", of(&table::PEER_UP));
@@ -144,9 +152,9 @@ fn warnings(job: &str) -> Vec<Alert> {
         "QueueStalled", warning, 5, "An item of keyspace {{ $labels.keyspace }} has waited for over 15 minutes",
             "Its workers are away or too slow. `margay queue list` shows the queues.",
             format!("max by (job, keyspace) ({gauge}{{{job},name=\"queue_oldest_seconds\"}}) > 900");
-        "CertificateExpiring", warning, 5, "A certificate of {{ $labels.instance }} expires within 14 days",
+        "CertificateExpiring", warning, 5, "A certificate of {{ $labels.instance }} expires soon",
             "Replace its files; the node reads them by itself. See `margay explain M271`.",
-            format!("{} - time() < 14 * 86400", of(&table::EXPIRY));
+            format!("{}{{{job},code=\"{}\"}} > 0", table::REASONS.name, Code::CertificateExpires);
         "SlowDisk", warning, 10, "One in 100 log writes of {{ $labels.instance }} takes over 100 ms",
             "Check the device, and what else writes to it.",
             format!("{} > 0.1", p99(&table::WRITE_TIME));
@@ -162,6 +170,31 @@ fn warnings(job: &str) -> Vec<Alert> {
         "ManyConnections", warning, 5, "A shard of {{ $labels.instance }} nears its limit of connections",
             "See `margay explain M406`.",
             format!("{} / ignoring (shard) group_left {limit} > 0.85", of(&table::CONNECTIONS));
+    }
+}
+
+/// A keyspace that was never saved gets as much time as the others have between two backups.
+fn backups(job: &str, age_seconds: u64) -> Vec<Alert> {
+    let taken = format!("max by (job, keyspace) ({}{{{job}}})", table::BACKUP.name);
+    alerts! {
+        "BackupOld", warning, 5, "The last backup of keyspace {{ $labels.keyspace }} is too old",
+            "See the unit that takes the backups, and its timer. `margay audit` shows which backups have finished.",
+            format!("time() - ({taken} > 0) > {age_seconds}");
+        "BackupMissing", warning, age_seconds.div_ceil(60), "Keyspace {{ $labels.keyspace }} was never saved",
+            "`margay generate systemd --backup` sets up nightly backups.",
+            format!("{taken} == 0");
+    }
+}
+
+/// What is wrong with the gateways.
+fn gateways(job: &str) -> Vec<Alert> {
+    alerts! {
+        "GatewayDown", critical, 1, "The gateway {{ $labels.instance }} does not answer, or reaches no node",
+            "See `margay health`, and the log of the gateway.",
+            format!("up{{{job}}} == 0 or absent(up{{{job}}}) or margay_gateway_connected{{{job}}} == 0");
+        "GatewayCertificate", warning, 5, "A certificate of the gateway {{ $labels.instance }} needs attention",
+            "It expires soon, or its successor was refused. The log of the gateway says which: M271 or M273.",
+            format!("margay_gateway_certificate_problems{{{job}}} > 0");
     }
 }
 
@@ -191,6 +224,9 @@ fn doors(job: &str) -> Vec<Alert> {
         "DoorCrowded", warning, 5, "The etcd door {{ $labels.instance }} nears its limit of connections",
             "Raise its `--memory-budget`, or add a door.",
             format!("{} / {} > 0.85", of("connections"), of("connections_limit"));
+        "DoorCertificate", warning, 5, "A certificate of the etcd door {{ $labels.instance }} needs attention",
+            "It expires soon, or its successor was refused. The log of the door says which: M271 or M273.",
+            format!("{} > 0", of("certificate_problems"));
     }
 }
 

@@ -2,12 +2,16 @@
 //! server.
 
 mod alerts;
+mod backup;
+mod client_unit;
 mod completion;
 mod dashboard;
-#[cfg(feature = "etcd")]
-mod door;
+
 mod man;
 mod project;
+mod proxy;
+mod readable;
+mod seccomp;
 mod source;
 mod systemd;
 mod unit;
@@ -29,6 +33,8 @@ pub(crate) struct Generate {
 #[derive(Debug, Subcommand)]
 enum GenerateVerb {
     Systemd(Box<systemd::Systemd>),
+    /// Print the seccomp profile that a container needs, as JSON
+    Seccomp,
     Alerts(alerts::Alerts),
     Dashboard(dashboard::Dashboard),
     Completion(completion::Completion),
@@ -56,6 +62,7 @@ impl Generate {
             // These have a structure of their own for programs.
             GenerateVerb::Alerts(alerts) => return alerts.execute(console),
             GenerateVerb::Dashboard(dashboard) => return dashboard.execute(console),
+            GenerateVerb::Seccomp => return seccomp::execute(console),
             GenerateVerb::Completion(completion) => completion.text(named()),
             GenerateVerb::Man(man) => man.text(named())?,
             GenerateVerb::Project(project) => project.text()?,

@@ -1,6 +1,11 @@
 //! `margay generate systemd`: the unit of a node. It takes the options of `run`, and refuses settings that `run` would.
 
-use super::unit::{UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name, with_targets};
+use super::backup::BackupUnits;
+use super::proxy::ProxyUnit;
+use super::readable;
+use super::unit::{
+    AT_BOOT, Account, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name, with_targets,
+};
 use super::unit_word::{self, absolute, argument, word};
 use crate::local::settings::{self, SettingOptions};
 use crate::terminal::shell_word::quoted;
@@ -16,7 +21,7 @@ use std::path::{Path, PathBuf};
 const HTTP_LISTEN: &str = "http.listen";
 const HTTP_PORT: u16 = 7480;
 
-/// Print a unit that runs a node with these options as a service
+/// Print a unit for a node, a door or a gateway, or write those for backups
 #[derive(Args, Debug)]
 #[command(
     after_help = "Unless it is set, the data directory is /var/lib/NAME, with the name of this program."
@@ -33,9 +38,15 @@ pub(super) struct Systemd {
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 
-    #[cfg(feature = "etcd")]
+    /// Print a unit that runs `check host --fix-script` before the node
+    #[arg(long, group = "kind")]
+    tune: bool,
+
     #[command(flatten)]
-    door: super::door::DoorUnit,
+    proxy: ProxyUnit,
+
+    #[command(flatten)]
+    backup: BackupUnits,
 }
 
 /// A node as a service. All paths are absolute.
@@ -50,12 +61,18 @@ struct Service {
 
 impl Systemd {
     pub(super) fn text(&self, console: &Console, globals: &Globals) -> Result<String, Failure> {
-        #[cfg(feature = "etcd")]
-        if let Some(unit) = self.door.text(&self.user()?, &self.binary()?, globals)? {
+        let account = Account {
+            user: self.user()?,
+            binary: self.binary()?,
+        };
+        if let Some(unit) = self.proxy.text(&account, console, globals)? {
             return Ok(unit);
         }
+        if let Some(done) = self.backup.write(&account, console, globals)? {
+            return Ok(done);
+        }
         if globals.tls.typed() != Choice::default() {
-            let reason = "the options of TLS are for a door; a node has the settings security.*";
+            let reason = "the options of TLS are for a door, a gateway or a backup; a node has the settings security.*";
             return Err(Failure::new(Code::Misused).with("reason", reason));
         }
         let mut options = self.settings.clone();
@@ -85,14 +102,23 @@ impl Systemd {
             console.warn(&format!("{code} {text}"));
         }
         let service = Service {
-            user: self.user()?,
-            binary: self.binary()?,
+            user: account.user,
+            binary: account.binary,
             file: globals.config.as_deref().map(absolute).transpose()?,
             options,
             layers,
             config,
         };
-        service.unit()
+        if self.tune {
+            return service.tuning_unit();
+        }
+        let data = absolute(&service.config.data)?;
+        readable::warn(
+            console,
+            &service.user,
+            service.paths(&data).iter().map(String::as_str),
+        );
+        service.unit(&data)
     }
 
     fn user(&self) -> Result<String, Failure> {
@@ -120,20 +146,30 @@ impl Systemd {
 }
 
 impl Service {
-    fn unit(&self) -> Result<String, Failure> {
-        let data = absolute(&self.config.data)?;
-        let paths = self.paths(&data);
+    fn tuning_unit(&self) -> Result<String, Failure> {
+        Ok(format!(
+            include_str!("tune.service"),
+            name = unit_name(),
+            mounts = mounts(&self.paths(&absolute(&self.config.data)?))?,
+            command = self.command("check host --fix-script")?,
+        ))
+    }
+
+    fn unit(&self, data: &str) -> Result<String, Failure> {
+        let paths = self.paths(data);
         Ok(format!(
             include_str!("unit.service"),
             name = unit_name(),
             user = self.user,
             shell_binary = quoted(&self.binary),
-            shell_data = quoted(&data),
+            shell_data = quoted(data),
             mounts = mounts(&paths)?,
-            command = self.command()?,
+            command = self.command("run")?,
             environment = self.environment()?,
-            data = word(&data)?,
-        ) + &sandbox(&paths, self.has_privileged_port()))
+            data_argument = argument(data)?,
+            optional_data = word(&format!("-{data}"))?,
+        ) + &sandbox(&paths, self.has_privileged_port())
+            + AT_BOOT)
     }
 
     /// What the node reads and writes, and where links among that lead.
@@ -158,7 +194,7 @@ impl Service {
         )
     }
 
-    fn command(&self) -> Result<String, Failure> {
+    fn command(&self, verb: &str) -> Result<String, Failure> {
         let options = &self.options;
         let flags = [
             ("--config", &self.file),
@@ -169,7 +205,7 @@ impl Service {
         let flags = flags
             .into_iter()
             .filter_map(|(flag, value)| Some((flag, value.as_ref()?)));
-        let mut words = vec![unit_word::program(&self.binary)?, "run".to_owned()];
+        let mut words = vec![unit_word::program(&self.binary)?, verb.to_owned()];
         for (flag, value) in flags.chain(options.set.iter().map(|it| ("--set", it))) {
             words.extend([flag.to_owned(), argument(value)?]);
         }

@@ -1,4 +1,4 @@
-//! What the units of a node and of a door have in common.
+//! What the units of nodes, doors, gateways and backups have in common.
 
 use super::unit_word::word;
 use margay_engine::codes::{Failure, program};
@@ -6,6 +6,15 @@ use std::path::Path;
 
 /// Ports below this one take a capability.
 pub(super) const UNPRIVILEGED_PORT_MIN: u16 = 1024;
+
+/// The end of a unit that starts with its host.
+pub(super) const AT_BOOT: &str = "\n[Install]\nWantedBy=multi-user.target\n";
+
+/// Who runs a service, and the whole path of its program.
+pub(super) struct Account {
+    pub(super) user: String,
+    pub(super) binary: String,
+}
 
 pub(super) fn unit_name() -> String {
     program::name().replace(|it: char| !it.is_alphanumeric() && !"_-.".contains(it), "-")
@@ -28,7 +37,7 @@ pub(super) fn mounts(paths: &[String]) -> Result<String, Failure> {
     Ok(words?.join(" "))
 }
 
-/// The end of every unit. It hides none of these paths.
+/// The sandbox of a service. It hides none of these paths.
 pub(super) fn sandbox(paths: &[String], has_privileged_port: bool) -> String {
     let is_below = |tops: &[&str]| {
         paths

@@ -128,7 +128,7 @@ impl Lock {
             Continue(lock) => run.hold(lock),
             Break(Some(signal)) => (End::Interrupted(signal), Some(signal)),
             Break(None) => {
-                let name = &self.name;
+                let name = self.name.escape_debug();
                 console.note(&format!(
                     "the lock {name} is taken; the command was not started"
                 ));
@@ -193,7 +193,7 @@ impl Lock {
 
     fn lost(&self, why: &str, command: &str) -> Failure {
         Failure::new(Code::LockLost)
-            .with("lock", &self.name)
+            .with("lock", self.name.escape_debug())
             .with("reason", why)
             .with("command", command)
     }
@@ -233,7 +233,8 @@ impl Run<'_> {
                 Ok(Some(Ok(lock))) => return Ok(Continue(lock)),
                 Ok(Some(Err(error))) => break error,
                 Ok(None) => {
-                    let mut text = format!("waiting for the lock {}", self.lock.name);
+                    let mut text =
+                        format!("waiting for the lock {}", self.lock.name.escape_debug());
                     if self.globals.timeout.is_some() && self.lock.wait.is_none() {
                         text += "\nnote: --timeout does not limit this wait; --wait does";
                     }

@@ -104,6 +104,14 @@ impl Survey {
             true => Err(Unseen::PassedOver),
             false => versions_of(&addresses[&node.node], reach),
         });
+        // Every certificate may read the map. One without a role must not be told that all nodes are down.
+        if let Some(Err(Unseen::Silent(denial))) = versions
+            .iter()
+            .find(|it| matches!(it, Err(Unseen::Silent(it)) if it.code() == Code::AccessDenied))
+            && versions.iter().all(Result::is_err)
+        {
+            return Err(denial.clone());
+        }
         let told = versions.iter().zip(&map.nodes).filter(|(it, _)| it.is_ok());
         let told = told.map(|(_, it)| (it.node, addresses[&it.node].as_str()));
         let (logs, types) = (

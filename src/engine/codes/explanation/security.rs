@@ -22,8 +22,8 @@ pub(super) const CERTIFICATE_UNFIT: Explanation = Explanation {
 };
 
 pub(super) const CERTIFICATE_EXPIRES: Explanation = Explanation {
-    meaning: "The certificate of a node, or one that vouches for it, expires within 14 days or has expired. For one \
-              that lives less than 8 weeks, `margay health` says so only in the last quarter of its life.",
+    meaning: "The certificate of a node, a door or a gateway, or one that vouches for it, has expired or will within \
+              14 days. For one that lives less than 8 weeks, this is said only in the last quarter of its life.",
     danger: "From then on, the node gets no new connection to a peer or a client, and does not start again. If the \
              certificates of all nodes expire together, the next break of a connection can cost the quorum.",
     done: "Nothing. Open connections go on.",
@@ -70,7 +70,7 @@ pub(super) const CERTIFICATES_READ: Explanation = Explanation {
     meaning: "The process has read its certificate, its key and its authorities again, because a file has changed or \
               it got SIGHUP.",
     danger: "None. If an authority is gone, whoever has a certificate of it is locked out.",
-    done: "Uses them for all new connections. If an authority is gone, it also ends the open ones, which come again.",
+    done: "Uses them for all new connections. If an authority is gone, it ends the open ones that rested on it.",
     remedy: "Nothing is to be done. `margay status` shows when the first certificate expires.",
     avoid: "Do not remove an authority while anybody still has a certificate of it.",
     concerns: &["security.ca", "security.cert", "margay status"],
@@ -134,4 +134,15 @@ pub(super) const TLS_REFUSED: Explanation = Explanation {
         "--tls-ca",
         "margay check config",
     ],
+};
+
+pub(super) const CERTIFICATE_OF_OTHER_CLUSTER: Explanation = Explanation {
+    meaning: "The certificate of the node has `OU=margay-node:NAME` with another name than that of its cluster.",
+    danger: "If a cluster of that name exists and trusts the same authority, the key of any node of one cluster \
+             administers the other, too.",
+    done: "Goes on. Nodes only demand that they all have the same name in their certificates.",
+    remedy: "Form a new cluster with certificates of its own. A running one is safe with an authority of its own: \
+             see the chapter on security of the manual.",
+    avoid: "Do not copy the certificates of a production cluster to a cluster for tests.",
+    concerns: &["security.cert", "margay certs init", "margay bootstrap"],
 };

@@ -25,8 +25,10 @@ use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::askers::Asked;
 use crate::shard::requests::requester::Requester;
-use margay_types::{GroupId, Index};
-use margay_wire::admin::access::{AccessChange, AccessRead, AccessTable, Role};
+use margay_types::{GroupId, Index, Rules};
+use margay_wire::admin::access::{
+    AccessChange, AccessRead, AccessTable, Callers, CallersRequest, Grant, Role,
+};
 use margay_wire::admin::security::SecurityReport;
 use margay_wire::refusal::Refusal;
 use needs::Need;
@@ -53,11 +55,46 @@ impl Access {
     /// What is wrong with the certificates of the node, and whether principals wait for the grants.
     pub(crate) fn problems(&self, is_formed: bool) -> Vec<(Code, String)> {
         let mut problems = self.problems.clone();
-        if is_formed && self.table.is_none() && self.report.expiry_seconds.is_some() {
+        if is_formed && self.lacks_grants() {
             let text = "it knows no grants until it has caught up with group 0, and serves only security.admin";
             problems.push((Code::AccessDenied, text.to_owned()));
         }
         problems
+    }
+
+    /// Does the node have TLS, and not know yet what its principals may do?
+    pub(crate) fn lacks_grants(&self) -> bool {
+        self.table.is_none() && self.report.expiry_seconds.is_some()
+    }
+
+    /// The grants for the callers of a door. A door with roles of its own learns nothing of other keyspaces.
+    pub(crate) fn callers<S: Seams>(
+        &self,
+        context: &ShardContext<S>,
+        to: Requester,
+        asked: CallersRequest,
+    ) -> Result<Option<Callers>, Refusal> {
+        let table = self.table.as_deref().ok_or(NOT_READY)?;
+        if asked.known == Some(table.revision) {
+            return Ok(None);
+        }
+        let door = context
+            .origins
+            .get(to.connection)
+            .and_then(|it| it.limited());
+        let is_meant = |grant: &&Grant| {
+            door.is_none_or(|door| table.of(&door.name).any(|own| own.overlaps(grant)))
+        };
+        let mut callers = Callers::default();
+        callers.table.revision = table.revision;
+        callers
+            .table
+            .grants
+            .extend(table.grants.iter().filter(is_meant).cloned());
+        callers
+            .administrators
+            .clone_from(&self.report.administrators);
+        Ok(Some(callers))
     }
 
     /// The grants, for an operator.
@@ -101,7 +138,12 @@ impl Access {
     ) {
         let has_lost = |name: &str| {
             let mut former = self.table.iter().flat_map(|it| it.of(name));
-            former.any(|old| table.of(name).all(|new| new.keyspaces != old.keyspaces))
+            former.any(|old| {
+                table.of(name).all(|new| {
+                    new.keyspaces != old.keyspaces
+                        || (new.role < Role::Read && old.role >= Role::Read)
+                })
+            })
         };
         let limited = context.origins.limited();
         let revoked = limited.filter(|(_, principal)| has_lost(&principal.name));
@@ -167,7 +209,11 @@ pub(crate) fn change<S: Seams>(
     to: Requester,
     change: &AccessChange,
 ) -> Result<(), Refusal> {
-    system.demand_access_rules()?;
+    system.demand_rules(if change.role == Some(Role::Backup) {
+        Rules::TRUST
+    } else {
+        Rules::ACCESS
+    })?;
     if !change.is_valid() {
         return Err(Refusal::BadRequest);
     }

@@ -22,6 +22,8 @@ pub(super) enum Need<'a> {
     SomeRole,
     /// This role in this keyspace.
     In(&'a str, Role),
+    /// `backup` or `admin` in all keyspaces.
+    Backup,
     /// `admin` in all keyspaces.
     Cluster,
 }
@@ -32,7 +34,10 @@ impl Need<'_> {
         match self {
             Self::Certificate => true,
             Self::SomeRole => grants.next().is_some(),
-            Self::In(keyspace, role) => grants.any(|it| it.role >= role && it.covers(keyspace)),
+            Self::In(keyspace, role) => table.role_in(principal, keyspace) >= Some(role),
+            Self::Backup => grants.any(|it| {
+                matches!(it.role, Role::Backup | Role::Admin) && it.keyspaces == ALL_KEYSPACES
+            }),
             Self::Cluster => {
                 grants.any(|it| it.role == Role::Admin && it.keyspaces == ALL_KEYSPACES)
             }
@@ -46,6 +51,7 @@ impl fmt::Display for Need<'_> {
             Self::Certificate => formatter.write_str("a certificate"),
             Self::SomeRole => formatter.write_str("some role, and has none"),
             Self::In(keyspace, role) => write!(formatter, "the role {role} on {keyspace}"),
+            Self::Backup => write!(formatter, "the role backup on {ALL_KEYSPACES}"),
             Self::Cluster => write!(formatter, "the role admin on {ALL_KEYSPACES}"),
         }
     }
@@ -125,7 +131,13 @@ fn need_of_operator<'a, S: Seams>(
         | Asked::Chain(_)
         | Asked::KnownNodes(_)
         | Asked::ChangeList(_)
+        | Asked::Callers(_)
+        | Asked::BackupTimes(_)
         | Asked::KeyspaceList(_) => Need::SomeRole,
+        Asked::BackupStep(_)
+        | Asked::HoldStep(_)
+        | Asked::BackupFinished(_)
+        | Asked::AccessList(_) => Need::Backup,
         Asked::Upgrade(it) if it.raise.is_none() => Need::SomeRole,
         Asked::Settings(it) if it.put.is_none() => Need::SomeRole,
         Asked::KeyspaceDetails(it) => Need::In(&it.name, Role::Read),

@@ -131,7 +131,7 @@ pub(crate) fn on_peer_records<S: Seams>(system: &mut SystemGroup<'_, S>, body: &
 }
 
 fn store<S: Seams>(system: &mut SystemGroup<'_, S>, append: &AuditAppend) {
-    if append.is_valid() && system.demand_access_rules().is_ok() {
+    if append.is_valid() && system.demand_rules(Rules::ACCESS).is_ok() {
         // If the log does not take them, they come again.
         let _ = system.propose(None, append);
     }
@@ -142,6 +142,6 @@ pub(crate) fn page<S: Seams>(
     system: &mut SystemGroup<'_, S>,
     asked: AuditRequest,
 ) -> Result<AuditPage, Refusal> {
-    system.demand_access_rules()?;
+    system.demand_rules(Rules::ACCESS)?;
     system.ask(&asked)
 }

@@ -4,12 +4,16 @@
 use crate::shard::context::ShardContext;
 use crate::shard::control::changes::Changes;
 use crate::shard::control::{SystemGroup, changes};
+use crate::shard::group::Groups;
+use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use crate::shard::shapes;
 use margay_machine::Settings;
+use margay_types::GroupId;
 use margay_types::{Ballot, Rules};
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace};
+use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest, LastBackup};
 use margay_wire::admin::placement::{KeyspacePlace, KeyspacePlaceSpread};
 use margay_wire::admin::system::{
     BirthSettings, Creations, Directory, KeyspaceFound, KeyspaceFoundSpread, SystemQuery,
@@ -327,4 +331,30 @@ struct KeyspaceListAsked(KeyspaceListRequest);
 impl SystemQuery for KeyspaceListAsked {
     const OPERATION: margay_types::OperationId = margay_types::OperationId::new(3);
     type Output = KeyspaceList;
+}
+
+/// A backup is whole. A wrong clock on its host must not put off the alert about its age.
+pub(crate) fn note_backup<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    to: Requester,
+    mut backup: BackupFinished,
+) -> Result<(), Refusal> {
+    system.demand_rules(Rules::TRUST)?;
+    let now_seconds = system
+        .context
+        .clock
+        .date_ms()
+        .map_or(u64::MAX, |it| it / 1_000);
+    backup.taken_seconds = backup.taken_seconds.min(now_seconds);
+    system.propose(Some(to), &backup)
+}
+
+/// The last backup of each keyspace, if the shard has group 0. Older rules store none, so nothing is known.
+pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
+    let system = groups
+        .get(&GroupId::SYSTEM)
+        .filter(|it| it.machine.host.rules() >= Rules::TRUST);
+    system
+        .and_then(|it| it.ask_as_system(&BackupTimesRequest::default()).ok())
+        .unwrap_or_default()
 }

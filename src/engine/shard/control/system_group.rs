@@ -113,12 +113,10 @@ impl<'a, S: Seams> SystemGroup<'a, S> {
         })
     }
 
-    /// Checks that this replica leads group 0, and that the group knows grants and the audit.
-    pub(crate) fn demand_access_rules(&mut self) -> Result<(), Refusal> {
+    /// Checks that this replica leads group 0, and that the group has these rules.
+    pub(crate) fn demand_rules(&mut self, needed: Rules) -> Result<(), Refusal> {
         self.demand_leader()?;
         let rules = self.enter()?.0.machine.host.rules();
-        (rules >= Rules::ACCESS)
-            .then_some(())
-            .ok_or(Refusal::BadRequest)
+        (rules >= needed).then_some(()).ok_or(Refusal::BadRequest)
     }
 }

@@ -1,11 +1,12 @@
 //! What a shard adds to its status, so that an operator's verb can say what a failure would do.
 
+use crate::limits::TICK_NS;
 use crate::shard::context::ShardContext;
 use crate::shard::group::Groups;
 use crate::shard::links::address::PeerId;
 use crate::shard::links::seams::Seams;
 use margay_raft::Member;
-use margay_types::Rules;
+use margay_types::{NodeId, Rules, ShardId};
 use margay_wire::admin::{JointVoters, QuorumsReport};
 use std::collections::BTreeMap;
 
@@ -19,6 +20,28 @@ pub(super) struct LinkWatch {
 }
 
 impl LinkWatch {
+    /// For how many milliseconds no link of each silent node has carried a beat.
+    pub(super) fn silences<S: Seams>(&self, context: &ShardContext<S>) -> BTreeMap<NodeId, u64> {
+        let mut ticks = BTreeMap::new();
+        for (peer, heard_tick) in self
+            .heard_ticks
+            .iter()
+            .filter(|_| context.facts.shard == ShardId::FIRST)
+        {
+            let silent = context.alarms.tick().saturating_sub(*heard_tick);
+            ticks
+                .entry(peer.node)
+                .and_modify(|it: &mut u64| *it = silent.min(*it))
+                .or_insert(silent);
+        }
+        let silent = ticks
+            .into_iter()
+            .filter(|(node, ticks)| *node != context.node && *ticks >= SILENT_TICKS);
+        silent
+            .map(|(node, ticks)| (node, ticks * (TICK_NS / 1_000_000)))
+            .collect()
+    }
+
     /// Periodic: looks at the links.
     pub(super) fn check<S: Seams>(&mut self, context: &ShardContext<S>) {
         let tick = context.alarms.tick();

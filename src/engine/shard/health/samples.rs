@@ -6,12 +6,13 @@ use super::meters::Counts;
 use crate::limits::MemoryUse;
 use crate::limits::monitor::PEER_SILENT_TICKS;
 use crate::shard::context::ShardContext;
-use crate::shard::control::SystemGroup;
+use crate::shard::control::{SystemGroup, keyspaces};
 use crate::shard::group::Group;
 use crate::shard::links::seams::Seams;
 use crate::shard::shard::Shard;
 use margay_machine::Gauges;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules, ShardId};
+use margay_wire::admin::backup_times::LastBackup;
 use margay_wire::admin::{Formation, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +39,10 @@ pub struct Pulse {
     pub memory: Option<MemoryUse>,
     /// When the first certificate of the node expires, in seconds since 1970. Only the first shard tells it.
     pub expiry_seconds: Option<u64>,
+    /// Whether principals must wait, because the node does not know their roles yet.
+    pub lacks_grants: bool,
+    /// For how long this node has missed each other one. Only the first shard tells it.
+    pub silent_ms: BTreeMap<NodeId, u64>,
     /// The address by which the cluster knows this node.
     pub address: Option<String>,
 }
@@ -59,6 +64,8 @@ pub struct Inventory {
     /// The number of reasons of `health`, by code.
     pub reasons: BTreeMap<u16, u64>,
     pub keyspaces: BTreeMap<String, KeyspaceInventory>,
+    /// Of all keyspaces of the cluster. Only the first shard tells them.
+    pub backups: Vec<LastBackup>,
     /// The groups that have a replica here, or a tombstone with this number.
     pub known: Vec<(GroupId, Option<ReplicaNumber>)>,
 }
@@ -106,6 +113,7 @@ impl Inventory {
             self.keyspaces.entry(name).or_default().add(keyspace);
         }
         self.known.extend(other.known);
+        self.backups.extend(other.backups);
     }
 
     fn count<S: Seams>(&mut self, group: &Group, context: &ShardContext<S>) {
@@ -180,6 +188,8 @@ impl<S: Seams> Shard<S> {
             written_bytes: context.log.written_bytes(),
             memory: context.memory.usage(),
             expiry_seconds: self.access.report().expiry_seconds,
+            lacks_grants: !context.cluster.is_zero() && self.access.lacks_grants(),
+            silent_ms: self.health.links.silences(context),
             address: self.known_address().map(str::to_owned),
         }
     }
@@ -188,6 +198,7 @@ impl<S: Seams> Shard<S> {
     pub fn inventory(&mut self) -> Inventory {
         let mut inventory = Inventory {
             known: self.known_groups(),
+            backups: keyspaces::last_backups(&self.groups),
             ..Inventory::default()
         };
         for group in self.groups.values().filter(|group| !group.is_set_aside()) {

@@ -57,6 +57,7 @@ impl<S: Seams> Shard<S> {
             }
             Asked::Timing(asked) => answer(to, asked, |_| Ok(self.context.timing.report())),
             Asked::Security(asked) => answer(to, asked, |_| Ok(self.access.report().clone())),
+            Asked::Diagnosis(asked) => answer(to, asked, |_| Ok(S::diagnosis())),
             Asked::Map(fields) => return self.route_map(to, fields),
             // The nodes of the cluster
             Asked::Claim(asked) => {
@@ -94,12 +95,17 @@ impl<S: Seams> Shard<S> {
                 answer(to, asked, |it| keyspaces::details(system, &it))
             }
             Asked::KeyspaceList(asked) => answer(to, asked, |it| keyspaces::list(system, it)),
+            Asked::BackupFinished(asked) => return keyspaces::note_backup(system, to, asked),
+            Asked::BackupTimes(asked) => answer(to, asked, |_| Ok(keyspaces::last_backups(groups))),
             Asked::ChangeOrder(asked) => answer(to, asked, |it| changes.order(system, it)),
             Asked::ChangeList(asked) => answer(to, asked, |it| changes.list(system, it)),
             Asked::Settings(asked) => answer(to, asked, |it| changes.settings(system, it)),
             // Principals
             Asked::AccessChange(asked) => return access::change(system, to, &asked),
             Asked::AccessList(asked) => answer(to, asked, |_| self.access.table()),
+            Asked::Callers(asked) => {
+                answer(to, asked, |it| self.access.callers(&self.context, to, it))
+            }
             Asked::Audit(asked) => answer(to, asked, |it| audit::page(system, it)),
             // One group
             Asked::Kept(asked) => answer(to, asked, |it| health::report_kept(groups, context, it)),

@@ -71,6 +71,9 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::AccessList(_)
         | Asked::Audit(_)
         | Asked::Security(_)
+        | Asked::Callers(_)
+        | Asked::BackupTimes(_)
+        | Asked::Diagnosis(_)
         | Asked::Quorums(_)
         | Asked::Usage(_)
         | Asked::Types(_)
@@ -98,7 +101,12 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         Asked::BackupStep(it) => {
             // A backup begins with a pin of group 0. It asks for that many times, and releases it once.
             (it.group == GroupId::SYSTEM && it.action == BackupAction::Release).then_some(())?;
-            Wording::plain("begin a backup".to_owned())
+            // Without the run, two backups would pass for a request that is repeated.
+            Wording::plain(format!("begin a backup, run {:x}", it.run >> 40))
+        }
+        Asked::BackupFinished(it) => {
+            let keyspaces = listed("keyspace", it.keyspaces.iter().map(|(name, _)| name));
+            Wording::plain(format!("finish a backup of {keyspaces}"))
         }
         Asked::KeyspaceDelete(it) => Wording::of(it, format!("delete keyspace {}", it.name)),
         Asked::Upgrade(it) => raise(it)?,

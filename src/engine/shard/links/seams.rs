@@ -13,4 +13,10 @@ pub trait Seams: 'static {
     type Outbox: Outbox;
     /// Tells the time.
     type Clock: Clock;
+
+    /// What the process knows of itself and its host, as the names and the texts of files.
+    #[must_use]
+    fn diagnosis() -> Vec<(String, String)> {
+        Vec::new()
+    }
 }

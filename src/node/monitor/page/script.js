@@ -151,7 +151,10 @@ function nodeTable(nodes) {
   const told = (cell) => (node) => (node.state === "down" ? null : cell(node));
   const count = (key) => told((node) => number(node[key]));
   return table(nodes, [
-    ["Node", (it) => it.node], ["Address", (it) => it.address], ["State", (it) => badge(it.state)],
+    ["Node", (it) => it.node], ["Address", (it) => it.address], ["Zone", (it) => it.zone || null],
+    ["State", (it) => badge(it.state, it.state === "down" && it.silent ? `down for ${it.silent}` : it.state)],
+    ["TLS", told((it) => it.mode && element("span", it.mode === "required" ? "good" : "warn", it.mode))],
+    ["Certificate until", (it) => it.expiry_seconds && new Date(it.expiry_seconds * 1e3).toISOString().slice(0, 10)],
     ["Role", told((it) => it.role)], ["Log space", told((it) => element("span", TONES[it.space] ?? "bad", it.space))],
     ["Memory", (it) => it.memory_limit_bytes && `${size(it.memory_used_bytes)} of ${size(it.memory_limit_bytes)}`],
     ["Log", (it) => it.log_bytes && size(it.log_bytes), "number"],
@@ -193,7 +196,7 @@ function keyspaceTable(rows) {
     ["Size", (it) => (it.state_bytes == null ? null : size(it.state_bytes)), "number"],
     ["Of its limit", (it) => (it.full_percent == null ? null : `${it.full_percent} %`), "number"],
     ["Groups", (it) => number(it.groups), "number"], ["Sessions", (it) => number(it.sessions), "number"],
-    ["Committed entries", (it) => number(it.entries), "number"],
+    ["Committed entries", (it) => number(it.entries), "number"], ["Last backup", (it) => it.backup],
   ]);
 }
 
@@ -234,9 +237,15 @@ function showCluster(cluster) {
     ...problems(rows, cluster.explanations),
     omitted ? remark(`And ${number(omitted)} more, which the verb health lists.`) : "",
   ]);
-  draw("nodes", joined(cluster.nodes, cluster.usage.nodes, "node"), nodeTable);
+  // This node knows only how long it has missed another one itself.
+  const silences = (view.own?.silences ?? []).map((it) => ({ node: it.node, silent: age(it.silent_ms) }));
+  const parts = [cluster.usage.nodes, cluster.zones, cluster.security, silences];
+  draw("nodes", parts.reduce((nodes, more) => joined(nodes, more, "node"), cluster.nodes), nodeTable);
   draw("changes", cluster.changes, changeTable);
-  draw("keyspaces", keyspaceRows(joined(cluster.keyspaces, cluster.usage.keyspaces, "name")), keyspaceTable);
+  const since = (seconds) => (seconds ? `${age(Math.max(0, Date.now() - seconds * 1e3))} ago` : "never");
+  const backups = cluster.backups.map((it) => ({ name: it.keyspace, backup: since(it.taken_seconds) }));
+  const keyspaces = joined(joined(cluster.keyspaces, cluster.usage.keyspaces, "name"), backups, "name");
+  draw("keyspaces", keyspaceRows(keyspaces), keyspaceTable);
   showGroups();
 }
 

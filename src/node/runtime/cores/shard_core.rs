@@ -13,6 +13,7 @@ use margay_engine::shard::{
 };
 use margay_engine::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
+use margay_wire::admin::Formation;
 use margay_wire::admin::security::SecurityReport;
 use margay_wire::hello::Counts;
 use margay_wire::{AnyCode, AnyFrame, Hello, HelloKind};
@@ -26,6 +27,10 @@ impl margay_engine::shard::Seams for RingSeams {
     type Disk = RingDisk;
     type Outbox = RingOutbox;
     type Clock = BootClock;
+
+    fn diagnosis() -> Vec<(String, String)> {
+        crate::runtime::host::diagnosis::files()
+    }
 }
 
 /// A server's shard.
@@ -37,6 +42,8 @@ pub struct ShardCore {
     security: Option<Arc<Security>>,
     ticks: u64,
     lacks_security_mode: bool,
+    /// Whether the log has told that the certificate is for another cluster.
+    is_foreign: bool,
 }
 
 impl ShardCore {
@@ -50,6 +57,7 @@ impl ShardCore {
             security: None,
             ticks: 0,
             lacks_security_mode: false,
+            is_foreign: false,
         }
     }
 
@@ -82,6 +90,14 @@ impl ShardCore {
             security.store.keep_host_of(address);
         }
         let problems = security.problems(address);
+        let foreign = match self.shard.pulse().formation {
+            Formation::Member { name, .. } => security.foreign_in_words(&name),
+            Formation::Blank => None,
+        };
+        if let Some(text) = foreign.as_ref().filter(|_| !self.is_foreign) {
+            tracing::warn!(code = %Code::CertificateOfOtherCluster, "{text}");
+        }
+        self.is_foreign = foreign.is_some();
         self.shard.on_security(security.report(), problems);
     }
 

@@ -4,24 +4,61 @@
 //! how secrets are usually replaced.
 
 use super::signal::Signals;
+use crate::runtime::clock::BootClock;
 use crate::runtime::error::RuntimeError;
-use crate::runtime::limits::CERTIFICATES_PAUSE;
+use crate::runtime::limits::{CERTIFICATES_PAUSE, EXPIRY_WARNING_PAUSE};
 use margay_engine::codes::Code;
+use margay_engine::shard::Clock;
 use margay_tls::{Reload, Store};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 use std::thread;
+use std::time::Duration;
 
-/// Follows the files on a thread of its own, as long as somebody has the store. SIGHUP must be blocked.
+/// Follows the files of a node on a thread of its own, as long as somebody has the store. SIGHUP must be blocked.
 ///
 /// # Errors
 /// If the kernel refuses a descriptor or a thread.
 pub fn follow(store: &Arc<Store>) -> Result<(), RuntimeError> {
-    let (hangup, store) = (Signals::hangup()?, Arc::downgrade(store));
+    follow_with(std::slice::from_ref(store), |_| ())
+}
+
+/// The same for the stores of a door. It has no `health`, so its log warns of an expiry.
+///
+/// # Errors
+/// As [`follow`].
+pub fn follow_and_warn(stores: &[Arc<Store>]) -> Result<(), RuntimeError> {
+    let mut told_ns: BTreeMap<String, u64> = BTreeMap::new();
+    follow_with(stores, move |store| {
+        let now_ns = BootClock.now_ns();
+        told_ns.retain(|_, at_ns| Duration::from_nanos(now_ns - *at_ns) < EXPIRY_WARNING_PAUSE);
+        if let Some(text) = store
+            .current()
+            .expiry_warning()
+            .filter(|it| !told_ns.contains_key(it))
+        {
+            tracing::warn!(code = %Code::CertificateExpires, "{text}");
+            told_ns.insert(text, now_ns);
+        }
+    })
+}
+
+fn follow_with(
+    stores: &[Arc<Store>],
+    mut after_look: impl FnMut(&Store) + Send + 'static,
+) -> Result<(), RuntimeError> {
+    let (hangup, stores): (_, Vec<Weak<Store>>) = (
+        Signals::hangup()?,
+        stores.iter().map(Arc::downgrade).collect(),
+    );
     let work = move || {
         while let Ok(is_asked) = hangup.came_within(CERTIFICATES_PAUSE)
-            && let Some(store) = store.upgrade()
+            && let Some(stores) = stores.iter().map(Weak::upgrade).collect::<Option<Vec<_>>>()
         {
-            look(&store, is_asked);
+            for store in stores {
+                look(&store, is_asked);
+                after_look(&store);
+            }
         }
     };
     let started = thread::Builder::new()

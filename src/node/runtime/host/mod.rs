@@ -5,6 +5,7 @@ pub mod allocator;
 pub mod certificates;
 mod control_group;
 mod devices;
+pub mod diagnosis;
 pub(crate) mod directory_lock;
 pub(crate) mod directory_watch;
 pub mod disk_probe;

@@ -10,11 +10,11 @@ pub mod handshakes;
 pub(crate) mod speakers;
 
 use crate::config::{SecurityConfig, SecurityMode};
-use crate::runtime::limits::{EXPIRY_NOTICE, EXPIRY_NOTICE_SHARE};
+
 use handshakes::Handshakes;
 use margay_engine::codes::Code;
 use margay_engine::shard::Principal;
-use margay_tls::{Certificate, Credentials, FileError, Store, Usage, unix_seconds};
+use margay_tls::{Certificate, FileError, Store, Usage};
 use margay_types::PrincipalId;
 use margay_wire::admin::security::SecurityReport;
 use speakers::Speakers;
@@ -29,19 +29,6 @@ pub struct Security {
     pub handshakes: Arc<Handshakes>,
     pub(crate) speakers: Arc<Speakers>,
     administrators: Vec<String>,
-}
-
-/// Says that a certificate expires, if that is within so many seconds.
-pub fn expiry_in_words(credentials: &Credentials, within_seconds: u64) -> Option<String> {
-    let first = credentials.first_to_expire();
-    let (name, date) = (first.name().unwrap_or("an authority"), first.expiry());
-    match first.expiry_seconds().checked_sub(unix_seconds()) {
-        None => Some(format!("the certificate of {name} has expired on {date}")),
-        Some(left) if left < within_seconds => {
-            Some(format!("the certificate of {name} expires on {date}"))
-        }
-        Some(_) => None,
-    }
 }
 
 /// Says that a certificate is not for the address by which a cluster knows its node.
@@ -90,12 +77,23 @@ impl Security {
         report
     }
 
+    /// Says that the certificate is for another cluster than this one.
+    pub(crate) fn foreign_in_words(&self, cluster: &str) -> Option<String> {
+        let credentials = self.store.current();
+        let other = credentials
+            .certificate()
+            .cluster()
+            .filter(|it| *it != cluster)?;
+        Some(format!(
+            "cluster {cluster} runs on certificates for the nodes of {other}: \
+             their keys administer every cluster that has such certificates"
+        ))
+    }
+
     /// The reasons for `health`, of a node that its cluster knows by this address.
     pub(crate) fn problems(&self, address: Option<&str>) -> Vec<(Code, String)> {
         let credentials = self.store.current();
-        // A certificate for a day, which is renewed twice a day, is no problem.
-        let share = credentials.first_to_expire().lifetime_seconds() / EXPIRY_NOTICE_SHARE;
-        let expiry = expiry_in_words(&credentials, EXPIRY_NOTICE.as_secs().min(share));
+        let expiry = credentials.expiry_warning();
         let host = address.and_then(|it| missing_host_in_words(credentials.certificate(), it));
         let refusal = self.store.refusal().map(|it| it.to_string());
         let problems = [

@@ -248,13 +248,13 @@ impl Network {
             .tell_calmly(Notice::TlsRefused, now_ns, remote, cause);
     }
 
-    /// Ends the connections that began while an authority was trusted that is gone now. They come again, and then show
-    /// whether they still have a certificate that counts.
+    /// After an authority is gone, checks the connections from before again, and ends those that rested on it.
     pub(crate) fn end_distrusted<C: Core>(&mut self, around: &mut Surroundings<'_, C>) {
         let Some(securing) = &mut self.securing else {
             return;
         };
-        let epoch = securing.security.store.current().epoch();
+        let credentials = securing.security.store.current();
+        let epoch = credentials.epoch();
         if std::mem::replace(&mut securing.epoch, epoch) != epoch {
             let all = self.connections.iter();
             let old = all.filter(|(_, it)| it.tls.as_ref().is_some_and(|tls| tls.epoch < epoch));
@@ -265,7 +265,17 @@ impl Network {
             .len()
             .saturating_sub(DISTRUSTED_PER_TICK);
         for key in securing.distrusted.split_off(kept) {
-            self.end(key, around);
+            match self.tls(key) {
+                Some(tls)
+                    if tls
+                        .stream
+                        .as_ref()
+                        .is_some_and(|it| it.is_trusted_by(&credentials)) =>
+                {
+                    tls.epoch = epoch
+                }
+                Some(_) | None => self.end(key, around),
+            }
         }
     }
 }

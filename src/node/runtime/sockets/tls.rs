@@ -16,7 +16,7 @@ pub(crate) struct Tls {
     pub(crate) stream: Option<Stream>,
     /// The certificate of the other side, from the end of the handshake on.
     pub(crate) remote: Option<Certificate>,
-    /// The epoch of the credentials that it began with.
+    /// The epoch of the credentials that have last vouched for it.
     pub(crate) epoch: u64,
     /// Received bytes that wait for the next step.
     pub(crate) waiting: Vec<u8>,

@@ -1,0 +1,34 @@
+//! When each keyspace was last saved, as `status` and the page show it.
+
+use super::survey::Survey;
+use crate::terminal::{counted, date};
+use margay_client::operator::{Deadline, ask};
+use margay_wire::admin::backup_times::{BackupTimesRequest, LastBackup};
+
+/// What the first node that can tell knows. Empty if the nodes are too old.
+pub(crate) fn last_backups(survey: &Survey, deadline: Deadline) -> Vec<LastBackup> {
+    let mut answers = survey.up().map(|(node, _)| {
+        ask(
+            survey.reach(node),
+            &BackupTimesRequest::default(),
+            deadline.share(2),
+        )
+    });
+    answers.find_map(Result::ok).unwrap_or_default()
+}
+
+/// Nothing for a cluster that was never saved.
+pub(crate) fn backup_line(all: &[LastBackup]) -> Option<String> {
+    let (seconds, name) = all
+        .iter()
+        .filter_map(|it| Some((it.taken_seconds?, &it.keyspace)))
+        .min()?;
+    let never = match all.iter().filter(|it| it.taken_seconds.is_none()).count() {
+        0 => String::new(),
+        count => format!("; {} never saved", counted(count, "keyspace")),
+    };
+    Some(format!(
+        "backups: the oldest last backup is that of {name}, from {}{never}",
+        date(seconds)
+    ))
+}

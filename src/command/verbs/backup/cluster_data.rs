@@ -1,0 +1,151 @@
+//! What a backup has of the cluster itself: grants and settings. And what the cluster learns of a backup: its time.
+
+use super::manifest::{ClusterData, Manifest, SavedGrant};
+use crate::cluster::{Named, changes, operator_failure};
+use crate::terminal::{Console, Globals, refused};
+use crate::verbs::access;
+use margay_client::operator::{Deadline, OperatorError, Question, ask_cluster};
+use margay_engine::codes::{Code, Failure};
+use margay_types::Index;
+use margay_wire::Refusal;
+use margay_wire::admin::SettingsRequest;
+use margay_wire::admin::access::{AccessChange, AccessListRequest, AccessTable, Grant};
+use margay_wire::admin::backup_times::BackupFinished;
+
+/// What `restore` can bring back beside keyspaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Part {
+    Grants,
+    Settings,
+}
+
+/// `None` from a cluster that is too old for the question.
+fn ask<Q: Question>(globals: &Globals, question: &Q) -> Result<Option<Q::Answer>, OperatorError> {
+    match ask_cluster(
+        &globals.addresses(),
+        question,
+        Deadline::after(globals.timeout()),
+    ) {
+        Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// The grants and the settings as they are now.
+pub(super) fn read(globals: &Globals) -> Result<ClusterData, Failure> {
+    let failed = |error| operator_failure(error, Named::WithEndpoints);
+    let settings = ask(globals, &SettingsRequest::default()).map_err(failed)?;
+    // Any node tells the grants, and one may be behind.
+    let tables = globals.addresses().into_iter().map(|it| {
+        margay_client::operator::ask(
+            &it,
+            &AccessListRequest::default(),
+            Deadline::after(globals.timeout() / 5),
+        )
+    });
+    let table: Option<AccessTable> = match tables.flatten().max_by_key(|it| it.revision) {
+        None => ask(globals, &AccessListRequest::default()).map_err(failed)?,
+        newest => newest,
+    };
+    let saved = |it: Grant| SavedGrant {
+        principal: it.principal,
+        role: it.role.to_string(),
+        keyspaces: it.keyspaces,
+    };
+    Ok(ClusterData {
+        grants: table
+            .unwrap_or_default()
+            .grants
+            .into_iter()
+            .map(saved)
+            .collect(),
+        settings: settings.and_then(Result::ok).unwrap_or_default(),
+    })
+}
+
+/// Tells the cluster of a backup that is whole. If that fails, the backup is still good, and an alert comes too early.
+pub(super) fn announce(console: &Console, globals: &Globals, manifest: &Manifest) {
+    let mut finished = BackupFinished::default();
+    finished.taken_seconds = manifest.taken_seconds();
+    finished.keyspaces.extend(
+        manifest
+            .keyspaces
+            .iter()
+            .map(|it| (it.name.clone(), Index::new(it.created))),
+    );
+    if let Err(error) = ask(globals, &finished) {
+        console.warn(&format!(
+            "warning: the backup is whole, but the cluster may not have learnt its time: {error}"
+        ));
+    }
+}
+
+/// Fails unless the backup has grants and settings.
+pub(super) fn of(manifest: Manifest) -> Result<ClusterData, Failure> {
+    manifest.cluster_data.ok_or_else(|| {
+        Failure::new(Code::BackupUnfit).with(
+            "reason",
+            "it has no grants and settings: it is of some keyspaces, \
+                 of a stopped node, or of an older version",
+        )
+    })
+}
+
+/// Adds what the cluster lacks, and replaces nothing. Returns a line for each change, and each difference that stays.
+pub(super) fn restore(
+    globals: &Globals,
+    saved: &ClusterData,
+    parts: &[Part],
+) -> Result<Vec<String>, Failure> {
+    let (present, mut lines) = (read(globals)?, Vec::new());
+    for grant in saved
+        .grants
+        .iter()
+        .filter(|it| parts.contains(&Part::Grants) && !present.grants.contains(it))
+    {
+        let SavedGrant {
+            principal,
+            role,
+            keyspaces,
+        } = grant;
+        let other = present
+            .grants
+            .iter()
+            .find(|it| it.principal == *principal && it.keyspaces == *keyspaces);
+        if let Some(other) = other {
+            lines.push(format!(
+                "{principal} keeps {} on {keyspaces}; the backup has {role}",
+                other.role
+            ));
+            continue;
+        }
+        let known = access::role(role)
+            .map_err(|_| refused::because(format!("this version has no role {role}")))?;
+        access::make(
+            globals,
+            &AccessChange::new(principal.clone(), keyspaces.clone(), Some(known)),
+        )?;
+        lines.push(format!("granted {role} on {keyspaces} to {principal}"));
+    }
+    for setting in saved
+        .settings
+        .iter()
+        .filter(|it| parts.contains(&Part::Settings) && !present.settings.contains(it))
+    {
+        let (name, value) = setting;
+        if present.settings.iter().any(|(other, _)| other == name) {
+            lines.push(format!(
+                "the setting {name} keeps its value; the backup has another"
+            ));
+            continue;
+        }
+        let mut request = SettingsRequest::default();
+        request.put = Some((name.clone(), Some(*value)));
+        changes::ask(globals, &request)?.map_err(|refusal| changes::refused(&refusal, None))?;
+        lines.push(format!("restored the setting {name}"));
+    }
+    if lines.is_empty() {
+        lines.push("the cluster lacks no grant or setting that was asked for".to_owned());
+    }
+    Ok(lines)
+}

@@ -1,0 +1,293 @@
+//! `margay debug bundle`: gathers from all nodes what a maintainer would ask for.
+//!
+//! It asks only for what operators may see anyway, so no key, value or private key can get in. Whatever does not answer
+//! is named in the bundle, and delays nothing else: a bundle is wanted most when the cluster is unwell.
+
+use super::status;
+use crate::cluster::{Named, at_once, operator_failure};
+use crate::terminal::{Console, Globals, Outcome, counted, date, rough_size, version};
+use clap::{Args, Subcommand};
+use margay_client::operator::{Deadline, OperatorError, Question, ask, ask_cluster};
+use margay_engine::codes::{Code, Exit, Failure, program};
+use margay_types::GroupId;
+use margay_wire::Refusal;
+use margay_wire::admin::access::AccessListRequest;
+use margay_wire::admin::audit::AuditRequest;
+use margay_wire::admin::diagnosis::DiagnosisRequest;
+use margay_wire::admin::{
+    ChangeListRequest, KnownNodesRequest, LogsRequest, NodeInfoRequest, QuorumsRequest,
+    SettingsRequest, StatusRequest, UpgradeRequest, UsageRequest,
+};
+use serde::Serialize;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The replicas that a bundle has of a node whose whole state is unknown.
+const REPLICAS_MAX: u32 = 1_024;
+
+/// Gather the facts of a fault
+#[derive(Args, Debug)]
+pub(crate) struct Diagnose {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    Bundle(Bundle),
+}
+
+/// Save the state, log and settings of all nodes in one file, for a maintainer
+#[derive(Args, Debug)]
+#[command(after_help = program::short_commands("\
+It has addresses and the names of keyspaces and principals, but no keys, values or private keys.
+The message of a machine that has panicked is in it, so read it before you pass it on.
+
+Examples:
+  margay debug bundle
+  tar -xf margay-bundle-*.tar.zst"))]
+struct Bundle {
+    /// The file; it must not exist yet [default: margay-bundle-TIME.tar.zst]
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+}
+
+/// A bundle, for programs.
+#[derive(Serialize)]
+struct Report {
+    file: String,
+    bytes: u64,
+    files: usize,
+    /// What could not be had, each with its cause.
+    missing: Vec<String>,
+}
+
+/// The files so far.
+#[derive(Default)]
+struct Gathered {
+    files: Vec<(String, String)>,
+    missing: Vec<String>,
+    /// Set if a node has refused the operator.
+    denial: Option<Failure>,
+}
+
+impl Diagnose {
+    pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
+        let Verb::Bundle(Bundle { to }) = &self.verb;
+        let name = format!(
+            "margay-bundle-{}",
+            date(margay_tls::unix_seconds()).replace(['-', ':'], "")
+        );
+        let path = to
+            .clone()
+            .unwrap_or_else(|| format!("{name}.tar.zst").into());
+        if path.as_os_str() == "-" {
+            return Ok(console.misused("--to needs the name of a file"));
+        }
+        let Gathered {
+            mut files,
+            missing,
+            denial,
+        } = gather(globals);
+        if let Some(denial) = denial {
+            return Err(denial.remedy("a bundle needs the role admin on '*'"));
+        }
+        files.push((
+            "missing.txt".to_owned(),
+            missing.iter().map(|it| format!("{it}\n")).collect(),
+        ));
+        let bytes = write(&path, &name, &files).map_err(|error| {
+            Failure::new(Code::ResultLost)
+                .with("file", path.display())
+                .with("reason", error)
+                .remedy("name a new file with --to")
+        })?;
+        let report = Report {
+            file: path.display().to_string(),
+            bytes,
+            files: files.len(),
+            missing,
+        };
+        console.result(&report, |it| {
+            let missing = it.missing.iter().map(|line| format!("\n  missing: {line}"));
+            format!(
+                "wrote {}: {}, {}{}",
+                it.file,
+                counted(it.files, "file"),
+                rough_size(it.bytes),
+                missing.collect::<String>()
+            )
+        });
+        Ok(Exit::Done)
+    }
+}
+
+fn gather(globals: &Globals) -> Gathered {
+    let mut all = Gathered::default();
+    all.files
+        .push(("version.txt".to_owned(), format!("{}\n", version())));
+    // Without a map, each endpoint may still tell about itself.
+    let nodes: Vec<(String, String)> = match status::for_bundle(globals) {
+        Ok((text, json, survey)) => {
+            all.files.push(("status.txt".to_owned(), text + "\n"));
+            all.add_json("status", &json);
+            all.add_json("map", &survey.map);
+            for (node, status) in survey.up() {
+                all.add_json(&format!("node-{}/replicas", node.node), status);
+            }
+            survey
+                .map
+                .nodes
+                .iter()
+                .map(|it| (format!("node-{}", it.node), survey.reach(it).to_owned()))
+                .collect()
+        }
+        Err(failure) => {
+            all.missing.push(format!("status: {}", failure.summary()));
+            globals
+                .addresses()
+                .into_iter()
+                .enumerate()
+                .map(|(at, it)| (format!("endpoint-{}", at + 1), it))
+                .collect()
+        }
+    };
+    let has_map = all.missing.is_empty();
+    let jobs: Vec<Option<&(String, String)>> = nodes
+        .iter()
+        .map(Some)
+        .chain(has_map.then_some(None))
+        .collect();
+    for part in at_once(&jobs, |job| {
+        job.map_or_else(
+            || of_cluster(globals),
+            |(name, at)| of_node(name, at, has_map, globals),
+        )
+    }) {
+        all.files.extend(part.files);
+        all.missing.extend(part.missing);
+        all.denial = all.denial.or(part.denial);
+    }
+    all
+}
+
+fn of_cluster(globals: &Globals) -> Gathered {
+    fn one<Q: Question>(all: &mut Gathered, globals: &Globals, name: &str, question: &Q) {
+        all.add(
+            name,
+            ask_cluster(
+                &globals.addresses(),
+                question,
+                Deadline::after(globals.timeout() / 2),
+            ),
+        );
+    }
+    let mut all = Gathered::default();
+    one(&mut all, globals, "settings", &SettingsRequest::default());
+    one(&mut all, globals, "changes", &ChangeListRequest::default());
+    one(&mut all, globals, "audit", &AuditRequest::default());
+    all
+}
+
+fn of_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> Gathered {
+    let (mut all, deadline) = (Gathered::default(), Deadline::after(globals.timeout()));
+    let file = |file: &str| format!("{name}/{file}");
+    // The first shard answers these alone. So they come before those that wait for all shards.
+    let info = ask(address, &NodeInfoRequest, deadline.share(2));
+    let is_silent = info.is_err();
+    all.add(
+        &if is_silent {
+            format!("all of {name}")
+        } else {
+            file("node")
+        },
+        info,
+    );
+    if is_silent {
+        return all;
+    }
+    match ask(address, &DiagnosisRequest::default(), deadline.share(2)) {
+        Ok(texts) => {
+            let plain = |text: &str| text.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+            all.files.extend(
+                texts
+                    .into_iter()
+                    .map(|(own, text)| (file(&plain(&own)) + ".txt", text)),
+            );
+        }
+        Err(error) => all.miss(&file("log"), error),
+    }
+    all.add(
+        &file("nodes"),
+        ask(address, &KnownNodesRequest, deadline.share(2)),
+    );
+    all.add(
+        &file("grants"),
+        ask(address, &AccessListRequest::default(), deadline.share(2)),
+    );
+    let patience = || Deadline::after(globals.timeout() / 2);
+    all.add(&file("segments"), ask(address, &LogsRequest, patience()));
+    all.add(&file("links"), ask(address, &QuorumsRequest, patience()));
+    all.add(&file("usage"), ask(address, &UsageRequest, patience()));
+    all.add(
+        &file("versions"),
+        ask(address, &UpgradeRequest::default(), patience()),
+    );
+    if !has_status {
+        let first = StatusRequest {
+            from_group: GroupId::SYSTEM,
+            groups_max: REPLICAS_MAX,
+        };
+        all.add(&file("replicas"), ask(address, &first, patience()));
+    }
+    all
+}
+
+impl Gathered {
+    fn add<T: Serialize>(&mut self, name: &str, answer: Result<T, OperatorError>) {
+        match answer {
+            Ok(answer) => self.add_json(name, &answer),
+            Err(error) => self.miss(name, error),
+        }
+    }
+
+    fn add_json(&mut self, name: &str, answer: &impl Serialize) {
+        match serde_json::to_string_pretty(answer) {
+            Ok(text) => self.files.push((format!("{name}.json"), text + "\n")),
+            Err(error) => self.missing.push(format!("{name}: {error}")),
+        }
+    }
+
+    fn miss(&mut self, name: &str, error: OperatorError) {
+        if error.refusal() == Some(&Refusal::DENIED) {
+            self.denial = Some(operator_failure(error, Named::WithEndpoints));
+        } else if error.refusal() == Some(&Refusal::BadRequest) {
+            self.missing
+                .push(format!("{name}: the node or its rules are too old to tell"));
+        } else {
+            self.missing.push(format!("{name}: {error}"));
+        }
+    }
+}
+
+/// Only its owner may read the file, which gets its name when it is whole. Returns its size.
+fn write(path: &Path, folder: &str, files: &[(String, String)]) -> io::Result<u64> {
+    let whole = std::path::absolute(path)?;
+    let file = tempfile::NamedTempFile::new_in(whole.parent().unwrap_or(&whole))?;
+    let mut archive = tar::Builder::new(zstd::Encoder::new(file, 0)?);
+    for (name, text) in files {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(text.len() as u64);
+        header.set_mode(0o600);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(margay_tls::unix_seconds());
+        archive.append_data(&mut header, format!("{folder}/{name}"), text.as_bytes())?;
+    }
+    let file = archive
+        .into_inner()?
+        .finish()?
+        .persist_noclobber(path)
+        .map_err(|it| it.error)?;
+    Ok(file.metadata()?.len())
+}

@@ -1,0 +1,127 @@
+//! `margay generate systemd --backup`: writes a service that takes a backup, and its timer.
+
+use super::client_unit::{ClientCommand, Verb, misused};
+use super::unit::{Account, mounts, sandbox, unit_name};
+use super::unit_word::{absolute, word};
+use crate::terminal::{Console, Globals};
+use clap::Args;
+use margay_engine::codes::{Code, Failure};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+const KEEP_DEFAULT: u32 = 7;
+const SCHEDULE_DEFAULT: &str = "03:00";
+const UNITS_DEFAULT: &str = "/etc/systemd/system";
+
+/// The options for the units of a backup.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Options for backups")]
+pub(super) struct BackupUnits {
+    /// Write a service and a timer that save all keyspaces
+    #[arg(long, group = "kind", requires = "to")]
+    #[arg(conflicts_with_all = ["data", "profile", "cores", "set"])]
+    backup: bool,
+
+    /// Folder for the backups
+    #[arg(long, value_name = "DIR", requires = "backup")]
+    to: Option<PathBuf>,
+
+    /// Backups to keep there [default: 7]
+    #[arg(long, value_name = "N", requires = "backup")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
+
+    /// When to take one, as for OnCalendar= [default: 03:00]
+    #[arg(long, value_name = "TIME", requires = "backup")]
+    schedule: Option<String>,
+
+    /// Folder for the two units [default: /etc/systemd/system]
+    #[arg(long, value_name = "DIR", requires = "backup")]
+    units: Option<PathBuf>,
+}
+
+impl BackupUnits {
+    /// Writes the units if they were asked for, and says what to do next.
+    pub(super) fn write(
+        &self,
+        account: &Account,
+        console: &Console,
+        globals: &Globals,
+    ) -> Result<Option<String>, Failure> {
+        let Some(to) = self.to.as_ref().filter(|_| self.backup) else {
+            return Ok(None);
+        };
+        if to.as_os_str() == "-" {
+            return Err(misused(
+                "a unit has no reader for a stream: name a folder with --to".to_owned(),
+            ));
+        }
+        let (folder, schedule, name) = (absolute(to)?, self.checked_schedule()?, unit_name());
+        let words = [
+            "backup",
+            "create",
+            &format!("--to={folder}"),
+            &format!("--keep={}", self.keep.unwrap_or(KEEP_DEFAULT)),
+        ];
+        let verb = Verb {
+            noun: "backup",
+            words: words.map(str::to_owned).to_vec(),
+            files: Vec::new(),
+        };
+        let ClientCommand { line, mut paths } =
+            ClientCommand::new(verb, account, console, globals)?;
+        paths.push(folder.clone());
+        let service = format!(
+            include_str!("backup.service"),
+            name = name,
+            user = account.user,
+            mounts = mounts(&paths)?,
+            command = line,
+            folder = word(&folder)?
+        );
+        let timer = format!(
+            include_str!("backup.timer"),
+            name = name,
+            schedule = schedule
+        );
+        let units = self.units.clone().unwrap_or_else(|| UNITS_DEFAULT.into());
+        for (kind, text) in [
+            ("service", service + &sandbox(&paths, false)),
+            ("timer", timer),
+        ] {
+            let path = units.join(format!("{name}-backup.{kind}"));
+            fs::write(&path, text).map_err(|error| {
+                Failure::new(Code::ResultLost)
+                    .with("file", path.display())
+                    .with("reason", error)
+                    .remedy("run this as root, or name another folder with --units")
+            })?;
+        }
+        Ok(Some(format!(
+            "wrote {name}-backup.service and {name}-backup.timer to {}. Then, once:\n  \
+             install -d -o {} -m 700 {}\n  \
+             systemctl daemon-reload\n  \
+             systemctl enable --now {name}-backup.timer",
+            units.display(),
+            account.user,
+            crate::terminal::shell_word::quoted(&folder)
+        )))
+    }
+
+    /// systemd would load a timer with a wrong time and never start it, so its own parser is asked where there is one.
+    fn checked_schedule(&self) -> Result<&str, Failure> {
+        let schedule = self.schedule.as_deref().unwrap_or(SCHEDULE_DEFAULT);
+        let is_plain = !schedule.is_empty()
+            && !schedule.contains(|it: char| it.is_control() || "%\\".contains(it));
+        let parsed = Command::new("systemd-analyze")
+            .args(["calendar", "--", schedule])
+            .output();
+        match is_plain && parsed.ok().is_none_or(|it| it.status.success()) {
+            true => Ok(schedule),
+            false => Err(Failure::new(Code::ValueRefused)
+                .with("schedule", schedule.escape_debug())
+                .remedy("write a time as for OnCalendar= of systemd, such as 03:00 or hourly")),
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The command of a unit that is a client of the cluster: a door, a gateway or a backup.
+
+use super::readable;
+use super::unit::{Account, with_targets};
+use super::unit_word::{absolute, argument, program};
+use crate::terminal::{CLUSTER_VARIABLE, Console, ENDPOINTS_VARIABLE, Globals};
+use margay_client::tls::Mode;
+use margay_engine::codes::{Code, Failure};
+use std::env::var_os;
+use std::path::PathBuf;
+
+/// The value of `ExecStart=`, and the files that it reads.
+pub(super) struct ClientCommand {
+    pub(super) line: String,
+    pub(super) paths: Vec<String>,
+}
+
+/// What a unit runs.
+pub(super) struct Verb {
+    /// How messages call the service, such as `door`.
+    pub(super) noun: &'static str,
+    /// The verb and its options.
+    pub(super) words: Vec<String>,
+    /// The options that name files, each with its file if it was given.
+    pub(super) files: Vec<(&'static str, Option<PathBuf>)>,
+}
+
+impl ClientCommand {
+    /// Adds the way to the cluster: the service does not get the variables of this shell.
+    pub(super) fn new(
+        verb: Verb,
+        account: &Account,
+        console: &Console,
+        globals: &Globals,
+    ) -> Result<Self, Failure> {
+        let (
+            Verb {
+                noun,
+                mut words,
+                mut files,
+            },
+            mut globals,
+        ) = (verb, globals.clone());
+        if globals.config.is_some() {
+            return Err(misused(format!(
+                "a {noun} reads no configuration: leave --config out"
+            )));
+        }
+        globals
+            .take_endpoints(var_os(ENDPOINTS_VARIABLE))
+            .map_err(misused)?;
+        globals
+            .take_cluster(var_os(CLUSTER_VARIABLE))
+            .map_err(misused)?;
+        words.push(format!("--endpoints={}", globals.addresses().join(",")));
+        let own = globals.tls.apply()?;
+        if own.mode != Some(Mode::Off) {
+            // The variables of this shell are likely to be those of an administrator.
+            if own.certificate != globals.tls.typed().certificate {
+                return Err(misused(format!(
+                    "name the {noun}'s own certificate with --tls-cert and --tls-key, or say --tls off"
+                )));
+            }
+            words.extend((own.mode == Some(Mode::Prefer)).then(|| "--tls=prefer".to_owned()));
+            files.extend([
+                ("--tls-ca", own.authorities),
+                ("--tls-cert", own.certificate),
+                ("--tls-key", own.key),
+            ]);
+        }
+        let mut paths = vec![account.binary.clone()];
+        for (flag, path) in files
+            .into_iter()
+            .filter_map(|(flag, path)| Some((flag, path?)))
+        {
+            let path = absolute(&path)?;
+            words.push(format!("{flag}={path}"));
+            paths.push(path);
+        }
+        words.extend(globals.cluster.map(|it| format!("--cluster={it}")));
+        let timeout = globals.timeout.map(humantime::format_duration);
+        words.extend(timeout.map(|it| format!("--timeout={it}")));
+        readable::warn(console, &account.user, paths.iter().map(String::as_str));
+        let words: Result<Vec<String>, _> = words.iter().map(|it| argument(it)).collect();
+        Ok(Self {
+            line: format!("{} {}", program(&account.binary)?, words?.join(" ")),
+            paths: with_targets(paths.iter().map(String::as_str)),
+        })
+    }
+}
+
+pub(super) fn misused(reason: String) -> Failure {
+    Failure::new(Code::Misused).with("reason", reason)
+}

@@ -1,0 +1,119 @@
+//! `margay generate systemd --etcd` and `--gateway`. They take the options of their verbs, and refuse what those would.
+
+use super::client_unit::{ClientCommand, Verb, misused};
+use super::unit::{Account, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name};
+use crate::terminal::{Console, Globals};
+#[cfg(feature = "etcd")]
+use crate::verbs::etcd::options::DoorOptions;
+use crate::verbs::gateway::GatewayOptions;
+use clap::Args;
+use margay_engine::codes::Failure;
+
+/// The options for the unit of a door or a gateway.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Options for an etcd door or a gateway")]
+pub(super) struct ProxyUnit {
+    /// Run a door instead of a node; it takes --endpoints, too
+    #[arg(long, group = "kind", conflicts_with_all = ["data", "profile", "cores", "set"])]
+    #[arg(hide = !cfg!(feature = "etcd"))]
+    etcd: bool,
+
+    /// Run a gateway instead of a node, by default at 127.0.0.1:7580
+    #[arg(long, group = "kind", conflicts_with_all = ["data", "profile", "cores", "set"])]
+    gateway: bool,
+
+    #[command(flatten)]
+    door: DoorOptions,
+
+    #[command(flatten)]
+    json: GatewayOptions,
+}
+
+/// What is left of them in a binary without a door: those that a gateway has, too.
+#[cfg(not(feature = "etcd"))]
+#[derive(Args, Debug)]
+struct DoorOptions {
+    /// Address for its clients
+    #[arg(long, value_name = "IP:PORT", value_parser = crate::local::door::address)]
+    listen: Option<std::net::SocketAddr>,
+
+    #[command(flatten)]
+    admission: crate::local::door::Admission,
+}
+
+#[cfg(not(feature = "etcd"))]
+impl DoorOptions {
+    fn words(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+impl ProxyUnit {
+    /// The unit, if one of these was asked for.
+    pub(super) fn text(
+        &self,
+        account: &Account,
+        console: &Console,
+        globals: &Globals,
+    ) -> Result<Option<String>, Failure> {
+        let (admission, listen) = (&self.door.admission, self.door.listen);
+        let shared: Vec<String> = listen
+            .map(|it| format!("--listen={it}"))
+            .into_iter()
+            .chain(admission.words())
+            .collect();
+        let files = admission.files().to_vec();
+        let (for_door, for_gateway) = (self.door.words(), self.json.words());
+        demand_none(
+            for_door.first().filter(|_| !self.etcd),
+            "a door: add --etcd",
+        )?;
+        demand_none(
+            for_gateway.first().filter(|_| !self.gateway),
+            "a gateway: add --gateway",
+        )?;
+        let (verb, noun, what) = match (self.etcd, self.gateway) {
+            (true, _) if !cfg!(feature = "etcd") => {
+                return Err(misused("this binary has no etcd door".to_owned()));
+            }
+            (true, _) => ("etcd", "door", "door for the clients of etcd"),
+            (false, true) => ("gateway", "gateway", "gateway for JSON"),
+            (false, false) => {
+                let file = files
+                    .iter()
+                    .find(|(_, path)| path.is_some())
+                    .map(|(flag, _)| (*flag).to_owned());
+                return demand_none(
+                    shared.first().or(file.as_ref()),
+                    "a door: add --etcd, or --gateway",
+                )
+                .map(|()| None);
+            }
+        };
+        let port = listen
+            .map(|it| admission.allow(it))
+            .transpose()?
+            .map(|it| it.port());
+        let words = [vec![verb.to_owned()], shared, for_door, for_gateway].concat();
+        let command = ClientCommand::new(Verb { noun, words, files }, account, console, globals)?;
+        let unit = format!(
+            include_str!("proxy.service"),
+            name = unit_name(),
+            verb = verb,
+            what = what,
+            user = account.user,
+            mounts = mounts(&command.paths)?,
+            command = command.line,
+        );
+        let is_privileged = port.is_some_and(|it| (1..UNPRIVILEGED_PORT_MIN).contains(&it));
+        Ok(Some(
+            unit + &sandbox(&command.paths, is_privileged) + super::unit::AT_BOOT,
+        ))
+    }
+}
+
+fn demand_none(word: Option<&String>, whose: &str) -> Result<(), Failure> {
+    word.map_or(Ok(()), |word| {
+        Err(misused(format!("`{word}` is for {whose}")))
+    })
+}

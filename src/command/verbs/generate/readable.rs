@@ -1,0 +1,52 @@
+//! Warns of files that the user of a unit cannot read, such as a key in the folder of root.
+
+use crate::terminal::Console;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::process::Command;
+
+const READ: u32 = 4;
+const ENTER: u32 = 1;
+
+/// It goes by the modes alone, and passes over a user or a file that does not exist yet.
+pub(super) fn warn<'a>(console: &Console, user: &str, paths: impl Iterator<Item = &'a str>) {
+    let (Some(owner), Some(groups)) = (ids("-u", user), ids("-G", user)) else {
+        return;
+    };
+    let lacks = |path: &Path, right: u32| {
+        path.metadata().is_ok_and(|it| {
+            let shift = match (owner.contains(&it.uid()), groups.contains(&it.gid())) {
+                (true, _) => 6,
+                (false, true) => 3,
+                (false, false) => 0,
+            };
+            owner != [0] && (it.mode() >> shift) & right == 0
+        })
+    };
+    for path in paths.map(Path::new) {
+        let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        let mut folders = path.ancestors().skip(1).chain(real.ancestors().skip(1));
+        let cause = match folders.find(|it| lacks(it, ENTER)) {
+            Some(folder) => format!("it may not enter {}", folder.display()),
+            None if lacks(path, READ) => "its mode forbids that".to_owned(),
+            None => continue,
+        };
+        console.warn(&format!(
+            "warning: the service will not start, because the user {user} cannot read {}: {cause}",
+            path.display()
+        ));
+    }
+}
+
+/// `id` knows the users of all sources, which a static program would not.
+fn ids(option: &str, user: &str) -> Option<Vec<u32>> {
+    let output = Command::new("id")
+        .args([option, user])
+        .output()
+        .ok()
+        .filter(|it| it.status.success())?;
+    String::from_utf8_lossy(&output.stdout)
+        .split_whitespace()
+        .map(|it| it.parse().ok())
+        .collect()
+}

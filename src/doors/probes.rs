@@ -1,0 +1,41 @@
+//! Answers probes in plain text on a port that has TLS. A kubelet or a balancer shows no certificate.
+
+use crate::tls::HANDSHAKE_TIME;
+use bytes::Bytes;
+use http_body_util::Empty;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use std::convert::Infallible;
+use std::future::ready;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+/// The least that the library allows.
+const HEAD_BYTES_MAX: usize = 8 << 10;
+
+/// Returns the socket if it begins a handshake. Otherwise answers one request, with the status of a probe and no text.
+pub(crate) async fn answer_if_plain(
+    socket: TcpStream,
+    probe: impl Fn(&Uri) -> Option<StatusCode>,
+) -> Option<TcpStream> {
+    let mut first = [0];
+    socket.peek(&mut first).await.ok()?;
+    if margay_tls::begins_handshake(&first) {
+        return Some(socket);
+    }
+    let service = service_fn(move |request: Request<Incoming>| {
+        let mut response = Response::new(Empty::<Bytes>::new());
+        *response.status_mut() = probe(request.uri()).unwrap_or(StatusCode::BAD_REQUEST);
+        ready(Ok::<_, Infallible>(response))
+    });
+    let served = http1::Builder::new()
+        .keep_alive(false)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(socket), service);
+    // An error is the client's.
+    let _ = timeout(HANDSHAKE_TIME, Box::pin(served)).await;
+    None
+}

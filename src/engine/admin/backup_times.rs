@@ -1,0 +1,61 @@
+//! When each keyspace was last saved.
+
+use super::system::System;
+use margay_machine::{Answer, Apply, Commit, Context, View, shared};
+use margay_types::Index;
+use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest, LastBackup};
+use serde::{Deserialize, Serialize};
+
+/// By the name of the keyspace: the entry that created it, and the time in seconds since 1970.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct BackupTimes(shared::Map<String, (Index, u64)>);
+
+impl Apply<BackupFinished> for System {
+    type Output = ();
+    const SINCE: u32 = 11;
+
+    fn apply(&mut self, commit: Commit<BackupFinished>, _: &mut Context<Self>) {
+        let BackupFinished {
+            taken_seconds,
+            keyspaces,
+            ..
+        } = commit.command;
+        let known = self
+            .backup_times
+            .0
+            .iter()
+            .map(|(name, it)| (name.clone(), *it));
+        let new = keyspaces
+            .into_iter()
+            .map(|(name, created)| (name, (created, taken_seconds)));
+        // The times of deleted keyspaces go, and a later keyspace of the same name has no backup.
+        let exists = |(name, (created, _)): &(String, (Index, u64))| {
+            self.keyspaces
+                .get(name)
+                .is_some_and(|it| it.created == *created)
+        };
+        let mut times = shared::Map::new();
+        known
+            .chain(new)
+            .filter(exists)
+            .for_each(|(name, it)| times.insert(name, it));
+        self.backup_times = BackupTimes(times);
+    }
+}
+
+impl Answer<BackupTimesRequest> for System {
+    type Output<'a> = Vec<LastBackup>;
+
+    fn answer(&self, _: BackupTimesRequest, _: &View) -> Vec<LastBackup> {
+        let keyspaces = self.keyspaces.iter();
+        let last = keyspaces.map(|(name, keyspace)| {
+            let known = self
+                .backup_times
+                .0
+                .get(name)
+                .filter(|(created, _)| *created == keyspace.created);
+            LastBackup::new(name.clone(), known.map(|(_, seconds)| *seconds))
+        });
+        last.collect()
+    }
+}

@@ -1,0 +1,95 @@
+//! What a node tells `margay debug bundle` about its process and its host.
+//!
+//! A shard answers, so nothing here waits for a disk. The environment and the command line are left out: a server of
+//! one's own may have secrets there.
+
+use std::collections::VecDeque;
+use std::fs;
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+/// The newest lines of the log are kept up to this size. With the other files, they fit into one frame.
+const LOG_BYTES_MAX: usize = 384 << 10;
+/// Any other file is cut to this size.
+const FILE_BYTES_MAX: usize = 32 << 10;
+
+const KERNEL_FILES: [(&str, &str); 9] = [
+    ("kernel", "/proc/version"),
+    ("load", "/proc/loadavg"),
+    ("memory", "/proc/meminfo"),
+    ("disks", "/proc/diskstats"),
+    ("pressure-cpu", "/proc/pressure/cpu"),
+    ("pressure-io", "/proc/pressure/io"),
+    ("pressure-memory", "/proc/pressure/memory"),
+    ("process", "/proc/self/status"),
+    ("limits", "/proc/self/limits"),
+];
+
+static LOG: Mutex<VecDeque<u8>> = Mutex::new(VecDeque::new());
+static SETTINGS: OnceLock<String> = OnceLock::new();
+
+/// Keeps what was written to the log. Only the log's own thread calls it.
+pub fn note_log(bytes: &[u8]) {
+    let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
+    log.extend(bytes);
+    if let Some(excess) = log.len().checked_sub(LOG_BYTES_MAX) {
+        let rest_of_line = log.range(excess..).position(|it| *it == b'\n');
+        log.drain(..excess + rest_of_line.map_or(0, |at| at + 1));
+    }
+}
+
+/// Keeps the settings with which the node has started.
+pub fn note_settings(text: String) {
+    SETTINGS.get_or_init(|| text);
+}
+
+/// The name and the text of each file.
+pub(crate) fn files() -> Vec<(String, String)> {
+    let kernel = KERNEL_FILES
+        .iter()
+        .filter_map(|(name, path)| Some((*name, fs::read_to_string(path).ok()?)));
+    let own = [
+        ("settings", SETTINGS.get().cloned().unwrap_or_default()),
+        ("threads", threads()),
+    ];
+    let cut = |(name, mut text): (&str, String)| {
+        text.truncate(text.floor_char_boundary(FILE_BYTES_MAX));
+        (name.to_owned(), text)
+    };
+    let mut files: Vec<(String, String)> = own.into_iter().chain(kernel).map(cut).collect();
+    let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
+    files.push((
+        "log".to_owned(),
+        String::from_utf8_lossy(log.make_contiguous()).into_owned(),
+    ));
+    files
+}
+
+/// Where each thread is, which tells why a shard hangs.
+fn threads() -> String {
+    let mut text = "name\tsystem call\twaits in\n".to_owned();
+    for thread in fs::read_dir("/proc/self/task")
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        let [name, call, wait] = ["comm", "syscall", "wchan"]
+            .map(|it| fs::read_to_string(thread.path().join(it)).unwrap_or_default());
+        // The arguments of the call follow its number.
+        let call = call.split_whitespace().next().unwrap_or("?");
+        text += &format!("{}\t{call}\t{wait}\n", name.trim());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_keeps_its_newest_whole_lines() {
+        (0..50_000).for_each(|number| note_log(format!("line {number}\n").as_bytes()));
+        let (name, log) = files().pop().unwrap();
+        assert!(name == "log" && log.len() <= LOG_BYTES_MAX && log.len() > LOG_BYTES_MAX - 20);
+        assert!(log.starts_with("line 1") && log.ends_with("line 49999\n"));
+    }
+}

@@ -1,0 +1,180 @@
+//! Backups that nobody watches: old ones go, the cluster knows the last one, and a stream may break.
+
+use crate::harness::{Cluster, Http, eventually, text};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+fn cluster() -> (Cluster, Http) {
+    let mut cluster = Cluster::blank(1);
+    let http = Http::of(&mut cluster.nodes[0]);
+    cluster.succeeds(&[
+        "bootstrap",
+        "--name",
+        "prod",
+        "--nodes",
+        &cluster.endpoints()[0],
+    ]);
+    for name in ["kv", "other"] {
+        cluster.succeeds(&["keyspace", "create", name, "--machine", "map"]);
+    }
+    cluster.succeeds(&["kv", "put", "kv", "ada", "lovelace"]);
+    (cluster, http)
+}
+
+fn names(folder: &Path) -> Vec<String> {
+    let entries = fs::read_dir(folder).expect("it is there").flatten();
+    let mut names: Vec<String> = entries
+        .map(|it| it.file_name().to_string_lossy().into_owned())
+        .collect();
+    names.sort();
+    names
+}
+
+/// Runs a line of the shell in the cluster's folder. Returns the first exit code that is not 0, and all that it says.
+fn shell(cluster: &Cluster, line: &str) -> (i32, String) {
+    let script = format!(
+        "margay() {{ \"$0\" --timeout 30s \"$@\"; }}; {line}; \
+         for code in ${{PIPESTATUS[@]}}; do [ $code = 0 ] || exit $code; done"
+    );
+    let mut command = Command::new("bash");
+    command
+        .args(["-c", &script, env!("CARGO_BIN_EXE_margay")])
+        .current_dir(cluster.directory());
+    command
+        .env("MARGAY_ENDPOINTS", &cluster.endpoints()[0])
+        .env("TMPDIR", cluster.directory().join("tmp"));
+    let output = command.output().expect("it runs");
+    (
+        output.status.code().expect("it exits"),
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+    )
+}
+
+#[test]
+fn only_older_backups_of_the_same_series_go_and_only_after_a_good_one() {
+    let (mut cluster, http) = cluster();
+    let (folder, series) = (
+        cluster.directory().join("backups"),
+        "margay_keyspace_backup_timestamp_seconds",
+    );
+    fs::create_dir(&folder).unwrap();
+    let at = |name: &str| text(&folder.join(name)).to_owned();
+    http.measures(&format!("{series}{{keyspace=\"kv\"}}"), |it| it == 0.0);
+    cluster.succeeds(&[
+        "backup",
+        "create",
+        "--to",
+        &at("20200101T000000Z"),
+        "--keyspace",
+        "kv",
+    ]);
+    http.measures(&format!("{series}{{keyspace=\"kv\"}}"), |it| {
+        (it - margay_tls::unix_seconds() as f64).abs() < 600.0
+    });
+    http.measures(&format!("{series}{{keyspace=\"other\"}}"), |it| it == 0.0);
+    // The last is from a clock that was wrong.
+    for name in [
+        "20200102T000000Z",
+        "20200103T000000Z",
+        "20200104T000000Z",
+        "by-hand",
+        "29990101T000000Z",
+    ] {
+        cluster.succeeds(&["backup", "create", "--to", &at(name)]);
+    }
+    fs::write(at("20200102T000000Z/notes"), "before the move").unwrap();
+    fs::create_dir(at("20200105T000000Z.partial")).unwrap();
+    fs::write(at("20200105T000000Z.partial/group-1.state.zst"), "").unwrap();
+    let keep = |cluster: &Cluster, count| {
+        cluster.operator_within(
+            &["backup", "create", "--to", text(&folder), "--keep", count],
+            "3s",
+        )
+    };
+    let before = names(&folder);
+    cluster.nodes[0].kill();
+    assert!(!keep(&cluster, "1").status.success());
+    assert_eq!(names(&folder), before);
+    cluster.nodes[0].start();
+    cluster.succeeds(&["health", "--wait"]);
+    let said = cluster.succeeds(&["backup", "create", "--to", text(&folder), "--keep", "3"]);
+    assert!(
+        said.ends_with(&format!("deleted {}\n", at("20200103T000000Z"))),
+        "{said}"
+    );
+    assert_eq!(names(&folder).len(), 6);
+    cluster.succeeds(&["backup", "create", "--to", text(&folder), "--keep", "1"]);
+    let left = names(&folder);
+    assert_eq!(
+        [&left[0], &left[1], &left[3]],
+        ["20200101T000000Z", "20200102T000000Z", "by-hand"],
+        "{left:?}"
+    );
+    cluster.succeeds(&["backup", "verify", &at(&left[2])]);
+
+    cluster.succeeds(&["keyspace", "delete", "other", "--yes"]);
+    cluster.succeeds(&["keyspace", "create", "other", "--machine", "map"]);
+    eventually("a new keyspace has no backup", || {
+        let status = cluster.succeeds(&["status"]);
+        status
+            .contains("1 keyspace never saved")
+            .then_some(())
+            .ok_or(status)
+    });
+}
+
+#[test]
+fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
+    let (cluster, _) = cluster();
+    let temporary = cluster.directory().join("tmp");
+    fs::create_dir(&temporary).unwrap();
+    let says = |line: &str, code: i32, words: &str| {
+        let (exit, said) = shell(&cluster, line);
+        assert!(
+            exit == code && said.contains(words),
+            "{line}: {exit} {said}"
+        );
+        assert_eq!(names(&temporary), [""; 0], "{line}");
+    };
+    says(
+        "margay backup create --to - | sleep 1",
+        3,
+        "its reader has gone away",
+    );
+    assert!(!cluster.succeeds(&["status"]).contains("backups:"));
+    says(
+        "margay backup create --to - | tee saved.tar | margay restore --from - --keyspace kv --as copy",
+        0,
+        "keyspace copy restored",
+    );
+    says("margay kv get copy ada", 0, "lovelace");
+    says(
+        "mkdir unpacked; tar -xf saved.tar -C unpacked; margay backup verify unpacked",
+        0,
+        "2 keyspaces",
+    );
+    says("tar -c unpacked | margay backup verify -", 0, "2 keyspaces");
+    let size = fs::metadata(cluster.directory().join("saved.tar"))
+        .unwrap()
+        .len();
+    for length in [0, 100, 520, 1_024, size / 2, size - 1_530] {
+        says(
+            &format!(
+                "margay restore --from - --keyspace kv --as cut < <(head -c {length} saved.tar)"
+            ),
+            10,
+            "cut short",
+        );
+    }
+    says(
+        "margay backup verify - < <(gzip < saved.tar)",
+        10,
+        "no tar archive",
+    );
+    says("margay backup create --to - --keep 2", 2, "stream");
+    assert!(
+        !cluster.succeeds(&["keyspace", "list"]).contains("cut")
+            && !cluster.directory().join("-").exists()
+    );
+}

@@ -1,0 +1,330 @@
+//! Doors and gateways with TLS: the roles of their callers, their probes, and their certificates.
+
+use super::{ADMIN, Certs, secured};
+use crate::harness::{Cluster, Http, PATIENCE, Verb, eventually, margay};
+use margay_tls::issue::Authority;
+use margay_tls::{Credentials, Files, Stream, Usage, unix_seconds};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+
+/// A door or a gateway that gives its callers their own roles.
+struct Edge {
+    process: Verb,
+    http: Http,
+}
+
+/// A connection to one.
+struct Caller {
+    socket: TcpStream,
+    stream: Stream,
+    heard: Vec<u8>,
+}
+
+impl Edge {
+    /// Its callers are those of the authorities in `callers.crt`.
+    fn start(cluster: &Cluster, certs: &Certs, words: &[&str]) -> Self {
+        certs.make("client edge --hosts 127.0.0.1");
+        certs.administer(cluster, "access grant edge write *");
+        certs.write("callers.crt", &certs.read("ca.crt"));
+        let (http, parent) = (Http::draw(), std::process::id().to_string());
+        let mut command = margay(&[
+            "--parent",
+            &parent,
+            "-e",
+            &cluster.endpoints().join(","),
+            "--timeout",
+            "30s",
+        ]);
+        command
+            .args(words)
+            .args(["--listen", &http.address, "--caller-roles", "--open-probes"]);
+        for (option, file) in [
+            ("--cert-file", "server.crt"),
+            ("--key-file", "server.key"),
+            ("--trusted-ca-file", "callers.crt"),
+        ] {
+            command.args([option, &certs.file(file)]);
+        }
+        serve_with(certs, "edge");
+        certs.add_to(&mut command, "edge");
+        let process = Verb::of(cluster, command);
+        http.says("/health", 200, "");
+        Self { process, http }
+    }
+
+    /// `certs` has signed the server's certificate, and `own` that of the caller.
+    fn connect(&self, certs: &Certs, (own, name): (&Certs, &str)) -> Caller {
+        let [_, certificate, key] = own.files(name);
+        let files = Files::new(
+            Some(certs.file("ca.crt").into()),
+            certificate.into(),
+            key.into(),
+        );
+        let credentials = Arc::new(Credentials::read(&files, Usage::Client).expect("they are fit"));
+        let socket = TcpStream::connect(&self.http.address).expect("it listens");
+        socket.set_read_timeout(Some(PATIENCE)).expect("it is open");
+        let stream = Stream::connect(credentials, &self.http.address).expect("it is an address");
+        Caller {
+            socket,
+            stream,
+            heard: Vec::new(),
+        }
+    }
+
+    fn ask(&self, certs: &Certs, name: &str, request: &str, body: &str) -> String {
+        let mut caller = self.connect(certs, (certs, name));
+        caller.send(
+            format!(
+                "{request} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .as_bytes(),
+        );
+        caller.hear_all()
+    }
+
+    #[track_caller]
+    fn answers(&self, certs: &Certs, name: &str, (path, body): (&str, &str), status: u16) {
+        eventually(&format!("{status} for {name} at {path}"), || {
+            let answer = self.ask(certs, name, &format!("POST {path}"), body);
+            answer
+                .starts_with(&format!("HTTP/1.0 {status}"))
+                .then_some(())
+                .ok_or(answer)
+        });
+    }
+
+    fn demand_problem(&self, certs: &Certs, code: &str) {
+        self.process.says(code);
+        let metrics = self.ask(certs, ADMIN, "GET /metrics", "");
+        assert!(metrics.contains("_certificate_problems 1"), "{metrics}");
+    }
+
+    /// A WebSocket to the keyspace `locks`.
+    fn socket(&self, certs: &Certs, own: (&Certs, &str)) -> Caller {
+        let mut caller = self.connect(certs, own);
+        caller.send(
+            b"GET /v1/locks/session HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+              Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n",
+        );
+        caller.hears(r#""opened""#);
+        caller
+    }
+}
+
+fn serve_with(certs: &Certs, name: &str) {
+    for end in ["crt", "key"] {
+        certs.write(
+            &format!("server.{end}"),
+            &certs.read(&format!("{name}.{end}")),
+        );
+    }
+}
+
+impl Caller {
+    fn send(&mut self, bytes: &[u8]) {
+        let mut records = Vec::new();
+        self.stream.send(bytes, &mut records);
+        // The other side may have closed it, which reading shows.
+        let _ = self.socket.write_all(&records);
+    }
+
+    /// Returns false at the end of the connection.
+    fn receive(&mut self) -> bool {
+        let mut bytes = [0; 4_096];
+        let count = match self.socket.read(&mut bytes) {
+            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
+                panic!("it is silent after {}", self.text())
+            }
+            read => read.unwrap_or(0),
+        };
+        let is_open = count > 0
+            && self
+                .stream
+                .receive(&bytes[..count], &mut self.heard)
+                .is_ok();
+        self.send(&[]);
+        is_open
+    }
+
+    fn text(&self) -> String {
+        String::from_utf8_lossy(&self.heard).into_owned()
+    }
+
+    fn hear_all(&mut self) -> String {
+        while self.receive() {}
+        self.text()
+    }
+
+    #[track_caller]
+    fn hears(&mut self, words: &str) {
+        while !self.text().contains(words) {
+            assert!(
+                self.receive() || self.text().contains(words),
+                "no {words} in {}",
+                self.text()
+            );
+        }
+        self.heard.clear();
+    }
+
+    /// Asks for the lock `name`, in a frame whose mask is zero.
+    fn acquire(&mut self, name: &str) {
+        let text = format!(r#"{{"id":1,"command":"Acquire","input":{{"name":"{name}"}}}}"#);
+        self.send(
+            &[
+                &[
+                    0x81,
+                    0x80 | u8::try_from(text.len()).expect("it is short"),
+                    0,
+                    0,
+                    0,
+                    0,
+                ],
+                text.as_bytes(),
+            ]
+            .concat(),
+        );
+    }
+}
+
+#[test]
+fn a_door_gives_each_caller_its_own_role_and_a_revocation_ends_its_watch() {
+    let (cluster, certs) = secured(&[1]);
+    certs.administer(&cluster, "keyspace create etcd --machine kv");
+    let door = Edge::start(&cluster, &certs, &["etcd"]);
+    let put = ("/v3/kv/put", r#"{"key":"YQ==","value":"YQ=="}"#);
+    let get = ("/v3/kv/range", r#"{"key":"YQ=="}"#);
+    let reading = (
+        "/v3/kv/txn",
+        r#"{"success":[{"request_range":{"key":"YQ=="}}]}"#,
+    );
+    let deleting = (
+        "/v3/kv/txn",
+        r#"{"failure":[{"request_txn":{"success":[{"request_delete_range":{"key":"YQ=="}}]}}]}"#,
+    );
+    let (grant, snapshot) = (
+        ("/v3/lease/grant", r#"{"TTL":5}"#),
+        ("/v3/maintenance/snapshot", "{}"),
+    );
+    door.answers(&certs, ADMIN, put, 200);
+    door.answers(&certs, "app", get, 403);
+    door.process.says("app needs the role read on etcd");
+    for (role, allowed, denied) in [
+        ("backup *", vec![snapshot], vec![get, put]),
+        (
+            "read etc*",
+            vec![get, reading],
+            vec![put, deleting, grant, snapshot],
+        ),
+        ("write etcd", vec![put, grant, deleting], vec![]),
+    ] {
+        certs.administer(&cluster, &format!("access grant app {role}"));
+        allowed
+            .into_iter()
+            .for_each(|it| door.answers(&certs, "app", it, 200));
+        denied
+            .into_iter()
+            .for_each(|it| door.answers(&certs, "app", it, 403));
+    }
+    let (mut watcher, create) = (
+        door.connect(&certs, (&certs, "app")),
+        r#"{"create_request":{"key":"YQ=="}}"#,
+    );
+    watcher.send(
+        format!(
+            "POST /v3/watch HTTP/1.0\r\nContent-Length: {}\r\n\r\n{create}",
+            create.len()
+        )
+        .as_bytes(),
+    );
+    watcher.hears("created");
+    certs.administer(&cluster, "access revoke app");
+    watcher.hear_all();
+    door.answers(&certs, "app", put, 403);
+    // Only probes are open.
+    assert_eq!(door.http.get("/metrics").unwrap(), (400, String::new()));
+    door.http.says("/readyz", 200, "");
+
+    certs.make("client elsewhere --hosts door.example");
+    serve_with(&certs, "elsewhere");
+    door.demand_problem(&certs, "does not name the host of 127.0.0.1:");
+}
+
+#[test]
+fn a_lock_outlives_a_change_of_authority_at_a_gateway_and_ends_with_its_role() {
+    let (cluster, certs) = secured(&[1]);
+    certs.administer(&cluster, "keyspace create locks --machine lock");
+    certs.administer(&cluster, "access grant app read locks");
+    let gateway = Edge::start(&cluster, &certs, &["gateway", "--silence-max", "10m"]);
+    gateway.answers(&certs, "app", ("/v1/kv/queries/Get", r#"{"key":"a"}"#), 403);
+    gateway.answers(
+        &certs,
+        ADMIN,
+        ("/v1/kv/commands/Put", r#"{"key":"a","value":"b"}"#),
+        200,
+    );
+    let mut former = gateway.socket(&certs, (&certs, "app"));
+    former.acquire("a");
+    former.hears("app needs the role write on locks");
+    certs.administer(&cluster, "access grant app write *");
+    gateway.answers(&certs, "app", ("/v1/kv/queries/Get", r#"{"key":"a"}"#), 200);
+
+    let next = Certs::new(&cluster, "next");
+    certs.write(
+        "callers.crt",
+        &(certs.read("ca.crt") + &next.read("ca.crt")),
+    );
+    gateway.process.says("authorities=2");
+    let mut holder = gateway.socket(&certs, (&next, "app"));
+    holder.acquire("a");
+    holder.hears("Granted");
+    certs.write("callers.crt", &next.read("ca.crt"));
+    former.hears("trusted no more");
+    // Each connection is checked at a time of its own, within two seconds.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    certs.exits(&cluster, (ADMIN, "lock a --no-wait -- true"), 10);
+    holder.acquire("b");
+    holder.hears("Granted");
+
+    certs.administer(&cluster, "access revoke app");
+    holder.hears("was revoked");
+    certs.administer(&cluster, "lock a -- true");
+
+    certs.write("callers.crt", &certs.read("ca.crt"));
+    let authority =
+        Authority::read(certs.file("ca.crt").as_ref(), certs.file("ca.key").as_ref()).unwrap();
+    let issued = authority
+        .client(
+            "edge",
+            &["127.0.0.1".to_owned()],
+            1..=unix_seconds() + 86_400,
+        )
+        .unwrap();
+    certs.write("server.crt", &issued.certificate_pem);
+    certs.write("server.key", &issued.key_pem);
+    gateway.demand_problem(&certs, "the certificate of edge expires on");
+}
+
+#[test]
+fn a_node_opens_only_its_probes_and_tells_of_certificates_of_another_cluster() {
+    let mut cluster = Cluster::blank(0);
+    let (certs, mut node) = (Certs::new(&cluster, "certs"), cluster.stranger("n1"));
+    let http = Http::draw();
+    node.add_setting(&format!("http.listen={}", http.address));
+    node.add_setting("http.tls=open-probes");
+    certs.start(&mut node, "required", "node");
+    cluster.nodes.push(node);
+    assert_eq!(http.says("/readyz", 503, "not ready"), "not ready\n");
+    certs.administer(
+        &cluster,
+        &format!(
+            "bootstrap --name staging --nodes {}",
+            cluster.endpoints()[0]
+        ),
+    );
+    http.says("/readyz", 200, "ready");
+    http.says("/metrics", 400, "needs TLS");
+    crate::harness::demand_printed(&cluster.nodes[0], &["M279", "staging", "prod"]);
+}

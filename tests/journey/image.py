@@ -1,0 +1,118 @@
+#!/usr/bin/env python3
+"""Runs the image under runc without privileges, and the archive's programs in an empty root. See README.md."""
+
+import argparse
+import contextlib
+import json
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+from pathlib import Path
+from typing import Any
+
+from nspawn import ADDRESSES, HOSTS_FILE, NODES, Failed, demand, eventually, isolate, run
+
+RESOLVER = "10.0.0.254"
+
+
+class Image:
+    def __init__(self, packages: Path, work: Path) -> None:
+        self.work, self.profile, self.count = work, json.loads((packages / "seccomp.json").read_text()), 0
+        run("tar", "-xf", next(packages.glob("*.oci.tar")), "-C", work)
+        manifest = json.loads(self.blob(json.loads((work / "index.json").read_text())["manifests"][0]).read_text())
+        self.config = json.loads(self.blob(manifest["config"]).read_text())["config"]
+        (work / "root").mkdir()
+        run("tar", "-xpf", self.blob(manifest["layers"][0]), "-C", work / "root")
+        (work / "hosts").write_text(HOSTS_FILE)
+        for name in ADDRESSES:
+            run("cp", "-a", work / "root/data", work / name)
+
+    def blob(self, descriptor: dict[str, str]) -> Path:
+        path = self.work / "blobs" / descriptor["digest"].replace(":", "/")
+        demand(run("sha256sum", path).split()[0] == path.name, f"{path} has another hash")
+        return path
+
+    def words(self, host: str, line: str = "", profile: Any = None) -> list[str]:
+        """The command that runs a container on this host. `line` takes the place of the image's command."""
+        self.count += 1
+        bundle, user = self.work / f"{self.work.name}-{self.count}", int(self.config["User"].split(":")[0])
+        arguments = line.split() if line else self.config["Entrypoint"] + self.config["Cmd"]
+        spaces: list[dict[str, str]] = [{"type": kind} for kind in ("pid", "mount", "ipc", "uts")]
+        bundle.mkdir()
+        (bundle / "config.json").write_text(json.dumps({
+            "ociVersion": "1.0.2", "hostname": host, "root": {"path": str(self.work / "root"), "readonly": True},
+            "process": {"args": arguments, "env": self.config["Env"], "cwd": "/", "user": {"uid": user, "gid": user},
+                        "noNewPrivileges": True, "capabilities": {}},
+            "mounts": [{"destination": "/proc", "type": "proc"}, {"destination": "/dev", "type": "tmpfs"},
+                       {"destination": "/sys", "type": "sysfs", "options": ["ro"]},
+                       {"destination": "/data", "source": str(self.work / host), "options": ["bind"]},
+                       {"destination": "/etc/hosts", "source": str(self.work / "hosts"), "options": ["bind", "ro"]}],
+            "linux": {"namespaces": [*spaces, {"type": "network", "path": f"/run/netns/{host}"}],
+                      "seccomp": profile or self.profile},
+        }))
+        return ["runc", "run", "--bundle", str(bundle), bundle.name]
+
+
+def serve_names() -> None:
+    """Answers questions of DNS for the addresses of NAME.test."""
+    server = socket.socket(type=socket.SOCK_DGRAM)
+    server.bind((RESOLVER, 53))
+    while True:
+        asked, client = server.recvfrom(512)
+        end = asked.index(0, 12) + 5
+        address = ADDRESSES.get(asked[13:13 + asked[12]].decode()) if asked[end - 4:end - 2] == b"\0\1" else None
+        answer = b"\xc0\x0c\0\1\0\1\0\0\0\1\0\4" + socket.inet_aton(address) if address else b""
+        head = asked[:2] + bytes([0x81, 0x80, 0, 1, 0, bool(answer), 0, 0, 0, 0])
+        server.sendto(head + asked[12:end] + answer, client)
+
+
+def try_archive(packages: Path, root: Path) -> None:
+    (root / "etc").mkdir(parents=True)
+    run("tar", "-xf", next(packages.glob("*.tar.gz")), "--strip-components=1", "-C", root)
+    (root / "etc/resolv.conf").write_text(f"nameserver {RESOLVER}\nsearch test\n")
+    run("ip", "address", "add", f"{RESOLVER}/24", "dev", "br0")
+    threading.Thread(target=serve_names, daemon=True).start()
+    demand("lovelace" in run("chroot", root, "/bin/margay", "-e", "n2.test", "kv", "get", "users", "ada"), "no key")
+    run("chroot", root, "/bin/loadgen", *"run -e n1.test --rate 200 --duration 2s --check --out /out".split(),
+        codes=(0, 11))
+    print("archive: both programs run in an empty root, and resolve names by DNS")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("packages", type=Path, help="the folder that src/package/build has filled")
+    packages = parser.parse_args().packages.resolve()
+    isolate()
+    with tempfile.TemporaryDirectory(dir=packages.parent) as folder, contextlib.ExitStack() as stack:
+        image = Image(packages, Path(folder))
+        for host in NODES:
+            run(*image.words(host, "margay format"))
+        usual = [it for it in image.profile["syscalls"][0]["names"] if not it.startswith("io_uring")]
+        without = {**image.profile, "syscalls": [{"action": "SCMP_ACT_ALLOW", "names": usual},
+                                                 {"action": "SCMP_ACT_ERRNO", "names": ["io_uring_setup"]}]}
+        refusal = run(*image.words("n1", profile=without), codes=tuple(range(1, 64)))
+        demand("--security-opt seccomp=" in refusal, refusal)
+        for host in NODES:
+            log = stack.enter_context((Path(folder) / f"{host}.log").open("w"))
+            node = subprocess.Popen(image.words(host), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            stack.callback(node.wait, 30)
+            stack.callback(node.terminate)
+        eventually(lambda: run(*image.words("ops", "margay bootstrap --name prod --nodes n1,n2,n3")), 30)
+        for line in ["keyspace create users --machine map", "kv put users ada lovelace", "health --wait",
+                     "backup create --to /data/backups --keyspace users", "debug bundle --to /data/bundle"]:
+            run(*image.words("ops", f"margay -e n1,n2,n3 {line}"))
+        run(*image.words("ops", "loadgen run -e n1,n2,n3 --duration 5s --check --out /data/load"), codes=(0, 11))
+        demand(json.loads(Path(folder, "ops/load/run.json").read_text())["check"]["applied_exactly_once"], "the load")
+        logs = "".join(Path(folder, f"{host}.log").read_text() for host in NODES)
+        demand("os error 38" not in logs, f"the profile lacks a call: {logs}")
+        print("image: three containers without privileges form a cluster, and take a load")
+        try_archive(packages, Path(folder, "empty"))
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except Failed as failure:
+        sys.exit(str(failure))

@@ -6,8 +6,8 @@
 use margay_client::clock::now_ns;
 use margay_client::operator::{Deadline, Line, OperatorError, ask_cluster};
 use margay_types::ClusterId;
-use margay_wire::admin::MapRequest;
-use margay_wire::admin::access::{Callers, CallersRequest, Role};
+use margay_wire::admin::access::{AccessTable, CallersRequest, Role};
+use margay_wire::admin::{KnownNodesRequest, MapRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -17,8 +17,6 @@ use tokio::sync::watch;
 
 const PAUSE: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Older grants are those of a node that is behind. After so many answers with no others, group 0 was recovered.
-const OLDER_MAX: u32 = 120;
 /// The log tells of each so many failures in a row.
 const FAILED_TOLD: u64 = 30;
 /// The members are read again after so many turns.
@@ -29,8 +27,17 @@ const DENIALS_PAUSE_NS: u64 = 1_000_000_000;
 /// The grants of a cluster, kept up to date.
 #[derive(Debug)]
 pub struct Roles {
-    known: watch::Sender<Callers>,
+    known: watch::Sender<Known>,
     quiet_until_ns: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    table: AccessTable,
+    /// The forced recoveries of group 0 before that table. After one, the revisions may be lower.
+    recovery_count: usize,
+    /// Those that all nodes name which answer. So a name that is taken off counts no more from the first restart on.
+    administrators: Vec<String>,
 }
 
 /// The holder of a certificate.
@@ -41,32 +48,46 @@ pub(crate) struct Principal {
     roles: Arc<Roles>,
 }
 
+/// The nodes of the cluster, however they come and go.
+struct Nodes {
+    cluster: ClusterId,
+    endpoints: Vec<String>,
+    members: Vec<String>,
+    /// Those that have answered their last turn, each with its administrators.
+    lines: BTreeMap<String, (Line, Vec<String>)>,
+    turn: usize,
+}
+
 impl Roles {
-    /// Reads the grants from one of these nodes, and follows them on a thread of its own.
+    /// Reads the grants from the cluster at these endpoints, and follows them on a thread of its own.
     ///
     /// # Errors
     /// No node has told them in time.
-    pub fn follow(addresses: Vec<String>, patience: Duration) -> Result<Arc<Self>, OperatorError> {
+    pub fn follow(endpoints: Vec<String>, patience: Duration) -> Result<Arc<Self>, OperatorError> {
         let deadline = Deadline::after(patience);
-        let (map, first) = (
-            ask_cluster(&addresses, &MapRequest, deadline)?,
-            ask_cluster(&addresses, &CallersRequest::default(), deadline)?,
-        );
+        let map = ask_cluster(&endpoints, &MapRequest, deadline)?;
+        let first = ask_cluster(&endpoints, &CallersRequest::default(), deadline)?;
+        let known = Known {
+            table: first.table.unwrap_or_default(),
+            recovery_count: 0,
+            administrators: first.administrators,
+        };
+        let roles = Arc::new(Self {
+            known: watch::Sender::new(known),
+            quiet_until_ns: AtomicU64::new(0),
+        });
+        let members = map.nodes.into_iter().map(|it| it.address).collect();
         let nodes = Nodes {
             cluster: map.cluster,
-            members: Vec::new(),
-            endpoints: addresses,
+            members,
+            endpoints,
             lines: BTreeMap::new(),
             turn: 0,
         };
-        let roles = Arc::new(Self {
-            known: watch::Sender::new(first.unwrap_or_default()),
-            quiet_until_ns: AtomicU64::new(0),
-        });
         let own = Arc::downgrade(&roles);
         let started = thread::Builder::new()
             .name("roles".to_owned())
-            .spawn(move || poll(&own, nodes));
+            .spawn(move || nodes.poll(&own));
         started.expect("a process that starts can have a thread");
         Ok(roles)
     }
@@ -79,45 +100,53 @@ impl Roles {
     }
 }
 
-fn poll(roles: &Weak<Roles>, mut nodes: Nodes) {
-    let (mut older_count, mut failed_count) = (0, 0);
-    while let Some(roles) = roles.upgrade() {
-        let mut asked = CallersRequest::default();
-        let known = roles.known.borrow().table.revision;
-        asked.known = Some(known);
-        let told = nodes.ask_next(&asked);
-        failed_count = if told.is_ok() { 0 } else { failed_count + 1 };
-        match told {
-            Ok(Some(older)) if older.table.revision < known && older_count < OLDER_MAX => {
-                older_count += 1
-            }
-            Ok(callers) => {
-                older_count = 0;
-                callers
-                    .into_iter()
-                    .for_each(|it| _ = roles.known.send_replace(it));
-            }
-            Err(error) if failed_count % FAILED_TOLD == 0 => tracing::warn!(
-                "callers keep their last roles, because no node tells the grants: {error}"
-            ),
-            Err(_) => {}
-        }
-        drop(roles);
-        thread::sleep(PAUSE);
-    }
-}
-
-/// The nodes of the cluster, however they come and go.
-struct Nodes {
-    cluster: ClusterId,
-    endpoints: Vec<String>,
-    members: Vec<String>,
-    lines: BTreeMap<String, Line>,
-    turn: usize,
-}
-
 impl Nodes {
-    fn ask_next(&mut self, asked: &CallersRequest) -> Result<Option<Callers>, OperatorError> {
+    fn poll(mut self, roles: &Weak<Roles>) {
+        let mut failed_count = 0;
+        while let Some(asked) = roles.upgrade().map(|it| self.ask_next(&it.known)) {
+            failed_count = if asked.is_ok() { 0 } else { failed_count + 1 };
+            if let Some(error) = asked.err().filter(|_| failed_count % FAILED_TOLD == 0) {
+                tracing::warn!(
+                    "callers keep their last roles, because no node tells the grants: {error}"
+                );
+            }
+            thread::sleep(PAUSE);
+        }
+    }
+
+    fn ask_next(&mut self, known: &watch::Sender<Known>) -> Result<(), OperatorError> {
+        let deadline = Deadline::after(PATIENCE);
+        let (mut line, mut asked) = (self.next_line(deadline)?, CallersRequest::default());
+        let before = {
+            let known = known.borrow();
+            (known.recovery_count, known.table.revision)
+        };
+        asked.known = Some(before.1);
+        let told = line.ask(&asked, deadline)?;
+        if let Some(table) = told.table {
+            let recovery_count = line
+                .ask(&KnownNodesRequest, deadline)?
+                .table
+                .revision
+                .history
+                .recoveries()
+                .len();
+            // Older grants are those of a node that is behind, or that a recovery has given up.
+            if (recovery_count, table.revision) > before {
+                known.send_modify(|it| (it.recovery_count, it.table) = (recovery_count, table));
+            }
+        }
+        let mut administrators = told.administrators.clone();
+        administrators.retain(|name| self.lines.values().all(|(_, named)| named.contains(name)));
+        known.send_if_modified(|it| {
+            std::mem::replace(&mut it.administrators, administrators) != it.administrators
+        });
+        self.lines
+            .insert(line.address().to_owned(), (line, told.administrators));
+        Ok(())
+    }
+
+    fn next_line(&mut self, deadline: Deadline) -> Result<Line, OperatorError> {
         let all: BTreeSet<&String> = self.endpoints.iter().chain(&self.members).collect();
         self.lines.retain(|address, _| all.contains(address));
         self.turn += 1;
@@ -126,7 +155,7 @@ impl Nodes {
             .nth(self.turn % all.len())
             .map(|it| (*it).clone())
             .expect("an endpoint has answered");
-        let (known, deadline) = (self.lines.remove(&address), Deadline::after(PATIENCE));
+        let known = self.lines.remove(&address).map(|(line, _)| line);
         let needs_map = known.is_none() || self.turn.is_multiple_of(MAP_TURNS);
         let mut line = known.unwrap_or_else(|| Line::to(address.clone()));
         if needs_map {
@@ -136,31 +165,45 @@ impl Nodes {
             }
             self.members = map.nodes.into_iter().map(|it| it.address).collect();
         }
-        let told = line.ask(asked, deadline)?;
-        self.lines.insert(address, line);
-        Ok(told)
+        Ok(line)
     }
 }
 
 impl Principal {
-    pub(crate) fn role_in(&self, keyspace: &str) -> Option<Role> {
+    /// Has it the role `backup`, whatever else it has?
+    #[cfg(feature = "etcd")]
+    pub(crate) fn may_save(&self) -> bool {
+        self.roles
+            .known
+            .borrow()
+            .table
+            .of(&self.name)
+            .any(|it| it.role == Role::Backup)
+    }
+
+    fn role_in(&self, keyspace: &str) -> Option<Role> {
         self.role_by(&self.roles.known.borrow(), keyspace)
     }
 
-    fn role_by(&self, callers: &Callers, keyspace: &str) -> Option<Role> {
+    fn role_by(&self, callers: &Known, keyspace: &str) -> Option<Role> {
         match callers.administrators.contains(&self.name) {
             true => Some(Role::Admin),
             false => callers.table.role_in(&self.name, keyspace),
         }
     }
 
-    /// Checks for a role. The error says what is lacking, and so does the log.
+    /// Checks for a role; every role includes the lowest, `backup`. The error says what is lacking, and so does the log.
     pub(crate) fn demand(&self, role: Role, keyspace: &str) -> Result<(), String> {
         if self.role_in(keyspace) >= Some(role) {
             return Ok(());
         }
+        let needed = if role == Role::Backup {
+            "a role".to_owned()
+        } else {
+            format!("the role {role}")
+        };
         let text = format!(
-            "{} needs the role {role} on {}",
+            "{} needs {needed} on {}",
             self.name,
             keyspace.escape_debug()
         );
@@ -185,7 +228,7 @@ impl Principal {
     #[cfg(feature = "etcd")]
     pub(crate) async fn loses_role(&self, keyspace: &str) {
         let (mut known, mut before) = (self.roles.known.subscribe(), None);
-        let has_lost = |it: &Callers| {
+        let has_lost = |it: &Known| {
             let now = self.role_by(it, keyspace);
             now < std::mem::replace(&mut before, now)
         };

@@ -42,6 +42,7 @@ pub struct Operation {
     input: Type,
     output: Type,
     holds_for_session: bool,
+    is_for_readers: bool,
 }
 
 #[derive(Debug)]
@@ -78,6 +79,12 @@ impl Operation {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Whether the role `read` is enough: for a query, and for one of [`Machine::COMMANDS_FOR_READERS`].
+    #[must_use]
+    pub const fn is_for_readers(&self) -> bool {
+        self.is_for_readers
     }
 
     /// Whether it holds something until its session ends: see [`Machine::COMMANDS_THAT_HOLD`].
@@ -297,6 +304,7 @@ impl Builder {
             input,
             output,
             holds_for_session: false,
+            is_for_readers: false,
         });
         self
     }
@@ -308,6 +316,8 @@ impl Builder {
     {
         let (event, options) = (self.type_of(event), self.type_of(options));
         for it in &mut self.operations {
+            it.is_for_readers =
+                it.kind == Kind::Query || M::COMMANDS_FOR_READERS.contains(&it.id.number());
             it.holds_for_session =
                 it.kind == Kind::Command && M::COMMANDS_THAT_HOLD.contains(&it.id.number());
         }

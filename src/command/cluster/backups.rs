@@ -28,7 +28,7 @@ pub(crate) fn backup_line(all: &[LastBackup]) -> Option<String> {
         count => format!("; {} never saved", counted(count, "keyspace")),
     };
     Some(format!(
-        "backups: the oldest last backup is that of {name}, from {}{never}",
+        "backups: least recently saved is {name}, at {}{never}",
         date(seconds)
     ))
 }

@@ -118,6 +118,16 @@ impl Admission {
         let store = self.certificates()?;
         if let Some(store) = &store {
             store.keep_hosts_of(addresses);
+            let (callers, cluster) = (store.current(), tls::default_store().map(|it| it.current()));
+            let is_shared = cluster.is_some_and(|it| {
+                it.authorities()
+                    .iter()
+                    .any(|it| callers.authorities().contains(it))
+            });
+            if is_shared && !self.caller_roles {
+                tracing::warn!(code = %Code::Unprotected, "every certificate of the cluster gets all rights of this process here, also one whose \
+                     roles were revoked: add --caller-roles");
+            }
         }
         let all: Vec<Arc<Store>> = store.iter().cloned().chain(tls::default_store()).collect();
         if !all.is_empty() {

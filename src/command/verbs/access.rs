@@ -57,7 +57,7 @@ enum Action {
         #[arg(value_parser = keyspaces)]
         keyspaces: Option<String>,
     },
-    /// List the grants, and the administrators of the settings
+    /// List the grants, and the principals of security.admin
     List {
         /// Only this principal
         principal: Option<String>,

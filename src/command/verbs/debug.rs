@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 /// The replicas that a bundle has of a node whose whole state is unknown.
 const REPLICAS_MAX: u32 = 1_024;
 
-/// Gather the facts of a fault
+/// Collect diagnostics for a bug report
 #[derive(Args, Debug)]
 pub(crate) struct Diagnose {
     #[command(subcommand)]

@@ -10,7 +10,7 @@ use margay_wire::admin::access::Role;
 pub(super) fn demand(principal: &Principal, method: Method, keyspace: &str) -> Result<()> {
     let role = match method.name {
         // A file has the hashes of the passwords, which no reader gets.
-        "Snapshot" if principal.role_in(keyspace) == Some(Role::Backup) => Role::Backup,
+        "Snapshot" if principal.may_save() => Role::Backup,
         "Check" | "MemberList" | "Status" | "Alarm" | "Authenticate" | "AuthStatus" => Role::Backup,
         "Range" | "RangeStream" | "Txn" | "Watch" | "LeaseTimeToLive" | "LeaseLeases"
         | "Leader" | "Observe" => Role::Read,

@@ -180,6 +180,7 @@ impl Routes {
         let keyspaces = &self.keyspaces;
         match route {
             Route::Call(keyspace, kind, name) => {
+                // The commands of readers subscribe to events, which only a WebSocket hears.
                 let role = if kind == Kind::Query {
                     Role::Read
                 } else {

@@ -262,14 +262,14 @@ impl Conversation {
             parameters,
         } = asked;
         let description = Arc::clone(&self.socket.found.description);
-        let operation_id = description
-            .operation(kind, &name)
-            .expect("it was found")
-            .id();
+        let operation = description.operation(kind, &name).expect("it was found");
+        let operation_id = operation.id();
         let until = parameters.level(&COMMAND_LEVELS)?;
-        self.socket
-            .caller
-            .demand(Role::Write, &self.socket.keyspace)?;
+        if !operation.is_for_readers() {
+            self.socket
+                .caller
+                .demand(Role::Write, &self.socket.keyspace)?;
+        }
         let session = self.socket.session.within(FOR_EVER);
         let fate = session.submit_encoded(operation_id, bytes, until).await;
         self.unanswered.add_command(Box::pin(async move {

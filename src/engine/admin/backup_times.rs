@@ -35,10 +35,11 @@ impl Apply<BackupFinished> for System {
                 .is_some_and(|it| it.created == *created)
         };
         let mut times = shared::Map::new();
-        known
-            .chain(new)
-            .filter(exists)
-            .for_each(|(name, it)| times.insert(name, it));
+        known.chain(new).filter(exists).for_each(|(name, it)| {
+            // A slow backup may finish after a later one.
+            let latest = times.get(&name).map_or(it, |known| it.max(*known));
+            times.insert(name, latest);
+        });
         self.backup_times = BackupTimes(times);
     }
 }

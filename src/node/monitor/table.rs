@@ -294,6 +294,7 @@ fn machine_gauges(snapshot: &Snapshot) -> Series {
 
 fn reasons(snapshot: &Snapshot) -> Series {
     let mut counts: BTreeMap<u16, u64> = URGENT.map(|code| (code.number(), 0)).into();
+    counts.insert(Code::CertificateExpires.number(), 0);
     counts.extend(&snapshot.inventory.reasons);
     let hanging = snapshot.shards.iter().filter(|shard| shard.is_hanging());
     counts.insert(Code::ShardSilent.number(), hanging.count() as u64);

@@ -175,7 +175,7 @@ impl SystemCommand for AccessChange {
 #[non_exhaustive]
 pub struct AccessListRequest {}
 
-/// A door asks a node for the [`Callers`], unless their grants are of this revision.
+/// A door asks a node for the [`Callers`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CallersRequest {
@@ -187,8 +187,8 @@ pub struct CallersRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Callers {
-    /// The grants for those keyspaces.
-    pub table: AccessTable,
+    /// The grants for those keyspaces, unless the asker has their revision.
+    pub table: Option<AccessTable>,
     /// The principals of the node's `security.admin`.
     pub administrators: Vec<String>,
 }

@@ -193,7 +193,7 @@ requests! {
     AccessList(AccessListRequest) = AccessList -> AccessTable, for Cluster;
     Audit(AuditRequest) = Audit -> AuditPage, for Cluster;
     Security(SecurityRequest) = Security -> SecurityReport, for Cluster;
-    Callers(CallersRequest) = Callers -> Option<Callers>, for Cluster;
+    Callers(CallersRequest) = Callers -> Callers, for Cluster;
     BackupFinished(BackupFinished) = BackupFinished -> (), for Cluster;
     BackupTimes(BackupTimesRequest) = BackupTimes -> Vec<LastBackup>, for Cluster;
     Diagnosis(DiagnosisRequest) = Diagnosis -> Diagnosis, for Cluster;

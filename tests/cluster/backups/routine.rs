@@ -73,11 +73,13 @@ fn only_older_backups_of_the_same_series_go_and_only_after_a_good_one() {
         (it - margay_tls::unix_seconds() as f64).abs() < 600.0
     });
     http.measures(&format!("{series}{{keyspace=\"other\"}}"), |it| it == 0.0);
-    // The last is from a clock that was wrong.
+    // The last is of a run that began later and was faster, or of a wrong clock.
     for name in [
         "20200102T000000Z",
         "20200103T000000Z",
         "20200104T000000Z",
+        "20200106T000000Z",
+        "20200107T000000Z",
         "by-hand",
         "29990101T000000Z",
     ] {
@@ -85,6 +87,7 @@ fn only_older_backups_of_the_same_series_go_and_only_after_a_good_one() {
     }
     fs::write(at("20200102T000000Z/notes"), "before the move").unwrap();
     fs::create_dir(at("20200105T000000Z.partial")).unwrap();
+    fs::remove_file(at("20200107T000000Z/group-1.state.zst")).unwrap();
     fs::write(at("20200105T000000Z.partial/group-1.state.zst"), "").unwrap();
     let keep = |cluster: &Cluster, count| {
         cluster.operator_within(
@@ -103,16 +106,28 @@ fn only_older_backups_of_the_same_series_go_and_only_after_a_good_one() {
         said.ends_with(&format!("deleted {}\n", at("20200103T000000Z"))),
         "{said}"
     );
-    assert_eq!(names(&folder).len(), 6);
+    assert_eq!(names(&folder).len(), 8);
     cluster.succeeds(&["backup", "create", "--to", text(&folder), "--keep", "1"]);
     let left = names(&folder);
-    assert_eq!(
-        [&left[0], &left[1], &left[3]],
-        ["20200101T000000Z", "20200102T000000Z", "by-hand"],
-        "{left:?}"
+    let stay = [
+        "20200101T000000Z",
+        "20200102T000000Z",
+        "20200107T000000Z",
+        &left[3],
+        "29990101T000000Z",
+        "by-hand",
+    ];
+    assert_eq!(left, stay);
+    let (code, said) = shell(&cluster, "margay backup verify backups");
+    assert!(
+        code == 5 && said.contains("the newest is backups/2999"),
+        "{said}"
     );
-    cluster.succeeds(&["backup", "verify", &at(&left[2])]);
+    cluster.succeeds(&["backup", "verify", &at(&left[3])]);
+    a_keyspace_of_a_former_name_was_never_saved(&cluster);
+}
 
+fn a_keyspace_of_a_former_name_was_never_saved(cluster: &Cluster) {
     cluster.succeeds(&["keyspace", "delete", "other", "--yes"]);
     cluster.succeeds(&["keyspace", "create", "other", "--machine", "map"]);
     eventually("a new keyspace has no backup", || {
@@ -155,6 +170,14 @@ fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
         "2 keyspaces",
     );
     says("tar -c unpacked | margay backup verify -", 0, "2 keyspaces");
+    says("margay backup verify saved.tar", 0, "2 keyspaces");
+    says(
+        "margay backup create --to - > /dev/null",
+        2,
+        "keeps nothing",
+    );
+    let stalled = "mkfifo pipe; exec 3<>pipe; \"$0\" backup verify - <pipe & until [ -d tmp/margay-* ]; do sleep .1; done";
+    says(&format!("{stalled}; kill $!; wait $!"), 4, "interrupted");
     let size = fs::metadata(cluster.directory().join("saved.tar"))
         .unwrap()
         .len();

@@ -88,7 +88,7 @@ fn series_follow_keyspaces_and_not_groups() {
     cluster.succeeds(&["kv", "put", "orders", "key", &"v".repeat(337)]);
     let with = http.measures(&ratio("orders"), |it| it == 0.5);
     assert!(with.contains("margay_keyspace_state_bytes{keyspace=\"orders\"} 500"));
-    assert_eq!(with.lines().count(), without.lines().count() + 4, "{with}");
+    assert_eq!(with.lines().count(), without.lines().count() + 5, "{with}");
     http.measures("margay_leaders", |it| it == 43.0);
     http.measures(r#"margay_shard_leaders{shard="0"}"#, |it| it > 0.0);
 

@@ -71,6 +71,11 @@ fn restore_grants_and_settings(cluster: &Cluster, certs: &Certs) {
         (ADMIN, &format!("restore --from {folder}/one --only grants")),
         5,
     );
+    let plan = certs.administer(
+        cluster,
+        &format!("restore --from {folder}/all --only grants --dry-run"),
+    );
+    assert!(plan.starts_with("would grant read on kv to app"), "{plan}");
     let restored = certs.administer(
         cluster,
         &format!("restore --from {folder}/all --only grants,settings"),
@@ -78,7 +83,7 @@ fn restore_grants_and_settings(cluster: &Cluster, certs: &Certs) {
     let lines = [
         "granted read on kv to app",
         "nightly keeps read on *; the backup has backup",
-        "restored the setting leases",
+        "set leases to off",
     ];
     assert_eq!(restored.lines().collect::<Vec<_>>(), lines);
     certs.demand_said(cluster, "access list app", "read");

@@ -169,9 +169,15 @@ impl Caller {
         self.heard.clear();
     }
 
-    /// Asks for the lock `name`, in a frame whose mask is zero.
     fn acquire(&mut self, name: &str) {
-        let text = format!(r#"{{"id":1,"command":"Acquire","input":{{"name":"{name}"}}}}"#);
+        self.command(&format!(
+            r#""command":"Acquire","input":{{"name":"{name}"}}"#
+        ));
+    }
+
+    /// Sends a message with these fields, in a frame whose mask is zero.
+    fn command(&mut self, fields: &str) {
+        let text = format!(r#"{{"id":1,{fields}}}"#);
         self.send(
             &[
                 &[
@@ -215,9 +221,10 @@ fn a_door_gives_each_caller_its_own_role_and_a_revocation_ends_its_watch() {
         ("backup *", vec![snapshot], vec![get, put]),
         (
             "read etc*",
-            vec![get, reading],
-            vec![put, deleting, grant, snapshot],
+            vec![get, reading, snapshot],
+            vec![put, deleting, grant],
         ),
+        ("read *", vec![get], vec![snapshot]),
         ("write etcd", vec![put, grant, deleting], vec![]),
     ] {
         certs.administer(&cluster, &format!("access grant app {role}"));
@@ -305,6 +312,25 @@ fn a_lock_outlives_a_change_of_authority_at_a_gateway_and_ends_with_its_role() {
     certs.write("server.crt", &issued.certificate_pem);
     certs.write("server.key", &issued.key_pem);
     gateway.demand_problem(&certs, "the certificate of edge expires on");
+}
+
+#[test]
+fn a_gateway_lets_readers_watch_and_follows_the_administrators_of_the_nodes() {
+    let (mut cluster, certs) = secured(&[1]);
+    certs.make("client somebody");
+    certs.administer(&cluster, "keyspace create locks --machine map");
+    certs.administer(&cluster, "access grant app read locks");
+    let gateway = Edge::start(&cluster, &certs, &["gateway"]);
+    let mut reader = gateway.socket(&certs, (&certs, "app"));
+    reader.command(r#""command":"Watch","input":{"key":"a","reach":"Key"}"#);
+    reader.hears(r#""status":"applied""#);
+
+    let put = ("/v1/kv/commands/Put", r#"{"key":"a","value":"b"}"#);
+    gateway.answers(&certs, "somebody", put, 200);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].add_setting(&format!("security.admin={ADMIN}"));
+    cluster.nodes[0].spawn();
+    gateway.answers(&certs, "somebody", put, 403);
 }
 
 #[test]

@@ -2,15 +2,15 @@
 
 use super::manifest::{ClusterData, Manifest, SavedGrant};
 use crate::cluster::{Named, changes, operator_failure};
-use crate::terminal::{Console, Globals, refused};
+use crate::terminal::{Console, Globals, refused, time};
 use crate::verbs::access;
 use margay_client::operator::{Deadline, OperatorError, Question, ask_cluster};
 use margay_engine::codes::{Code, Failure};
 use margay_types::Index;
 use margay_wire::Refusal;
-use margay_wire::admin::SettingsRequest;
 use margay_wire::admin::access::{AccessChange, AccessListRequest, AccessTable, Grant};
 use margay_wire::admin::backup_times::BackupFinished;
+use margay_wire::admin::{ClusterSetting, Intent, SettingsRequest};
 
 /// What `restore` can bring back beside keyspaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -96,7 +96,14 @@ pub(super) fn restore(
     globals: &Globals,
     saved: &ClusterData,
     parts: &[Part],
+    intent: Intent,
 ) -> Result<Vec<String>, Failure> {
+    let is_real = intent == Intent::Begin;
+    let (granted, set) = if is_real {
+        ("granted", "set")
+    } else {
+        ("would grant", "would set")
+    };
     let (present, mut lines) = (read(globals)?, Vec::new());
     for grant in saved
         .grants
@@ -121,11 +128,13 @@ pub(super) fn restore(
         }
         let known = access::role(role)
             .map_err(|_| refused::because(format!("this version has no role {role}")))?;
-        access::make(
-            globals,
-            &AccessChange::new(principal.clone(), keyspaces.clone(), Some(known)),
-        )?;
-        lines.push(format!("granted {role} on {keyspaces} to {principal}"));
+        if is_real {
+            access::make(
+                globals,
+                &AccessChange::new(principal.clone(), keyspaces.clone(), Some(known)),
+            )?;
+        }
+        lines.push(format!("{granted} {role} on {keyspaces} to {principal}"));
     }
     for setting in saved
         .settings
@@ -133,19 +142,31 @@ pub(super) fn restore(
         .filter(|it| parts.contains(&Part::Settings) && !present.settings.contains(it))
     {
         let (name, value) = setting;
-        if present.settings.iter().any(|(other, _)| other == name) {
+        if let Some((_, other)) = present.settings.iter().find(|(other, _)| other == name) {
             lines.push(format!(
-                "the setting {name} keeps its value; the backup has another"
+                "{name} stays {}; the backup has {}",
+                in_words(name, *other),
+                in_words(name, *value)
             ));
             continue;
         }
         let mut request = SettingsRequest::default();
         request.put = Some((name.clone(), Some(*value)));
-        changes::ask(globals, &request)?.map_err(|refusal| changes::refused(&refusal, None))?;
-        lines.push(format!("restored the setting {name}"));
+        if is_real {
+            changes::ask(globals, &request)?.map_err(|refusal| changes::refused(&refusal, None))?;
+        }
+        lines.push(format!("{set} {name} to {}", in_words(name, *value)));
     }
     if lines.is_empty() {
         lines.push("the cluster lacks no grant or setting that was asked for".to_owned());
     }
     Ok(lines)
+}
+
+fn in_words(setting: &str, value: u64) -> String {
+    match ClusterSetting::named(setting).and_then(|it| it.word(value)) {
+        Some(word) => word.to_owned(),
+        None if value == ClusterSetting::NEVER => "never".to_owned(),
+        None => time(value),
+    }
 }

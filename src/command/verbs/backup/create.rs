@@ -25,10 +25,10 @@ Examples:
   margay backup create --to /backups/orders --keyspace orders --rate 20MiB
   margay backup create --data /var/lib/margay --to /backups/node-2"))]
 pub(super) struct Create {
-    /// Directory for the backup; it must not exist yet. `-` for a stream
+    /// A new directory, `-` for a stream, or with --keep an existing folder
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
-    /// Make the backup inside of DIR, and keep only the newest N there
+    /// Make the backup inside DIR, and keep only the newest N there
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// Save only this keyspace; can be repeated [default: all]
@@ -61,6 +61,11 @@ impl Create {
             return Ok(console.misused("--keep needs a folder, and `--to -` is a stream"));
         } else if is_stream {
             console.yield_output();
+        } else if self.keep.is_some() && !self.to.is_dir() {
+            return Err(Failure::new(Code::BackupNotWritten)
+                .with("path", self.to.display())
+                .with("reason", "with --keep, the folder must exist")
+                .remedy("make it, or mount its disk"));
         }
         let path = self
             .keep
@@ -73,7 +78,7 @@ impl Create {
         let mut pace = Pace::new(console, self.rate);
         pace.catch_signals();
         let target = if is_stream {
-            Target::streaming()?
+            Target::streaming(&pace)?
         } else {
             Target::begin(&path)?
         };

@@ -92,6 +92,11 @@ impl<'a> Pace<'a> {
         }
     }
 
+    /// Becomes true at a signal.
+    pub(super) fn interruption(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.is_interrupted)
+    }
+
     /// The part with this number begins, of so many.
     pub(super) fn enter(&mut self, number: usize, count: usize) {
         if number == 0 {

@@ -42,7 +42,7 @@ Examples:
   age -d -i key.txt monday.tar.age | margay restore --from -
   margay restore --from snapshot.db --keep-revision 81422"))]
 pub(crate) struct Restore {
-    /// A backup, a file of etcd, or `-`; repeat it for stopped nodes
+    /// A backup, an etcd snapshot, or `-`; repeat it for several nodes
     #[arg(long, value_name = "PATH", required = true)]
     from: Vec<PathBuf>,
     /// Restore only this keyspace; can be repeated [default: all]
@@ -67,6 +67,9 @@ pub(crate) struct Restore {
     )]
     #[arg(conflicts_with_all = ["with", "keyspace"])]
     only: Vec<Part>,
+    /// With --only, show what would be added
+    #[arg(long, requires = "only")]
+    dry_run: bool,
     /// Give that keyspace another name
     #[arg(long = "as", value_name = "NAME", value_parser = argument_value::name, requires = "keyspace")]
     new_name: Option<String>,
@@ -122,23 +125,18 @@ impl Restore {
             };
             return Ok(console.misused(&format!("{flag} takes exactly one --keyspace")));
         }
+        // The parser waives `requires` if the other option conflicts with one that is given.
+        if self.dry_run && self.only.is_empty() {
+            return Ok(console.misused("--dry-run is for --only"));
+        }
         let mut pace = Pace::new(console, self.rate);
-        let received = self
+        let found: Result<Vec<_>, _> = self
             .from
             .iter()
-            .any(|it| stream::is_dash(it))
-            .then(|| stream::receive(&mut pace))
-            .transpose()?;
-        let path = |it: &PathBuf| {
-            received
-                .as_ref()
-                .filter(|_| stream::is_dash(it))
-                .map_or_else(|| it.clone(), |it| it.path().to_owned())
-        };
-        let (from, parts): (Vec<PathBuf>, _) = (
-            self.from.iter().map(path).collect(),
-            [&self.with[..], &self.only].concat(),
-        );
+            .map(|it| stream::find(it, &mut pace))
+            .collect();
+        let (found, parts) = (found?, [&self.with[..], &self.only].concat());
+        let from: Vec<PathBuf> = found.iter().map(|it| it.path.clone()).collect();
         let saved = (!parts.is_empty())
             .then(|| Manifest::read(&from[0]).and_then(cluster_data::of))
             .transpose()?;
@@ -147,7 +145,16 @@ impl Restore {
             false => Report::default(),
         };
         if let Some(saved) = &saved {
-            let restored = cluster_data::restore(globals, saved, &parts);
+            let restored = cluster_data::restore(
+                globals,
+                saved,
+                &parts,
+                if self.dry_run {
+                    Intent::Plan
+                } else {
+                    Intent::Begin
+                },
+            );
             report.cluster_data = restored.map_err(|it| {
                 it.remedy(
                     "to go on with the grants and settings alone, repeat the command with --only",

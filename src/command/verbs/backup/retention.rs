@@ -1,11 +1,14 @@
 //! A folder of backups that are named by their times, of which `--keep` leaves the newest.
 //!
 //! Only backups of the same series are deleted: those of the same cluster and the same choice of keyspaces, under such
-//! a name, with no other file in them.
+//! a name, with no other file in them. A run deletes only backups that began before its own. So of runs that overlap,
+//! the latest backup always stays.
 
-use super::manifest::{MANIFEST_HASH, Manifest};
+use super::manifest::{MANIFEST, Manifest};
 use super::target::{clear, own_files};
 use crate::terminal::{Console, date};
+use margay_engine::codes::{Code, Failure};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,8 +30,8 @@ fn is_time(name: &str) -> bool {
     shape == "00000000T000000Z"
 }
 
-/// Deletes all but `count` backups of the series of `newest`, which is verified, and what killed commands have left.
-/// Returns the deleted backups.
+/// Deletes the backups before `newest`, which is verified, so that `count` are left with it. What killed commands have
+/// left goes, too. Returns the deleted backups.
 pub(super) fn prune(
     console: &Console,
     (newest, manifest): (&Path, &Manifest),
@@ -53,28 +56,94 @@ pub(super) fn prune(
             // It stays if it is not ours, or is still being written.
             let _ = remove_leftover(&path);
         } else if is_time(&name) {
-            match Manifest::read(&path) {
-                Ok(other) if is_of_series(&other, manifest) && own_files(&path).is_ok() => {
-                    older.push(path)
-                }
-                Ok(_) | Err(_) => console.note(&format!(
-                    "{} stays: it is of another cluster or other keyspaces, \
-                     was changed, or cannot be read",
+            match judge(&path, (newest, manifest)) {
+                Ok(other) => older.push((path, other)),
+                Err(reason) => console.warn(&format!(
+                    "warning: {} stays, and does not count: {reason}",
                     path.display()
                 )),
             }
         }
     }
-    older.sort();
-    older.truncate((older.len() + 1).saturating_sub(count));
-    for path in &older {
-        // From here on nothing takes it for a backup, and the next run finishes what this one cannot.
-        let partial = path.with_added_extension("partial");
-        fs::rename(path, &partial)?;
-        fs::remove_file(partial.join(MANIFEST_HASH))?;
-        clear(&partial).and_then(|()| fs::remove_dir(&partial))?;
+    older.sort_by(|one, other| one.0.cmp(&other.0));
+    let kept = older.split_off((older.len() + 1).saturating_sub(count));
+    let names = |it: &Manifest| Vec::from_iter(it.keyspaces.iter().map(|it| it.name.clone()));
+    let mut saved: BTreeSet<String> = kept
+        .iter()
+        .map(|it| &it.1)
+        .chain([manifest])
+        .flat_map(names)
+        .collect();
+    for (path, other) in older.iter().rev() {
+        for name in names(other)
+            .into_iter()
+            .filter(|it| saved.insert(it.clone()))
+        {
+            console.warn(&format!(
+                "warning: the last backup here of the deleted keyspace {name} goes now"
+            ));
+        }
+        // Another run may be deleting it, too.
+        delete(path).or_else(|error| {
+            if error.kind() == io::ErrorKind::NotFound {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        })?;
     }
-    Ok(older)
+    Ok(older.into_iter().map(|(path, _)| path).collect())
+}
+
+/// The manifest of an older, whole backup of the same series. Or why this is none.
+fn judge(path: &Path, (newest, manifest): (&Path, &Manifest)) -> Result<Manifest, &'static str> {
+    let other = Manifest::read(path).map_err(|_| "its manifest cannot be read")?;
+    if !is_of_series(&other, manifest) {
+        Err("it is of another cluster, or of other keyspaces")
+    } else if path.file_name() > newest.file_name() {
+        Err("it has a later time than this backup")
+    } else if own_files(path).is_err() {
+        Err("it has a file that no backup wrote")
+    } else if !has_all_files(path, &other) {
+        Err("it is damaged")
+    } else {
+        Ok(other)
+    }
+}
+
+fn has_all_files(path: &Path, manifest: &Manifest) -> bool {
+    let groups = manifest.keyspaces.iter().flat_map(|it| &it.groups);
+    groups.flat_map(|it| [&it.state, &it.kept]).all(|file| {
+        let found = path.join(&file.name).metadata();
+        found.is_ok_and(|it| it.len() == file.bytes)
+    })
+}
+
+/// After the first step nothing takes it for a backup, and the next run finishes what this one cannot.
+fn delete(path: &Path) -> io::Result<()> {
+    let partial = path.with_added_extension("partial");
+    fs::rename(path, &partial)?;
+    clear(&partial).and_then(|()| fs::remove_dir(&partial))
+}
+
+/// Refuses a folder of backups in the place of one backup, and names its newest.
+pub(super) fn demand_no_folder(path: &Path) -> Result<(), Failure> {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let newest = entries
+        .filter(|it| it.file_name().to_str().is_some_and(is_time))
+        .map(|it| it.path())
+        .max();
+    newest
+        .filter(|_| !path.join(MANIFEST).exists())
+        .map_or(Ok(()), |newest| {
+            Err(Failure::new(Code::BackupUnfit)
+                .with("directory", path.display())
+                .with("reason", "it is a folder of backups")
+                .remedy(format!(
+                    "name one of them; the newest is {}",
+                    newest.display()
+                )))
+        })
 }
 
 fn is_of_series(one: &Manifest, other: &Manifest) -> bool {

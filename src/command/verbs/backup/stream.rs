@@ -8,14 +8,19 @@ use super::manifest::MANIFEST_HASH;
 use super::pace::Pace;
 use margay_client::operator::PAUSE;
 use margay_engine::codes::{Code, Failure};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
-use std::path::Path;
+use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tempfile::TempDir;
 
+const TAR_MAGIC_OFFSET: u64 = 257;
 const PIECE_BYTES: usize = 64 << 10;
 
 /// Does this argument stand for standard input or output?
@@ -45,24 +50,74 @@ fn misused(reason: &str) -> Failure {
     Failure::new(Code::Misused).with("reason", reason)
 }
 
+/// A pipe or a file whose waits end at a signal, so that the private folder is removed.
+struct Patient {
+    file: File,
+    is_interrupted: Arc<AtomicBool>,
+}
+
+impl Patient {
+    fn new(file: impl AsFd, pace: &Pace<'_>) -> io::Result<Self> {
+        Ok(Self {
+            file: file.as_fd().try_clone_to_owned()?.into(),
+            is_interrupted: pace.interruption(),
+        })
+    }
+
+    fn wait_for(&self, event: PollFlags) -> io::Result<()> {
+        let pause = Timespec::try_from(PAUSE).expect("it is short");
+        while !self.is_interrupted.load(Ordering::Relaxed) {
+            if !matches!(
+                poll(&mut [PollFd::new(&self.file, event)], Some(&pause)),
+                Ok(0) | Err(Errno::INTR)
+            ) {
+                return Ok(());
+            }
+        }
+        Err(io::Error::other("it was interrupted"))
+    }
+}
+
+impl Read for Patient {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.wait_for(PollFlags::IN)?;
+        self.file.read(bytes)
+    }
+}
+
+impl Write for &Patient {
+    /// A signal ends a write that has taken some bytes, and a pipe that is ready takes some.
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.wait_for(PollFlags::OUT)?;
+        (&self.file).write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// Standard output, and the folder in which files wait for it.
 pub(super) struct Outgoing {
-    output: File,
+    output: Patient,
     pub(super) folder: TempDir,
 }
 
 impl Outgoing {
-    pub(super) fn new() -> Result<Self, Failure> {
+    pub(super) fn new(pace: &Pace<'_>) -> Result<Self, Failure> {
         if io::stdout().is_terminal() {
             return Err(misused(
                 "`--to -` writes to standard output, which is a terminal: add a pipe",
             ));
         }
-        let output = io::stdout()
-            .as_fd()
-            .try_clone_to_owned()
-            .map_err(unsent)?
-            .into();
+        let output = Patient::new(io::stdout(), pace).map_err(unsent)?;
+        // The cluster would count it as a backup. A closed output is the same.
+        let device = |it: fs::Metadata| (it.file_type().is_char_device(), it.rdev());
+        if output.file.metadata().map(device).ok() == fs::metadata("/dev/null").map(device).ok() {
+            return Err(misused(
+                "`--to -` writes to standard output, which keeps nothing: add a pipe",
+            ));
+        }
         let folder = private_folder()
             .map_err(|error| super::files::unwritten(&std::env::temp_dir(), error))?;
         Ok(Self { output, folder })
@@ -93,10 +148,11 @@ impl Outgoing {
 
     /// Ends the archive. A pipe takes a small backup even if nobody will read it, so this waits for its reader.
     pub(super) fn finish(&self, pace: &mut Pace<'_>) -> Result<(), Failure> {
-        let kind = self.output.metadata().map_err(unsent)?.file_type();
-        while kind.is_fifo() && rustix::io::ioctl_fionread(&self.output).is_ok_and(|it| it > 0) {
+        let kind = self.output.file.metadata().map_err(unsent)?.file_type();
+        while kind.is_fifo() && rustix::io::ioctl_fionread(&self.output.file).is_ok_and(|it| it > 0)
+        {
             if !crate::terminal::has_reader()
-                && rustix::io::ioctl_fionread(&self.output).is_ok_and(|it| it > 0)
+                && rustix::io::ioctl_fionread(&self.output.file).is_ok_and(|it| it > 0)
             {
                 return Err(unsent(io::ErrorKind::BrokenPipe.into()));
             }
@@ -104,7 +160,7 @@ impl Outgoing {
         }
         (&self.output).write_all(&[0; 1_024]).map_err(unsent)?;
         match kind.is_file() {
-            true => self.output.sync_all().map_err(unsent),
+            true => self.output.file.sync_all().map_err(unsent),
             false => Ok(()),
         }
     }
@@ -121,22 +177,58 @@ fn unsent(error: io::Error) -> Failure {
         .remedy("delete what the reader has stored, which is no backup, and repeat the command")
 }
 
-/// Unpacks standard input into a private folder, which goes when the result is dropped.
-pub(super) fn receive(pace: &mut Pace<'_>) -> Result<TempDir, Failure> {
-    if io::stdin().is_terminal() {
+/// A backup in a directory, wherever it has come from.
+pub(super) struct Found {
+    pub(super) path: PathBuf,
+    _unpacked: Option<TempDir>,
+}
+
+/// Unpacks `-`, or a file with a stream, into a private folder that goes with the result. Other paths stay as they are.
+pub(super) fn find(path: &Path, pace: &mut Pace<'_>) -> Result<Found, Failure> {
+    let is_archive = |file: &File| {
+        let mut magic = [0; 5];
+        file.read_exact_at(&mut magic, TAR_MAGIC_OFFSET).is_ok() && magic == *b"ustar"
+    };
+    let input = if !is_dash(path) {
+        let Some(file) = path
+            .is_file()
+            .then(|| File::open(path).ok())
+            .flatten()
+            .filter(is_archive)
+        else {
+            super::retention::demand_no_folder(path)?;
+            return Ok(Found {
+                path: path.to_owned(),
+                _unpacked: None,
+            });
+        };
+        Patient::new(file, pace)
+    } else if io::stdin().is_terminal() {
         return Err(misused(
             "`-` reads a backup from standard input, which is a terminal: add a pipe",
         ));
-    }
+    } else {
+        Patient::new(io::stdin(), pace)
+    };
+    let unpacked = unpack(input.map_err(unread)?, pace);
+    // An interruption is no damage.
+    pace.count(0)?;
+    unpacked.map(|it| Found {
+        path: it.path().to_owned(),
+        _unpacked: Some(it),
+    })
+}
+
+fn unpack(input: Patient, pace: &mut Pace<'_>) -> Result<TempDir, Failure> {
     let no_room = |error: io::Error| {
         Failure::new(Code::BackupNotWritten)
             .with("path", std::env::temp_dir().display())
             .with("reason", error)
             .remedy("set TMPDIR to a folder with room for the whole backup")
     };
-    let folder = private_folder().map_err(no_room)?;
     pace.catch_signals();
-    let (mut archive, mut piece) = (tar::Archive::new(io::stdin().lock()), vec![0; PIECE_BYTES]);
+    let folder = private_folder().map_err(no_room)?;
+    let (mut archive, mut piece) = (tar::Archive::new(input), vec![0; PIECE_BYTES]);
     for entry in archive.entries().map_err(unread)? {
         // The library would quote the bytes, which may be anything.
         let mut entry = entry.map_err(|_| {
@@ -177,7 +269,7 @@ pub(super) fn receive(pace: &mut Pace<'_>) -> Result<TempDir, Failure> {
 
 fn unread(reason: impl Display) -> Failure {
     Failure::new(Code::BackupDamaged)
-        .with("file", "standard input")
+        .with("file", "the stream")
         .with("reason", reason)
         .remedy(
             "see whether the command before the pipe has failed, or use another copy of the backup",

@@ -39,8 +39,8 @@ pub(super) struct GroupFiles {
 
 impl Target {
     /// One whose files go on to standard output.
-    pub(super) fn streaming() -> Result<Self, Failure> {
-        let stream = Outgoing::new()?;
+    pub(super) fn streaming(pace: &Pace<'_>) -> Result<Self, Failure> {
+        let stream = Outgoing::new(pace)?;
         let mut target = Self::begin(&stream.folder.path().join("backup"))?;
         target.stream = Some(stream);
         Ok(target)

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 /// Check that a backup is whole, and show what it has; needs no cluster
 #[derive(Args, Debug)]
 pub(super) struct Verify {
-    /// Directory of the backup, a snapshot of etcd, or `-` for a stream
+    /// Directory of the backup, a stream in a file or `-`, or a snapshot of etcd
     #[arg(value_name = "PATH")]
     directory: PathBuf,
 }
@@ -20,10 +20,8 @@ pub(super) struct Verify {
 impl Verify {
     pub(super) fn execute(&self, console: &Console) -> Outcome {
         let mut pace = Pace::new(console, None);
-        let received = stream::is_dash(&self.directory)
-            .then(|| stream::receive(&mut pace))
-            .transpose()?;
-        let directory = received.as_ref().map_or(&*self.directory, |it| it.path());
+        let found = stream::find(&self.directory, &mut pace)?;
+        let directory = &found.path;
         if let Some(file) = import::file_of(directory) {
             return import::verify(console, &file).map(|()| Exit::Done);
         }

@@ -17,7 +17,7 @@ const REQUEST_BYTES_MAX: u32 = 120 << 20;
 /// Where a door listens, and what it serves.
 #[derive(Args, Debug, Default)]
 pub(crate) struct DoorOptions {
-    /// Address for the clients of etcd [default: 127.0.0.1:2379]
+    /// Address for its clients [default: 127.0.0.1:2379]
     #[arg(long, value_name = "IP:PORT", value_parser = address)]
     pub(crate) listen: Option<SocketAddr>,
 

@@ -7,7 +7,7 @@ use crate::terminal::{Console, Globals};
 use clap::Args;
 use margay_engine::codes::{Code, Failure};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const KEEP_DEFAULT: u32 = 7;
@@ -86,6 +86,7 @@ impl BackupUnits {
             schedule = schedule
         );
         let units = self.units.clone().unwrap_or_else(|| UNITS_DEFAULT.into());
+        demand_same_folder(&units.join(format!("{name}-backup.service")), &folder)?;
         for (kind, text) in [
             ("service", service + &sandbox(&paths, false)),
             ("timer", timer),
@@ -124,4 +125,21 @@ impl BackupUnits {
                 .remedy("write a time as for OnCalendar= of systemd, such as 03:00 or hourly")),
         }
     }
+}
+
+/// A unit that saves to another folder is not replaced, because its backups would stop unnoticed.
+fn demand_same_folder(unit: &Path, folder: &str) -> Result<(), Failure> {
+    let own = format!("ReadWritePaths={}", word(folder)?);
+    if fs::read_to_string(unit).is_ok_and(|it| it.lines().all(|line| line != own)) {
+        return Err(Failure::new(Code::ResultLost)
+            .with("file", unit.display())
+            .with(
+                "reason",
+                "it exists, and takes other backups, which would stop",
+            )
+            .remedy(
+                "remove it first, or name another folder with --units and rename the two files",
+            ));
+    }
+    Ok(())
 }

@@ -13,12 +13,12 @@ use margay_engine::codes::Failure;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Options for an etcd door or a gateway")]
 pub(super) struct ProxyUnit {
-    /// Run a door instead of a node; it takes --endpoints, too
+    /// Print the unit of a door, which takes --endpoints
     #[arg(long, group = "kind", conflicts_with_all = ["data", "profile", "cores", "set"])]
     #[arg(hide = !cfg!(feature = "etcd"))]
     etcd: bool,
 
-    /// Run a gateway instead of a node, by default at 127.0.0.1:7580
+    /// The same for a gateway, by default at 127.0.0.1:7580
     #[arg(long, group = "kind", conflicts_with_all = ["data", "profile", "cores", "set"])]
     gateway: bool,
 

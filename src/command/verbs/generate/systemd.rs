@@ -30,7 +30,7 @@ pub(super) struct Systemd {
     #[command(flatten)]
     settings: SettingOptions,
 
-    /// The user who runs the node [default: the name of this program]
+    /// The user of the service [default: the name of this program]
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
 

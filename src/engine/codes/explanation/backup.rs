@@ -4,7 +4,7 @@ use super::Explanation;
 
 pub(super) const BACKUP_NOT_WRITTEN: Explanation = Explanation {
     meaning: "The directory that --to names exists already, another backup is being written to it, or its disk is \
-        full or refuses to write.",
+        full or refuses to write. With --keep, the folder may be missing. With `--to -`, the reader may be gone.",
     danger: "There is no new backup. The cluster and older backups are as they were.",
     done: "Removed what was written.",
     remedy: "Name a directory that does not exist yet, on a disk with room, and repeat the command.",
@@ -25,7 +25,8 @@ pub(super) const BACKUP_DAMAGED: Explanation = Explanation {
 
 pub(super) const BACKUP_UNFIT: Explanation = Explanation {
     meaning: "The backup is not damaged, but a newer version of Margay wrote it, or it needs a machine or a version \
-        of one that the nodes lack. Or it comes from a stopped node that did not have all groups of a keyspace.",
+        of one that the nodes lack. Or it comes from a stopped node that did not have all groups of a keyspace. \
+        Or it lacks the grants and settings that were asked for, or is a whole folder of backups.",
     danger: "None: nothing was changed.",
     done: "Stopped before anything was created.",
     remedy: "Use a binary that has what the message names, on all nodes and for this command. Add the backups of \

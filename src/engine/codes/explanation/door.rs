@@ -8,7 +8,7 @@ pub(super) const DOOR_EXPOSED: Explanation = Explanation {
     danger: "Whoever reaches the address could read and change all that the door serves.",
     done: "Refused to start. Nothing was changed.",
     remedy: "Run a door on each host that has clients, at 127.0.0.1, or give it `--cert-file`, `--key-file` \
-             and `--trusted-ca-file`. If only trusted machines can reach the address, add `--insecure`.",
+             and `--trusted-ca-file`. If only trusted hosts can reach the address, add `--insecure`.",
     avoid: "Do not open a door to a network that you do not control.",
     concerns: &["margay etcd", "margay gateway", "--listen", "--insecure"],
 };

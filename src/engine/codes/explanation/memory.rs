@@ -3,7 +3,8 @@
 use super::Explanation;
 
 pub(super) const LITTLE_MEMORY: Explanation = Explanation {
-    meaning: "The node uses 80 % of its memory or more. Its limit is the least of its control group, its resource \
+    meaning: "The node uses or has reserved 80 % of its memory or more. \
+        Its limit is the least of its control group, its resource \
               limits, the memory of the host, and `memory.limit`.",
     danger: "At 90 % commands that grow the state are refused. Replicas have the same state, so their nodes often \
              get there together.",
@@ -15,7 +16,7 @@ pub(super) const LITTLE_MEMORY: Explanation = Explanation {
 };
 
 pub(super) const MEMORY_FULL: Explanation = Explanation {
-    meaning: "The node uses 90 % of its memory or more.",
+    meaning: "The node uses or has reserved 90 % of its memory or more.",
     danger: "A group without a quorum that has room refuses commands that grow its state. Reads and deletions go \
              on. At 94 % the followers here apply nothing, and the largest state is dropped from memory.",
     done: "The node hands its leaderships to nodes with room, and gets no new replicas. No data is lost.",

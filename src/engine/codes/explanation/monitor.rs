@@ -32,6 +32,6 @@ pub(super) const HTTP_REFUSED: Explanation = Explanation {
     done: "Stopped before it wrote anything.",
     remedy: "Find the other process with `ss -ltnp`, or choose another address. Each node on one host needs a port \
              of its own. With `--set http.listen=off` the node runs without metrics, probes and page.",
-    avoid: "Do not open the port to networks that you do not trust: it asks for no password.",
+    avoid: "Without TLS, do not open the port to networks that you do not trust.",
     concerns: &["http.listen", "margay run"],
 };

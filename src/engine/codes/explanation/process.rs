@@ -10,8 +10,8 @@ pub(super) const IO_URING_UNAVAILABLE: Explanation = Explanation {
     danger: "The node does not start. Its groups have one member less until it does. No data is in danger.",
     done: "Stopped before it touched any data, and released the lock of the data directory.",
     remedy: "Run Linux 6.1 or later. Set `sysctl -w kernel.io_uring_disabled=0`, and put it into /etc/sysctl.d so \
-             that it survives a reboot. In a container, allow io_uring_setup, io_uring_enter and io_uring_register in \
-             the seccomp profile. If the error is ENOMEM, raise the limit of locked memory.",
+             that it survives a reboot. In a container, use the seccomp profile that \
+             `margay generate seccomp` prints. If the error is ENOMEM, raise the limit of locked memory.",
     avoid: "Do not switch seccomp off or run a privileged container for three system calls. Do not look for a setting \
             that avoids io_uring: there is none.",
     concerns: &["margay run", "LimitMEMLOCK="],

@@ -27,7 +27,8 @@ pub(super) const CERTIFICATE_EXPIRES: Explanation = Explanation {
     danger: "From then on, the node gets no new connection to a peer or a client, and does not start again. If the \
              certificates of all nodes expire together, the next break of a connection can cost the quorum.",
     done: "Nothing. Open connections go on.",
-    remedy: "Make a new one with `margay certs node` and `--renew`, and put it in the place of the old files. The node \
+    remedy: "Make a new one with `--renew`: `margay certs node` for a node, `margay certs client` for a door or a \
+             gateway. Put it in the place of the old files; the process \
              reads them by itself. For an authority, follow the chapter on security of the manual.",
     avoid: "Do not restart a node with an expired certificate before it has a new one.",
     concerns: &[
@@ -56,7 +57,7 @@ pub(super) const CERTIFICATES_KEPT: Explanation = Explanation {
     meaning: "The files of the certificates have changed, and the new ones are not fit. The reason names the file.",
     danger: "The process would not start again with these files, and the old certificate expires at some time.",
     done: "Goes on with all three files as they were before, also with the old authorities.",
-    remedy: "Correct the file, or put the old one back. It is read within a second.",
+    remedy: "Correct the file, or put the old one back. It is read within two seconds.",
     avoid: "Do not restart the process before that.",
     concerns: &[
         "security.ca",
@@ -86,12 +87,12 @@ pub(super) const CERTIFICATE_NOT_MADE: Explanation = Explanation {
 };
 
 pub(super) const UNPROTECTED: Explanation = Explanation {
-    meaning: "A node takes connections without TLS, and other machines can reach its port. Or every user of its \
-              machine may read its key.",
+    meaning: "A node takes connections without TLS, and other hosts can reach its port. Or every user of its \
+              host may read its key. Or a door or a gateway gives its rights to all certificates of the cluster.",
     danger: "Whoever reaches the port can read, change and delete everything, whatever roles are granted.",
-    done: "Nothing. This is the default, and right for a network that only trusted machines are in.",
+    done: "Nothing. This is the default, and right for a network that only trusted hosts are in.",
     remedy: "Give the nodes certificates, and set `security.mode` to mixed and then to required, node by node. The \
-             chapter on security of the manual has the steps.",
+             chapter on security of the manual has the steps. Give a door or a gateway `--caller-roles`.",
     avoid: "Do not stay at mixed: it keeps nobody out.",
     concerns: &[
         "security.mode",
@@ -103,7 +104,7 @@ pub(super) const UNPROTECTED: Explanation = Explanation {
 
 pub(super) const ACCESS_DENIED: Explanation = Explanation {
     meaning: "The certificate was accepted, but its principal lacks the role for this request, or asks for the session \
-              of another one. The log of the node names the principal and the role.",
+              of another one. The log of the node, door or gateway names the principal and the role.",
     danger: "A session ends when its principal may not even read its keyspace.",
     done: "Refused the request before anything was written. The refusal is counted and logged.",
     remedy: "An administrator sees the roles with `margay access list`, and gives one with `margay access grant`. The \

@@ -73,11 +73,9 @@ impl Access {
         context: &ShardContext<S>,
         to: Requester,
         asked: CallersRequest,
-    ) -> Result<Option<Callers>, Refusal> {
+    ) -> Result<Callers, Refusal> {
         let table = self.table.as_deref().ok_or(NOT_READY)?;
-        if asked.known == Some(table.revision) {
-            return Ok(None);
-        }
+
         let door = context
             .origins
             .get(to.connection)
@@ -86,15 +84,16 @@ impl Access {
             door.is_none_or(|door| table.of(&door.name).any(|own| own.overlaps(grant)))
         };
         let mut callers = Callers::default();
-        callers.table.revision = table.revision;
-        callers
-            .table
-            .grants
-            .extend(table.grants.iter().filter(is_meant).cloned());
+        if asked.known != Some(table.revision) {
+            let told = callers.table.insert(AccessTable::default());
+            told.revision = table.revision;
+            told.grants
+                .extend(table.grants.iter().filter(is_meant).cloned());
+        }
         callers
             .administrators
             .clone_from(&self.report.administrators);
-        Ok(Some(callers))
+        Ok(callers)
     }
 
     /// The grants, for an operator.

@@ -192,7 +192,7 @@ impl Principal {
         }
     }
 
-    /// Checks for a role; every role includes the lowest, `backup`. The error says what is lacking, and so does the log.
+    /// Checks for a role; every role includes the lowest, `backup`. The error and the log say what is lacking.
     pub(crate) fn demand(&self, role: Role, keyspace: &str) -> Result<(), String> {
         if self.role_in(keyspace) >= Some(role) {
             return Ok(());

@@ -125,8 +125,11 @@ impl Admission {
                     .any(|it| callers.authorities().contains(it))
             });
             if is_shared && !self.caller_roles {
-                tracing::warn!(code = %Code::Unprotected, "every certificate of the cluster gets all rights of this process here, also one whose \
-                     roles were revoked: add --caller-roles");
+                tracing::warn!(
+                    code = %Code::Unprotected,
+                    "every certificate of the cluster gets all rights of this process here, also one whose \
+                     roles were revoked: add --caller-roles"
+                );
             }
         }
         let all: Vec<Arc<Store>> = store.iter().cloned().chain(tls::default_store()).collect();

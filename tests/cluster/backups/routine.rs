@@ -176,7 +176,8 @@ fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
         2,
         "keeps nothing",
     );
-    let stalled = "mkfifo pipe; exec 3<>pipe; \"$0\" backup verify - <pipe & until [ -d tmp/margay-* ]; do sleep .1; done";
+    let stalled = "mkfifo pipe; exec 3<>pipe; \"$0\" backup verify - <pipe & \
+        until [ -d tmp/margay-* ]; do sleep .1; done";
     says(&format!("{stalled}; kill $!; wait $!"), 4, "interrupted");
     let size = fs::metadata(cluster.directory().join("saved.tar"))
         .unwrap()

@@ -69,7 +69,7 @@ impl Create {
         }
         let path = self
             .keep
-            .map_or_else(|| self.to.clone(), |_| retention::new_path(&self.to));
+            .map_or_else(|| self.to.clone(), |_| super::folder::new_path(&self.to));
         let node = self
             .data
             .as_deref()

@@ -16,6 +16,7 @@ mod cluster_data;
 mod create;
 mod files;
 mod filling;
+mod folder;
 #[cfg(feature = "etcd")]
 mod import;
 #[cfg(not(feature = "etcd"))]

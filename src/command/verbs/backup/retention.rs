@@ -1,34 +1,17 @@
-//! A folder of backups that are named by their times, of which `--keep` leaves the newest.
+//! Which backups of a folder `--keep` deletes.
 //!
 //! Only backups of the same series are deleted: those of the same cluster and the same choice of keyspaces, under such
 //! a name, with no other file in them. A run deletes only backups that began before its own. So of runs that overlap,
 //! the latest backup always stays.
 
-use super::manifest::{MANIFEST, Manifest};
+use super::folder::is_time;
+use super::manifest::Manifest;
 use super::target::{clear, own_files};
-use crate::terminal::{Console, date};
-use margay_engine::codes::{Code, Failure};
+use crate::terminal::Console;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::thread::sleep;
-use std::time::Duration;
-
-/// The path for a backup that begins now, such as `FOLDER/20250131T030000Z`.
-pub(super) fn new_path(folder: &Path) -> PathBuf {
-    let now = || folder.join(date(margay_tls::unix_seconds()).replace(['-', ':'], ""));
-    // The last one may be of this second.
-    if now().exists() {
-        sleep(Duration::from_secs(1));
-    }
-    now()
-}
-
-fn is_time(name: &str) -> bool {
-    let shape = name.replace(|it: char| it.is_ascii_digit(), "0");
-    shape == "00000000T000000Z"
-}
 
 /// Deletes the backups before `newest`, which is verified, so that `count` are left with it. What killed commands have
 /// left goes, too. Returns the deleted backups.
@@ -124,26 +107,6 @@ fn delete(path: &Path) -> io::Result<()> {
     let partial = path.with_added_extension("partial");
     fs::rename(path, &partial)?;
     clear(&partial).and_then(|()| fs::remove_dir(&partial))
-}
-
-/// Refuses a folder of backups in the place of one backup, and names its newest.
-pub(super) fn demand_no_folder(path: &Path) -> Result<(), Failure> {
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let newest = entries
-        .filter(|it| it.file_name().to_str().is_some_and(is_time))
-        .map(|it| it.path())
-        .max();
-    newest
-        .filter(|_| !path.join(MANIFEST).exists())
-        .map_or(Ok(()), |newest| {
-            Err(Failure::new(Code::BackupUnfit)
-                .with("directory", path.display())
-                .with("reason", "it is a folder of backups")
-                .remedy(format!(
-                    "name one of them; the newest is {}",
-                    newest.display()
-                )))
-        })
 }
 
 fn is_of_series(one: &Manifest, other: &Manifest) -> bool {

@@ -196,7 +196,7 @@ pub(super) fn find(path: &Path, pace: &mut Pace<'_>) -> Result<Found, Failure> {
             .flatten()
             .filter(is_archive)
         else {
-            super::retention::demand_no_folder(path)?;
+            super::folder::demand_no_folder(path)?;
             return Ok(Found {
                 path: path.to_owned(),
                 _unpacked: None,

@@ -28,6 +28,13 @@ use margay_wire::{Refusal, Splitter};
 use std::collections::BTreeSet;
 
 const DENIED: Told = Told::Refused(Refusal::DENIED);
+/// What the role `backup` may ask, besides what any role may.
+const SAVING: [AnyKind; 4] = [
+    AnyKind::BackupStep,
+    AnyKind::HoldStep,
+    AnyKind::BackupFinished,
+    AnyKind::AccessList,
+];
 
 /// A principal whose name begins with `root` needs no roles.
 pub(crate) fn principal(name: &str) -> Principal {
@@ -107,7 +114,7 @@ fn blank_requests() -> Vec<(Rank, Vec<u8>)> {
         let seen = [
             Kind::Status, Kind::Security, Kind::Timing, Kind::Logs, Kind::Kept, Kind::Chain,
             Kind::KnownNodes, Kind::ChangeList, Kind::KeyspaceList, Kind::Upgrade, Kind::Settings,
-            Kind::Quorums, Kind::Usage, Kind::Types,
+            Kind::Quorums, Kind::Usage, Kind::Types, Kind::Callers, Kind::BackupTimes,
         ];
         let rank = match (open.contains(kind), seen.contains(kind)) {
             (true, _) => Rank::Nobody,
@@ -301,6 +308,7 @@ fn every_kind_of_request_needs_its_role() {
         (Rank::Nobody, "eve", None),
         (Rank::Elsewhere, "eve", Some(("counter", Role::Admin))),
         (Rank::Elsewhere, "eve", Some(("counters-*", Role::Admin))),
+        (Rank::Elsewhere, "eve", Some(("*", Role::Backup))),
         (Rank::Reader, "eve", Some(("counters", Role::Read))),
         (Rank::Writer, "eve", Some(("*", Role::Write))),
         (Rank::Admin, "eve", Some(("count*", Role::Admin))),
@@ -328,9 +336,10 @@ fn every_kind_of_request_needs_its_role() {
         let mut kinds = BTreeSet::from([AnyKind::KeepAlive.number()]);
         for (asker, (least, bytes)) in of_client.chain(of_operator).collect::<Vec<_>>() {
             let (kind, is_denied) = is_denied(&mut world, asker, bytes);
+            let saves = grant == Some(("*", Role::Backup)) && SAVING.contains(&kind);
             assert_eq!(
                 is_denied,
-                rank < least,
+                rank < least && !saves,
                 "{kind:?} for {least:?}, as {grant:?}"
             );
             kinds.insert(kind.number());

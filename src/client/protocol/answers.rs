@@ -8,6 +8,7 @@
 //! | no space for a while, and later commands wait | the command is skipped, because those may free space |
 //! | next is n | resend from n on |
 //! | too large, bad operation, denied | the command completes with this refusal, and its number is skipped |
+//! | no space, denied or the like, for a skip | wait, then resend from the skip on |
 //! | output gone, skipped, output too large | the command completes with this refusal, whatever its epoch |
 //! | unknown attachment | attach again |
 //! | session unknown, expired, replaced, closed | the session is lost |
@@ -191,8 +192,16 @@ impl Protocol {
         let is_in_the_way = lacks_space
             && session.shortage.is_lasting(self.now_ns)
             && session.sequencer.is_in_the_way(sequence);
-        match Reaction::to(&refusal) {
-            Reaction::Wait if is_in_the_way => self.skip(key, sequence, refusal),
+        // Nothing can take the place of a skip, so it is sent until it is accepted.
+        let is_skip = !session.is_keyed() && session.sequencer.is_skipping(sequence);
+        let reaction = Reaction::to(&refusal);
+        let must_repeat = is_skip && reaction == Reaction::Skip;
+        match if must_repeat {
+            Reaction::Wait
+        } else {
+            reaction
+        } {
+            Reaction::Wait if is_in_the_way && !is_skip => self.skip(key, sequence, refusal),
             Reaction::Wait => {
                 session.sequencer.rewind(sequence);
                 if refusal.code() != Code::NotReady {

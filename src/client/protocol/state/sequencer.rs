@@ -238,8 +238,7 @@ impl Sequencer {
 
     /// The epoch in which a command was last sent; `None` if it was not sent yet, or must be resent.
     pub(crate) fn sent_in(&self, sequence: SequenceNumber) -> Option<u8> {
-        let distance = sequence.number().checked_sub(self.acknowledged_below)?;
-        let command = self.in_flight.get(usize::try_from(distance).ok()?)?;
+        let command = self.get(sequence)?;
         command.epoch.filter(|_| sequence.number() < self.send_from)
     }
 
@@ -279,6 +278,11 @@ impl Sequencer {
         let distance = low.wrapping_sub(self.acknowledged_below) & mask;
         (distance < self.in_flight.len() as u64)
             .then(|| SequenceNumber::new(self.acknowledged_below + distance))
+    }
+
+    fn get(&self, sequence: SequenceNumber) -> Option<&InFlight> {
+        let distance = sequence.number().checked_sub(self.acknowledged_below)?;
+        self.in_flight.get(usize::try_from(distance).ok()?)
     }
 
     fn find(&mut self, sequence: SequenceNumber) -> Option<&mut InFlight> {
@@ -339,9 +343,14 @@ impl Sequencer {
 
     /// Whether a command waits, and every sending of it was refused.
     pub(crate) fn is_untaken(&self, sequence: SequenceNumber) -> bool {
-        let distance = sequence.number().checked_sub(self.acknowledged_below);
-        let command = distance.and_then(|it| self.in_flight.get(usize::try_from(it).ok()?));
+        let command = self.get(sequence);
         command.is_some_and(|it| matches!(it.fate, Fate::Waiting) && it.open_sendings == 0)
+    }
+
+    /// Whether a skip has taken the place of this command, and is not answered yet.
+    pub(crate) fn is_skipping(&self, sequence: SequenceNumber) -> bool {
+        let command = self.get(sequence);
+        command.is_some_and(|it| matches!(it.fate, Fate::Skipping(_)))
     }
 
     /// A command was decided without an output.

@@ -62,6 +62,38 @@ fn a_command_that_is_refused_for_space_for_long_makes_way_for_the_next() {
     assert_eq!(world.news(), ["1 Refused(NoSpace { retry_after_ms: 500 })"]);
 }
 
+/// A log may be too full even for a skip, and a role may be gone for a moment.
+#[test]
+fn a_skip_that_is_refused_is_sent_again() {
+    let full = Refusal::NoSpace {
+        retry_after_ms: 500,
+    };
+    for refusal in [full, Refusal::DENIED] {
+        let (mut world, key) = World::with_session();
+        world.submit(key, b"a");
+        let other = OperationId::new(7);
+        world.protocol.submit(key, other, u64::MAX, |_| {}).unwrap();
+        let first = |world: &mut World| {
+            let mut asked = world.asked("n1:1").into_iter();
+            asked
+                .find(|it| it.kind == FrameKind::Command)
+                .expect("it is sent again")
+        };
+        let mut asked = first(&mut world);
+        while asked.command().2 != SKIP {
+            world.refuse("n1:1", &asked, refusal);
+            world.pass(600);
+            asked = first(&mut world);
+        }
+        world.refuse("n1:1", &asked, refusal);
+        world.pass(900);
+        let skip = first(&mut world);
+        assert_eq!(skip.command().2, SKIP);
+        world.refuse("n1:1", &skip, Refusal::Skipped);
+        assert_eq!(world.news(), [format!("1 Refused({refusal:?})")]);
+    }
+}
+
 #[test]
 fn large_commands_are_given_up_without_sending_each_many_times() {
     let (mut world, key) = World::with_session();

@@ -1,7 +1,9 @@
 //! Backups that nobody watches: old ones go, the cluster knows the last one, and a stream may break.
 
+use super::rewrite_manifest;
 use crate::harness::{Cluster, Http, eventually, text};
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -54,10 +56,8 @@ fn shell(cluster: &Cluster, line: &str) -> (i32, String) {
 #[test]
 fn only_older_backups_of_the_same_series_go_and_only_after_a_good_one() {
     let (mut cluster, http) = cluster();
-    let (folder, series) = (
-        cluster.directory().join("backups"),
-        "margay_keyspace_backup_timestamp_seconds",
-    );
+    let folder = cluster.directory().join("backups");
+    let series = "margay_keyspace_backup_timestamp_seconds";
     fs::create_dir(&folder).unwrap();
     let at = |name: &str| text(&folder.join(name)).to_owned();
     http.measures(&format!("{series}{{keyspace=\"kv\"}}"), |it| it == 0.0);
@@ -137,6 +137,51 @@ fn a_keyspace_of_a_former_name_was_never_saved(cluster: &Cluster) {
             .then_some(())
             .ok_or(status)
     });
+}
+
+#[test]
+fn incomplete_backups_push_no_complete_one_out() {
+    let (cluster, _) = cluster();
+    let folder = cluster.directory().join("backups");
+    fs::create_dir(&folder).unwrap();
+    let at = |day: u32| folder.join(format!("2020010{day}T000000Z"));
+    for day in 1..=6 {
+        cluster.succeeds(&["backup", "create", "--to", text(&at(day))]);
+    }
+    rewrite_manifest(&at(4), |it| it["left_out"] = ["keyspace z"].into());
+    rewrite_manifest(&at(5), |it| {
+        it["keyspaces"][0]["groups"][0]["remarks"] = ["the replica is damaged"].into()
+    });
+    let later = folder.join("29990101T000000Z.partial");
+    fs::rename(at(6), &later).unwrap();
+    let protect = |mode| fs::set_permissions(at(1), fs::Permissions::from_mode(mode)).unwrap();
+    protect(0o500);
+    let keep = |count| {
+        shell(
+            &cluster,
+            &format!("margay backup create --to backups --keep {count}"),
+        )
+    };
+    let said = keep(2);
+    protect(0o700);
+    assert_eq!(
+        [1, 2, 3, 4, 5].map(|day| at(day).exists()),
+        [true, false, true, true, true],
+        "{said:?}"
+    );
+    assert!(later.exists());
+
+    cluster.succeeds(&["keyspace", "delete", "kv", "--yes"]);
+    cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
+    let (_, said) = keep(1);
+    assert!(said.contains("of the deleted keyspace kv goes"), "{said}");
+    assert_eq!(names(&folder).len(), 2);
+    for name in ["kv", "other"] {
+        cluster.succeeds(&["keyspace", "delete", name, "--yes"]);
+    }
+    let (_, said) = keep(1);
+    assert!(said.contains("this one has no keyspace"), "{said}");
+    assert_eq!(names(&folder).len(), 3);
 }
 
 #[test]

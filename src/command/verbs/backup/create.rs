@@ -94,6 +94,7 @@ impl Create {
         }?;
         manifest.chosen.clone_from(&self.keyspace);
         manifest.chosen.sort();
+        manifest.chosen.dedup();
         target.finish(&manifest, &mut pace)?;
         drop(pace);
         if node.is_none() {

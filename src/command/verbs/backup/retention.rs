@@ -5,7 +5,7 @@
 //! the latest backup always stays.
 
 use super::folder::is_time;
-use super::manifest::Manifest;
+use super::manifest::{MANIFEST_HASH, Manifest};
 use super::target::{clear, own_files};
 use crate::terminal::Console;
 use std::collections::BTreeSet;
@@ -13,78 +13,114 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Deletes the backups before `newest`, which is verified, so that `count` are left with it. What killed commands have
-/// left goes, too. Returns the deleted backups.
+/// The new backup, which is verified.
+type Newest<'a> = (&'a Path, &'a Manifest);
+
+/// Deletes the backups before `newest`, so that `count` complete ones are left with it. What killed commands have left
+/// goes, too. Returns the deleted backups.
 pub(super) fn prune(
     console: &Console,
-    (newest, manifest): (&Path, &Manifest),
+    newest: Newest<'_>,
     count: usize,
 ) -> io::Result<Vec<PathBuf>> {
-    if !manifest.left_out.is_empty() {
-        console.warn("warning: no older backup is deleted, because this one leaves a keyspace out");
+    if let Some(lack) = lack_of(newest.1) {
+        console.warn(&format!(
+            "warning: no older backup is deleted, because this one {lack}"
+        ));
         return Ok(Vec::new());
     }
+    let (mut deleted, mut failure, mut kept_count) = (Vec::new(), None, 1);
+    let mut saved: BTreeSet<_> = keyspaces_of(newest.1).collect();
+    for (path, other) in older_ones(console, newest)?.into_iter().rev() {
+        let unsaved: Vec<_> = keyspaces_of(&other)
+            .filter(|it| saved.insert(it.clone()))
+            .collect();
+        if kept_count < count {
+            kept_count += usize::from(lack_of(&other).is_none());
+            continue;
+        }
+        for (name, _) in unsaved {
+            console.warn(&format!(
+                "warning: the last backup here of the deleted keyspace {name} goes now"
+            ));
+        }
+        match delete(&path) {
+            // Another run may be deleting it, too.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                failure = Some(io::Error::other(format!("{}: {error}", path.display())));
+            }
+            Ok(()) | Err(_) => deleted.insert(0, path),
+        }
+    }
+    failure.map_or(Ok(deleted), Err)
+}
+
+/// Why a backup cannot take the place of an older one.
+fn lack_of(manifest: &Manifest) -> Option<&'static str> {
+    let mut groups = manifest.keyspaces.iter().flat_map(|it| &it.groups);
+    if !manifest.left_out.is_empty() {
+        Some("leaves a keyspace out")
+    } else if groups.any(|it| !it.remarks.is_empty()) {
+        Some("is of a damaged replica")
+    } else {
+        manifest.keyspaces.is_empty().then_some("has no keyspace")
+    }
+}
+
+/// A keyspace that was made anew is another one.
+fn keyspaces_of(manifest: &Manifest) -> impl Iterator<Item = (String, u64)> {
+    manifest
+        .keyspaces
+        .iter()
+        .map(|it| (it.name.clone(), it.created))
+}
+
+/// The backups that may be deleted, the oldest first. Leftovers are removed on the way.
+fn older_ones(console: &Console, newest: Newest<'_>) -> io::Result<Vec<(PathBuf, Manifest)>> {
     let mut older = Vec::new();
-    for entry in fs::read_dir(newest.parent().unwrap_or(newest))? {
+    for entry in fs::read_dir(newest.0.parent().unwrap_or(newest.0))? {
         let entry = entry?;
         let (path, name) = (
             entry.path(),
             entry.file_name().to_string_lossy().into_owned(),
         );
-        if !entry.file_type()?.is_dir() || Some(entry.file_name().as_os_str()) == newest.file_name()
+        let time = name.strip_suffix(".partial").unwrap_or(&name);
+        if !is_time(time)
+            || !entry.file_type()?.is_dir()
+            || path.file_name() == newest.0.file_name()
         {
             continue;
         }
-        if name.strip_suffix(".partial").is_some_and(is_time) {
-            // It stays if it is not ours, or is still being written.
-            let _ = remove_leftover(&path);
-        } else if is_time(&name) {
-            match judge(&path, (newest, manifest)) {
-                Ok(other) => older.push((path, other)),
-                Err(reason) => console.warn(&format!(
+        let is_leftover = time != name;
+        match judge(&path, newest) {
+            Ok(other) if !is_leftover => older.push((path, other)),
+            Err(reason) if !is_leftover || Manifest::read(&path).is_ok() => {
+                console.warn(&format!(
                     "warning: {} stays, and does not count: {reason}",
                     path.display()
-                )),
+                ));
+            }
+            // It stays if it is not ours, or is still being written.
+            Ok(_) | Err(_) => {
+                if remove_leftover(&path).is_ok() {
+                    console.note(&format!("removed the leftover {}", path.display()));
+                }
             }
         }
     }
     older.sort_by(|one, other| one.0.cmp(&other.0));
-    let kept = older.split_off((older.len() + 1).saturating_sub(count));
-    let names = |it: &Manifest| Vec::from_iter(it.keyspaces.iter().map(|it| it.name.clone()));
-    let mut saved: BTreeSet<String> = kept
-        .iter()
-        .map(|it| &it.1)
-        .chain([manifest])
-        .flat_map(names)
-        .collect();
-    for (path, other) in older.iter().rev() {
-        for name in names(other)
-            .into_iter()
-            .filter(|it| saved.insert(it.clone()))
-        {
-            console.warn(&format!(
-                "warning: the last backup here of the deleted keyspace {name} goes now"
-            ));
-        }
-        // Another run may be deleting it, too.
-        delete(path).or_else(|error| {
-            if error.kind() == io::ErrorKind::NotFound {
-                Ok(())
-            } else {
-                Err(error)
-            }
-        })?;
-    }
-    Ok(older.into_iter().map(|(path, _)| path).collect())
+    Ok(older)
 }
 
-/// The manifest of an older, whole backup of the same series. Or why this is none.
-fn judge(path: &Path, (newest, manifest): (&Path, &Manifest)) -> Result<Manifest, &'static str> {
+/// The manifest of an older, undamaged backup of the same series. Or why this is none.
+fn judge(path: &Path, (newest, manifest): Newest<'_>) -> Result<Manifest, &'static str> {
     let other = Manifest::read(path).map_err(|_| "its manifest cannot be read")?;
     if !is_of_series(&other, manifest) {
         Err("it is of another cluster, or of other keyspaces")
     } else if path.file_name() > newest.file_name() {
         Err("it has a later time than this backup")
+    } else if path.metadata().is_ok_and(|it| it.permissions().readonly()) {
+        Err("it is write-protected")
     } else if own_files(path).is_err() {
         Err("it has a file that no backup wrote")
     } else if !has_all_files(path, &other) {
@@ -106,6 +142,7 @@ fn has_all_files(path: &Path, manifest: &Manifest) -> bool {
 fn delete(path: &Path) -> io::Result<()> {
     let partial = path.with_added_extension("partial");
     fs::rename(path, &partial)?;
+    fs::remove_file(partial.join(MANIFEST_HASH))?;
     clear(&partial).and_then(|()| fs::remove_dir(&partial))
 }
 

@@ -1,12 +1,14 @@
 //! The log of a node tells what has happened, once and briefly.
 
-use crate::client::{Client, GROUP, formed, formed_by, keyspace, leader_of};
+use crate::client::{Client, GROUP, Told, formed, formed_by, keyspace, leader_of};
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::{JOURNAL_COMMANDS_MAX, JOURNAL_LINES_MAX};
 use margay_engine::shard::News;
 use margay_types::{GroupId, Rules};
-use margay_wire::admin::{Intent, KeyspaceCreate, Raise, ReplicaReplace, UpgradeRequest};
+use margay_wire::admin::{
+    Intent, KeyspaceCreate, Raise, ReplicaReplace, SettingsRequest, UpgradeRequest,
+};
 
 /// The lines of a node since the last look, after those that were gathered have been written.
 fn lines(world: &mut World, place: usize) -> Vec<News> {
@@ -178,6 +180,58 @@ fn a_command_without_an_answer_is_told_all_the_same() {
     );
     world.steps(1_000);
     assert!(with(Code::OperatorCommand, &lines(&mut world, 0))[0].contains("k1 "));
+}
+
+fn dead_after(minutes: u64) -> SettingsRequest {
+    let mut request = SettingsRequest::default();
+    request.put = Some(("dead_after".to_owned(), Some(minutes * 60_000)));
+    request
+}
+
+#[test]
+fn operators_who_set_one_setting_at_once_are_each_answered_and_told() {
+    let mut world = formed(1, 0);
+    lines(&mut world, 0);
+    let mut open = Vec::from([21, 22, 23].map(|it| (Client::operate(&mut world, 0, it), it)));
+    for _ in 0..20 {
+        open.retain_mut(|(operator, minutes)| {
+            let request = operator.send_admin(&mut world, &dead_after(*minutes));
+            world.steps(5);
+            !matches!(operator.wait(&mut world, request), Told::Done(_))
+        });
+    }
+    assert_eq!(open.len(), 0);
+    world.steps(1_000);
+    let told = lines(&mut world, 0);
+    let told = with(Code::OperatorCommand, &told);
+    assert!(
+        told.len() == 3 && told.iter().all(|it| it.ends_with("accepted")),
+        "{told:?}"
+    );
+}
+
+#[test]
+fn a_change_whose_operator_does_not_come_back_is_told_and_holds_up_no_other() {
+    let mut world = formed(1, 0);
+    lines(&mut world, 0);
+    Client::operate(&mut world, 0, 1).send_admin(&mut world, &dead_after(21));
+    world.steps(5);
+    Client::operate(&mut world, 0, 2)
+        .insist(&mut world, &dead_after(22))
+        .unwrap();
+    world.steps(1_000);
+    let told = lines(&mut world, 0);
+    let [second, first] = with(Code::OperatorCommand, &told)[..] else {
+        panic!("{told:?}")
+    };
+    assert!(
+        second.contains(" to 1320000 ms") && second.ends_with("accepted"),
+        "{second}"
+    );
+    assert!(
+        first.contains(" to 1260000 ms") && first.ends_with("may still take effect"),
+        "{first}"
+    );
 }
 
 #[test]

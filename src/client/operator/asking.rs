@@ -94,6 +94,9 @@ pub fn ask_cluster<Q: Question>(
             Err(error) => error,
         };
         let is_settled = tries.note::<Q>(&error);
+        if question.acts_while_not_ready() {
+            tries.note_unconfirmed(&error);
+        }
         if is_settled || !deadline.pause(PAUSE) {
             return Err(tries.conclude(error));
         }
@@ -124,6 +127,20 @@ impl Tries {
             | OperatorError::OtherProtocol { .. }
             | OperatorError::OtherCluster { .. }
             | OperatorError::TooLarge { .. } => self.unknown.is_none(),
+        }
+    }
+
+    fn note_unconfirmed(&mut self, error: &OperatorError) {
+        if let OperatorError::Refused {
+            address,
+            refusal: Refusal::NotReady { .. },
+        } = error
+        {
+            self.unknown
+                .get_or_insert_with(|| OperatorError::OutcomeUnknown {
+                    address: address.clone(),
+                    reason: "it was not ready to confirm the change".to_owned(),
+                });
         }
     }
 

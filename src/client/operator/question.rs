@@ -19,7 +19,7 @@ use margay_wire::admin::{
 use margay_wire::admin::{
     GroupsCountOn, KeptRequest, LogsRequest, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
-use margay_wire::admin::{OptionsRequest, QuorumsRequest, TypesRequest, UsageRequest};
+use margay_wire::admin::{Intent, OptionsRequest, QuorumsRequest, TypesRequest, UsageRequest};
 use margay_wire::admin::{SessionExpire, SessionListRequest};
 
 /// Whether a request changes the cluster. If it does, a missing answer leaves the outcome unknown.
@@ -38,6 +38,11 @@ pub trait Question: Request {
     /// The first rules whose servers know the kind of its frame. It is not sent to older ones, which would close the
     /// connection: they count as having refused it as a bad request.
     const SINCE: Rules = Rules::FIRST;
+
+    /// Whether a leader may begin to carry it out, and refuse it as not ready until it is in force.
+    fn acts_while_not_ready(&self) -> bool {
+        false
+    }
 }
 
 macro_rules! questions {
@@ -124,6 +129,10 @@ impl Question for AddressesSet {
 impl Question for ChangeRequest {
     const EFFECT: Effect = Effect::Changes;
     const SINCE: Rules = Rules::MEMBERS;
+
+    fn acts_while_not_ready(&self) -> bool {
+        self.intent == Intent::Begin
+    }
 }
 
 impl Question for ChangeListRequest {
@@ -134,6 +143,10 @@ impl Question for ChangeListRequest {
 impl Question for SettingsRequest {
     const EFFECT: Effect = Effect::Changes;
     const SINCE: Rules = Rules::MEMBERS;
+
+    fn acts_while_not_ready(&self) -> bool {
+        self.put.is_some()
+    }
 }
 
 impl Question for CallersRequest {

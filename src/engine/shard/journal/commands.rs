@@ -32,10 +32,20 @@ struct Waiting {
     is_under_way: bool,
 }
 
+impl Waiting {
+    fn is_repeated_by(&self, other: &Self) -> bool {
+        self.principal == other.principal && self.wording.to_string() == other.wording.to_string()
+    }
+}
+
+const UNANSWERED: &str = "no answer yet; it may still take effect";
+
 /// The commands that wait for their outcomes, the oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Commands {
     waiting: Vec<Waiting>,
+    /// Those that are in the log, but were refused as not ready. Their repetitions have the outcomes, if they come.
+    proposed: Vec<Waiting>,
     /// The last line, without the port, and its time. A verb that waits repeats its request, on new connections.
     last: Option<(String, u64)>,
 }
@@ -90,6 +100,16 @@ pub(crate) fn note_handled<S: Seams>(context: &mut ShardContext<S>, to: Requeste
     }
 }
 
+/// The command that came last is in the log, although its operator is told to ask again.
+pub(crate) fn note_proposed<S: Seams>(context: &mut ShardContext<S>) {
+    let commands = &mut context.journal.commands;
+    if let Some(command) = commands.waiting.pop() {
+        context.outbox.taps.remove(command.request);
+        commands.proposed.retain(|it| !it.is_repeated_by(&command));
+        commands.proposed.push(command);
+    }
+}
+
 /// A request comes with the number of a command that waits. Its answer must not pass for that of the command.
 pub(crate) fn note_number<S: Seams>(
     context: &mut ShardContext<S>,
@@ -123,15 +143,17 @@ pub(super) fn tell_commands<S: Seams>(
     moment: Moment,
 ) {
     let (taps, now_ns) = (&context.outbox.taps, context.now_ns);
-    let is_over = |it: &mut Waiting| {
-        taps.is_answered(it.request)
-            || now_ns - it.since_ns >= JOURNAL_PATIENCE_NS
-            || moment == Moment::Last
-    };
+    let is_late =
+        |it: &mut Waiting| now_ns - it.since_ns >= JOURNAL_PATIENCE_NS || moment == Moment::Last;
+    let is_over = |it: &mut Waiting| taps.is_answered(it.request) || is_late(it);
     let waiting = &mut context.journal.commands.waiting;
     let over: Vec<Waiting> = waiting.extract_if(.., is_over).collect();
     for command in &over {
         tell_command(context, audit, command);
+    }
+    let proposed = &mut context.journal.commands.proposed;
+    for command in Vec::from_iter(proposed.extract_if(.., is_late)) {
+        write_down(context, audit, &command, UNANSWERED.to_owned());
     }
 }
 
@@ -149,8 +171,22 @@ fn tell_command<S: Seams>(context: &mut ShardContext<S>, audit: &mut Audit, comm
             "the leader changed; it may still take effect".to_owned()
         }
         Some(Err(refusal)) => format!("refused: {refusal}"),
-        None => "no answer yet; it may still take effect".to_owned(),
+        None => UNANSWERED.to_owned(),
     };
+    context
+        .journal
+        .commands
+        .proposed
+        .retain(|it| !it.is_repeated_by(command));
+    write_down(context, audit, command, outcome);
+}
+
+fn write_down<S: Seams>(
+    context: &mut ShardContext<S>,
+    audit: &mut Audit,
+    command: &Waiting,
+    outcome: String,
+) {
     let (from, wording) = (&command.from, &command.wording);
     let host = from.rsplit_once(':').map_or("", |(host, _)| host);
     let who = command.principal.as_deref().unwrap_or("operator");

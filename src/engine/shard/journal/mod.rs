@@ -24,7 +24,7 @@ use lines::Lines;
 use margay_wire::admin::NodeRow;
 
 pub(crate) use commands::{
-    has_commands_to_tell, has_many_commands, note_command, note_handled, note_number,
+    has_commands_to_tell, has_many_commands, note_command, note_handled, note_number, note_proposed,
 };
 pub(crate) use groups::GroupJournal;
 

@@ -22,6 +22,7 @@ mod requests;
 #[cfg(test)]
 mod samples;
 mod step_queue;
+mod turn;
 
 use crate::limits::TICK_NS;
 use crate::shard::context::ShardContext;
@@ -77,6 +78,7 @@ struct Driver {
     slotless: BTreeMap<(GroupId, NodeId), u64>,
     /// The last entry that an operator caused.
     ordered: Index,
+    turn: turn::Turn,
     /// The first members of groups whose creation is not applied yet, with its entry.
     placed: Vec<(Index, Vec<Vec<NodeId>>)>,
     /// The tick of the last plan. `None` if the next one must not wait.

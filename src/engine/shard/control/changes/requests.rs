@@ -2,11 +2,13 @@
 
 use super::mirror::Mirror;
 use super::orders::{self, Plan};
+use super::turn::Wish;
 use super::{Driver, NOT_READY, Offers, demand_live_quorum, listing};
 use crate::codes::Code;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::Changes;
 use crate::shard::health::reason;
+use crate::shard::journal::note_proposed;
 use crate::shard::links::seams::Seams;
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::placement::{Edit, SettingPut, Wanted};
@@ -46,6 +48,10 @@ impl Changes {
         let Some(driver) = Driver::for_request(&mut self.driver, system)? else {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         };
+        let wish = Wish::Order(asked.order.clone());
+        if asked.intent == Intent::Begin {
+            driver.turn.admit(&wish, system.context.now_ns)?;
+        }
         let plan = match driver.plan_order(system, &self.offers, &asked.order)? {
             Ok(plan) if asked.intent == Intent::Begin => plan,
             plan => return Ok(plan.map(|plan| moves(&driver.mirror, plan))),
@@ -60,7 +66,7 @@ impl Changes {
         }
         let edits = plan.into_iter().map(|(id, it)| (id, Edit::Want(it)));
         driver.write_edits(system, edits.collect())?;
-        driver.on_ordered(system)
+        driver.on_ordered(system, wish)
     }
 
     /// The moves that it takes for a node to leave, or why it cannot. Nothing is changed.
@@ -132,11 +138,13 @@ impl Changes {
         if system.context.rules() < setting.since {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         }
+        let wish = Wish::Setting(name.clone(), value);
+        driver.turn.admit(&wish, system.context.now_ns)?;
         if setting.among(&set) == value || setting.check(value).is_err() {
             return Ok(setting.check(value).map(|()| set));
         }
         system.propose(None, &SettingPut(name, value))?;
-        driver.on_ordered(system)
+        driver.on_ordered(system, wish)
     }
 
     /// That groups lack voters while the cluster makes them, for `health`. A change that cannot go on says more.
@@ -203,7 +211,13 @@ impl Driver {
     }
 
     /// The last entry is an operator's, who repeats the request until it is in force.
-    fn on_ordered<T, S: Seams>(&mut self, system: &SystemGroup<'_, S>) -> Answer<T> {
+    fn on_ordered<T, S: Seams>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+        wish: Wish,
+    ) -> Answer<T> {
+        self.turn.begin(wish, system.context.now_ns);
+        note_proposed(system.context);
         self.ordered = system.last_index();
         self.mirror.on_written(self.ordered, []);
         self.planned_tick = None;

@@ -189,3 +189,9 @@ fn entries_take_many_turns_under_all_faults() {
 fn the_operator_meets_each_node_with_each_errand() {
     demand_kept(&[], 2_000, [8_100_037]);
 }
+
+/// Nobody can confirm the checkpoint of a machine that has stopped everywhere.
+#[test]
+fn a_replica_is_replaced_although_all_machines_have_stopped() {
+    demand_kept(&[], 2_000, [8_103_958]);
+}

@@ -115,15 +115,13 @@ impl Group {
         self.machine.stopped.is_none() && is_unconfirmed.is_some()
     }
 
-    /// Do the hard state and the witnesses differ?
+    /// Do the hard state and the witnesses differ? A stopped machine passes its checkpoint on, too, but recalls nobody.
     fn must_save_witnesses(&self) -> bool {
-        let copied_to = self
-            .machine
-            .chain
-            .witnesses
-            .as_ref()
-            .and_then(Witnesses::copied_to);
-        self.machine.stopped.is_none() && copied_to != self.replica.hard_state().copied_to
+        let saved = self.replica.hard_state().copied_to;
+        match &self.machine.chain.witnesses {
+            Some(witnesses) => witnesses.copied_to() != saved,
+            None => saved.is_some() && self.machine.stopped.is_none(),
+        }
     }
 
     /// After a restart, it is not known who had confirmed which checkpoint. So the newest one needs a whole majority.
@@ -157,10 +155,10 @@ impl Group {
 
     /// Asks the awaited voters for their chains, since they report to a leader only.
     fn ask_witnesses<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        if self.machine.stopped.is_some() {
-            return;
+        let is_running = self.machine.stopped.is_none();
+        if is_running {
+            self.recall_witnesses();
         }
-        self.recall_witnesses();
         let Some(witnesses) = &mut self.machine.chain.witnesses else {
             return;
         };
@@ -174,6 +172,9 @@ impl Group {
             self.step(context, |replica, effects| {
                 replica.save_copied_to(copied_to, effects)
             });
+        }
+        if !is_running {
+            return;
         }
         let (index, chain) = (self.machine.host.applied_index(), self.machine.host.chain());
         for voter in self.machine.chain.awaited() {

@@ -73,6 +73,7 @@ def try_archive(packages: Path, root: Path) -> None:
     run("tar", "-xf", next(packages.glob("*.tar.gz")), "--strip-components=1", "-C", root)
     (root / "etc/resolv.conf").write_text(f"nameserver {RESOLVER}\nsearch test\n")
     run("ip", "address", "add", f"{RESOLVER}/24", "dev", "br0")
+    run("ip", "link", "set", "lo", "up")
     threading.Thread(target=serve_names, daemon=True).start()
     demand("lovelace" in run("chroot", root, "/bin/margay", "-e", "n2.test", "kv", "get", "users", "ada"), "no key")
     run("chroot", root, "/bin/loadgen", *"run -e n1.test --rate 200 --duration 2s --check --out /out".split(),

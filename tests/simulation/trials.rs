@@ -195,3 +195,8 @@ fn the_operator_meets_each_node_with_each_errand() {
 fn a_replica_is_replaced_although_all_machines_have_stopped() {
     demand_kept(&[], 2_000, [8_103_958]);
 }
+
+#[test]
+fn a_replica_that_differs_is_found_under_a_trickle_of_entries() {
+    demand_kept(&[], 2_000, [8_104_704]);
+}

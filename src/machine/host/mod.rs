@@ -16,6 +16,7 @@
 
 pub(crate) mod any_machine;
 pub(crate) mod callbacks;
+mod chains;
 pub(crate) mod checkpoint;
 pub(crate) mod command_apply;
 pub(crate) mod expiry;

@@ -457,17 +457,6 @@ impl Host {
         (&self.name, self.version)
     }
 
-    /// The effect chain at the applied index.
-    #[must_use]
-    pub fn chain(&self) -> [u8; 16] {
-        self.chain.value()
-    }
-
-    /// The effect chain at the last 16 multiples of 4,096, ascending.
-    pub fn chain_history(&self) -> impl Iterator<Item = (Index, [u8; 16])> {
-        self.chain.history().iter().copied()
-    }
-
     /// A digest of everything here, for tests: equal hosts have equal digests. A host that has
     /// stopped has the digest of its sessions alone.
     #[must_use]

@@ -22,6 +22,8 @@ use crate::results::effects::{Effects, Origin};
 pub const CHAIN_HISTORY_STRIDE: u64 = 4_096;
 /// The number of earlier values that are kept.
 pub const CHAIN_HISTORY_COUNT: usize = 16;
+/// For groups with few entries, it is also remembered at multiples of this index, but not in checkpoints.
+const RECENT_STRIDE: u64 = 64;
 
 /// The chain up to the applied index.
 ///
@@ -29,6 +31,7 @@ pub const CHAIN_HISTORY_COUNT: usize = 16;
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct EffectChain {
+    recent: VecDeque<(Index, [u8; 16])>,
     history: VecDeque<(Index, [u8; 16])>,
     value: [u8; 16],
 }
@@ -44,7 +47,11 @@ impl EffectChain {
             "{} values of a chain",
             history.len()
         );
-        Self { value, history }
+        Self {
+            value,
+            history,
+            recent: VecDeque::new(),
+        }
     }
 
     pub(crate) fn value(&self) -> [u8; 16] {
@@ -58,6 +65,10 @@ impl EffectChain {
 
     pub(crate) fn history(&self) -> &VecDeque<(Index, [u8; 16])> {
         &self.history
+    }
+
+    pub(crate) fn recent(&self) -> &VecDeque<(Index, [u8; 16])> {
+        &self.recent
     }
 
     /// Starts the effects of the entry at `index`.
@@ -79,13 +90,21 @@ impl EffectChain {
         effects: &mut Effects,
     ) {
         self.value = xxh3_128(effects.finish(code, origin)).to_le_bytes();
-        if index.number().is_multiple_of(CHAIN_HISTORY_STRIDE) {
-            if self.history.len() == CHAIN_HISTORY_COUNT {
-                self.history.pop_front();
+        if index.number().is_multiple_of(RECENT_STRIDE) {
+            remember(&mut self.recent, (index, self.value));
+            if index.number().is_multiple_of(CHAIN_HISTORY_STRIDE) {
+                remember(&mut self.history, (index, self.value));
             }
-            self.history.push_back((index, self.value));
         }
     }
+}
+
+#[cold]
+fn remember(samples: &mut VecDeque<(Index, [u8; 16])>, sample: (Index, [u8; 16])) {
+    if samples.len() == CHAIN_HISTORY_COUNT {
+        samples.pop_front();
+    }
+    samples.push_back(sample);
 }
 
 #[cfg(test)]

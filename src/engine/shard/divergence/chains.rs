@@ -5,6 +5,9 @@ use margay_types::{Index, ReplicaNumber};
 /// How long a leader waits for missing reports before it decides with those that it has.
 const PATIENCE_NS: u64 = 10_000_000_000;
 
+/// How long it waits before it asks for them again.
+const ASKING_PAUSE_NS: u64 = 50_000_000;
+
 /// A hash over everything that applying produced.
 pub(crate) type Chain = [u8; 16];
 
@@ -16,6 +19,8 @@ pub(crate) struct ChainReports {
     /// The last index at which a member's chain was equal to this replica's.
     equal: Vec<(ReplicaNumber, Index)>,
     pub(super) difference: Option<Difference>,
+    /// The index whose chains were last asked for, and when.
+    asked: Option<(Index, u64)>,
 }
 
 /// A difference between replicas that is not decided yet.
@@ -85,6 +90,18 @@ impl ChainReports {
         }
     }
 
+    /// Is it time to ask for the chains of the difference? If each answer led to new questions for all members, they
+    /// would multiply without end.
+    pub(super) fn take_turn_to_ask(&mut self, now_ns: u64) -> bool {
+        let index = self.difference.as_ref().map(|it| it.index);
+        let is_recent = |(at, at_ns)| Some(at) == index && now_ns < at_ns + ASKING_PAUSE_NS;
+        if self.asked.is_some_and(is_recent) {
+            return false;
+        }
+        self.asked = index.map(|index| (index, now_ns));
+        true
+    }
+
     /// Had this member the same results up to an index?
     pub(super) fn is_equal(&self, voter: ReplicaNumber, up_to: Index) -> bool {
         let mut equal = self.equal.iter();
@@ -133,6 +150,16 @@ impl Difference {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn answers_that_decide_nothing_cause_no_new_questions() {
+        let (mut reports, index) = (ChainReports::default(), Index::new(64));
+        reports.compare(ReplicaNumber::new(2), index, [2; 16], [1; 16], 0);
+        assert!(reports.take_turn_to_ask(0));
+        reports.compare(ReplicaNumber::new(3), index, [1; 16], [1; 16], 1);
+        assert!(!reports.take_turn_to_ask(1));
+        assert!(reports.take_turn_to_ask(ASKING_PAUSE_NS));
+    }
 
     const A: Chain = [1; 16];
     const B: Chain = [2; 16];

@@ -33,11 +33,16 @@ use witnesses::Witnesses;
 
 pub(crate) use chains::ChainReports;
 
+/// A group with a trickle of entries is never idle for a whole check, and far from the next multiple of 4,096. After
+/// this long without a report, a multiple of 64 will do.
+const TRICKLE_NS: u64 = 10_000_000_000;
+
 /// What a replica knows about the effect chain of its machine.
 #[derive(Debug, Default)]
 pub(crate) struct OwnChain {
     /// The last index whose chain was reported to the leader.
     reported: Index,
+    reported_ns: u64,
     /// The applied index at the last check. If it is the same at the next check, the group is idle.
     checked: Index,
     /// Did the machine stop because most replicas have a different chain?
@@ -91,7 +96,11 @@ impl Group {
         let is_idle =
             applied == self.replica.commit_index() && applied == self.machine.chain.checked;
         self.machine.chain.checked = applied;
-        let newest = self.machine.host.chain_history().last();
+        let newest = match context.now_ns >= self.machine.chain.reported_ns + TRICKLE_NS {
+            true => self.machine.host.recent_chains().last(),
+            false => None,
+        };
+        let newest = newest.or_else(|| self.machine.host.chain_history().last());
         let (index, chain) = match newest.filter(|(at, _)| *at > self.machine.chain.reported) {
             _ if is_idle => (applied, self.machine.host.chain()),
             Some(sample) => sample,
@@ -103,6 +112,7 @@ impl Group {
                 .send_chain(context, to, index, chain, ChainSays::Mine)
         }) {
             self.machine.chain.reported = index;
+            self.machine.chain.reported_ns = context.now_ns;
         }
     }
 
@@ -340,6 +350,9 @@ impl Leader<'_> {
         let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
         let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
         let verdict = self.state.chains.judge(own, &voters, context.now_ns);
+        if verdict == Verdict::Wait && !self.state.chains.take_turn_to_ask(context.now_ns) {
+            return None;
+        }
         let known = self.state.chains.difference.as_ref()?;
         let others = voters.into_iter().filter(|voter| *voter != own);
         let mut send_chain = |to, chain, says| {
@@ -453,6 +466,6 @@ fn chain_at<S: Seams>(
     if let Some(chain) = context.log.chain_of_checkpoint(group, index) {
         return Some(chain);
     }
-    let mut history = host.chain_history();
+    let mut history = host.chain_history().chain(host.recent_chains());
     history.find(|(at, _)| *at == index).map(|(_, chain)| chain)
 }

@@ -86,8 +86,13 @@ fn idle_connections_make_way_but_not_one_with_a_watch() {
         socket.write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\n\r\n")?;
         socket.read_exact(&mut [0]).map(|()| socket)
     };
-    let _idle: Vec<TcpStream> = (0..600).map_while(|_| probe().ok()).collect();
+    let idle: Vec<TcpStream> = (0..600).map_while(|_| probe().ok()).collect();
     let _new = eventually("a new connection is taken", probe);
+    // If they were opened slowly, only the first ones were idle yet, and the put would find no place.
+    drop(idle);
+    eventually("there is room", || {
+        (0..100).map(|_| probe()).collect::<Result<Vec<_>, _>>()
+    });
     let revision = door.put("a", "b");
     assert_eq!(watch.events_through(revision).len(), 1);
 }

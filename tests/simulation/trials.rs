@@ -198,5 +198,5 @@ fn a_replica_is_replaced_although_all_machines_have_stopped() {
 
 #[test]
 fn a_replica_that_differs_is_found_under_a_trickle_of_entries() {
-    demand_kept(&[], 2_000, [8_104_704]);
+    demand_kept(&[], 2_000, [8_104_704, 8_105_437]);
 }

@@ -65,7 +65,9 @@ impl ChainReports {
         now_ns: u64,
     ) {
         if chain == own {
-            set(&mut self.equal, from, index);
+            if !self.is_equal(from, index) {
+                set(&mut self.equal, from, index);
+            }
             if let Some(known) = &mut self.difference
                 && index >= known.index
             {

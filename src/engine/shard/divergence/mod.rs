@@ -33,8 +33,8 @@ use witnesses::Witnesses;
 
 pub(crate) use chains::ChainReports;
 
-/// A group with a trickle of entries is never idle for a whole check, and far from the next multiple of 4,096. After
-/// this long without a report, a multiple of 64 will do.
+/// A group with a trickle of entries is far from the next multiple of 4,096, and its leader has moved on before a
+/// report of the last entry arrives. So a multiple of 64 is reported this often.
 const TRICKLE_NS: u64 = 10_000_000_000;
 
 /// What a replica knows about the effect chain of its machine.
@@ -42,7 +42,8 @@ const TRICKLE_NS: u64 = 10_000_000_000;
 pub(crate) struct OwnChain {
     /// The last index whose chain was reported to the leader.
     reported: Index,
-    reported_ns: u64,
+    /// When a multiple of 64 was last reported.
+    sampled_ns: u64,
     /// The applied index at the last check. If it is the same at the next check, the group is idle.
     checked: Index,
     /// Did the machine stop because most replicas have a different chain?
@@ -96,23 +97,25 @@ impl Group {
         let is_idle =
             applied == self.replica.commit_index() && applied == self.machine.chain.checked;
         self.machine.chain.checked = applied;
-        let newest = match context.now_ns >= self.machine.chain.reported_ns + TRICKLE_NS {
-            true => self.machine.host.recent_chains().last(),
-            false => None,
-        };
-        let newest = newest.or_else(|| self.machine.host.chain_history().last());
+        let leader = self.replica.leader();
+        if context.now_ns >= self.machine.chain.sampled_ns + TRICKLE_NS
+            && let Some((to, (index, chain))) = leader.zip(self.machine.host.recent_chains().last())
+        {
+            self.machine.chain.sampled_ns = context.now_ns;
+            self.routing()
+                .send_chain(context, to, index, chain, ChainSays::Mine);
+        }
+        let newest = self.machine.host.chain_history().last();
         let (index, chain) = match newest.filter(|(at, _)| *at > self.machine.chain.reported) {
             _ if is_idle => (applied, self.machine.host.chain()),
             Some(sample) => sample,
             None => return,
         };
-        let leader = self.replica.leader();
         if leader.is_some_and(|to| {
             self.routing()
                 .send_chain(context, to, index, chain, ChainSays::Mine)
         }) {
             self.machine.chain.reported = index;
-            self.machine.chain.reported_ns = context.now_ns;
         }
     }
 

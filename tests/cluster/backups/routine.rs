@@ -120,9 +120,11 @@ fn only_older_backups_of_the_same_series_go_and_only_after_a_good_one() {
     assert_eq!(left, stay);
     let (code, said) = shell(&cluster, "margay backup verify backups");
     assert!(
-        code == 5 && said.contains("the newest is backups/2999"),
+        code == 5 && said.contains(&format!("the newest is backups/{}", left[3])),
         "{said}"
     );
+    let (code, said) = shell(&cluster, "margay backup verify backups/29990101T000000Z");
+    assert!(code == 0 && said.contains("dated in the future"), "{said}");
     cluster.succeeds(&["backup", "verify", &at(&left[3])]);
     a_keyspace_of_a_former_name_was_never_saved(&cluster);
 }
@@ -145,13 +147,17 @@ fn incomplete_backups_push_no_complete_one_out() {
     let folder = cluster.directory().join("backups");
     fs::create_dir(&folder).unwrap();
     let at = |day: u32| folder.join(format!("2020010{day}T000000Z"));
-    for day in 1..=6 {
+    for day in 1..=7 {
         cluster.succeeds(&["backup", "create", "--to", text(&at(day))]);
     }
     rewrite_manifest(&at(4), |it| it["left_out"] = ["keyspace z"].into());
     rewrite_manifest(&at(5), |it| {
         it["keyspaces"][0]["groups"][0]["remarks"] = ["the replica is damaged"].into()
     });
+    let changed = at(7).join("group-1.state.zst");
+    let mut bytes = fs::read(&changed).unwrap();
+    bytes[20] ^= 1;
+    fs::write(changed, bytes).unwrap();
     let later = folder.join("29990101T000000Z.partial");
     fs::rename(at(6), &later).unwrap();
     let protect = |mode| fs::set_permissions(at(1), fs::Permissions::from_mode(mode)).unwrap();
@@ -165,10 +171,12 @@ fn incomplete_backups_push_no_complete_one_out() {
     let said = keep(2);
     protect(0o700);
     assert_eq!(
-        [1, 2, 3, 4, 5].map(|day| at(day).exists()),
-        [true, false, true, true, true],
+        [1, 2, 3, 4, 5, 7].map(|day| at(day).exists()),
+        [true, false, true, true, true, true],
         "{said:?}"
     );
+    let warning = "20200107T000000Z stays, and does not count: it is damaged";
+    assert!(said.1.contains(warning), "{said:?}");
     assert!(later.exists());
 
     cluster.succeeds(&["keyspace", "delete", "kv", "--yes"]);

@@ -8,14 +8,28 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 
+/// How far the clock of the host that made a backup may be ahead of this one.
+const CLOCKS_APART_SECONDS: u64 = 300;
+
 /// The path for a backup that begins now, such as `FOLDER/20250131T030000Z`.
 pub(super) fn new_path(folder: &Path) -> PathBuf {
-    let now = || folder.join(date(margay_tls::unix_seconds()).replace(['-', ':'], ""));
+    let now = || folder.join(name_at(margay_tls::unix_seconds()));
     // The last one may be of this second.
     if now().exists() {
         sleep(Duration::from_secs(1));
     }
     now()
+}
+
+fn name_at(unix_seconds: u64) -> String {
+    date(unix_seconds).replace(['-', ':'], "")
+}
+
+/// Is this a backup whose name says that it is from the future? Then it may be older than all others.
+pub(super) fn is_of_wrong_clock(path: &Path) -> bool {
+    let latest = name_at(margay_tls::unix_seconds() + CLOCKS_APART_SECONDS);
+    let name = path.file_name().and_then(|it| it.to_str());
+    name.is_some_and(|it| is_time(it) && *it > *latest)
 }
 
 pub(super) fn is_time(name: &str) -> bool {
@@ -29,7 +43,7 @@ pub(super) fn demand_no_folder(path: &Path) -> Result<(), Failure> {
     let newest = entries
         .filter(|it| it.file_name().to_str().is_some_and(is_time))
         .map(|it| it.path())
-        .max();
+        .max_by_key(|it| (!is_of_wrong_clock(it), it.clone()));
     newest
         .filter(|_| !path.join(MANIFEST).exists())
         .map_or(Ok(()), |newest| {

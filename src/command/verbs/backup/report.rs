@@ -29,6 +29,12 @@ pub(super) fn print(
         deleted: deleted.map(|all| all.iter().map(|it| it.display().to_string()).collect()),
     };
     console.result(&report, text);
+    if super::folder::is_of_wrong_clock(directory) {
+        console.warn(&format!(
+            "warning: {} is dated in the future: a clock is or was wrong, and other backups may be newer",
+            directory.display()
+        ));
+    }
 }
 
 /// The same on standard error, because standard output has the backup.

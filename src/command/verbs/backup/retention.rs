@@ -4,14 +4,18 @@
 //! a name, with no other file in them. A run deletes only backups that began before its own. So of runs that overlap,
 //! the latest backup always stays.
 
+use super::files::demand_unchanged;
 use super::folder::is_time;
-use super::manifest::{MANIFEST_HASH, Manifest};
+use super::manifest::{MANIFEST_HASH, Manifest, SavedFile};
+use super::pace::Pace;
 use super::target::{clear, own_files};
 use crate::terminal::Console;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+
+const DAMAGED: &str = "it is damaged; `backup verify` says where";
 
 /// The new backup, which is verified.
 type Newest<'a> = (&'a Path, &'a Manifest);
@@ -31,7 +35,13 @@ pub(super) fn prune(
     }
     let (mut deleted, mut failure, mut kept_count) = (Vec::new(), None, 1);
     let mut saved: BTreeSet<_> = keyspaces_of(newest.1).collect();
-    for (path, other) in older_ones(console, newest)?.into_iter().rev() {
+    let older = older_ones(console, newest)?;
+    // Without a backup to delete, nothing depends on those that stay.
+    let may_delete = older.len() >= count;
+    for (path, other) in older.into_iter().rev() {
+        if kept_count < count && may_delete && !is_unchanged(console, &path, &other)? {
+            continue;
+        }
         let unsaved: Vec<_> = keyspaces_of(&other)
             .filter(|it| saved.insert(it.clone()))
             .collect();
@@ -53,6 +63,29 @@ pub(super) fn prune(
         }
     }
     failure.map_or(Ok(deleted), Err)
+}
+
+/// Reads the files of a backup that is to stay, and warns if they have changed. A signal is an error.
+fn is_unchanged(console: &Console, path: &Path, manifest: &Manifest) -> io::Result<bool> {
+    let mut pace = Pace::new(console, None);
+    pace.catch_signals();
+    pace.begin(format!("checking {}", path.display()), 0);
+    let is_unchanged = files_of(manifest).all(|it| demand_unchanged(path, it, &mut pace).is_ok());
+    pace.count(0)
+        .map_err(|_| io::Error::other("it was interrupted"))?;
+    drop(pace);
+    // A later run may have deleted it meanwhile.
+    if !is_unchanged && path.exists() {
+        warn_of_uncounted(console, path, DAMAGED);
+    }
+    Ok(is_unchanged)
+}
+
+fn warn_of_uncounted(console: &Console, path: &Path, reason: &str) {
+    console.warn(&format!(
+        "warning: {} stays, and does not count: {reason}",
+        path.display()
+    ));
 }
 
 /// Why a backup cannot take the place of an older one.
@@ -95,10 +128,7 @@ fn older_ones(console: &Console, newest: Newest<'_>) -> io::Result<Vec<(PathBuf,
         match judge(&path, newest) {
             Ok(other) if !is_leftover => older.push((path, other)),
             Err(reason) if !is_leftover || Manifest::read(&path).is_ok() => {
-                console.warn(&format!(
-                    "warning: {} stays, and does not count: {reason}",
-                    path.display()
-                ));
+                warn_of_uncounted(console, &path, reason);
             }
             // It stays if it is not ours, or is still being written.
             Ok(_) | Err(_) => {
@@ -112,7 +142,7 @@ fn older_ones(console: &Console, newest: Newest<'_>) -> io::Result<Vec<(PathBuf,
     Ok(older)
 }
 
-/// The manifest of an older, undamaged backup of the same series. Or why this is none.
+/// The manifest of an older backup of the same series that has all its files. Or why this is none.
 fn judge(path: &Path, (newest, manifest): Newest<'_>) -> Result<Manifest, &'static str> {
     let other = Manifest::read(path).map_err(|_| "its manifest cannot be read")?;
     if !is_of_series(&other, manifest) {
@@ -124,15 +154,19 @@ fn judge(path: &Path, (newest, manifest): Newest<'_>) -> Result<Manifest, &'stat
     } else if own_files(path).is_err() {
         Err("it has a file that no backup wrote")
     } else if !has_all_files(path, &other) {
-        Err("it is damaged")
+        Err(DAMAGED)
     } else {
         Ok(other)
     }
 }
 
-fn has_all_files(path: &Path, manifest: &Manifest) -> bool {
+fn files_of(manifest: &Manifest) -> impl Iterator<Item = &SavedFile> {
     let groups = manifest.keyspaces.iter().flat_map(|it| &it.groups);
-    groups.flat_map(|it| [&it.state, &it.kept]).all(|file| {
+    groups.flat_map(|it| [&it.state, &it.kept])
+}
+
+fn has_all_files(path: &Path, manifest: &Manifest) -> bool {
+    files_of(manifest).all(|file| {
         let found = path.join(&file.name).metadata();
         found.is_ok_and(|it| it.len() == file.bytes)
     })

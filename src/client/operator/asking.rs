@@ -93,10 +93,7 @@ pub fn ask_cluster<Q: Question>(
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let is_settled = tries.note::<Q>(&error);
-        if question.acts_while_not_ready() {
-            tries.note_unconfirmed(&error);
-        }
+        let is_settled = tries.note(question, &error);
         if is_settled || !deadline.pause(PAUSE) {
             return Err(tries.conclude(error));
         }
@@ -112,7 +109,10 @@ pub(super) struct Tries {
 
 impl Tries {
     /// Notes a failure. Returns whether it is of no use to ask again.
-    pub(super) fn note<Q: Question>(&mut self, error: &OperatorError) -> bool {
+    pub(super) fn note<Q: Question>(&mut self, question: &Q, error: &OperatorError) -> bool {
+        if question.acts_while_not_ready() {
+            self.note_unconfirmed(error);
+        }
         if Q::EFFECT == Effect::Changes && error.conclusion() == Conclusion::Unknown {
             self.unknown.get_or_insert(error.clone());
         }

@@ -85,6 +85,24 @@ fn what_a_leader_took_with_it_stays_unknown() {
     assert_eq!(error.conclusion(), Conclusion::Unknown, "{error:?}");
 }
 
+/// A leader says "not ready" until an order is in force, so it may have begun. A plan begins nothing.
+#[test]
+fn an_order_that_was_not_confirmed_stays_unknown() {
+    use margay_wire::admin::{ChangeRequest, Intent, Order};
+    let not_ready = OperatorError::Refused {
+        address: "n1:7400".to_owned(),
+        refusal: Refusal::NotReady { retry_after_ms: 1 },
+    };
+    for (intent, conclusion) in [
+        (Intent::Begin, Conclusion::Unknown),
+        (Intent::Plan, Conclusion::NotApplied),
+    ] {
+        let mut tries = asking::Tries::default();
+        assert!(!tries.note(&ChangeRequest::new(Order::Rebalance, intent), &not_ready));
+        assert_eq!(tries.conclude(not_ready.clone()).conclusion(), conclusion);
+    }
+}
+
 /// Without a quorum there is no leader, and all nodes say so until the deadline. That does not refuse the request
 /// itself.
 #[test]

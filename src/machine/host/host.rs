@@ -258,11 +258,11 @@ impl Host {
         input: Input<'_>,
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
-        loop {
-            self.apply_until_pause(index, log_time, term, input, answers)?;
-            if !self.is_paused() {
-                return Ok(());
-            }
+        let entry = self.enter(index, log_time, term, Mode::Apply)?;
+        self.apply_entry(entry, input, answers)?;
+        match self.is_paused() {
+            true => self.resume_to_end(entry, input, answers),
+            false => Ok(()),
         }
     }
 
@@ -290,11 +290,7 @@ impl Host {
         self.skipped.insert(index.number(), ());
         self.apply_entry(entry, input, answers)?;
         // Timers fire at a skipped entry, too.
-        while let Some(pause) = &mut self.pause {
-            pause.keep(answers);
-            self.apply_entry(entry, input, answers)?;
-        }
-        Ok(())
+        self.resume_to_end(entry, input, answers)
     }
 
     #[inline(always)]

@@ -42,6 +42,22 @@ impl Host {
         self.pause.is_some()
     }
 
+    /// Takes all the turns that a paused entry still needs.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn resume_to_end(
+        &mut self,
+        entry: Entry,
+        input: Input<'_>,
+        answers: &mut Answers,
+    ) -> Result<(), Stopped> {
+        while let Some(pause) = &mut self.pause {
+            pause.keep(answers);
+            self.apply_entry(entry, input, answers)?;
+        }
+        Ok(())
+    }
+
     /// Goes on with the timers of a paused entry. A paused command is simply applied again.
     #[cold]
     #[inline(never)]

@@ -65,6 +65,10 @@ impl Types {
         self.hints.iter().filter(|it| it.role == Some(Role::State))
     }
 
+    pub(super) fn has_risky_gate(&self) -> bool {
+        self.gates.iter().any(Gate::is_risky)
+    }
+
     /// The encoded shape of the types.
     #[must_use]
     pub fn shape(&self) -> &[u8] {

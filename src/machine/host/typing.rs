@@ -18,11 +18,14 @@ pub(crate) struct Typing {
     shape: Option<Arc<[u8]>>,
     /// What this binary has beyond that shape.
     beyond: Option<Box<Comparison>>,
+    /// Whether an operation can fail to pass. For most machines none can.
+    is_wary: bool,
 }
 
 impl Typing {
     pub(crate) fn new(own: Option<Arc<Types>>) -> Self {
         Self {
+            is_wary: own.as_deref().is_some_and(Types::has_risky_gate),
             own,
             ..Self::default()
         }
@@ -48,6 +51,7 @@ impl Typing {
             .map(|it| Arc::clone(&it.bytes))
             .or_else(|| shape.map(Arc::from));
         self.beyond = shape.and_then(|it| self.compare(version, it)).map(Box::new);
+        self.is_wary = self.beyond.is_some() || self.own().is_some_and(Types::has_risky_gate);
     }
 
     /// What this binary has that the group does not admit yet, in words.
@@ -66,9 +70,10 @@ impl Typing {
     /// Whether an operation may be decoded, and a command be appended. It runs the code of the machine.
     #[inline]
     pub(crate) fn admits(&self, role: Role, bytes: &[u8]) -> bool {
-        self.own().is_none_or(|own| self.passes(own, role, bytes))
+        !self.is_wary || self.own().is_none_or(|own| self.passes(own, role, bytes))
     }
 
+    #[inline(never)]
     fn passes(&self, own: &Types, role: Role, bytes: &[u8]) -> bool {
         let Some(gate) = own.gates.iter().find(|it| it.role == role) else {
             return true;
@@ -78,7 +83,7 @@ impl Typing {
             (Role::Command(_), Some(beyond)) => &beyond.new_variants,
             _ => &[],
         };
-        let is_plain = !gate.may_recurse && !gate.is_flawed && new_variants.is_empty();
+        let is_plain = !gate.is_risky() && new_variants.is_empty();
         is_plain || (gate.vet)(bytes, gate, new_variants)
     }
 }

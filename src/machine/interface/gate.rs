@@ -18,6 +18,13 @@ pub struct Gate {
     pub(crate) is_flawed: bool,
 }
 
+impl Gate {
+    /// Whether the type itself is a reason to vet each operation.
+    pub(crate) const fn is_risky(&self) -> bool {
+        self.may_recurse || self.is_flawed
+    }
+}
+
 /// Whether an operation is not nested too deeply, is what its client has meant, and has none of the new variants.
 pub fn vet<'a, T: Encode + Decode<'a>>(
     bytes: &'a [u8],

@@ -8,6 +8,8 @@ use margay_wire::admin::{
 
 /// How often an order is sent while it is refused for a cause that passes.
 const TRIES_MAX: u32 = 40;
+/// The same if its group or keyspace is missing. That may be created yet, or may be deleted for good.
+const TRIES_WHILE_MISSING_MAX: u32 = 20;
 
 /// What is left of one change. Without orders, the operator waits.
 #[derive(Clone, Debug)]
@@ -51,20 +53,15 @@ impl Moving {
             return Ok(listed.is_ok_and(|all| !all.is_empty()).then_some(next));
         }
         let answer = read_answer::<ChangeRequest>(output).map_err(|it| it.to_string())?;
-        let passes = matches!(
-            answer,
-            Err(Busy(_)
-                | Down(_)
-                | NoNode(_)
-                | NoQuorum(_)
-                | NoSuchGroup(_)
-                | NoSuchKeyspace(_)
-                | RulesNeeded)
-        );
+        let tries_max = match answer {
+            Err(Busy(_) | Down(_) | NoNode(_) | NoQuorum(_) | RulesNeeded) => TRIES_MAX,
+            Err(NoSuchGroup(_) | NoSuchKeyspace(_)) => TRIES_WHILE_MISSING_MAX,
+            Ok(_) | Err(_) => 0,
+        };
         if answer.as_ref().is_ok_and(|left| !left.is_empty()) {
             return Err(format!("a change has begun only in part: {answer:?}"));
         }
-        if !passes || next.try_count >= TRIES_MAX {
+        if next.try_count >= tries_max {
             next.orders.pop();
         }
         Ok(Some(next))

@@ -86,6 +86,8 @@ pub(crate) struct Memory {
     pub(crate) refuses: u32,
     /// It steps down after the first command of an operator, which may still be applied later.
     pub(crate) steps_down: bool,
+    /// It answers the commands of operators with `NotReady`.
+    pub(crate) is_not_ready: bool,
 }
 
 /// A frozen server: the kernel accepts connections while the listener exists, and nothing answers.
@@ -178,6 +180,8 @@ fn answer(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>) {
     let request = frame.request;
     if memory.is_blank && frame.kind != FrameKind::NodeInfo {
         write_refusal(out, request, head, &Refusal::NotFormed);
+    } else if frame.kind == FrameKind::KeyspaceCreate && memory.is_not_ready {
+        write_refusal(out, request, head, &Refusal::NotReady { retry_after_ms: 1 });
     } else if frame.kind == FrameKind::KeyspaceCreate && memory.steps_down {
         memory.steps_down = false;
         let (leader, term) = (None, Term::new(1));

@@ -93,7 +93,7 @@ pub fn ask_cluster<Q: Question>(
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let is_settled = tries.note(question, &error);
+        let is_settled = tries.note::<Q>(&error);
         if is_settled || !deadline.pause(PAUSE) {
             return Err(tries.conclude(error));
         }
@@ -109,10 +109,7 @@ pub(super) struct Tries {
 
 impl Tries {
     /// Notes a failure. Returns whether it is of no use to ask again.
-    pub(super) fn note<Q: Question>(&mut self, question: &Q, error: &OperatorError) -> bool {
-        if question.acts_while_not_ready() {
-            self.note_unconfirmed(error);
-        }
+    pub(super) fn note<Q: Question>(&mut self, error: &OperatorError) -> bool {
         if Q::EFFECT == Effect::Changes && error.conclusion() == Conclusion::Unknown {
             self.unknown.get_or_insert(error.clone());
         }
@@ -127,20 +124,6 @@ impl Tries {
             | OperatorError::OtherProtocol { .. }
             | OperatorError::OtherCluster { .. }
             | OperatorError::TooLarge { .. } => self.unknown.is_none(),
-        }
-    }
-
-    fn note_unconfirmed(&mut self, error: &OperatorError) {
-        if let OperatorError::Refused {
-            address,
-            refusal: Refusal::NotReady { .. },
-        } = error
-        {
-            self.unknown
-                .get_or_insert_with(|| OperatorError::OutcomeUnknown {
-                    address: address.clone(),
-                    reason: "it was not ready to confirm the change".to_owned(),
-                });
         }
     }
 
@@ -161,6 +144,7 @@ pub(super) fn round<Q: Question>(
     for (_, greeted) in greeter.round() {
         let error = match greeted.and_then(|link| ask_on(link, question, &frame, deadline)) {
             Ok(answer) => return Ok(answer),
+            Err(error) if question.acts_while_not_ready() => doubted(error),
             Err(error) => error,
         };
         let is_final = is_no_of_cluster(&error);
@@ -172,6 +156,19 @@ pub(super) fn round<Q: Question>(
         }
     }
     Err(told)
+}
+
+/// The failure of a request that a leader may have begun although it says that it is not ready.
+fn doubted(error: OperatorError) -> OperatorError {
+    if let OperatorError::Refused {
+        address,
+        refusal: Refusal::NotReady { .. },
+    } = error
+    {
+        let reason = "it was not ready to confirm the change".to_owned();
+        return OperatorError::OutcomeUnknown { address, reason };
+    }
+    error
 }
 
 /// Asks a node that answered the greeting, and then the leader, if the node names one. If that leader cannot be

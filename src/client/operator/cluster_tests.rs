@@ -85,21 +85,39 @@ fn what_a_leader_took_with_it_stays_unknown() {
     assert_eq!(error.conclusion(), Conclusion::Unknown, "{error:?}");
 }
 
-/// A leader says "not ready" until an order is in force, so it may have begun. A plan begins nothing.
+/// Like an order, with a kind of frame that the fake server knows.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Acting;
+
+impl margay_wire::admin::Request for Acting {
+    const KIND: margay_wire::FrameKind = margay_wire::FrameKind::KeyspaceCreate;
+    type Answer = ();
+}
+
+impl Question for Acting {
+    const EFFECT: Effect = Effect::Changes;
+
+    fn acts_while_not_ready(&self) -> bool {
+        true
+    }
+}
+
+/// A leader says "not ready" until an order is in force. What other nodes say afterwards does not undo the order.
 #[test]
 fn an_order_that_was_not_confirmed_stays_unknown() {
-    use margay_wire::admin::{ChangeRequest, Intent, Order};
-    let not_ready = OperatorError::Refused {
-        address: "n1:7400".to_owned(),
-        refusal: Refusal::NotReady { retry_after_ms: 1 },
-    };
-    for (intent, conclusion) in [
-        (Intent::Begin, Conclusion::Unknown),
-        (Intent::Plan, Conclusion::NotApplied),
-    ] {
-        let mut tries = asking::Tries::default();
-        assert!(!tries.note(&ChangeRequest::new(Order::Rebalance, intent), &not_ready));
-        assert_eq!(tries.conclude(not_ready.clone()).conclusion(), conclusion);
+    let endpoints = [true, false].map(|is_not_ready| {
+        let memory = Memory {
+            is_not_ready,
+            refuses: u32::MAX,
+            ..Memory::default()
+        };
+        serve_from(memory).0
+    });
+    for endpoints in [&endpoints[..], &endpoints[..1]] {
+        let deadline = Deadline::after(TIMEOUT);
+        let mut greeter = greeter::Greeter::new(endpoints, deadline);
+        let error = asking::round(&mut greeter, &Acting, deadline).expect_err("nobody confirms");
+        assert_eq!(error.conclusion(), Conclusion::Unknown, "{error:?}");
     }
 }
 

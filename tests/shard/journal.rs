@@ -214,24 +214,22 @@ fn operators_who_set_one_setting_at_once_are_each_answered_and_told() {
 fn a_change_whose_operator_does_not_come_back_is_told_and_holds_up_no_other() {
     let mut world = formed(1, 0);
     lines(&mut world, 0);
+    let mut steady = Client::operate(&mut world, 0, 2);
+    steady.insist(&mut world, &dead_after(22)).unwrap();
     Client::operate(&mut world, 0, 1).send_admin(&mut world, &dead_after(21));
     world.steps(5);
-    Client::operate(&mut world, 0, 2)
-        .insist(&mut world, &dead_after(22))
-        .unwrap();
-    world.steps(1_000);
+    steady.insist(&mut world, &dead_after(22)).unwrap();
+    Client::operate(&mut world, 0, 3).send_admin(&mut world, &dead_after(23));
+    world.steps(1_100);
     let told = lines(&mut world, 0);
-    let [second, first] = with(Code::OperatorCommand, &told)[..] else {
-        panic!("{told:?}")
-    };
-    assert!(
-        second.contains(" to 1320000 ms") && second.ends_with("accepted"),
-        "{second}"
-    );
-    assert!(
-        first.contains(" to 1260000 ms") && first.ends_with("may still take effect"),
-        "{first}"
-    );
+    let told = with(Code::OperatorCommand, &told);
+    let (done, open) = ("accepted", "may still take effect");
+    let expected = [(22, done), (21, open), (22, done), (23, open)];
+    assert_eq!(told.len(), expected.len(), "{told:?}");
+    for (line, (minutes, outcome)) in told.iter().zip(expected) {
+        let value = format!(" to {} ms", minutes * 60_000);
+        assert!(line.contains(&value) && line.ends_with(outcome), "{told:?}");
+    }
 }
 
 #[test]

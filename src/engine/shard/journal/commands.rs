@@ -107,6 +107,8 @@ pub(crate) fn note_proposed<S: Seams>(context: &mut ShardContext<S>) {
         context.outbox.taps.remove(command.request);
         commands.proposed.retain(|it| !it.is_repeated_by(&command));
         commands.proposed.push(command);
+        // It changes something, so its line repeats no earlier one.
+        commands.last = None;
     }
 }
 
@@ -148,11 +150,16 @@ pub(super) fn tell_commands<S: Seams>(
     let is_over = |it: &mut Waiting| taps.is_answered(it.request) || is_late(it);
     let waiting = &mut context.journal.commands.waiting;
     let over: Vec<Waiting> = waiting.extract_if(.., is_over).collect();
+    // A command that a later one has followed into the log must be told before it.
+    let proposed = &mut context.journal.commands.proposed;
+    let followed = Vec::from_iter(proposed.drain(..proposed.len().saturating_sub(1)));
+    for command in &followed {
+        write_down(context, audit, command, UNANSWERED.to_owned());
+    }
     for command in &over {
         tell_command(context, audit, command);
     }
-    let proposed = &mut context.journal.commands.proposed;
-    for command in Vec::from_iter(proposed.extract_if(.., is_late)) {
+    if let Some(command) = context.journal.commands.proposed.pop_if(is_late) {
         write_down(context, audit, &command, UNANSWERED.to_owned());
     }
 }

@@ -42,13 +42,9 @@ impl LeaseTable {
         self.attached.len()
     }
 
-    /// The number of keys of the largest lease, or 0 if none is large.
-    pub(super) fn largest_key_count(&self) -> usize {
-        self.large
-            .iter()
-            .filter_map(|id| self.key_count(*id))
-            .max()
-            .unwrap_or(0)
+    /// The number of keys of all large leases, which may expire together.
+    pub(super) fn large_key_count(&self) -> usize {
+        self.large.iter().filter_map(|id| self.key_count(*id)).sum()
     }
 
     /// A table that was read from a checkpoint does not know its large leases yet.

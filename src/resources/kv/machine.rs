@@ -348,7 +348,7 @@ impl Machine for Kv {
     }
 
     fn fullness(&self) -> Option<Fullness> {
-        let expiry_bytes = self.state.leases.largest_key_count() * super::room::DELETION_BYTES;
+        let expiry_bytes = self.state.leases.large_key_count() * super::room::DELETION_BYTES;
         let fullness = Fullness::new(self.bytes()).limited(self.bytes(), self.limits.bytes_max);
         Some(fullness.reserving(expiry_bytes as u64))
     }

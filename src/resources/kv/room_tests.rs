@@ -93,7 +93,7 @@ fn a_deletion_weighs_as_much_as_the_keys_that_it_finds() {
 }
 
 #[test]
-fn a_store_reserves_what_its_largest_lease_needs_to_expire_also_after_a_restart() {
+fn a_store_reserves_what_its_large_leases_need_to_expire_also_after_a_restart() {
     let mut store = Store::new();
     let reserve = |store: &Store| {
         margay_machine::Machine::fullness(store.host.machine())
@@ -108,7 +108,7 @@ fn a_store_reserves_what_its_largest_lease_needs_to_expire_also_after_a_restart(
     assert_eq!(reserve(&store), Some(0));
     (0..90).for_each(|batch| put_many(&mut store, batch, leases[usize::from(batch < 40)]));
     store.host.rebuild();
-    assert_eq!(reserve(&store), Some(50 * 128 * DELETION_BYTES as u64));
+    assert_eq!(reserve(&store), Some(90 * 128 * DELETION_BYTES as u64));
     store.call(&Revoke(leases[0])).unwrap();
     assert_eq!(reserve(&store), Some(40 * 128 * DELETION_BYTES as u64));
 }

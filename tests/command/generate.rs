@@ -103,6 +103,18 @@ fn a_backup_gets_a_service_and_a_timer_and_a_warning_if_its_user_cannot_read_a_f
         &read("timer"),
         &["OnCalendar=hourly", "WantedBy=timers.target"],
     );
+    let again = |old, new| margay(&words.replace(old, new).split(' ').collect::<Vec<_>>());
+    for (old, new) in [("/backups", "/other"), ("-e n1", "-e m1,m2")] {
+        again(old, new).fails_with(3, &["takes other backups"]);
+    }
+    for (options, first) in [
+        ("-e n2,n1 --cluster one", "n2"),
+        ("-e m1 --cluster one", "m1"),
+    ] {
+        again("-e n1", options);
+        assert!(read("service").contains(&format!("--endpoints={first}")));
+    }
+    again("-e n1", "-e m1 --cluster two").fails_with(3, &["takes other backups"]);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use clap::Args;
 use margay_engine::codes::{Code, Failure};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 const KEEP_DEFAULT: u32 = 7;
 const SCHEDULE_DEFAULT: &str = "03:00";
@@ -86,7 +86,7 @@ impl BackupUnits {
             schedule = schedule
         );
         let units = self.units.clone().unwrap_or_else(|| UNITS_DEFAULT.into());
-        demand_same_folder(&units.join(format!("{name}-backup.service")), &folder)?;
+        demand_same_backups(&units.join(format!("{name}-backup.service")), &service)?;
         for (kind, text) in [
             ("service", service + &sandbox(&paths, false)),
             ("timer", timer),
@@ -118,20 +118,22 @@ impl BackupUnits {
         let parsed = Command::new("systemd-analyze")
             .args(["calendar", "--", schedule])
             .output();
-        match is_plain && parsed.ok().is_none_or(|it| it.status.success()) {
+        let comes = |it: Output| {
+            it.status.success() && !String::from_utf8_lossy(&it.stdout).contains(": never")
+        };
+        match is_plain && parsed.ok().is_none_or(comes) {
             true => Ok(schedule),
             false => Err(Failure::new(Code::ValueRefused)
                 .with("schedule", schedule.escape_debug())
-                .remedy("write a time as for OnCalendar= of systemd, such as 03:00 or hourly")),
+                .remedy("write a time that will come, as for OnCalendar= of systemd, such as 03:00 or hourly")),
         }
     }
 }
 
-/// A unit that saves to another folder is not replaced, because its backups would stop unnoticed.
-fn demand_same_folder(unit: &Path, folder: &str) -> Result<(), Failure> {
-    let own = format!("ReadWritePaths={}", word(folder)?);
-    if fs::read_to_string(unit).is_ok_and(|it| it.lines().all(|line| line != own)) {
-        return Err(Failure::new(Code::ResultLost)
+/// A unit that saves another cluster, or to another folder, is not replaced: its backups would stop unnoticed.
+fn demand_same_backups(unit: &Path, new: &str) -> Result<(), Failure> {
+    if fs::read_to_string(unit).is_ok_and(|old| !takes_same_backups(&old, new)) {
+        return Err(Failure::new(Code::ValueRefused)
             .with("file", unit.display())
             .with(
                 "reason",
@@ -142,4 +144,22 @@ fn demand_same_folder(unit: &Path, folder: &str) -> Result<(), Failure> {
             ));
     }
     Ok(())
+}
+
+/// Without the name of a cluster in both units, an endpoint in common tells that they mean the same.
+fn takes_same_backups(old: &str, new: &str) -> bool {
+    let both = |key: &str, ends: &[char]| {
+        [old, new].map(|unit| unit.split_once(key)?.1.split(ends).next())
+    };
+    let [old_folder, new_folder] = both("\nReadWritePaths=", &['\n']);
+    let word_ends = [' ', '"', '\n'];
+    let is_same_cluster = match (
+        both("--cluster=", &word_ends),
+        both("--endpoints=", &word_ends),
+    ) {
+        ([Some(old), Some(new)], _) => old == new,
+        (_, [Some(old), Some(new)]) => old.split(',').any(|it| new.split(',').any(|own| own == it)),
+        _ => false,
+    };
+    old_folder == new_folder && is_same_cluster
 }

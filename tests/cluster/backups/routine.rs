@@ -1,7 +1,7 @@
 //! Backups that nobody watches: old ones go, the cluster knows the last one, and a stream may break.
 
 use super::rewrite_manifest;
-use crate::harness::{Cluster, Http, eventually, text};
+use crate::harness::{Cluster, Http, eventually, settle, text};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -95,7 +95,8 @@ fn only_older_backups_of_the_same_series_go_and_only_after_a_good_one() {
             "3s",
         )
     };
-    let before = names(&folder);
+    let mut before = names(&folder);
+    before.retain(|it| !it.ends_with(".partial"));
     cluster.nodes[0].kill();
     assert!(!keep(&cluster, "1").status.success());
     assert_eq!(names(&folder), before);
@@ -118,15 +119,19 @@ fn only_older_backups_of_the_same_series_go_and_only_after_a_good_one() {
         "by-hand",
     ];
     assert_eq!(left, stay);
-    let (code, said) = shell(&cluster, "margay backup verify backups");
-    assert!(
-        code == 5 && said.contains(&format!("the newest is backups/{}", left[3])),
-        "{said}"
-    );
-    let (code, said) = shell(&cluster, "margay backup verify backups/29990101T000000Z");
-    assert!(code == 0 && said.contains("dated in the future"), "{said}");
+    a_backup_from_the_future_is_not_the_newest(&cluster, &left[3]);
     cluster.succeeds(&["backup", "verify", &at(&left[3])]);
     a_keyspace_of_a_former_name_was_never_saved(&cluster);
+}
+
+fn a_backup_from_the_future_is_not_the_newest(cluster: &Cluster, newest: &str) {
+    let (code, said) = shell(cluster, "margay backup verify backups");
+    assert!(
+        code == 5 && said.contains(&format!("the newest is backups/{newest}")),
+        "{said}"
+    );
+    let (code, said) = shell(cluster, "margay backup verify backups/29990101T000000Z");
+    assert!(code == 0 && said.contains("dated in the future"), "{said}");
 }
 
 fn a_keyspace_of_a_former_name_was_never_saved(cluster: &Cluster) {
@@ -147,7 +152,7 @@ fn incomplete_backups_push_no_complete_one_out() {
     let folder = cluster.directory().join("backups");
     fs::create_dir(&folder).unwrap();
     let at = |day: u32| folder.join(format!("2020010{day}T000000Z"));
-    for day in 1..=7 {
+    for day in 1..=8 {
         cluster.succeeds(&["backup", "create", "--to", text(&at(day))]);
     }
     rewrite_manifest(&at(4), |it| it["left_out"] = ["keyspace z"].into());
@@ -158,6 +163,8 @@ fn incomplete_backups_push_no_complete_one_out() {
     let mut bytes = fs::read(&changed).unwrap();
     bytes[20] ^= 1;
     fs::write(changed, bytes).unwrap();
+    let unnamed = at(8).with_extension("partial");
+    fs::rename(at(8), &unnamed).unwrap();
     let later = folder.join("29990101T000000Z.partial");
     fs::rename(at(6), &later).unwrap();
     let protect = |mode| fs::set_permissions(at(1), fs::Permissions::from_mode(mode)).unwrap();
@@ -177,7 +184,7 @@ fn incomplete_backups_push_no_complete_one_out() {
     );
     let warning = "20200107T000000Z stays, and does not count: it is damaged";
     assert!(said.1.contains(warning), "{said:?}");
-    assert!(later.exists());
+    assert!(later.exists() && unnamed.exists());
 
     cluster.succeeds(&["keyspace", "delete", "kv", "--yes"]);
     cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
@@ -190,6 +197,38 @@ fn incomplete_backups_push_no_complete_one_out() {
     let (_, said) = keep(1);
     assert!(said.contains("this one has no keyspace"), "{said}");
     assert_eq!(names(&folder).len(), 3);
+}
+
+#[test]
+fn the_last_backup_of_a_group_that_has_left_a_stopped_node_stays() {
+    let (mut cluster, _) = cluster();
+    cluster.nodes[0].kill();
+    settle(&cluster.nodes[0]);
+    let (folder, data) = (
+        cluster.directory().join("backups"),
+        text(cluster.nodes[0].data()),
+    );
+    fs::create_dir(&folder).unwrap();
+    let at = |day: u32| folder.join(format!("2020010{day}T000000Z"));
+    let create = |to: &str| {
+        let (code, said) = shell(
+            &cluster,
+            &format!("margay backup create --data {data} --to {to}"),
+        );
+        assert_eq!(code, 0, "{said}");
+        said
+    };
+    for day in 1..=3 {
+        create(text(&at(day)));
+    }
+    for day in 1..=2 {
+        rewrite_manifest(&at(day), |it| {
+            it["keyspaces"][0]["groups"][0]["group"] = 9.into();
+        });
+    }
+    let said = create("backups --keep 1");
+    assert!(said.contains("a group that the newer ones lack"), "{said}");
+    assert_eq!([1, 2, 3].map(|day| at(day).exists()), [false, true, false]);
 }
 
 #[test]
@@ -224,6 +263,12 @@ fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
     );
     says("tar -c unpacked | margay backup verify -", 0, "2 keyspaces");
     says("margay backup verify saved.tar", 0, "2 keyspaces");
+    for (line, words) in [
+        ("cp -r unpacked two; tar -c two unpacked", "several folders"),
+        ("cat saved.tar saved.tar", "more follows the end"),
+    ] {
+        says(&format!("margay backup verify - < <({line})"), 5, words);
+    }
     says(
         "margay backup create --to - > /dev/null",
         2,

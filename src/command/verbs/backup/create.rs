@@ -66,6 +66,8 @@ impl Create {
                 .with("path", self.to.display())
                 .with("reason", "with --keep, the folder must exist")
                 .remedy("make it, or mount its disk"));
+        } else if self.keep.is_some() {
+            retention::remove_leftovers(console, &self.to);
         }
         let path = self
             .keep

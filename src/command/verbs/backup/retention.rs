@@ -20,8 +20,16 @@ const DAMAGED: &str = "it is damaged; `backup verify` says where";
 /// The new backup, which is verified.
 type Newest<'a> = (&'a Path, &'a Manifest);
 
-/// Deletes the backups before `newest`, so that `count` complete ones are left with it. What killed commands have left
-/// goes, too. Returns the deleted backups.
+/// Removes what killed commands have left of their backups, because the next backup may need that room.
+pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
+    for path in backups_in(folder).unwrap_or_default() {
+        if is_partial(&path) && Manifest::read(&path).is_err() && remove_partial(&path).is_ok() {
+            console.note(&format!("removed the leftover {}", path.display()));
+        }
+    }
+}
+
+/// Deletes the backups before `newest`, so that `count` complete ones are left with it. Returns the deleted backups.
 pub(super) fn prune(
     console: &Console,
     newest: Newest<'_>,
@@ -34,27 +42,31 @@ pub(super) fn prune(
         return Ok(Vec::new());
     }
     let (mut deleted, mut failure, mut kept_count) = (Vec::new(), None, 1);
-    let mut saved: BTreeSet<_> = keyspaces_of(newest.1).collect();
-    let older = older_ones(console, newest)?;
-    // Without a backup to delete, nothing depends on those that stay.
-    let may_delete = older.len() >= count;
-    for (path, other) in older.into_iter().rev() {
-        if kept_count < count && may_delete && !is_unchanged(console, &path, &other)? {
+    let mut saved: BTreeSet<_> = groups_of(newest.1).collect();
+    for (path, other) in older_ones(console, newest)?.into_iter().rev() {
+        let unsaved: BTreeSet<_> = groups_of(&other).filter(|it| !saved.contains(it)).collect();
+        // A group that a node has no more may only have moved to another node.
+        let is_needed = other.stopped_node.is_some() && !unsaved.is_empty();
+        if kept_count < count || is_needed {
+            if !is_unchanged(console, &path, &other)? {
+                continue;
+            } else if kept_count >= count {
+                warn_of_uncounted(console, &path, "it has a group that the newer ones lack");
+            } else if lack_of(&other).is_none() && !is_partial(&path) {
+                kept_count += 1;
+            }
+            saved.extend(unsaved);
             continue;
         }
-        let unsaved: Vec<_> = keyspaces_of(&other)
-            .filter(|it| saved.insert(it.clone()))
-            .collect();
-        if kept_count < count {
-            kept_count += usize::from(lack_of(&other).is_none());
-            continue;
-        }
-        for (name, _) in unsaved {
+        for name in BTreeSet::from_iter(unsaved.iter().map(|it| &it.0)) {
             console.warn(&format!(
                 "warning: the last backup here of the deleted keyspace {name} goes now"
             ));
         }
+        saved.extend(unsaved);
         match delete(&path) {
+            // Another run is still at work on it.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             // Another run may be deleting it, too.
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 failure = Some(io::Error::other(format!("{}: {error}", path.display())));
@@ -100,45 +112,45 @@ fn lack_of(manifest: &Manifest) -> Option<&'static str> {
     }
 }
 
-/// A keyspace that was made anew is another one.
-fn keyspaces_of(manifest: &Manifest) -> impl Iterator<Item = (String, u64)> {
-    manifest
-        .keyspaces
-        .iter()
-        .map(|it| (it.name.clone(), it.created))
+/// The saved groups, each with its keyspace. A keyspace that was made anew is another one.
+fn groups_of(manifest: &Manifest) -> impl Iterator<Item = (String, u64, u32)> {
+    manifest.keyspaces.iter().flat_map(|keyspace| {
+        let groups = keyspace.groups.iter();
+        groups.map(|it| (keyspace.name.clone(), keyspace.created, it.group))
+    })
 }
 
-/// The backups that may be deleted, the oldest first. Leftovers are removed on the way.
-fn older_ones(console: &Console, newest: Newest<'_>) -> io::Result<Vec<(PathBuf, Manifest)>> {
-    let mut older = Vec::new();
-    for entry in fs::read_dir(newest.0.parent().unwrap_or(newest.0))? {
+fn is_partial(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == "partial")
+}
+
+/// The directories that are named by times, whether finished or not, the oldest first.
+fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let (path, name) = (
-            entry.path(),
-            entry.file_name().to_string_lossy().into_owned(),
-        );
-        let time = name.strip_suffix(".partial").unwrap_or(&name);
-        if !is_time(time)
-            || !entry.file_type()?.is_dir()
-            || path.file_name() == newest.0.file_name()
-        {
-            continue;
-        }
-        let is_leftover = time != name;
-        match judge(&path, newest) {
-            Ok(other) if !is_leftover => older.push((path, other)),
-            Err(reason) if !is_leftover || Manifest::read(&path).is_ok() => {
-                warn_of_uncounted(console, &path, reason);
-            }
-            // It stays if it is not ours, or is still being written.
-            Ok(_) | Err(_) => {
-                if remove_leftover(&path).is_ok() {
-                    console.note(&format!("removed the leftover {}", path.display()));
-                }
-            }
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if is_time(name.strip_suffix(".partial").unwrap_or(&name)) && entry.file_type()?.is_dir() {
+            paths.push(entry.path());
         }
     }
-    older.sort_by(|one, other| one.0.cmp(&other.0));
+    paths.sort();
+    Ok(paths)
+}
+
+/// The backups that may be deleted, the oldest first.
+fn older_ones(console: &Console, newest: Newest<'_>) -> io::Result<Vec<(PathBuf, Manifest)>> {
+    let mut older = Vec::new();
+    for path in backups_in(newest.0.parent().unwrap_or(newest.0))? {
+        let is_unfinished = is_partial(&path) && Manifest::read(&path).is_err();
+        if is_unfinished || path.file_name() == newest.0.file_name() {
+            continue;
+        }
+        match judge(&path, newest) {
+            Ok(other) => older.push((path, other)),
+            Err(reason) => warn_of_uncounted(console, &path, reason),
+        }
+    }
     Ok(older)
 }
 
@@ -174,6 +186,9 @@ fn has_all_files(path: &Path, manifest: &Manifest) -> bool {
 
 /// After the first step nothing takes it for a backup, and the next run finishes what this one cannot.
 fn delete(path: &Path) -> io::Result<()> {
+    if is_partial(path) {
+        return remove_partial(path);
+    }
     let partial = path.with_added_extension("partial");
     fs::rename(path, &partial)?;
     fs::remove_file(partial.join(MANIFEST_HASH))?;
@@ -185,7 +200,8 @@ fn is_of_series(one: &Manifest, other: &Manifest) -> bool {
         == (&other.cluster, &other.chosen, &other.stopped_node)
 }
 
-fn remove_leftover(path: &Path) -> io::Result<()> {
+/// Fails if it is not ours, or is still being written.
+fn remove_partial(path: &Path) -> io::Result<()> {
     let directory = File::open(path)?;
     directory.try_lock()?;
     clear(path).and_then(|()| fs::remove_dir(path))

@@ -12,7 +12,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use std::fmt::Display;
 use std::fs::{self, File};
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, BufReader, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -229,6 +229,7 @@ fn unpack(input: Patient, pace: &mut Pace<'_>) -> Result<TempDir, Failure> {
     pace.catch_signals();
     let folder = private_folder().map_err(no_room)?;
     let (mut archive, mut piece) = (tar::Archive::new(input), vec![0; PIECE_BYTES]);
+    let mut first_parent: Option<PathBuf> = None;
     for entry in archive.entries().map_err(unread)? {
         // The library would quote the bytes, which may be anything.
         let mut entry = entry.map_err(|_| {
@@ -243,6 +244,10 @@ fn unpack(input: Patient, pace: &mut Pace<'_>) -> Result<TempDir, Failure> {
             continue;
         } else if !is_own_name(name) || !entry.header().entry_type().is_file() {
             return Err(unread(format!("it has {path:?}, which no backup has")));
+        }
+        let parent = path.with_file_name("");
+        if *first_parent.get_or_insert_with(|| parent.clone()) != parent {
+            return Err(several("it has files of several folders"));
         }
         let (mut file, mut left) = (
             File::create(folder.path().join(name)).map_err(no_room)?,
@@ -259,12 +264,33 @@ fn unpack(input: Patient, pace: &mut Pace<'_>) -> Result<TempDir, Failure> {
             pace.count(count)?;
         }
     }
-    // Otherwise the writer would lose its pipe, and fail.
-    io::copy(&mut archive.into_inner(), &mut io::sink()).map_err(unread)?;
+    demand_end(archive.into_inner())?;
     match folder.path().join(MANIFEST_HASH).exists() {
         true => Ok(folder),
         false => Err(unread("it is cut short: it ends before its manifest")),
     }
+}
+
+/// Reads the padding after an archive. Otherwise the writer would lose its pipe, and fail.
+fn demand_end(rest: Patient) -> Result<(), Failure> {
+    for byte in BufReader::new(rest).bytes() {
+        if byte.map_err(unread)? != 0 {
+            return Err(several(
+                "more follows the end of its archive, as after `>>`",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Only one of the backups would be checked or restored, and perhaps the oldest.
+fn several(reason: &str) -> Failure {
+    Failure::new(Code::BackupUnfit)
+        .with("file", "the stream")
+        .with("reason", reason)
+        .remedy(
+            "unpack it with `tar -xi`, and name one backup; of appended ones, that leaves the last",
+        )
 }
 
 fn unread(reason: impl Display) -> Failure {

@@ -189,7 +189,9 @@ fn without(placement: &Placement, layout: &Layout, members: Members, node: NodeI
     let is_dead_voter = members.voters.contains(&node) && layout.liveness(node) == Liveness::Dead;
     let new = target(placement, layout, &members, &others)
         .or_else(|| stand_in(placement, layout, &members).filter(|_| is_dead_voter));
-    let is_void = layout.is_gone(node) && !placement.actual.members().has(node);
+    // A node that leaves takes no new replica, so the group and the node would wait for each other.
+    let takes_none = layout.is_gone(node) || layout.state(node) == Some(NodeState::Leaving);
+    let is_void = takes_none && !placement.actual.members().has(node);
     match new.is_some() || (is_void && !others.is_empty()) {
         true => exchanged(&members, node, new),
         false => members,

@@ -63,6 +63,23 @@ fn a_leaving_node_stays_until_its_group_is_whole_without_it() {
     }
 }
 
+/// The plan that wants the replica and the order to leave may enter the log together.
+#[test]
+fn a_leaving_node_is_not_awaited_for_a_replica_that_it_never_got() {
+    let mut sample = Sample::new(3, 1);
+    sample.add(&nodes(&[1, 2]));
+    sample.placements[1].wanted.counts = (3, 0);
+    for (state, voters) in [
+        (NodeState::Active, &[1, 2, 3][..]),
+        (NodeState::Leaving, &[1, 2]),
+        (NodeState::Active, &[1, 2, 3]),
+    ] {
+        sample.put(3, state);
+        sample.plan();
+        assert_eq!(*sample.wanted(1), members(voters, &[]));
+    }
+}
+
 #[test]
 fn a_leaving_node_is_wanted_again_if_another_voter_or_its_heir_is_removed() {
     for (gone, voters) in [(2, [1, 3, 4]), (4, [1, 2, 3])] {

@@ -239,7 +239,8 @@ pub(super) fn leave(mirror: &Mirror, layout: &mut Layout, node: NodeId) -> Plan 
         demand_quorum(placement, layout, &after)?;
         // Another node that leaves may need the same target.
         let is_leaving = |it: NodeId| layout.state(it) == Some(NodeState::Leaving);
-        if group != GroupId::SYSTEM && after.nodes().any(is_leaving) {
+        let is_short = after.nodes().count() < before.nodes().count();
+        if group != GroupId::SYSTEM && (is_short || after.nodes().any(is_leaving)) {
             return Err(ChangeRefusal::NoNode(group));
         }
         layout.shift(group, before, &after);

@@ -125,6 +125,15 @@ fn a_leave_costs_no_replica_and_no_quorum() {
 }
 
 #[test]
+fn a_leave_costs_no_replica_that_is_being_filled() {
+    let mut sample = Sample::new(3, 1);
+    sample.add(&nodes(&[1, 2]));
+    sample.placements[1].wanted.counts = (3, 0);
+    sample.plan();
+    assert_eq!(left(&sample, 3), Err(ChangeRefusal::NoNode(GROUP)));
+}
+
+#[test]
 fn a_leave_needs_room_elsewhere() {
     let mut sample = Sample::new(4, 1);
     sample.add(&nodes(&[1, 2, 3]));

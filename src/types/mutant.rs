@@ -177,6 +177,12 @@ mutants! {
     /// The restart batch is not synced.
     /// Test: `power_cuts_at_drawn_operations_of_many_workloads_lose_nothing`.
     RestartUnsynced = "restart-unsynced",
+    /// A start takes what it reads from buffered files for durable once it has synced them.
+    /// Test: `what_a_failed_sync_left_in_the_cache_is_not_built_on`.
+    CacheTrusted = "cache-trusted",
+    /// The batches of a real node are written without a sync.
+    /// Test: `a_buffered_write_fails_with_its_sync`, and `tests/power`.
+    SyncLeftOut = "sync-left-out",
     // Streams and repairs.
     /// The checkpoints of a refilled replica do not say that it was refilled.
     /// Test: `a_refilled_member_starts_from_its_own_later_checkpoints`.

@@ -10,6 +10,8 @@
 mod crash_points;
 #[path = "damage.rs"]
 mod damage;
+#[path = "file_systems.rs"]
+mod file_systems;
 #[path = "forgery.rs"]
 mod forgery;
 #[path = "model.rs"]

@@ -66,12 +66,16 @@ pub(crate) fn created(group: GroupId, replica: ReplicaNumber) -> Created {
 
 /// A disk with an empty log. Everything on it is durable.
 pub(crate) fn formatted(seed: u64) -> VirtualDisk {
+    formatted_as(seed, DiskOptions::default())
+}
+
+pub(crate) fn formatted_as(seed: u64, kind: DiskOptions) -> VirtualDisk {
     // On every other disk, writes can overtake each other.
     let latency_max = Duration::from_millis(seed % 2 * 2);
     let disk = VirtualDisk::new(DiskOptions {
         seed,
         latency_max,
-        ..DiskOptions::default()
+        ..kind
     });
     disk.run(async {
         disk.create_directory(Path::new("data")).await?;
@@ -177,7 +181,10 @@ impl World {
 
     /// The first life, on a new log.
     pub(crate) fn new(seed: u64) -> Self {
-        let disk = formatted(seed);
+        Self::on(formatted(seed), seed)
+    }
+
+    pub(crate) fn on(disk: VirtualDisk, seed: u64) -> Self {
         let recovered = try_recover(&disk, seed % 8).unwrap();
         assert!(recovered.groups.is_empty(), "a fresh log has no groups");
         Self {

@@ -225,7 +225,7 @@ async fn read_copy<D: Disk>(
 }
 
 /// The content of a file. `None` if the file does not exist or cannot be read.
-async fn read_file<D: Disk>(
+pub(super) async fn read_file<D: Disk>(
     disk: &D,
     path: &Path,
     bytes_max: usize,
@@ -242,7 +242,7 @@ async fn read_file<D: Disk>(
 }
 
 /// Paths of the two copies in `directory`.
-fn paths(directory: &Path, kind: ManifestKind) -> [PathBuf; 2] {
+pub(super) fn paths(directory: &Path, kind: ManifestKind) -> [PathBuf; 2] {
     let names = match kind {
         ManifestKind::Node | ManifestKind::Log => FILE_NAMES,
         ManifestKind::Nodes => NODES_FILE_NAMES,
@@ -444,7 +444,7 @@ impl<D: Disk> ManifestFiles<D> {
             bytes.truncate(used_bytes.next_multiple_of(crate::limits::WRITE_UNIT_BYTES));
         }
         for path in paths {
-            self.write(path, &bytes)
+            write_file(&self.disk, path, &bytes)
                 .await
                 .map_err(|error| StorageError::io("write", path, error))?;
         }
@@ -469,18 +469,15 @@ impl<D: Disk> ManifestFiles<D> {
     pub fn counter(&self) -> u64 {
         self.counter
     }
+}
 
-    async fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let file = self.disk.open(path, OpenMode::Existing).await?;
-        let written = self
-            .disk
-            .write(&file, 0, Block::holding(bytes).whole())
-            .await?;
-        if written != bytes.len() {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-        self.disk.sync(&file).await
+/// Overwrites a file from its start, durably.
+pub(super) async fn write_file<D: Disk>(disk: &D, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = disk.open(path, OpenMode::Existing).await?;
+    if disk.write(&file, 0, Block::holding(bytes).whole()).await? != bytes.len() {
+        return Err(io::ErrorKind::WriteZero.into());
     }
+    disk.sync(&file).await
 }
 
 #[cfg(test)]

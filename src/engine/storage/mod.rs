@@ -29,7 +29,7 @@ pub use contents::LogContents;
 pub use device::block::{Block, Pool, Slice};
 pub use device::budgets::Budgets;
 pub use device::budgets::Chore;
-pub use device::disk::{Aside, ColdTask, Disk, OpenMode, WriteToken};
+pub use device::disk::{Aside, ColdTask, Disk, FileAccess, OpenMode, WriteToken};
 #[cfg(test)]
 pub(crate) use device::test_disk::TestDisk;
 pub use device::{block, disk};

@@ -1,5 +1,6 @@
 //! The size, the speed and the seed of a virtual disk.
 
+use margay_engine::storage::FileAccess;
 use std::time::Duration;
 
 /// Size, speed and seed of a virtual disk.
@@ -15,6 +16,10 @@ pub struct DiskOptions {
     pub latency_min: Duration,
     /// Longest time that an operation takes. If it differs from the shortest, operations may overtake each other.
     pub latency_max: Duration,
+    /// In a buffered file, a durable write that fails can be read until the power fails.
+    pub access: FileAccess,
+    /// Whether room can be reserved without writing it.
+    pub can_allocate: bool,
 }
 
 impl Default for DiskOptions {
@@ -26,6 +31,8 @@ impl Default for DiskOptions {
             capacity_bytes: 1 << 30,
             latency_min: Duration::ZERO,
             latency_max: Duration::ZERO,
+            access: FileAccess::Direct,
+            can_allocate: true,
         }
     }
 }

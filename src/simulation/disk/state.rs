@@ -7,6 +7,7 @@ use crate::disk::names::{FileId, Names};
 use crate::disk::options::DiskOptions;
 use crate::disk::tasks::Task;
 use margay_engine::limits::MemoryUse;
+use margay_engine::storage::FileAccess;
 use margay_types::Random;
 use std::cell::RefCell;
 use std::future::Future;
@@ -151,6 +152,10 @@ impl State {
         self.written_bytes += bytes.len() as u64;
         let number = self.write_count;
         self.files[file.0].begin_write(number, offset, bytes.to_vec());
+        if fault == Some(Fault::Error) && self.options.access == FileAccess::Buffered {
+            self.files[file.0].finish_write(number);
+            self.files[file.0].fail_sync();
+        }
         match fault {
             Some(Fault::Error) => Ending::Fails(io::ErrorKind::Other),
             Some(Fault::Short(_)) => Ending::Reaches {
@@ -222,6 +227,9 @@ impl State {
     }
 
     pub(crate) fn grow(&mut self, file: FileId, size_bytes: u64) -> io::Result<()> {
+        if !self.options.can_allocate {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
         let growth = size_bytes.saturating_sub(self.files[file.0].size_bytes() as u64);
         if growth > self.free_bytes() {
             return Err(io::ErrorKind::StorageFull.into());
@@ -280,6 +288,18 @@ impl State {
         for contents in &mut self.files {
             contents.crash(&mut judge);
         }
+        self.end_life();
+    }
+
+    /// Ends the process. The power stays on, so writes in flight reach the cache.
+    pub(crate) fn kill(&mut self) {
+        for flight in std::mem::take(&mut self.flights) {
+            let _unheard = self.finish_write(flight.ending);
+        }
+        self.end_life();
+    }
+
+    fn end_life(&mut self) {
         self.life += 1;
         self.is_dead = false;
         self.plan = FaultPlan::none();

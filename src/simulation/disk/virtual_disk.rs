@@ -29,7 +29,7 @@ use crate::disk::tasks::{Flag, Task, Tasks};
 use margay_engine::limits::MemoryUse;
 use margay_engine::storage::Chore;
 use margay_engine::storage::block::{Block, Slice};
-use margay_engine::storage::disk::{ColdTask, Disk, OpenMode, WriteToken};
+use margay_engine::storage::disk::{ColdTask, Disk, FileAccess, OpenMode, WriteToken};
 use margay_types::ShardId;
 use std::cell::RefCell;
 use std::future::Future;
@@ -131,9 +131,19 @@ impl VirtualDisk {
     /// of the new life; older handles fail from now on.
     #[must_use]
     pub fn crash(&self, loss: &Loss) -> Self {
+        self.next_life(|state| state.crash(loss))
+    }
+
+    /// Starts the next life without a power cut: what was written can be read, and is no more durable than before.
+    #[must_use]
+    pub fn kill(&self) -> Self {
+        self.next_life(State::kill)
+    }
+
+    fn next_life(&self, end: impl FnOnce(&mut State)) -> Self {
         self.tasks.borrow_mut().clear();
         let mut state = self.state.borrow_mut();
-        state.crash(loss);
+        end(&mut state);
         let tasks = Rc::new(RefCell::new(Tasks::new(state.options.seed ^ state.life)));
         Self {
             state: Rc::clone(&self.state),
@@ -311,6 +321,10 @@ impl VirtualDisk {
 
 impl Disk for VirtualDisk {
     type File = VirtualFile;
+
+    fn access(&self) -> FileAccess {
+        self.state.borrow().options.access
+    }
 
     fn write_durable(
         &self,

@@ -81,6 +81,9 @@ pub async fn prepare<D: Disk>(
     options: LogOptions,
 ) -> Result<Node<D>, BootError> {
     let shard_count = process.shard_count;
+    for kind in [ManifestKind::Node, ManifestKind::Nodes] {
+        recovery::rewrite_manifest(disk, data, kind).await?;
+    }
     let (mut files, body) = ManifestFiles::open(disk.clone(), data, ManifestKind::Node).await?;
     let mut manifest = NodeManifest::parse(&body).map_err(|cause| StorageError::Manifest {
         directory: data.to_owned(),

@@ -1,4 +1,4 @@
-//! The interface between storage and a disk. `runtime` implements it with io_uring, and the simulator with a virtual
+//! The interface between storage and a disk. `runtime` implements it on Linux, and the simulator with a virtual
 //! disk that can crash.
 //!
 //! It has two kinds of operations:
@@ -8,7 +8,7 @@
 //! * **Cold**: plain `async fn`, for recovery, filling spares, checkpoints and reads for slow followers. The driver of
 //!   the shard polls these futures when their operations complete.
 //!
-//! Disks use direct I/O, so all offsets, lengths and buffers of reads and writes are multiples of the write unit.
+//! Disks may use direct I/O, so all offsets, lengths and buffers of reads and writes are multiples of the write unit.
 
 use crate::limits::{MEMORY_EXHAUSTED_PERCENT, MemoryUse};
 use crate::storage::device::block::{Block, Slice};
@@ -33,6 +33,16 @@ pub enum OpenMode {
     New,
 }
 
+/// The way between a process and its files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileAccess {
+    /// Past the page cache. A sync makes all that can be read durable.
+    Direct,
+    /// Through a cache that outlives the process. After a failed sync it may show bytes that the disk lacks, and that no
+    /// later sync writes.
+    Buffered,
+}
+
 /// A background task that storage gives to the driver of the shard.
 pub type ColdTask = Pin<Box<dyn Future<Output = ()>>>;
 
@@ -44,17 +54,23 @@ pub trait Disk: Clone + 'static {
     /// Handle of an open file.
     type File: Clone + 'static;
 
-    /// Starts one durable write at `offset_bytes`. It is a direct write, and is flushed before it completes. The driver
+    /// How all files are opened.
+    fn access(&self) -> FileAccess {
+        FileAccess::Direct
+    }
+
+    /// Starts one durable write at `offset_bytes`. It is flushed before it completes. The driver
     /// then delivers `token` with the number of bytes written, or the error.
     fn write_durable(&self, file: &Self::File, offset_bytes: u64, bytes: Slice, token: WriteToken);
 
-    /// Opens a file for direct reads and writes.
+    /// Opens a file for reads and writes.
     fn open(&self, path: &Path, mode: OpenMode) -> impl Future<Output = io::Result<Self::File>>;
 
     /// Length of an open file.
     fn size_bytes(&self, file: &Self::File) -> impl Future<Output = io::Result<u64>>;
 
-    /// Allocates room for a file, without changing what is already written.
+    /// Allocates room for a file, without changing what is already written. Some file systems answer
+    /// `Unsupported`.
     fn allocate(&self, file: &Self::File, size_bytes: u64) -> impl Future<Output = io::Result<()>>;
 
     /// Gives back the room of a part of a file that is no longer needed.

@@ -35,6 +35,7 @@ pub use judging::verdict::{Damage, GroupStatus, RecoveredGroup, TermRun};
 pub use judging::wound::{Hole, Wound};
 pub use reading::check::is_intact;
 pub use reading::fact::{Origin, Place};
+pub(crate) use restarting::buffered::rewrite_manifest;
 pub use restarting::order::{Peers, RecoveryError, RecoveryOptions};
 
 use crate::storage::contents::{GroupContents, LogContents};
@@ -90,6 +91,7 @@ pub async fn recover<D: Disk>(
     directory: &Path,
     options: &RecoveryOptions,
 ) -> Result<Recovered<D>, RecoveryError> {
+    rewrite_manifest(&disk, directory, ManifestKind::Log).await?;
     let (files, body) = ManifestFiles::open(disk.clone(), directory, ManifestKind::Log).await?;
     let manifest = LogManifest::parse(&body).map_err(|cause| StorageError::Manifest {
         directory: directory.to_owned(),

@@ -44,13 +44,18 @@ pub(crate) async fn fill<D: Disk>(
     size_bytes: u64,
     pace: impl Fn() -> Pace,
 ) -> io::Result<D::File> {
-    let file = reserve(disk, path, size_bytes).await?;
+    let (file, is_allocated) = reserve(disk, path, size_bytes).await?;
+    let pace = || match pace() {
+        Pace::Stop if !is_allocated => Pace::AtOnce,
+        pace @ (Pace::AtOnce | Pace::After(_) | Pace::Stop) => pace,
+    };
     write_zeros(disk, &file, size_bytes, pace).await?;
     Ok(file)
 }
 
-/// Creates a file of a segment's size and allocates its room. Until it is synced, the file may disappear in a crash.
-async fn reserve<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result<D::File> {
+/// Creates a file, and says whether a segment's room is allocated for it. Without `fallocate`, only writing does that.
+/// Until it is synced, the file may disappear in a crash.
+async fn reserve<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result<(D::File, bool)> {
     let folder = path.parent().unwrap_or(path);
     if disk.free_bytes(folder).await? < size_bytes {
         return Err(io::ErrorKind::StorageFull.into());
@@ -62,9 +67,11 @@ async fn reserve<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result<
         }
         opened => opened?,
     };
-    let allocated = disk.allocate(&file, size_bytes).await;
-    allocated.map_err(full_by_quota)?;
-    Ok(file)
+    match disk.allocate(&file, size_bytes).await {
+        Ok(()) => Ok((file, true)),
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok((file, false)),
+        Err(error) => Err(full_by_quota(error)),
+    }
 }
 
 /// Fills a whole segment with zeros, in small pieces, and syncs it.
@@ -97,7 +104,7 @@ pub(crate) async fn write_zeros<D: Disk>(
             Pace::Stop => break,
         }
     }
-    disk.sync(file).await
+    disk.sync(file).await.map_err(full_by_quota)
 }
 
 /// Treats an exhausted quota as a full disk. The disk itself may have room then, but the remedy is the same: provide
@@ -130,8 +137,11 @@ pub async fn format_log<D: Disk>(
         let path = segment_path(directory, number);
         let failed = |action, error| StorageError::io(action, &path, error);
         let reserved = reserve(disk, &path, options.segment_bytes).await;
-        let file = reserved.map_err(|error| failed("reserve", error))?;
-        let synced = disk.sync(&file).await;
+        let (file, is_allocated) = reserved.map_err(|error| failed("reserve", error))?;
+        let synced = match is_allocated {
+            true => disk.sync(&file).await,
+            false => write_zeros(disk, &file, options.segment_bytes, || Pace::AtOnce).await,
+        };
         synced.map_err(|error| failed("sync", error))?;
         let name = SegmentName {
             number,

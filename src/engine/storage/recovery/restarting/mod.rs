@@ -5,6 +5,7 @@
 //!   mending: while the log runs, entries of others repair what was damaged
 //! ```
 
+pub(crate) mod buffered;
 pub(crate) mod files;
 pub(crate) mod group;
 mod mending;

@@ -25,6 +25,7 @@ use crate::storage::format::witness::{Witness, WitnessItem};
 use crate::storage::recovery::judging::chain::{Chain, Link, LiveSegment, Look, WINDOW};
 use crate::storage::recovery::reading::scan::FoundBatch;
 use crate::storage::recovery::reading::window::Window;
+use crate::storage::recovery::restarting::buffered::rewrite_tail;
 use crate::storage::recovery::restarting::files::LogFiles;
 use crate::storage::recovery::restarting::order::{RecoveryError, RecoveryOptions};
 use crate::storage::recovery::restarting::roles::{Roles, assign};
@@ -50,6 +51,7 @@ impl<D: Disk> LogFiles<D> {
         options: &RecoveryOptions,
     ) -> Result<Restarted, RecoveryError> {
         let mut roles = assign(chain, live);
+        rewrite_tail(self, chain).await?;
         self.sync_tail(chain).await?;
         self.refresh_spares(&mut roles, live).await?;
         let epoch_max = greatest_epoch(chain, live);

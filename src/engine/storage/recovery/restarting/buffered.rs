@@ -1,0 +1,80 @@
+//! Makes durable what a start reads through the page cache.
+//!
+//! After a failed sync, the cache may keep pages that it counts as clean although the disk lacks them. A node that built
+//! on them would lose later writes with the power. So the same bytes are written again, and synced. With direct I/O,
+//! nothing here does anything.
+
+use crate::limits::SEGMENT_HEADER_BYTES;
+use crate::storage::device::block::Block;
+use crate::storage::device::disk::{Disk, FileAccess};
+use crate::storage::error::StorageError;
+use crate::storage::format::segment::segment_path;
+use crate::storage::manifest::{self, ManifestCopy, ManifestKind};
+use crate::storage::recovery::judging::chain::{Chain, Link};
+use crate::storage::recovery::reading::read::read_into;
+use crate::storage::recovery::reading::scan::{FoundBatch, batch_at};
+use crate::storage::recovery::restarting::files::LogFiles;
+use margay_types::mutant::{self, Mutant};
+use std::io;
+use std::path::Path;
+
+fn is_needed(disk: &impl Disk) -> bool {
+    disk.access() == FileAccess::Buffered && !mutant::is(Mutant::CacheTrusted)
+}
+
+/// Rewrites the good copies of a manifest, one at a time. Nobody else may be writing them.
+pub(crate) async fn rewrite_manifest<D: Disk>(
+    disk: &D,
+    directory: &Path,
+    kind: ManifestKind,
+) -> Result<(), StorageError> {
+    if !is_needed(disk) {
+        return Ok(());
+    }
+    for path in manifest::paths(directory, kind) {
+        let bytes = manifest::read_file(disk, &path, kind.file_bytes()).await?;
+        if let Some(bytes) = bytes.filter(|it| ManifestCopy::parse(kind, it).is_ok()) {
+            let written = manifest::write_file(disk, &path, &bytes).await;
+            written.map_err(|error| StorageError::io("write", &path, error))?;
+        }
+    }
+    Ok(())
+}
+
+/// Rewrites the batches that no later one calls durable, in their order.
+pub(super) async fn rewrite_tail<D: Disk>(
+    log: &LogFiles<D>,
+    chain: &Chain,
+) -> Result<(), StorageError> {
+    if !is_needed(&log.disk) {
+        return Ok(());
+    }
+    let kept = || chain.links.iter().filter_map(Link::kept);
+    let covered = kept().map(|it| it.header.durable_sequence).max();
+    for batch in kept().filter(|it| it.is_whole && Some(it.header.sequence) > covered) {
+        rewrite_batch(log, batch).await?;
+    }
+    Ok(())
+}
+
+async fn rewrite_batch<D: Disk>(log: &LogFiles<D>, batch: &FoundBatch) -> Result<(), StorageError> {
+    let (segment, offset) = (batch.header.segment, batch.header.offset as usize);
+    // The header of a segment was written with its first batch.
+    let start = if offset == SEGMENT_HEADER_BYTES {
+        0
+    } else {
+        offset
+    };
+    let mut bytes = vec![0; batch.end() as usize - start];
+    let file = log.open(segment.number).await?;
+    let is_read = read_into(&log.disk, &file, start, &mut bytes).await;
+    let again = bytes.get(offset - start..);
+    let again = again.and_then(|it| batch_at(it, offset, log.manifest.log_id, segment));
+    if !is_read || !again.is_some_and(|(it, _)| it.is_whole && it.hash == batch.hash) {
+        let error = io::Error::other("the page cache showed a batch that the disk lacks");
+        let path = segment_path(&log.directory, segment.number);
+        return Err(StorageError::io("read", &path, error));
+    }
+    log.write(segment.number, start as u64, Block::holding(&bytes).whole())
+        .await
+}

@@ -14,7 +14,7 @@
 //! | `margay-machine` | applies them |
 //! | [`storage`] | makes them durable: one log per shard |
 //! | [`shard`] | connects the three for one core |
-//! | [`runtime`] | talks to Linux: io_uring, sockets, cores |
+//! | [`runtime`] | talks to Linux: I/O drivers, sockets, cores |
 //!
 //! The simulator replaces only [`runtime`]. The modules of this crate are public for Margay's own tests and simulator;
 //! programs should use [`Server`] only.

@@ -4,13 +4,13 @@
 //!   disk probed ──> shards' threads ──> the first: manifest ──> each: boot (recovery, restart batch) ──> serve
 //! ```
 
+mod disk;
 mod preparation;
 
 use self::preparation::{Preparation, Publisher};
 use margay_command::{Start, describe_cluster};
 use margay_engine::codes::Code;
 use margay_engine::limits;
-use margay_engine::limits::monitor::HTTP_DESCRIPTORS;
 use margay_engine::shard::{
     BootError, BootPlace, NodeFacts, Process, Shard, boot, prepare, timeout_ticks,
 };
@@ -34,7 +34,7 @@ use margay_node::runtime::{
 use margay_raft::Options;
 use margay_raft::options::Window;
 use margay_types::{Incarnation, ProcessLife, ShardId};
-use margay_wire::admin::{Durability, IoSettings};
+use margay_wire::admin::{Durability, IoReport, IoSettings};
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -73,23 +73,20 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         .as_deref()
         .map_or(Ok(()), |it| secure(it, &shards))?;
     watch_memory(&config, &shards)?;
-    let reserved = config.http_listen.map_or(0, |_| HTTP_DESCRIPTORS);
+    let reserved = config.http_descriptors();
     let shares = probe::descriptor_shares_beside(probe::process_limits(), shards.len(), reserved)?;
     // It comes before the first write, so that it answers if the disk does not.
     let monitor = monitor(&config, security.as_deref(), &shards, shares.clients_max)?;
-    let disk = disk_probe::probe(&config.data)?;
-    if let Some(hazard) = disk.hazard {
-        hazard.warn(&config.data);
-    }
+    let (disk, driver) = disk::prepare(&config)?;
     let data = config.data.clone();
     let [life, seed, secret] = draw()?;
     let life = ProcessLife::new(life);
     let plan = Plan {
         log: LogOptions {
             segments_max: shares.segments_max,
-            ..log_options(&config)
+            ..config.log.options()
         },
-        facts: facts(&config, node.incarnation, &disk, life, seed),
+        facts: facts(&config, node.incarnation, &disk, driver, life, seed),
         machines: machines.clone(),
         data: config.data,
         secret,
@@ -103,6 +100,9 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
     })?;
     let executor = Executor::start(
         ExecutorConfig {
+            driver: config.driver,
+            access: disk.access(),
+            writes_in_flight: plan.log.writes_in_flight,
             kept: Some(Arc::new(kept)),
             clients_max: shares.clients_max,
             security,
@@ -272,12 +272,13 @@ impl Plan {
             self.log.segments_max,
             seams.shard_count,
         )?;
-        let facts = NodeFacts {
+        let mut facts = NodeFacts {
             address: seams.address.to_string(),
             shard: seams.shard,
             shard_count: seams.shard_count,
             ..self.facts
         };
+        facts.driver.epoll_because = seams.epoll_because;
         let shard = Shard::new(
             facts.clone(),
             self.machines,
@@ -373,21 +374,11 @@ fn refused_file(error: &StorageError) -> Option<RuntimeError> {
     })
 }
 
-fn log_options(config: &Config) -> LogOptions {
-    let count = |number: u64| usize::try_from(number).expect("settings have small ranges");
-    LogOptions {
-        segment_bytes: config.log.segment_bytes,
-        writes_in_flight: count(config.log.in_flight_writes),
-        spares: count(config.log.spares),
-        reserves_checkpoints: config.log.reserves_checkpoints,
-        ..LogOptions::default()
-    }
-}
-
 fn facts(
     config: &Config,
     incarnation: Incarnation,
     disk: &DiskFacts,
+    driver: IoReport,
     life: ProcessLife,
     seed: u64,
 ) -> NodeFacts {
@@ -401,6 +392,7 @@ fn facts(
             disk_probe::Durability::Proven => Durability::Proven,
             disk_probe::Durability::Told | disk_probe::Durability::Unproven => Durability::Unproven,
         },
+        driver,
         io: IoSettings {
             write_unit_bytes: u32::try_from(disk.write_unit_bytes).unwrap_or(u32::MAX),
             in_flight_writes_max: u16::try_from(config.log.in_flight_writes).unwrap_or(u16::MAX),
@@ -408,6 +400,7 @@ fn facts(
             sync: match disk.durability {
                 _ if disk.hazard == Some(Hazard::NoFlushes) => IoSettings::WITHOUT_FLUSHES,
                 disk_probe::Durability::Told => IoSettings::WRITES_THROUGH,
+                _ if disk.buffered_because.is_some() => "fdatasync",
                 disk_probe::Durability::Proven | disk_probe::Durability::Unproven => {
                     "O_DIRECT RWF_DSYNC"
                 }

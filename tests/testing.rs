@@ -327,18 +327,19 @@ fn a_cluster_that_tests_share_ends_with_the_program() {
 }
 
 #[test]
-fn a_machine_without_io_uring_is_told_of() {
+fn a_machine_without_io_uring_runs_clusters() {
     if is_called() {
         drop(Cluster::start(1));
         return;
     }
-    let failed = sandbox::without_io_uring(this_program("a_machine_without_io_uring_is_told_of"));
-    demand_told(&failed, &["io_uring"]);
+    let passed =
+        sandbox::without_io_uring(this_program("a_machine_without_io_uring_runs_clusters"));
+    assert!(passed.status.success(), "{passed:?}");
 }
 
 #[test]
-fn a_folder_without_direct_io_is_told_of() {
-    let test = "a_folder_without_direct_io_is_told_of";
+fn a_folder_without_direct_io_or_fallocate_takes_clusters() {
+    let test = "a_folder_without_direct_io_or_fallocate_takes_clusters";
     if is_called() {
         drop(Cluster::start(1));
         return;
@@ -355,8 +356,12 @@ fn a_folder_without_direct_io_is_told_of() {
         .args(&words[1..])
         .arg(plain.get_program())
         .args(plain.get_args());
-    let failed = command.env(CALLED, "yes").env("TMPDIR", folder).output();
-    demand_told(&failed.expect("it runs"), &["M102", "TMPDIR"]);
+    let passed = command
+        .env(CALLED, "yes")
+        .env("TMPDIR", folder)
+        .output()
+        .expect("it runs");
+    assert!(passed.status.success(), "{passed:?}");
 }
 
 #[test]

@@ -20,7 +20,7 @@ use margay_types::{
 use margay_wire::Checksums;
 use margay_wire::Splitter;
 use margay_wire::admin::{
-    self, Bootstrap, Durability, IoSettings, KeyspaceCreate, Request, write_request,
+    self, Bootstrap, Durability, IoReport, IoSettings, KeyspaceCreate, Request, write_request,
 };
 use margay_wire::client::{self, Answer, Attachment, Command, Open};
 use margay_wire::genesis::{Genesis, GenesisNode};
@@ -358,6 +358,7 @@ impl Node {
             address: format!("node-{place}:7400"),
             version: "bench".to_owned(),
             durability: Durability::Memory,
+            driver: IoReport::default(),
             io: IoSettings {
                 write_unit_bytes: 4096,
                 in_flight_writes_max: 1,

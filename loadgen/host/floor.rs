@@ -1,7 +1,7 @@
 //! Measures the disk and the network without Margay: no replicated write can be faster than this.
 //!
-//! * Synchronous direct writes with a bare io_uring, at queue depths 1 and 16. The file was allocated *and written*
-//!   once before, because the first write to an allocated extent also changes metadata.
+//! * Synchronous writes by 1 and by 16 threads, with direct I/O if the file system has it. The file was allocated *and
+//!   written* once before, because the first write to an allocated extent also changes metadata.
 //! * Round trips of a small message over loopback.
 //!
 //! The file is removed afterwards, also after an error.
@@ -12,16 +12,16 @@ use crate::host::facts::{Disk, Host};
 use crate::latency::histogram::{histogram, quantile_us};
 use crate::options::{self, Output};
 use hdrhistogram::Histogram;
-use io_uring::{IoUring, opcode, types};
 use margay_client::clock::now_ns;
-use rustix::fs::OFlags;
+use rustix::fs::{Mode, OFlags};
+use rustix::io::{ReadWriteFlags, pwritev2};
 use serde::Serialize;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::fs::File;
+use std::io::{self, IoSlice, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tempfile::TempPath;
 
@@ -33,9 +33,6 @@ const ALIGNMENT: usize = 4_096;
 
 const WRITE_SIZES: [usize; 3] = [4 << 10, 16 << 10, 64 << 10];
 const QUEUE_DEPTHS: [usize; 2] = [1, 16];
-
-/// `RWF_DSYNC` of `pwritev2`: the write returns when its data is durable.
-const DURABLE: i32 = 2;
 
 /// The size of a small command with its frame.
 const MESSAGE_BYTES: usize = 64;
@@ -69,6 +66,7 @@ pub(crate) struct FloorLine {
 struct FloorReport {
     schema: u32,
     host: Host,
+    driver: &'static str,
     sync_writes: Vec<WriteRow>,
     round_trip_us_p50: f64,
     round_trip_us_p99: f64,
@@ -109,6 +107,11 @@ pub(crate) fn execute(options: &options::Floor) -> Result<(), Failure> {
     let report = FloorReport {
         schema: 1,
         host: Host::of(Some(&directory)),
+        driver: if file.is_direct {
+            "threads, direct I/O"
+        } else {
+            "threads, buffered files"
+        },
         sync_writes,
         round_trip_us_p50: quantile_us(&trips, 0.5),
         round_trip_us_p99: quantile_us(&trips, 0.99),
@@ -154,36 +157,35 @@ fn text(report: &FloorReport) -> String {
         "loopback round trip p50 {:.0} us p99 {:.0} us",
         report.round_trip_us_p50, report.round_trip_us_p99
     ));
+    lines.push(format!("driver  {}", report.driver));
     lines.join("\n")
 }
 
 /// A file on the disk to measure. Every block was written once.
 struct Probe {
     file: File,
+    is_direct: bool,
     _path: TempPath,
 }
 
 impl Probe {
     fn new(directory: &Path) -> Result<Self, Failure> {
-        let make = || -> io::Result<Self> {
+        let make = |is_direct: bool| -> io::Result<Self> {
             let path = tempfile::NamedTempFile::with_prefix_in("margay-floor-", directory)?
                 .into_temp_path();
-            let direct = i32::try_from((OFlags::DIRECT | OFlags::CLOEXEC).bits())
-                .map_err(io::Error::other)?;
-            let file = OpenOptions::new()
-                .write(true)
-                .custom_flags(direct)
-                .open(&path)?;
-            let mut memory = Aligned::new(1 << 20);
-            for chunk in 0..FILE_BYTES / (1 << 20) {
-                file.write_all_at(memory.bytes(), (chunk << 20) as u64)?;
-            }
+            let mut flags = OFlags::WRONLY | OFlags::CLOEXEC;
+            flags.set(OFlags::DIRECT, is_direct);
+            let file = File::from(rustix::fs::open(&*path, flags, Mode::empty())?);
+            file.write_all_at(Aligned::new(FILE_BYTES).bytes(), 0)?;
             file.sync_all()?;
-            Ok(Self { file, _path: path })
+            Ok(Self {
+                file,
+                is_direct,
+                _path: path,
+            })
         };
-        make().map_err(|error| {
-            Failure::of_path("measure the disk with direct I/O", directory, &error)
-        })
+        let made = make(true).or_else(|_| make(false));
+        made.map_err(|error| Failure::of_path("measure the disk", directory, &error))
     }
 
     /// Keeps `queue_depth` writes under way for the given time.
@@ -196,13 +198,27 @@ impl Probe {
         let mut latencies = histogram();
         let started_ns = now_ns();
         let until_ns = started_ns + u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        Writes::new(self, size_bytes, queue_depth)
-            .and_then(|mut writes| writes.run(until_ns, &mut latencies))
-            .map_err(|error| {
-                Failure::of_io("write by io_uring", &error).remedy(
-                    "see the sysctl kernel.io_uring_disabled and the seccomp profile of a container",
-                )
-            })?;
+        assert_eq!(FILE_BYTES % size_bytes, 0, "writes fit into the file");
+        let next_offset = AtomicUsize::new(0);
+        let write = || -> io::Result<Histogram<u64>> {
+            let (mut memory, mut own) = (Aligned::new(size_bytes), histogram());
+            while own.is_empty() || now_ns() < until_ns {
+                let offset = next_offset.fetch_add(size_bytes, Ordering::Relaxed) % FILE_BYTES;
+                let sent_ns = now_ns();
+                let bytes = [IoSlice::new(memory.bytes())];
+                pwritev2(&self.file, &bytes, offset as u64, ReadWriteFlags::DSYNC)?;
+                own.saturating_record(now_ns() - sent_ns);
+            }
+            Ok(own)
+        };
+        let written = std::thread::scope(|scope| {
+            let writers: Vec<_> = (0..queue_depth).map(|_| scope.spawn(write)).collect();
+            for writer in writers {
+                latencies += writer.join().expect("a writer does not panic")?;
+            }
+            Ok(())
+        });
+        written.map_err(|error| Failure::of_io("measure the disk", &error))?;
         let elapsed_s = (now_ns() - started_ns) as f64 / 1e9;
         Ok(WriteRow {
             size_bytes,
@@ -234,83 +250,6 @@ impl Aligned {
 
     fn bytes(&mut self) -> &mut [u8] {
         &mut self.memory[self.start..self.start + self.length]
-    }
-}
-
-/// The writes under way. Each one goes to the next place in the file.
-struct Writes<'a> {
-    // Dropped first: the ring cancels the writes under way before the memory is freed.
-    ring: IoUring,
-    memory: Aligned,
-    probe: &'a Probe,
-    queue_depth: usize,
-    next_offset: usize,
-    sent_ns: Vec<u64>,
-}
-
-impl<'a> Writes<'a> {
-    fn new(probe: &'a Probe, size_bytes: usize, queue_depth: usize) -> io::Result<Self> {
-        assert_eq!(FILE_BYTES % size_bytes, 0, "writes fit into the file");
-        let entries = u32::try_from(queue_depth).map_err(io::Error::other)?;
-        Ok(Self {
-            ring: IoUring::new(entries)?,
-            memory: Aligned::new(size_bytes),
-            probe,
-            queue_depth,
-            next_offset: 0,
-            sent_ns: vec![0; queue_depth],
-        })
-    }
-
-    fn run(&mut self, until_ns: u64, latencies: &mut Histogram<u64>) -> io::Result<()> {
-        for slot in 0..self.queue_depth {
-            self.submit(slot)?;
-        }
-        let mut under_way = self.queue_depth;
-        let mut done = Vec::with_capacity(self.queue_depth);
-        while under_way > 0 {
-            match self.ring.submit_and_wait(1) {
-                Ok(_) => {}
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(error) => return Err(error),
-            }
-            let now = now_ns();
-            done.extend(
-                self.ring
-                    .completion()
-                    .map(|entry| (entry.user_data(), entry.result())),
-            );
-            for (slot, result) in done.drain(..) {
-                under_way -= 1;
-                if result < 0 {
-                    return Err(io::Error::from_raw_os_error(-result));
-                }
-                let slot = usize::try_from(slot).map_err(io::Error::other)?;
-                latencies.saturating_record(now - self.sent_ns[slot]);
-                if now < until_ns {
-                    self.submit(slot)?;
-                    under_way += 1;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn submit(&mut self, slot: usize) -> io::Result<()> {
-        let offset = self.next_offset;
-        self.next_offset = (offset + self.memory.length) % FILE_BYTES;
-        self.sent_ns[slot] = now_ns();
-        let length = u32::try_from(self.memory.length).map_err(io::Error::other)?;
-        let file = types::Fd(self.probe.file.as_raw_fd());
-        let write = opcode::Write::new(file, self.memory.bytes().as_ptr(), length)
-            .offset(offset as u64)
-            .rw_flags(DURABLE)
-            .build()
-            .user_data(slot as u64);
-        // SAFETY: the memory and the file outlive the write. All writes only read the memory, and it is freed after the
-        // ring. `run` returns only after every write has ended, or with an error. After an error, dropping the ring
-        // cancels the writes, and the file stays open until then.
-        unsafe { self.ring.submission().push(&write) }.map_err(io::Error::other)
     }
 }
 

@@ -222,6 +222,14 @@ codes! {
     CoresCrowded = 191, Done, "the cores are crowded";
     /// The messages to the service manager cannot be sent.
     ManagerNotTold = 192, Done, "the service manager cannot be told";
+    /// Each write to the log needs new room, so a full disk ends the node.
+    CopyOnWrite = 193, Done, "the file system copies on write";
+    /// The page cache writes more than a batch, including batches that were acknowledged.
+    LargePages = 194, Done, "buffered files have large pages";
+    /// The disk has no room for the empty logs of all shards.
+    DiskTooSmall = 195, LogDeviceFailed, "the disk is too small for the logs";
+    /// The disk or the limit of open files carries fewer shards than the cores would.
+    FewerShards = 196, Done, "the node takes fewer shards than cores";
 
     /// A durable write failed. Nothing in it was acknowledged.
     LogDeviceFailed = 201, LogDeviceFailed, "the log device failed";

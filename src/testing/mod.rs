@@ -65,8 +65,7 @@
 //!
 //! # What the host needs
 //!
-//! Linux 6.1 or later with io_uring allowed, and a file system with direct I/O, such as ext4 or XFS. The nodes live in
-//! `target/tmp`, or below `TMPDIR` if that is set. Where something is missing, the test fails and says what.
+//! Linux, and a local file system. The nodes live in `target/tmp`, or below `TMPDIR` if that is set.
 
 #![allow(
     clippy::test_attr_in_doctest,

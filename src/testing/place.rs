@@ -41,7 +41,7 @@ impl Place {
 }
 
 /// Where folders are made: `TMPDIR` if somebody set it, else `<target>/tmp`, which Cargo gives to tests. The system's
-/// own place is often memory, and memory has no direct I/O.
+/// own place is often memory, and a node warns of that.
 pub(super) fn parent() -> PathBuf {
     let system = std::env::temp_dir();
     if std::env::var_os("TMPDIR").is_some() {

@@ -2,7 +2,6 @@
 
 use super::starter::{self, Starter};
 use crate::Server;
-use margay_engine::codes::Code;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -71,11 +70,7 @@ impl Program {
         let words = arguments.iter().map(|word| word.as_ref().to_string_lossy());
         let words = words.collect::<Vec<_>>().join(" ");
         let complaint = String::from_utf8_lossy(&output.stderr);
-        let mut told = format!("margay {words}\n{}\n{printed}{complaint}", output.status);
-        if complaint.contains(&Code::DirectIoUnavailable.to_string()) {
-            told.push_str("  here: TMPDIR names another folder for the nodes of tests\n");
-        }
-        panic!("{told}")
+        panic!("margay {words}\n{}\n{printed}{complaint}", output.status)
     }
 
     /// What starts its nodes.

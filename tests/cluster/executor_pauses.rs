@@ -1,6 +1,6 @@
 //! A shard that loses its processor inside of its executor must go on afterwards.
 
-use crate::harness::take_turn;
+use crate::harness::{has_io_uring, take_turn};
 use margay::testing::Cluster;
 use std::process::Command;
 
@@ -11,6 +11,9 @@ const SOURCE: &str = concat!(
 
 #[test]
 fn a_node_serves_and_stops_with_a_pause_at_each_system_call_of_its_executors() {
+    if !has_io_uring() {
+        return;
+    }
     take_turn();
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let library = format!("{}/pauses.so", folder.path().display());

@@ -170,10 +170,6 @@ fn data_in_memory_is_named_by_the_check_the_log_and_the_status() {
         return;
     };
     assert_eq!(checked.status.code(), Some(10), "{checked:?}");
-    // Before Linux 6.6 tmpfs has no direct I/O, and no node starts there.
-    if printed(&checked).contains("critical: direct_io") {
-        return;
-    }
     assert!(
         printed(&checked).contains("critical: persistent"),
         "{checked:?}"

@@ -53,6 +53,7 @@
 //! * `recovering` — groups that have lost their quorum for good.
 //! * `refusals` — hosts that are not fit, and operators who err.
 //! * `inspect` — the files of nodes that do not run, whole and damaged.
+//! * `drivers` — epoll, buffered files, copy on write, and small disks.
 //! * `sandbox` — a process without io_uring.
 //! * `starts` — starts that are interrupted.
 //! * `strangers` — bytes that are not ours.
@@ -71,6 +72,7 @@ mod deletions;
 mod descriptors;
 mod dev;
 mod directories;
+mod drivers;
 #[cfg(feature = "etcd")]
 mod dropped_calls;
 mod etcd;

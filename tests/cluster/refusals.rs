@@ -41,11 +41,11 @@ pub(crate) fn behind_mount(mount: &str, directory: &Path, then: &[&str]) -> Opti
 }
 
 #[test]
-fn a_file_system_without_direct_io_is_refused() {
+fn a_file_system_without_direct_io_is_refused_if_that_is_demanded() {
     let directory = directory();
     let data = directory.path().join("n1");
-    let arguments = ["format", "--data", text(&data)];
-    let mount = "mount -t ramfs none \"$0\"";
+    let arguments = ["run", "--set", "io.direct=on", "--data", text(&data)];
+    let mount = r#"mount -t ramfs none "$0" && "$1" format --data "$0/n1""#;
     if let Some(refused) = behind_mount(mount, directory.path(), &arguments) {
         demand(&refused, 3, &["M102", text(&data), "ext4"]);
     }
@@ -100,9 +100,10 @@ fn a_directory_of_another_user_is_refused() {
 }
 
 #[test]
-fn a_process_without_io_uring_is_told_so() {
+fn a_process_without_io_uring_is_refused_if_that_is_demanded() {
     let directory = directory();
-    let node = formatted(directory.path(), "n1");
+    let mut node = formatted(directory.path(), "n1");
+    node.add_setting("io.driver=uring");
     let refused = super::sandbox::without_io_uring(node.command());
     demand(&refused, 23, &["M101", "seccomp"]);
 }

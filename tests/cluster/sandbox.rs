@@ -9,12 +9,18 @@ use std::process::{Command, Output};
 
 /// Runs a program to its end; `io_uring_setup` fails with `EPERM` in it.
 pub(crate) fn without_io_uring(mut command: Command) -> Output {
-    let thread = std::thread::spawn(move || {
-        let refused = u32::try_from(libc::EPERM).expect("a small number");
+    refusing(libc::SYS_io_uring_setup, libc::EPERM, || {
+        command.output().expect("the program is there")
+    })
+}
+
+/// Does the work on a thread for which one system call fails.
+pub(crate) fn refusing<T: Send>(call: i64, errno: i32, work: impl FnOnce() -> T + Send) -> T {
+    let filtered = || {
         let filter = SeccompFilter::new(
-            BTreeMap::from([(libc::SYS_io_uring_setup, vec![])]),
+            BTreeMap::from([(call, vec![])]),
             SeccompAction::Allow,
-            SeccompAction::Errno(refused),
+            SeccompAction::Errno(errno.cast_unsigned()),
             std::env::consts::ARCH
                 .try_into()
                 .expect("a known processor"),
@@ -23,7 +29,7 @@ pub(crate) fn without_io_uring(mut command: Command) -> Output {
             .and_then(TryInto::try_into)
             .expect("a filter of one rule");
         seccompiler::apply_filter(&program).expect("every process may bind itself");
-        command.output().expect("the program is there")
-    });
-    thread.join().expect("no check is made there")
+        work()
+    };
+    std::thread::scope(|scope| scope.spawn(filtered).join().expect("the work succeeds"))
 }

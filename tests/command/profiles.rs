@@ -40,7 +40,9 @@ fn every_profile_of_the_binary_is_valid_and_checks_what_a_node_needs() {
         "wan",
     ] {
         let run = margay(&["check", "host", "--profile", name, "-o", "json"]);
-        assert_eq!(row(&run, "io_uring")["severity"], "critical");
+        let is_for_nvme = name.starts_with("nvme") || name == "low-latency";
+        assert_eq!(row(&run, "io_uring")["severity"] == "critical", is_for_nvme);
+        assert_eq!(row(&run, "clients_per_shard")["severity"], "critical");
     }
 }
 
@@ -101,7 +103,7 @@ fn a_check_of_the_disk_leaves_the_directory_as_it_was() {
     let own = folder.path().join("probe");
     fs::write(&own, "mine").unwrap();
     let run = margay(&["check", "disk", "--data", text(folder.path()), "-o", "json"]);
-    assert_eq!(row(&run, "direct_io")["severity"], "critical");
+    assert_eq!(row(&run, "direct_io")["severity"], "warning");
     let missing = folder.path().join("n1");
     margay(&["check", "disk", "--data", text(&missing)]).fails_with(3, &["does not exist"]);
     assert_eq!(fs::read_to_string(own).unwrap(), "mine");

@@ -42,8 +42,8 @@ const LAYERS: [Layer; 21] = [
     layer("client", &["tls", "wire", "machine", "resources", "types"]),
     layer("limits", &["types"]),
     layer("codes", &[]),
-    layer("config", &["tls", "limits", "types"]),
     layer("storage", &["raft", "limits", "types"]),
+    layer("config", &["storage", "tls", "limits", "types"]),
     layer(
         "shard",
         &["raft", "machine", "wire", "storage", "limits", "types"],

@@ -11,7 +11,7 @@ use margay_wire::admin::diagnosis::DiagnosisRequest;
 use margay_wire::admin::security::SecurityRequest;
 use margay_wire::admin::{
     AddressesSet, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest, Claim,
-    GroupAcknowledge, GroupSkip, GroupTransfer, KeyspaceCreate, KeyspaceCreateSpread,
+    GroupAcknowledge, GroupSkip, GroupTransfer, IoRequest, KeyspaceCreate, KeyspaceCreateSpread,
     KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest, KnownNodesRequest, MapRequest,
     NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover, ReplicaReplace, Request,
     SettingsRequest, SlotMapRequest, StatusRequest, TimingRequest, UpgradeRequest,
@@ -172,6 +172,11 @@ impl Question for DiagnosisRequest {
 impl Question for TimingRequest {
     const EFFECT: Effect = Effect::Reads;
     const SINCE: Rules = Rules::READERS;
+}
+
+impl Question for IoRequest {
+    const EFFECT: Effect = Effect::Reads;
+    const SINCE: Rules = Rules::TRUST;
 }
 
 impl Question for KeyspaceDelete {

@@ -13,6 +13,7 @@ mod full_nodes;
 
 mod group_number;
 mod groups;
+mod io;
 pub(crate) mod keyspaces;
 mod leader;
 mod lines;
@@ -48,6 +49,7 @@ pub(crate) use fitting::Needs;
 pub(crate) use full_nodes::name_full_nodes;
 pub(crate) use group_number::demand_known;
 pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview};
+pub(crate) use io::IoOverview;
 pub(crate) use leader::ask_leader;
 pub(crate) use lines::ask_on_line;
 pub(crate) use logs::logs_of;

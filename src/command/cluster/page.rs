@@ -2,6 +2,7 @@
 
 use super::backups::last_backups;
 use super::groups::GroupOverview;
+use super::io::IoOverview;
 use super::overview::Overview;
 use super::reason::{Reason, rows};
 use super::security::SecurityOverview;
@@ -45,6 +46,8 @@ pub fn describe_cluster(cluster: ClusterId, endpoints: &[String]) -> Result<Desc
     };
     page["security"] = security.map(shown).collect();
     page["backups"] = json!(last_backups(&survey, deadline));
+    let io = IoOverview::all(&survey, deadline);
+    page["drivers"] = json!(IoOverview::lines(&io, survey.map.nodes.len()));
     page["changes"] = changes(&up.collect::<Vec<_>>());
     Ok(Description {
         json: page.to_string(),

@@ -43,19 +43,31 @@ impl TimingOverview {
 
     /// One line if all nodes agree. Otherwise each line names its nodes.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
-        let mut nodes: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for it in all {
+        let line = |it: &Self| {
             let because = it.leases_off_because;
             let leases = because.map_or("on".to_owned(), |why| format!("off ({why})"));
             let timeout = time(it.election_timeout_ms);
-            let line = format!("election timeout {timeout}, leases {leases}");
-            nodes.entry(line).or_default().push(it.node.to_string());
-        }
-        if nodes.len() == 1 {
-            return nodes.into_keys().collect();
-        }
-        let named =
-            |(line, nodes): (String, Vec<String>)| format!("{line}: node {}", nodes.join(" "));
-        nodes.into_iter().map(named).collect()
+            (
+                it.node,
+                format!("election timeout {timeout}, leases {leases}"),
+            )
+        };
+        by_nodes(all.iter().map(line), all.len())
     }
+}
+
+/// Each different line once. It names its nodes, unless all `node_count` have it.
+pub(super) fn by_nodes(
+    lines: impl Iterator<Item = (u16, String)>,
+    node_count: usize,
+) -> Vec<String> {
+    let mut nodes: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (node, line) in lines {
+        nodes.entry(line).or_default().push(node.to_string());
+    }
+    let named = |(line, nodes): (String, Vec<String>)| match nodes.len() == node_count {
+        true => line,
+        false => format!("{line}: node {}", nodes.join(" ")),
+    };
+    nodes.into_iter().map(named).collect()
 }

@@ -92,7 +92,7 @@ impl Warning {
         zones.iter().filter_map(warning).collect()
     }
 
-    fn new(survey: &Survey, code: Code, node: NodeId, text: Option<String>) -> Self {
+    pub(super) fn new(survey: &Survey, code: Code, node: NodeId, text: Option<String>) -> Self {
         Self {
             code: code.number(),
             title: code.title(),

@@ -14,8 +14,6 @@
 //! changed.
 
 use margay_engine::codes::{Code, Failure};
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags, open, statx};
-use rustix::io::Errno;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -105,25 +103,6 @@ pub(crate) fn demand_formatted(directory: &Path) -> Result<Option<String>, Failu
         format!("{code} not Margay's, and left alone: {found} in {directory}")
     };
     Ok((!foreign.is_empty()).then(note))
-}
-
-/// Checks that a file in the directory can be written with direct I/O.
-///
-/// # Errors
-/// `DirectIoUnavailable`, or the error of the file system.
-pub(crate) fn demand_direct_io(file: &Path) -> Result<(), Failure> {
-    let found = statx(CWD, file, AtFlags::empty(), StatxFlags::DIOALIGN)
-        .map_err(|error| failed(file, &error.into()))?;
-    let is_told = found.stx_mask & StatxFlags::DIOALIGN.bits() != 0;
-    let is_refused = is_told && found.stx_dio_offset_align == 0;
-    let flags = OFlags::RDWR | OFlags::DIRECT | OFlags::CLOEXEC;
-    match open(file, flags, Mode::empty()) {
-        Ok(_) if !is_refused => Ok(()),
-        Ok(_) | Err(Errno::INVAL) => Err(Failure::new(Code::DirectIoUnavailable)
-            .with("file", file.display())
-            .remedy("put the data directory on ext4 or xfs, not on tmpfs, overlayfs or a network")),
-        Err(error) => Err(failed(file, &error.into())),
-    }
 }
 
 /// Converts an error of the file system into one with a code.

@@ -1,5 +1,6 @@
 //! A node on this host: its settings, its data directory and identity, its cores, and its log.
 
+pub(crate) mod capacity;
 pub(crate) mod certificates;
 pub(crate) mod data_directory;
 pub(crate) mod door;

@@ -12,7 +12,8 @@ pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
     match error {
         RuntimeError::NoIoUring { refusal } => failure
             .with("reason", refusal)
-            .remedy("allow io_uring for this process: sysctl, seccomp profile, kernel 6.1 or later"),
+            .remedy("allow io_uring for this process: sysctl, seccomp profile, kernel 6.1 or later")
+            .remedy("or set `io.driver` to auto"),
         RuntimeError::DirectoryLocked { directory, holder } => failure
             .with("directory", directory.display())
             .with("process", holder)
@@ -26,7 +27,7 @@ pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
         RuntimeError::NoDirectIo { directory, reason } => failure
             .with("directory", directory.display())
             .with("reason", reason)
-            .remedy("put the data directory on ext4 or xfs"),
+            .remedy("put the data directory on ext4 or xfs, or set `io.direct` to auto"),
         RuntimeError::PortInUse { address } => failure
             .with("listen", address)
             .with("reason", "the port is in use")

@@ -3,14 +3,13 @@
 //! The node incarnation is drawn here and identifies this directory forever. If a node loses its disk, the directory is
 //! formatted again and becomes another node. So it can never vote against a promise of the old one.
 
-use crate::local::data_directory::{
-    LOCK_FILE, MANIFEST_FILES, UNFINISHED_FILE, demand_direct_io, demand_empty, failed,
-};
+use crate::local::data_directory::{MANIFEST_FILES, UNFINISHED_FILE, demand_empty, failed};
 use crate::local::{identity, ownership, runtime_failure, settings};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_engine::codes::{Exit, Failure};
 use margay_node::runtime::DirectoryLock;
+use margay_node::runtime::host::copy_on_write;
 use margay_types::Incarnation;
 use rustix::rand::{GetRandomFlags, getrandom};
 use serde::Serialize;
@@ -66,7 +65,7 @@ impl Format {
 pub(super) fn format(directory: &Path, incarnation: Incarnation) -> Result<(), Failure> {
     demand_empty(directory)?;
     let _lock = DirectoryLock::acquire(directory).map_err(runtime_failure)?;
-    demand_direct_io(&directory.join(LOCK_FILE))?;
+    copy_on_write::turn_off(directory);
     let bytes = identity::blank(incarnation);
     // Each copy is renamed only when it is complete. So if this is interrupted, the directory is either blank or has a
     // node.

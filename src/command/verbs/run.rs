@@ -1,16 +1,17 @@
 //! `margay run`: runs the server in the foreground, until it is asked to stop.
 //!
 //! ```text
-//!   settings ──> data directory ──> lock ──> direct I/O ──> identity ──> address ──> shards
+//!   settings ──> data directory ──> lock ──> identity ──> address ──> shards
 //! ```
 //!
 //! All checks come before the first write. A blank node listens and waits for a bootstrap; it never forms a cluster by
 //! itself. The shards are started by `margay::Server`, which knows the machines.
 
-use crate::local::data_directory::{LOCK_FILE, demand_direct_io, demand_formatted};
+use crate::local::capacity::Fitted;
+use crate::local::data_directory::demand_formatted;
 use crate::local::identity::{self, made_for};
 use crate::local::late::Patience;
-use crate::local::placement::{crowding, placements};
+use crate::local::placement::crowding;
 use crate::local::settings::{self, SettingOptions};
 use crate::local::{certificates, logging, ownership, runtime_failure};
 use crate::terminal::{Console, Globals, Outcome, file_failure, version};
@@ -22,7 +23,7 @@ use margay_node::config::{Config, SecurityConfig, SecurityMode};
 use margay_node::config::{SETTINGS, Setting};
 use margay_node::runtime::host::diagnosis;
 use margay_node::runtime::{DirectoryLock, HostCores, RuntimeError, ShardPlacement, Signals};
-use margay_node::runtime::{Security, huge_pages, probe};
+use margay_node::runtime::{Security, huge_pages};
 use std::sync::Arc;
 
 const UNOPTIMISED: &str = "this build is not optimised: do not deploy or measure it; \
@@ -140,19 +141,23 @@ impl Start {
         let security = config.security.as_ref().map(secure).transpose();
         let security = security.map_err(|error| file_failure(&error))?;
         let lock = DirectoryLock::acquire(&config.data).map_err(runtime_failure)?;
-        demand_direct_io(&config.data.join(LOCK_FILE))?;
         let node = identity::read(&config.data)?;
         identity::demand_member(&config.data, &node)?;
-        let shards = placements(&config.cores, cores, made_for(&node))
+        let fitted = Fitted::new(&config, cores, made_for(&node))
             .map_err(|misplaced| misplaced.failure(&config.cores))?;
-        probe::require_io_uring().map_err(runtime_failure)?;
+        if let Some(shortage) = fitted.shortage {
+            return Err(shortage.failure(&config.cores));
+        }
+        if let Some(reason) = fitted.fewer_because {
+            tracing::warn!(code = %Code::FewerShards, "{reason}");
+        }
         if let Some(foreign) = foreign {
             console.note_in_passing(foreign);
         }
         Ok(Self {
             config,
             node,
-            shards,
+            shards: fitted.shards,
             signals,
             lock,
             security,

@@ -5,7 +5,7 @@
 //!
 //! To add a new fact, change `shard/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
-use crate::cluster::{KeyspaceUsage, NodeUsage, backup_line, last_backups};
+use crate::cluster::{IoOverview, KeyspaceUsage, NodeUsage, backup_line, last_backups};
 use crate::cluster::{NodeOverview, Overview, SecurityOverview, Survey, TimingOverview, rows};
 use crate::terminal::{Console, Globals, Outcome, Rounds, argument_value, columns, table};
 use clap::Args;
@@ -38,6 +38,7 @@ struct Report {
     usage: Vec<NodeUsage>,
     keyspaces: Vec<KeyspaceUsage>,
     backups: Vec<LastBackup>,
+    io: Vec<IoOverview>,
 }
 
 impl Status {
@@ -88,14 +89,17 @@ fn ask_nodes(globals: &Globals) -> Result<(Report, Survey), Failure> {
     let deadline = Deadline::after(globals.timeout());
     let survey = Survey::of(&globals.addresses_with_given_up(), deadline)?;
     let usage = survey.usage();
-    let report = Report {
+    let mut report = Report {
         usage: usage.nodes(),
         keyspaces: usage.keyspaces(&survey.map),
         overview: Overview::new(&survey),
         timing: TimingOverview::all(&survey, deadline.share(2)),
         security: SecurityOverview::all(&survey, deadline.share(2)),
         backups: last_backups(&survey, deadline.share(2)),
+        io: IoOverview::all(&survey, deadline.share(2)),
     };
+    let warnings = report.io.iter().flat_map(|it| it.warnings(&survey));
+    report.overview.warnings.extend(warnings);
     Ok((report, survey))
 }
 
@@ -108,6 +112,7 @@ fn text(
         usage,
         keyspaces,
         backups,
+        io,
     }: &Report,
 ) -> String {
     let header = [
@@ -120,6 +125,7 @@ fn text(
     ];
     lines.extend(usage.iter().map(NodeUsage::line));
     lines.extend(KeyspaceUsage::lines(keyspaces));
+    lines.extend(IoOverview::lines(io, overview.nodes.len()));
     lines.extend(TimingOverview::lines(timing));
     lines.extend(SecurityOverview::lines(security));
     lines.extend(backup_line(backups));

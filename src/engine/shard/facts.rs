@@ -2,7 +2,7 @@
 
 use margay_raft::Options;
 use margay_types::{Incarnation, ProcessLife, ShardId, Ticks};
-use margay_wire::admin::{Durability, IoSettings, is_elsewhere};
+use margay_wire::admin::{Durability, IoReport, IoSettings, is_elsewhere};
 
 /// What a node knows about itself before it belongs to a cluster.
 #[derive(Clone, Debug)]
@@ -19,6 +19,8 @@ pub struct NodeFacts {
     pub durability: Durability,
     /// How it writes to the disk.
     pub io: IoSettings,
+    /// Its I/O driver.
+    pub driver: IoReport,
     /// The windows of its replicas, and their election timeout unless the cluster sets one.
     pub raft: Options,
     /// Its election timeout is never shorter, whatever the cluster sets.

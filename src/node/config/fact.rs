@@ -77,6 +77,7 @@ facts! {
     Persistent = "persistent", YES_OR_NO;
     Durable = "durable", Form::Choice(&["proven", "told", "unproven"]);
     SyncWrite = "sync_write_us", Form::Count;
+    LogsFit = "logs_fit", YES_OR_NO;
 }
 
 impl Fact {

@@ -18,6 +18,7 @@ mod endpoint;
 mod expectation;
 mod fact;
 mod file;
+mod io;
 mod layers;
 mod nearest;
 mod problem;
@@ -33,6 +34,7 @@ mod value;
 pub use cores::Cores;
 pub use expectation::{Condition, Expectation, Severity};
 pub use fact::Fact;
+pub use io::{DirectIo, Driver};
 pub use layers::Layers;
 pub use problem::{Problem, Problems, Subject};
 pub use profile::Profile;
@@ -42,6 +44,8 @@ pub use source::Source;
 
 use core::net::SocketAddr;
 use margay_engine::codes::Code;
+use margay_engine::limits::monitor::HTTP_DESCRIPTORS;
+use margay_engine::storage::LogOptions;
 use std::path::PathBuf;
 
 /// The parsed settings of a node. [`SETTINGS`] describes each one.
@@ -57,6 +61,10 @@ pub struct Config {
     pub refuses_other_hosts: bool,
     /// `shards.cores`: the cores that run a shard.
     pub cores: Cores,
+    /// `io.driver`.
+    pub driver: Driver,
+    /// `io.direct`.
+    pub direct_io: DirectIo,
     /// `log.*`.
     pub log: LogConfig,
     /// `memory.limit`, unless it is `auto`.
@@ -82,6 +90,21 @@ pub struct LogConfig {
     pub reserves_checkpoints: bool,
 }
 
+impl LogConfig {
+    /// The options of a log with these settings.
+    #[must_use]
+    pub fn options(self) -> LogOptions {
+        let count = |number: u64| usize::try_from(number).expect("settings have small ranges");
+        LogOptions {
+            segment_bytes: self.segment_bytes,
+            writes_in_flight: count(self.in_flight_writes),
+            spares: count(self.spares),
+            reserves_checkpoints: self.reserves_checkpoints,
+            ..LogOptions::default()
+        }
+    }
+}
+
 impl Config {
     /// Parses the values of all settings.
     ///
@@ -104,6 +127,12 @@ impl Config {
         }
     }
 
+    /// The descriptors that the HTTP port may take.
+    #[must_use]
+    pub fn http_descriptors(&self) -> usize {
+        self.http_listen.map_or(0, |_| HTTP_DESCRIPTORS)
+    }
+
     /// Parses every setting before it gives up.
     fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
         let data = layers.value(&setting::DATA, value::path, problems);
@@ -111,6 +140,8 @@ impl Config {
         let http_listen = layers.value(&setting::HTTP_LISTEN, value::optional_address, problems);
         problems.extend(shared_port(layers, listen, http_listen.flatten()));
         let cores = layers.value(&setting::CORES, Cores::parse, problems);
+        let driver = layers.value(&setting::IO_DRIVER, Driver::parse, problems);
+        let direct_io = layers.value(&setting::IO_DIRECT, DirectIo::parse, problems);
         let in_flight_writes = layers.value(&setting::IN_FLIGHT_WRITES, value::number, problems);
         let segment_bytes = layers.value(&setting::SEGMENT_BYTES, value::blocks, problems);
         let spares = layers.value(&setting::SPARES, value::number, problems);
@@ -130,6 +161,8 @@ impl Config {
             http_listen: http_listen?,
             refuses_other_hosts: refuses_other_hosts?,
             cores: cores?,
+            driver: driver?,
+            direct_io: direct_io?,
             log: LogConfig {
                 in_flight_writes: in_flight_writes?,
                 segment_bytes: segment_bytes?,

@@ -117,7 +117,7 @@ pub(super) const DATA: Setting = Setting {
     default: None,
     range: None,
     unit: "directory",
-    consequence: "the directory with all data of the node; its file system needs direct I/O; a disk of its own keeps \
+    consequence: "the directory with all data of the node; a disk of its own keeps \
                   the writes of other programs from slowing down the log",
     restart: Restart::Needed,
 };
@@ -150,6 +150,26 @@ pub(super) const CORES: Setting = Setting {
     consequence: "one shard runs on each of these cores; keep interrupts and other programs off them; auto takes \
                   7 in 8 of the cores that the process may use, within its quota, or as many as the directory has \
                   shards; anywhere:N runs N shards that are not pinned, for several nodes on one host",
+    restart: Restart::Needed,
+};
+
+pub(super) const IO_DRIVER: Setting = Setting {
+    key: "io.driver",
+    default: Some("auto"),
+    range: None,
+    unit: "auto, uring or epoll",
+    consequence: "how the shards reach sockets and disk; auto takes io_uring if it works, and otherwise epoll with \
+                  threads, which is slower; with uring, the node does not start without io_uring",
+    restart: Restart::Needed,
+};
+
+pub(super) const IO_DIRECT: Setting = Setting {
+    key: "io.direct",
+    default: Some("auto"),
+    range: None,
+    unit: "auto, on or off",
+    consequence: "whether the log bypasses the page cache; auto does if the file system can; buffered files are as \
+                  durable, but slower; with on, the node does not start without direct I/O",
     restart: Restart::Needed,
 };
 
@@ -285,11 +305,13 @@ pub(super) const HTTP_HOSTS: Setting = Setting {
 };
 
 /// All settings, in the order of the reference.
-pub const SETTINGS: [&Setting; 17] = [
+pub const SETTINGS: [&Setting; 19] = [
     &DATA,
     &LISTEN,
     &HTTP_LISTEN,
     &CORES,
+    &IO_DRIVER,
+    &IO_DIRECT,
     &IN_FLIGHT_WRITES,
     &SEGMENT_BYTES,
     &SPARES,
@@ -306,7 +328,7 @@ pub const SETTINGS: [&Setting; 17] = [
 ];
 
 /// An operator should be able to know all settings.
-const SETTINGS_MAX: usize = 17;
+const SETTINGS_MAX: usize = 19;
 
 const _: () = assert!(SETTINGS.len() <= SETTINGS_MAX);
 

@@ -96,6 +96,7 @@ mod tests {
     /// The verdict on a member whose only peer is down, after this change to its shard.
     fn verdict(change: fn(&mut Pulse), missed: u32) -> (bool, Vec<Code>) {
         let mut pulse = Pulse {
+            driver: margay_wire::admin::IoReport::default(),
             formation: Formation::Member {
                 cluster: ClusterId::new([1; 16]),
                 name: "prod".to_owned(),

@@ -202,6 +202,9 @@ metrics! {
         INFO: Gauge "node_info" ["cluster", "node", "version"], "Versions",
             "Always 1. Cluster and node are empty while the node is blank, or reads its log.",
             info;
+        DRIVER: Gauge "io_info" ["driver", "files", "reason"], "I/O drivers",
+            "Always 1. The reason says why the driver is not uring, or the files are not direct.",
+            driver;
     }
     "Security" {
         EXPIRY: Gauge "certificate_expiry_timestamp_seconds" [], "Expiry of the certificates",
@@ -343,4 +346,16 @@ fn info(snapshot: &Snapshot) -> Series {
         vec![cluster, node, env!("CARGO_PKG_VERSION").to_owned()],
         1.0,
     )]
+}
+
+fn driver(snapshot: &Snapshot) -> Series {
+    let series = |Pulse { driver: io, .. }: &Pulse| {
+        let reasons = io.epoll_because.iter().chain(&io.buffered_because);
+        let reason = reasons.cloned().collect::<Vec<_>>().join("; ");
+        (
+            vec![io.driver().to_owned(), io.files().to_owned(), reason],
+            1.0,
+        )
+    };
+    snapshot.first().map(series).into_iter().collect()
 }

@@ -53,7 +53,7 @@ pub enum RuntimeError {
         /// The kernel's reason.
         source: io::Error,
     },
-    /// The file system has no direct I/O. Use ext4 or XFS on a block device.
+    /// The file system has no direct I/O, and `io.direct` is `on`. Use ext4 or XFS on a block device.
     #[error(
         "no direct I/O in {}: {reason}\n  do  put the data directory on ext4 or XFS on a block device",
         directory.display()
@@ -105,7 +105,7 @@ pub enum RuntimeError {
     Executor {
         /// The shard.
         shard: u16,
-        /// glommio's reason.
+        /// The kernel's reason.
         reason: String,
     },
     /// The thread of a shard panicked. This is a bug in Margay; the log says where.

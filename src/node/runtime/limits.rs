@@ -179,7 +179,18 @@ pub(crate) const EXECUTOR_PREEMPT_TIME: Duration = Duration::from_secs(100 * 365
 /// Memory that each of the executor's three rings locks. They carry none of our I/O, and glommio takes no less.
 pub const EXECUTOR_IO_MEMORY_BYTES: usize = 64 << 10;
 
-/// Entries of each of these rings: enough for the executor's own timers.
+/// The executor is used only if the limit of locked memory has this much for each shard. It takes about 220 KiB, and the
+/// rings of all nodes of a user share that limit.
+pub(crate) const EXECUTOR_LOCKABLE_BYTES: u64 = 1 << 20;
+
+/// Threads of a shard for all work on files but durable writes, unless io_uring does it. Further work waits its turn.
+/// Test: `a_durable_write_does_not_wait_for_cold_work`.
+pub(crate) const COLD_FILE_THREADS: usize = 2;
+
+/// The stack of a thread that only makes system calls.
+pub(crate) const FILE_THREAD_STACK_BYTES: usize = 256 << 10;
+
+/// Entries of each of the executor's rings: enough for the executor's own timers.
 pub const EXECUTOR_RING_ENTRIES: usize = 8;
 
 /// How long a start in a script waits for its address. Then it ends as it does at a terminal.

@@ -1,4 +1,4 @@
-//! The only part of the server that touches Linux: it drives the shards with io_uring.
+//! The only part of the server that touches Linux: it drives the shards with io_uring, or with epoll and threads.
 //!
 //! ```text
 //!     cores     a thread for each shard, and its loop: completions -> shard -> sends and writes; then cold tasks
@@ -6,7 +6,7 @@
 //!      ├ sockets   connections to clients and other nodes, from the hello to the last byte
 //!      ├ cold      tasks that wait for files, and the disk of a shard
 //!      │   │
-//!      └───┴ kernel    the io_uring of a core, and what it lends to Linux
+//!      └───┴ kernel    the I/O driver of a core, and what it lends to Linux
 //!
 //!     security  the certificates of the node, and the thread of its handshakes
 //!     host      what this machine offers: checked before a server starts, and watched while it runs
@@ -33,6 +33,7 @@ mod uring_refusal;
 
 pub use clock::BootClock;
 pub use cold::disk::{RingDisk, RingFile};
+pub use cores::driver::try_io_uring;
 pub use cores::executor::{CoreSeams, Executor, ExecutorConfig, Exit};
 pub use cores::shard_core::{RingSeams, ShardCore};
 pub use cores::shards::Shards;

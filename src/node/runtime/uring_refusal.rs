@@ -1,16 +1,17 @@
 //! Why a server has no io_uring, and what an administrator can do about it.
 
+use rustix::io::Errno;
 use std::fmt;
 use std::fs;
 use std::io;
 
 /// Why io_uring is not available.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct UringRefusal {
     /// The system call that failed.
     pub(crate) call: &'static str,
     /// The kernel's reason.
-    pub(crate) error: io::Error,
+    pub(crate) error: Errno,
     /// `kernel.io_uring_disabled`, when the kernel has it.
     pub(crate) disabled: Option<u8>,
     /// Is a seccomp filter in force for this process?
@@ -19,7 +20,7 @@ pub struct UringRefusal {
 
 impl UringRefusal {
     /// The refusal of a system call, with the settings of this machine that can cause it.
-    pub(crate) fn new(call: &'static str, error: io::Error) -> Self {
+    pub(crate) fn new(call: &'static str, error: &io::Error) -> Self {
         let disabled = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").ok();
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let seccomp = status
@@ -27,10 +28,22 @@ impl UringRefusal {
             .find_map(|line| line.strip_prefix("Seccomp:"));
         Self {
             call,
-            error,
+            error: Errno::from_io_error(error).unwrap_or(Errno::IO),
             disabled: disabled.and_then(|text| text.trim().parse().ok()),
             is_filtered: seccomp.is_some_and(|mode| mode.trim() != "0"),
         }
+    }
+
+    /// The likely cause and the error, on one line.
+    pub(crate) fn summary(&self) -> String {
+        let cause = match self.error {
+            Errno::NOMEM => "too little memory may be locked, see ulimit -l",
+            Errno::PERM if self.disabled > Some(0) => "the sysctl kernel.io_uring_disabled is set",
+            Errno::PERM | Errno::NOSYS if self.is_filtered => "a seccomp filter is in force",
+            Errno::NOSYS | Errno::INVAL => "the kernel lacks io_uring as of Linux 6.1",
+            _ => "io_uring is refused",
+        };
+        format!("{cause}; {}: {}", self.call, self.error)
     }
 }
 
@@ -58,9 +71,9 @@ impl fmt::Display for UringRefusal {
                 margay_engine::codes::program::name()
             )?;
         }
-        match self.error.raw_os_error() {
-            Some(libc::ENOSYS) => write!(formatter, "\n  kernel   6.1 or newer is needed"),
-            Some(libc::ENOMEM) => write!(
+        match self.error {
+            Errno::NOSYS | Errno::INVAL => write!(formatter, "\n  kernel   6.1 or newer is needed"),
+            Errno::NOMEM => write!(
                 formatter,
                 "\n  memory   raise the memory-lock limit (ulimit -l)"
             ),

@@ -3,7 +3,7 @@
 use crate::node::node::Node;
 use margay_engine::shard::NodeFacts;
 use margay_types::ShardId;
-use margay_wire::admin::{Durability, IoSettings};
+use margay_wire::admin::{Durability, IoReport, IoSettings};
 
 impl Node {
     pub(super) fn facts(&self, shard: ShardId) -> NodeFacts {
@@ -13,6 +13,7 @@ impl Node {
             address: self.address.clone(),
             version: "simulated".to_owned(),
             durability: Durability::Memory,
+            driver: IoReport::default(),
             io: IoSettings {
                 write_unit_bytes: 4096,
                 in_flight_writes_max: 1,

@@ -21,6 +21,7 @@ mod claim;
 mod cluster_map;
 pub mod diagnosis;
 mod encoding;
+mod io;
 mod kept;
 mod kept_nodes;
 mod keyspace;
@@ -62,6 +63,7 @@ pub use changes::{
 pub use claim::{Claim, Claimed};
 pub use cluster_map::{ClusterMap, MapFields};
 pub use encoding::{decode, encode};
+pub use io::{IoReport, IoRequest};
 pub use kept::{KeptReport, KeptRequest, LiveCommands, LogsReport, LogsRequest};
 pub use kept_nodes::KeptNodes;
 pub use keyspace::{

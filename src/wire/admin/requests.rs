@@ -21,6 +21,7 @@ use super::claim::{Claim, Claimed};
 use super::cluster_map::MapFields;
 use super::diagnosis::{Diagnosis, DiagnosisRequest};
 use super::encoding::decode;
+use super::io::{IoReport, IoRequest};
 use super::kept::{KeptReport, KeptRequest, LogsReport, LogsRequest};
 use super::keyspace::{
     KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted, KeyspaceDetails,
@@ -197,6 +198,7 @@ requests! {
     BackupFinished(BackupFinished) = BackupFinished -> (), for Cluster;
     BackupTimes(BackupTimesRequest) = BackupTimes -> Vec<LastBackup>, for Cluster;
     Diagnosis(DiagnosisRequest) = Diagnosis -> Diagnosis, for Cluster;
+    Io(IoRequest) = Timing -> IoReport, for Cluster;
     #[cfg(test)]
     Example(Example) = Example -> bool, for Group;
 }

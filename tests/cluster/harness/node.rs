@@ -10,10 +10,27 @@ pub(crate) fn node_on(data: &Path) -> Node {
 }
 
 /// A node on a new directory below `parent`. It does not run yet.
+///
+/// One of `n1` to `n3` has epoll, and in every other test also buffered files. The name of the test decides.
 pub(crate) fn formatted(parent: &Path, name: &str) -> Node {
-    let node = node_on(&parent.join(name));
+    let mut node = node_on(&parent.join(name));
+    let test = crc32c::crc32c(std::thread::current().name().unwrap_or_default().as_bytes());
+    if name.bytes().map(u32::from).sum::<u32>() % 3 == test % 3 {
+        node.add_setting("io.driver=epoll");
+        if test.is_multiple_of(2) {
+            node.add_setting("io.direct=off");
+        }
+    }
     node.format();
     node
+}
+
+/// Lists the running test as skipped if not.
+pub(crate) fn has_io_uring() -> bool {
+    let tried = margay::runtime::try_io_uring(1);
+    tried
+        .inspect_err(|it| super::skip("io_uring", &it.to_string()))
+        .is_ok()
 }
 
 /// Any run of the binary, without variables that would change what it does.

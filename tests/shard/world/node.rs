@@ -12,7 +12,7 @@ use margay_simulation::disk_fault::{Fate, Loss};
 use margay_simulation::node::seams::VirtualSeams;
 use margay_types::{GroupId, Incarnation, Index, NodeId, ProcessLife, ShardId};
 use margay_wire::Splitter;
-use margay_wire::admin::{Durability, IoSettings};
+use margay_wire::admin::{Durability, IoReport, IoSettings};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -200,6 +200,7 @@ impl Node {
             address: self.address.clone(),
             version: "test".to_owned(),
             durability: Durability::Memory,
+            driver: IoReport::default(),
             io: IoSettings {
                 write_unit_bytes: 4096,
                 in_flight_writes_max: 1,

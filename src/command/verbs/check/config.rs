@@ -8,19 +8,18 @@
 //! out whether the port is free, and `margay inspect verify` checks the logs. Certificates are always read.
 
 use super::certificates;
+use crate::local::capacity::Fitted;
 use crate::local::certificates::warnings;
 use crate::local::data_directory::{demand_formatted, has_manifest};
 use crate::local::identity::{self, made_for};
 use crate::local::ownership;
-use crate::local::placement::placements;
 use crate::local::settings::{self, SettingOptions};
 use crate::terminal::{Console, Globals, table};
 use clap::Args;
 use margay_engine::codes::{Code, Exit, program};
-use margay_engine::limits::monitor::HTTP_DESCRIPTORS;
 use margay_node::config::{Config, Layers, Problem, SETTINGS, Source, Subject};
 use margay_node::runtime::HostCores;
-use margay_node::runtime::probe::{demand_locked_memory, descriptor_shares_beside, process_limits};
+use margay_node::runtime::probe::{descriptor_shares_beside, process_limits};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -122,14 +121,13 @@ fn home(config: &Config, layers: &Layers) -> Option<Problem> {
             return problem(DATA, failure.code(), told);
         }
     };
-    let placed = placements(&config.cores, &HostCores::find(), made_for(&node));
+    let placed = Fitted::new(config, &HostCores::find(), made_for(&node));
+    let placed = placed.and_then(|it| it.shortage.map_or(Ok(it.shards), Err));
     let (code, told) = match placed {
         Err(misplaced) => (misplaced.code, (misplaced.reason, Some(misplaced.remedy))),
         Ok(placed) => {
-            let limits = process_limits();
-            let reserved = config.http_listen.map_or(0, |_| HTTP_DESCRIPTORS);
-            let shares = descriptor_shares_beside(limits, placed.len(), reserved).map(|_| ());
-            let refused = shares.and_then(|()| demand_locked_memory(limits)).err()?;
+            let (limits, reserved) = (process_limits(), config.http_descriptors());
+            let refused = descriptor_shares_beside(limits, placed.len(), reserved).err()?;
             (refused.code(), (refused.to_string(), None))
         }
     };

@@ -8,9 +8,9 @@ use crate::local::settings::{self, SettingOptions};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_engine::codes::{Code, Failure};
-use margay_node::config::Fact;
-use margay_node::runtime::RuntimeError;
+use margay_node::config::{DirectIo, Fact};
 use margay_node::runtime::disk_probe::{self, DiskFacts};
+use margay_node::runtime::host::copy_on_write;
 use serde::Serialize;
 use std::path::Path;
 
@@ -30,7 +30,7 @@ struct DiskReport {
     probe: Option<Measured>,
 }
 
-/// The times of direct writes.
+/// The times of writes.
 #[derive(Serialize)]
 struct Measured {
     device: Option<String>,
@@ -46,7 +46,7 @@ impl CheckDisk {
         let mut layers = self.settings.layers(globals);
         let config = settings::resolve(console, &layers)?;
         let mut host = this_host(&config, Some(&config.data))?;
-        host.probed = Some(probe(&config.data)?);
+        host.probed = Some(probe(&config.data, config.direct_io)?);
         let report = Report::new(&host, profile(&mut layers), Fact::is_of_disk);
         let exit = report.exit();
         let probe = host.timed().ok().map(Measured::new);
@@ -58,8 +58,8 @@ impl CheckDisk {
     }
 }
 
-/// The facts of the disk, or why it has no direct I/O, which is a result of the check and not its failure.
-fn probe(directory: &Path) -> Result<Result<DiskFacts, String>, Failure> {
+/// A lack of direct I/O is a result of the check, and not its failure.
+fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, Failure> {
     if !directory.exists() {
         return Err(Failure::new(Code::DirectoryFailed)
             .with("directory", directory.display())
@@ -71,11 +71,13 @@ fn probe(directory: &Path) -> Result<Result<DiskFacts, String>, Failure> {
         .prefix("margay-check-")
         .tempdir_in(directory);
     let folder = folder.map_err(|error| failed(directory, &error))?;
-    match disk_probe::probe(folder.path()) {
-        Ok(facts) => Ok(Ok(facts)),
-        Err(RuntimeError::NoDirectIo { reason, .. }) => Ok(Err(reason)),
-        Err(error) => Err(runtime_failure(error)),
-    }
+    copy_on_write::turn_off(folder.path());
+    let wanted = if wanted == DirectIo::On {
+        DirectIo::Auto
+    } else {
+        wanted
+    };
+    disk_probe::probe(folder.path(), wanted).map_err(runtime_failure)
 }
 
 impl Measured {

@@ -6,7 +6,8 @@ use crate::local::settings::{self, SettingOptions};
 use crate::terminal::shell_word::quoted;
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
-use margay_node::runtime::probe::require_io_uring;
+use margay_node::config::Fact;
+use margay_node::runtime::try_io_uring;
 use serde::Serialize;
 
 /// Compare this host with what a profile expects; changes nothing
@@ -34,8 +35,8 @@ impl CheckHost {
         let mut layers = self.settings.layers(globals);
         let has_data = layers.get("data").is_some();
         if !has_data {
-            // A configuration needs a directory, but most checks do not. This one is never looked at.
-            layers.add_flag("data", "(none)".to_owned(), "--data");
+            // A configuration needs a directory, but most checks do not. This one has no size, so it limits nothing.
+            layers.add_flag("data", "/proc/none".to_owned(), "--data");
         }
         let config = settings::resolve(console, &layers)?;
         let mut host = this_host(&config, has_data.then_some(config.data.as_path()))?;
@@ -45,8 +46,9 @@ impl CheckHost {
                 "{data} does not exist: checking the disk of {folder}"
             ));
         }
-        host.ring = Some(require_io_uring().map_err(|error| error.to_string()));
-        let report = Report::new(&host, profile(&mut layers), |fact| !fact.is_probed());
+        host.ring = Some(try_io_uring(host.shard_count).map_err(|error| error.to_string()));
+        let is_wanted = |fact: Fact| !fact.is_probed() && (has_data || fact != Fact::LogsFit);
+        let report = Report::new(&host, profile(&mut layers), is_wanted);
         let exit = report.exit();
         let fix_script = self.fix_script.then(|| script(&report));
         console.result(&HostReport { report, fix_script }, |it| {

@@ -58,7 +58,7 @@ pub(super) enum Verdict {
 }
 
 impl Report {
-    pub(super) fn new(host: &Host, profile: &Profile, is_wanted: fn(Fact) -> bool) -> Self {
+    pub(super) fn new(host: &Host, profile: &Profile, is_wanted: impl Fn(Fact) -> bool) -> Self {
         let wanted = profile.expects.values().filter(|it| is_wanted(it.fact));
         let checks: Vec<Row> = wanted.map(|it| Row::new(host, it)).collect();
         let compare = profile.proof_compare.clone();
@@ -142,7 +142,10 @@ impl Row {
             check: expectation.fact.name(),
             required: expectation.condition.to_string(),
             current: reading.as_ref().ok().map(|values| values.join(", ")),
-            severity: expectation.severity.name(),
+            severity: match host.demanded.contains(&expectation.fact) {
+                true => Severity::Critical.name(),
+                false => expectation.severity.name(),
+            },
             result,
             why: expectation.why.clone(),
             reason: reading.err(),

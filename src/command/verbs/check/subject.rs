@@ -1,10 +1,10 @@
 //! What `check host` and `check disk` look at: this host, as a node with the given settings would use it.
 
+use crate::local::capacity::Fitted;
 use crate::local::data_directory::{failed, has_manifest};
 use crate::local::identity::{self, made_for};
-use crate::local::placement::placements;
 use margay_engine::codes::Failure;
-use margay_node::config::{Config, Layers, Profile};
+use margay_node::config::{Config, DirectIo, Driver, Fact, Layers, Profile};
 use margay_node::runtime::host::survey::{Host, Root};
 use margay_node::runtime::{HostCores, ShardPlacement};
 use std::io::{self, ErrorKind};
@@ -17,13 +17,19 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Host, Fa
         .map(identity::read)
         .transpose()?;
     let cores = HostCores::find();
-    let shards = placements(&config.cores, &cores, node.as_ref().and_then(made_for))
+    let Fitted {
+        shards, shortage, ..
+    } = Fitted::new(config, &cores, node.as_ref().and_then(made_for))
         .map_err(|misplaced| misplaced.failure(&config.cores))?;
     let pinned = shards.iter().map(|shard| match shard {
         ShardPlacement::Core(core) => Some(*core),
         ShardPlacement::Anywhere => None,
     });
     let directory = data.map(|data| nearest_folder(data).map_err(|error| failed(data, &error)));
+    let demanded = [
+        (config.driver == Driver::Uring).then_some(Fact::IoUring),
+        (config.direct_io == DirectIo::On).then_some(Fact::DirectIo),
+    ];
     Ok(Host {
         root: Root::real(),
         cores: pinned.collect::<Option<_>>().unwrap_or(cores.allowed),
@@ -32,6 +38,9 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Host, Fa
         directory: directory.transpose()?,
         ring: None,
         probed: None,
+        room: data.map(|_| shortage.map_or(Ok(()), |it| Err(it.reason))),
+        reserved_descriptors: config.http_descriptors(),
+        demanded: demanded.into_iter().flatten().collect(),
     })
 }
 

@@ -63,7 +63,7 @@ pub(super) struct DevFolder {
     age: Age,
     _lock: DirectoryLock,
     /// Deleted when this is dropped, unless the user wants to keep it.
-    temporary: Option<TempDir>,
+    _temporary: Option<TempDir>,
     is_removed: bool,
 }
 
@@ -125,7 +125,7 @@ impl DevFolder {
             age,
             _lock: lock,
             is_removed: temporary.is_some() && wish.temporary == Temporary::Removed,
-            temporary,
+            _temporary: temporary,
         })
     }
 
@@ -202,18 +202,9 @@ impl DevFolder {
                     .with("call", "draw the name of a node")
                     .with("reason", error)
             })?;
-            format(data, incarnation).map_err(|failure| self.not_formatted(failure))?;
+            format(data, incarnation)?;
         }
         Ok(())
-    }
-
-    /// Adds a hint for temporary folders: the system may keep them in memory, where direct I/O is not available.
-    fn not_formatted(&self, failure: Failure) -> Failure {
-        let is_unfit = failure.code() == Code::DirectIoUnavailable;
-        if is_unfit && self.temporary.is_some() {
-            return failure.remedy("here: margay dev --data DIR, or set TMPDIR");
-        }
-        failure
     }
 }
 

@@ -83,3 +83,45 @@ pub(super) const MANAGER_NOT_TOLD: Explanation = Explanation {
         "margay generate systemd",
     ],
 };
+
+pub(super) const COPY_ON_WRITE: Explanation = Explanation {
+    meaning: "The file system needs new room for each write to the log. ZFS always does. btrfs does for files without \
+              the attribute C. btrfs and XFS do for blocks that a copy or a snapshot shares.",
+    danger: "If the disk gets full, the node ends (M201) instead of refusing commands. Nothing acknowledged is lost.",
+    done: "Marked its folders so that new files are not copied, and unshared blocks if the file system could.",
+    remedy: "Keep room free on this disk. Delete the copy or the snapshot. On btrfs, stop the node, make a new \
+             directory, give it `chattr +C`, fill it with `cp -a --reflink=never`, and put it in place of the old one.",
+    avoid: "Do not back up a node with snapshots: use `margay backup create`.",
+    concerns: &["data", "M201"],
+};
+
+pub(super) const LARGE_PAGES: Explanation = Explanation {
+    meaning: "The node uses buffered files, and the pages of this kernel are larger than the 4 KiB blocks of the log. \
+              Writing a batch may write its acknowledged neighbours again.",
+    danger: "On a disk that damages what it writes during a power cut, those neighbours can be damaged, too. The node \
+             then needs other members for its repair.",
+    done: "Runs, and syncs each batch as usual.",
+    remedy: "Use a file system with direct I/O, a kernel with pages of 4 KiB, or a disk with power-loss protection.",
+    avoid: "Do not run all members of a group like this on one power supply.",
+    concerns: &["io.direct", "M102"],
+};
+
+pub(super) const DISK_TOO_SMALL: Explanation = Explanation {
+    meaning: "The first start makes a log for each shard. An empty log takes two segments and its spares, 256 MiB by \
+              default, and the disk has less room than all of them need.",
+    danger: "The node does not start. It has no data yet.",
+    done: "Stopped before it made a log.",
+    remedy: "Name fewer --cores, lower `log.segment_bytes`, or use a larger disk.",
+    avoid: "Do not let the empty logs fill the disk: data and checkpoints need room, too.",
+    concerns: &["shards.cores", "log.segment_bytes", "log.spares"],
+};
+
+pub(super) const FEWER_SHARDS: Explanation = Explanation {
+    meaning: "With a shard for each core, the empty logs would take more than half of the free disk space, or the \
+              node would need more open files than it may have.",
+    danger: "None for data. The directory keeps its number of shards, even if it gets more room later.",
+    done: "Starts with as many shards as fit.",
+    remedy: "For more shards, make room or raise `ulimit -n`, and format a new directory before the node joins.",
+    avoid: "Do not delete the directory of a node that has joined a cluster: let it leave first.",
+    concerns: &["shards.cores", "log.segment_bytes", "LimitNOFILE="],
+};

@@ -7,29 +7,26 @@ pub(super) const IO_URING_UNAVAILABLE: Explanation = Explanation {
               facts name the call, its error, the sysctl, and whether a seccomp filter is in force. Usual causes: \
               kernel.io_uring_disabled is 1 or 2 (RHEL 9 sets 2), the seccomp profile of a container forbids \
               io_uring, or the kernel is older than 6.1.",
-    danger: "The node does not start. Its groups have one member less until it does. No data is in danger.",
-    done: "Stopped before it touched any data, and released the lock of the data directory.",
+    danger: "None for data. With `io.driver = uring`, the node does not start.",
+    done: "With `io.driver = auto`, uses epoll and threads. They keep every promise, but take more processor time.",
     remedy: "Run Linux 6.1 or later. Set `sysctl -w kernel.io_uring_disabled=0`, and put it into /etc/sysctl.d so \
              that it survives a reboot. In a container, use the seccomp profile that \
              `margay generate seccomp` prints. If the error is ENOMEM, raise the limit of locked memory.",
-    avoid: "Do not switch seccomp off or run a privileged container for three system calls. Do not look for a setting \
-            that avoids io_uring: there is none.",
-    concerns: &["margay run", "LimitMEMLOCK="],
+    avoid: "Do not switch seccomp off or run a privileged container for three system calls.",
+    concerns: &["io.driver", "margay run", "LimitMEMLOCK="],
 };
 
 pub(super) const DIRECT_IO_UNAVAILABLE: Explanation = Explanation {
     meaning: "The file system of the data directory does not support direct I/O, or only in units larger than 4096 \
-              bytes, or the test file could not be written. The facts say which. tmpfs, overlayfs (the writable layer \
-              of a container) and most network file systems have no direct I/O.",
-    danger: "The node does not start. With buffered writes, a crash of the host could lose data that the kernel \
-             had reported as written.",
-    done: "Tested direct I/O with a file of its own in the data directory, and removed the file. `format` writes no \
-           manifest in this case.",
-    remedy: "Put the data directory on ext4 or XFS on a block device. In a container, mount a volume there. Then run \
-             `margay format --data DIR` and start again.",
+              bytes, or it keeps a cache of its own, as ZFS and FUSE do. The facts say which.",
+    danger: "None for acknowledged writes. Where a cache cannot be emptied, the search for damage may read the cache \
+             instead of the disk. With `io.direct = on`, the node does not start.",
+    done: "With `io.direct = auto`, writes through the page cache, and syncs each batch before it answers.",
+    remedy: "For more speed, put the data directory on ext4 or XFS on a block device. In a container, mount a volume \
+             there.",
     avoid: "Do not use tmpfs, except to try the command line. Do not put a loop device on top of such a file system: \
             that hides the page cache but does not remove it.",
-    concerns: &["data", "--data", "margay format", "margay run"],
+    concerns: &["data", "--data", "io.direct", "margay run"],
 };
 
 pub(super) const LISTEN_REFUSED: Explanation = Explanation {

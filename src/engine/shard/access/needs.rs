@@ -123,6 +123,7 @@ fn need_of_operator<'a, S: Seams>(
         Asked::Status(_)
         | Asked::Security(_)
         | Asked::Timing(_)
+        | Asked::Io(_)
         | Asked::Logs(_)
         | Asked::Quorums(_)
         | Asked::Usage(_)

@@ -13,7 +13,7 @@ use crate::shard::shard::Shard;
 use margay_machine::Gauges;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules, ShardId};
 use margay_wire::admin::backup_times::LastBackup;
-use margay_wire::admin::{Formation, NodeState};
+use margay_wire::admin::{Formation, IoReport, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of a shard, apart from its groups.
@@ -45,6 +45,7 @@ pub struct Pulse {
     pub silent_ms: BTreeMap<NodeId, u64>,
     /// The address by which the cluster knows this node.
     pub address: Option<String>,
+    pub driver: IoReport,
 }
 
 /// Sums over the replicas of a shard, or of a node.
@@ -174,6 +175,7 @@ impl<S: Seams> Shard<S> {
             });
         Pulse {
             formation: self.manifest.formation(),
+            driver: context.facts.driver.clone(),
             state: context.nodes.state_of(context.node),
             is_stopping: self.is_stopping(),
             is_disk_hung: self.health.disk_watch.reason(&self.context).is_some(),

@@ -56,6 +56,7 @@ impl<S: Seams> Shard<S> {
                 };
             }
             Asked::Timing(asked) => answer(to, asked, |_| Ok(self.context.timing.report())),
+            Asked::Io(asked) => answer(to, asked, |_| Ok(self.context.facts.driver.clone())),
             Asked::Security(asked) => answer(to, asked, |_| Ok(self.access.report().clone())),
             Asked::Diagnosis(asked) => answer(to, asked, |_| Ok(S::diagnosis())),
             Asked::Map(fields) => return self.route_map(to, fields),

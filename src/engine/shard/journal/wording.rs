@@ -64,6 +64,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::KnownNodes(_)
         | Asked::ChangeList(_)
         | Asked::Timing(_)
+        | Asked::Io(_)
         | Asked::Logs(_)
         | Asked::Kept(_)
         | Asked::Chain(_)

@@ -241,6 +241,7 @@ function showCluster(cluster) {
   const silences = (view.own?.silences ?? []).map((it) => ({ node: it.node, silent: age(it.silent_ms) }));
   const parts = [cluster.usage.nodes, cluster.zones, cluster.security, silences];
   draw("nodes", parts.reduce((nodes, more) => joined(nodes, more, "node"), cluster.nodes), nodeTable);
+  draw("drivers", cluster.drivers, (lines) => element("div", "", ...lines.map((line) => remark(line))));
   draw("changes", cluster.changes, changeTable);
   const since = (seconds) => (seconds ? `${age(Math.max(0, Date.now() - seconds * 1e3))} ago` : "never");
   const backups = cluster.backups.map((it) => ({ name: it.keyspace, backup: since(it.taken_seconds) }));

@@ -9,11 +9,10 @@ use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::host::memory;
 use crate::runtime::kernel::operation::{Descriptor, Operation};
 use crate::runtime::kernel::ring::Product;
-use io_uring::types::Timespec;
 use margay_engine::limits::MemoryUse;
 use margay_engine::shard::Clock;
 use margay_engine::storage::{
-    Aside, Block, Budgets, Chore, ColdTask, Disk, OpenMode, Slice, WriteToken,
+    Aside, Block, Budgets, Chore, ColdTask, Disk, FileAccess, OpenMode, Slice, WriteToken,
 };
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -39,15 +38,17 @@ pub struct RingDisk {
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
     /// `None` if the node has no other shard.
     budgets: Option<Arc<Budgets>>,
+    access: FileAccess,
 }
 
 impl RingDisk {
     /// The disk whose cold operations go through `io`.
-    pub(crate) fn new(io: Rc<Io>, budgets: Option<Arc<Budgets>>) -> Self {
+    pub(crate) fn new(io: Rc<Io>, budgets: Option<Arc<Budgets>>, access: FileAccess) -> Self {
         Self {
             io,
             writes: Rc::default(),
             budgets,
+            access,
         }
     }
 
@@ -76,6 +77,10 @@ impl RingDisk {
 impl Disk for RingDisk {
     type File = RingFile;
 
+    fn access(&self) -> FileAccess {
+        self.access
+    }
+
     fn write_durable(&self, file: &RingFile, offset_bytes: u64, bytes: Slice, token: WriteToken) {
         let operation = Operation::WriteDurable {
             file: Rc::clone(&file.0),
@@ -90,7 +95,11 @@ impl Disk for RingDisk {
             OpenMode::Existing => 0,
             OpenMode::New => libc::O_CREAT | libc::O_EXCL,
         };
-        self.open_flags(path, libc::O_RDWR | libc::O_DIRECT | creation)
+        let direct = match self.access {
+            FileAccess::Direct => libc::O_DIRECT,
+            FileAccess::Buffered => 0,
+        };
+        self.open_flags(path, libc::O_RDWR | direct | creation)
             .await
             .map(RingFile)
     }
@@ -212,7 +221,6 @@ impl Disk for RingDisk {
     }
 
     async fn pause(&self, duration: Duration) -> io::Result<()> {
-        let duration = Timespec::from(duration);
         match self.run(Operation::Pause { duration }).await {
             Err(error) if error.raw_os_error() == Some(libc::ECANCELED) => Err(error),
             // ETIME is what was waited for.

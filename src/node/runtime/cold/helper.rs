@@ -281,6 +281,11 @@ fn list(path: &Path) -> io::Result<Vec<String>> {
 
 fn free_bytes(path: &Path) -> io::Result<u64> {
     let found = statvfs(path)?;
+    // A file system without a size, such as ramfs, reports no blocks at all. Only memory limits it.
+    if found.f_blocks == 0 {
+        let host = rustix::system::sysinfo();
+        return Ok(host.totalram.saturating_mul(host.mem_unit.into()));
+    }
     Ok(found.f_bavail.saturating_mul(found.f_frsize))
 }
 

@@ -27,7 +27,6 @@ use crate::runtime::limits::{COMPLETIONS_TIME, SLICE, TICK};
 use crate::runtime::mailbox::{Mailbox, MailboxSender};
 use crate::runtime::sockets::handed::HandedSocket;
 use crate::runtime::sockets::network::{Network, Surroundings};
-use io_uring::types::Timespec;
 use margay_engine::shard::{Clock, SiblingMessage};
 use margay_engine::storage::{ColdTask, WriteToken};
 use margay_types::ShardId;
@@ -53,9 +52,9 @@ pub(crate) enum Stage {
 }
 
 /// The executor, as far as the loop needs it.
-pub(crate) struct Tasks<Y> {
+pub(crate) struct Tasks<'a, Y> {
     /// Hands a task to the executor.
-    pub(crate) spawn: fn(ColdTask),
+    pub(crate) spawn: &'a dyn Fn(ColdTask),
     /// Lets every task that is ready run once.
     pub(crate) yield_once: Y,
 }
@@ -125,7 +124,7 @@ impl<C: Core + 'static> CoreLoop<C> {
     /// shard was there.
     pub(crate) async fn run<Y: AsyncFn()>(
         mut self,
-        tasks: Tasks<Y>,
+        tasks: Tasks<'_, Y>,
     ) -> Result<Option<C>, RuntimeError> {
         self.arm().map_err(|source| RuntimeError::Kernel {
             what: "watch the mailbox",
@@ -185,7 +184,7 @@ impl<C: Core + 'static> CoreLoop<C> {
     fn arm_tick(&mut self, now_ns: u64) {
         self.next_tick_ns = (self.next_tick_ns + nanoseconds(TICK)).max(now_ns);
         let wait_ns = self.next_tick_ns - BootClock.now_ns().min(self.next_tick_ns);
-        let duration = Timespec::from(Duration::from_nanos(wait_ns));
+        let duration = Duration::from_nanos(wait_ns);
         self.parts
             .ring
             .start(Purpose::Tick, Operation::Pause { duration });
@@ -256,7 +255,7 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     /// Lets cold tasks run. Says whether more of them can go on, and whether any ran.
-    async fn slice<Y: AsyncFn()>(&mut self, tasks: &Tasks<Y>) -> (bool, bool) {
+    async fn slice<Y: AsyncFn()>(&mut self, tasks: &Tasks<'_, Y>) -> (bool, bool) {
         let io = Rc::clone(&self.parts.io);
         let begin_ns = BootClock.now_ns();
         let begin_polls = io.polls();

@@ -1,12 +1,12 @@
 //! Starts the shards of a server, each on a thread and an executor of its own, and waits for them.
-//!
-//! This is the only file that knows glommio: it places and pins the threads and runs the cold tasks. The loop
-//! sees two functions of it, `spawn` and `yield_once`.
 
-use super::core_loop::{CoreLoop, Made, Parts, Tasks};
+use super::core_loop::{CoreLoop, Made, Parts};
+use super::driver::DriverChoice;
 use super::ending::{Alive, Ending};
 use super::letter::Letter;
 use super::shards::Shards;
+use super::tasks;
+use crate::config::Driver;
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::cold::disk::RingDisk;
 use crate::runtime::cold::helper::Helper;
@@ -14,36 +14,33 @@ use crate::runtime::cold::io::Io;
 use crate::runtime::driven::Core;
 use crate::runtime::error::RuntimeError;
 use crate::runtime::facts::Facts;
-use crate::runtime::host::placement::ShardPlacement;
+use crate::runtime::host::placement::{ShardPlacement, keep_off};
 use crate::runtime::host::probe;
 use crate::runtime::host::signal::Signals;
 use crate::runtime::kernel::buffers::ReceiveBufferSizes;
+use crate::runtime::kernel::files::FileOptions;
 use crate::runtime::kernel::listener;
-use crate::runtime::kernel::ring::Ring;
 use crate::runtime::limits::{
-    CLIENT_BACKLOG_BYTES_MAX, CLIENT_BACKLOGS_BYTES_MAX, EXECUTOR_IO_MEMORY_BYTES,
-    EXECUTOR_PREEMPT_TIME, EXECUTOR_RING_ENTRIES, FRAME_PAUSE_MAX, HANDSHAKE_TIMEOUT, LETTERS_MAX,
-    PARTIAL_FRAMES_BYTES_MAX,
+    CLIENT_BACKLOG_BYTES_MAX, CLIENT_BACKLOGS_BYTES_MAX, FRAME_PAUSE_MAX, HANDSHAKE_TIMEOUT,
+    LETTERS_MAX, PARTIAL_FRAMES_BYTES_MAX,
 };
 use crate::runtime::mailbox::{Mailbox, MailboxSender};
 use crate::runtime::security::Security;
 use crate::runtime::sockets::network::{Network, NetworkLimits};
 use crate::runtime::sockets::outbox::{BacklogLimits, Outgoing, RingOutbox};
 use crate::runtime::sockets::tls::Securing;
-use glommio::{
-    BuilderErrorKind, ExecutorJoinHandle, GlommioError, LocalExecutorBuilder, Placement,
-};
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
-use margay_engine::storage::Budgets;
+use margay_engine::storage::{Budgets, FileAccess};
 use margay_types::ShardId;
+use std::any::Any;
 use std::cell::RefCell;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::thread::JoinHandle;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 /// The configuration of the runtime.
@@ -53,6 +50,12 @@ pub struct ExecutorConfig {
     pub shards: Vec<ShardPlacement>,
     /// The address of the node. With port 0 the kernel chooses the port.
     pub listen: SocketAddr,
+    /// The I/O driver that is wanted.
+    pub driver: Driver,
+    /// Whether files go through the page cache.
+    pub access: FileAccess,
+    /// Batches that each log writes at once.
+    pub writes_in_flight: usize,
     /// Receive buffers of each shard.
     pub receive_buffers: ReceiveBufferSizes,
     /// Clients of each shard at most; the descriptor limit may allow fewer.
@@ -80,10 +83,10 @@ impl ExecutorConfig {
         Self {
             shards,
             listen,
-            receive_buffers: ReceiveBufferSizes {
-                count: 256,
-                buffer_bytes: 16 << 10,
-            },
+            driver: Driver::Auto,
+            access: FileAccess::Direct,
+            writes_in_flight: margay_engine::limits::WRITES_IN_FLIGHT,
+            receive_buffers: ReceiveBufferSizes::USUAL,
             clients_max: crate::runtime::limits::CLIENTS_MAX,
             client_backlog_bytes_max: CLIENT_BACKLOG_BYTES_MAX,
             client_backlogs_bytes_max: CLIENT_BACKLOGS_BYTES_MAX,
@@ -111,6 +114,8 @@ pub struct CoreSeams {
     pub outbox: RingOutbox,
     /// The clock of the machine.
     pub clock: BootClock,
+    /// Why the node does not use io_uring; `None` if it does.
+    pub epoll_because: Option<String>,
     /// Counters of the loop.
     pub facts: Arc<Facts>,
 }
@@ -127,7 +132,7 @@ pub struct Executor<C> {
     address: SocketAddr,
     senders: Vec<MailboxSender<Letter<C>>>,
     facts: Vec<Arc<Facts>>,
-    threads: Vec<ExecutorJoinHandle<Result<Option<Code>, RuntimeError>>>,
+    threads: Vec<JoinHandle<Result<Option<Code>, RuntimeError>>>,
     helper: JoinHandle<()>,
     ending: Ending,
 }
@@ -159,9 +164,7 @@ impl<C: Core + 'static> Executor<C> {
         M: Future<Output = Result<C, RuntimeError>> + 'static,
     {
         assert!(!config.shards.is_empty(), "a server has at least one shard");
-        probe::require_io_uring()?;
         let limits = probe::process_limits();
-        probe::demand_locked_memory(limits)?;
         let shares = probe::descriptor_shares(limits, config.shards.len())?;
         let clients_max = shares.clients_max.min(config.clients_max);
         let config = ExecutorConfig {
@@ -200,10 +203,15 @@ impl<C: Core + 'static> Executor<C> {
             starts.push(start);
         }
         drop(helper);
+        let choice = DriverChoice::new(config.driver);
         for start in starts {
             let alive = executor.ending.alive(start.shard, executor.shards());
-            let thread = start.spawn(alive, executor.shards(), make_core.clone())?;
+            let thread =
+                start.spawn(alive, choice.clone(), executor.shards(), make_core.clone())?;
             executor.threads.push(thread);
+        }
+        if let Some(reason) = choice.wait()?.filter(|_| config.driver == Driver::Auto) {
+            tracing::warn!(code = %Code::IoUringUnavailable, reason, "no io_uring: using epoll and threads");
         }
         Ok(executor)
     }
@@ -238,7 +246,7 @@ impl<C: Core + 'static> Executor<C> {
             }
             let result = thread
                 .join()
-                .unwrap_or_else(|error| Err(failure_of(number, error)));
+                .unwrap_or_else(|panic| Err(failure_of(number, &*panic)));
             match (result, &ended) {
                 (Ok(failure), Ok(Exit { failure: None })) => ended = Ok(Exit { failure }),
                 (Err(error), Ok(_)) => ended = Err(error),
@@ -261,27 +269,35 @@ impl<C: Core + 'static> Start<C> {
     fn spawn<F, M>(
         self,
         alive: Alive<C>,
+        choice: DriverChoice,
         shards: Shards<C>,
         make_core: F,
-    ) -> Result<ExecutorJoinHandle<Result<Option<Code>, RuntimeError>>, RuntimeError>
+    ) -> Result<JoinHandle<Result<Option<Code>, RuntimeError>>, RuntimeError>
     where
         F: FnOnce(CoreSeams) -> M + Send + 'static,
         M: Future<Output = Result<C, RuntimeError>> + 'static,
     {
         let shard = self.shard.number();
-        LocalExecutorBuilder::new(Placement::Unbound)
-            .name(&format!("shard-{shard}"))
-            .io_memory(EXECUTOR_IO_MEMORY_BYTES)
-            .ring_depth(EXECUTOR_RING_ENTRIES)
-            .preempt_timer(EXECUTOR_PREEMPT_TIME)
-            .spawn(move || async move {
+        thread::Builder::new()
+            .name(format!("shard-{shard}"))
+            .spawn(move || {
                 let _alive = alive;
-                self.run(shards, make_core).await
+                self.run(choice, shards, make_core)
             })
             .map_err(|error| RuntimeError::Executor {
                 shard,
                 reason: error.to_string(),
             })
+    }
+
+    fn files(&self) -> FileOptions {
+        FileOptions {
+            access: self.config.access,
+            // The witness of an idle log is written beside the batches.
+            writes_max: self.config.writes_in_flight + 1,
+            kept: self.config.kept.clone(),
+            unpin: || keep_off(&[]),
+        }
     }
 
     fn network(&self, outgoing: Rc<RefCell<Outgoing>>) -> Network {
@@ -299,7 +315,12 @@ impl<C: Core + 'static> Start<C> {
         network
     }
 
-    async fn run<F, M>(self, shards: Shards<C>, make_core: F) -> Result<Option<Code>, RuntimeError>
+    fn run<F, M>(
+        self,
+        choice: DriverChoice,
+        shards: Shards<C>,
+        make_core: F,
+    ) -> Result<Option<Code>, RuntimeError>
     where
         F: FnOnce(CoreSeams) -> M,
         M: Future<Output = Result<C, RuntimeError>> + 'static,
@@ -311,10 +332,11 @@ impl<C: Core + 'static> Start<C> {
                 reason: format!("{placement:?}: {error}"),
             })?;
         }
+        let (ring, epoll_because) = choice.ring(self.config.receive_buffers, &self.files())?;
         let facts = shards.facts_of(self.shard);
         let io = Io::new();
         let _tasks = Tasked(Rc::clone(&io));
-        let disk = RingDisk::new(Rc::clone(&io), self.budgets.clone());
+        let disk = RingDisk::new(Rc::clone(&io), self.budgets.clone(), self.config.access);
         let outgoing = Outgoing::new(BacklogLimits {
             client_bytes_max: self.config.client_backlog_bytes_max,
             clients_bytes_max: self.config.client_backlogs_bytes_max,
@@ -327,6 +349,7 @@ impl<C: Core + 'static> Start<C> {
             disk: disk.clone(),
             outbox: RingOutbox::new(Rc::clone(&outgoing)),
             clock: BootClock,
+            epoll_because,
             facts: Arc::clone(&facts),
         });
         let place = Rc::clone(&made);
@@ -335,8 +358,6 @@ impl<C: Core + 'static> Start<C> {
             *place.borrow_mut() = Some(result);
         }));
         let network = self.network(outgoing);
-        let ring = Ring::new(self.config.receive_buffers, self.config.kept.as_deref())
-            .map_err(kernel("make a ring"))?;
         let parts = Parts {
             ring,
             io,
@@ -350,12 +371,7 @@ impl<C: Core + 'static> Start<C> {
             facts,
             shards,
         };
-        let tasks = Tasks {
-            // `Io` counts the task until it ends, and the loop waits for it.
-            spawn: |task| drop(glommio::spawn_local(task).detach()),
-            yield_once: async || glommio::executor().yield_now().await,
-        };
-        let core = CoreLoop::new(parts).run(tasks).await?;
+        let core = tasks::run(CoreLoop::new(parts))?;
         Ok(core.and_then(|core| core.failure()))
     }
 }
@@ -370,13 +386,7 @@ impl Drop for Tasked {
 }
 
 /// Why the thread of a shard failed.
-fn failure_of(shard: u16, error: GlommioError<()>) -> RuntimeError {
-    let GlommioError::BuilderError(BuilderErrorKind::ThreadPanic(panic)) = error else {
-        return RuntimeError::Executor {
-            shard,
-            reason: error.to_string(),
-        };
-    };
+fn failure_of(shard: u16, panic: &(dyn Any + Send)) -> RuntimeError {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
     RuntimeError::Panicked {
@@ -392,3 +402,11 @@ fn kernel(what: &'static str) -> impl Fn(std::io::Error) -> RuntimeError {
 #[cfg(test)]
 #[path = "executor_tests.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "executor_tests.rs"]
+#[allow(
+    clippy::duplicate_mod,
+    reason = "the same tests, with the other driver"
+)]
+mod epoll_tests;

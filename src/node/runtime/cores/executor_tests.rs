@@ -171,10 +171,15 @@ fn first_core() -> usize {
 }
 
 fn config() -> ExecutorConfig {
-    ExecutorConfig::new(
+    let driver = match module_path!().ends_with("epoll_tests") {
+        true => Driver::Epoll,
+        false => Driver::Auto,
+    };
+    let usual = ExecutorConfig::new(
         vec![ShardPlacement::Anywhere],
         SocketAddr::from(([127, 0, 0, 1], 0)),
-    )
+    );
+    ExecutorConfig { driver, ..usual }
 }
 
 fn with_receive_buffers(count: u16, buffer_bytes: u32) -> ExecutorConfig {

@@ -8,6 +8,7 @@
 
 pub(crate) mod accepting;
 pub(crate) mod core_loop;
+pub(crate) mod driver;
 mod ending;
 pub(crate) mod executor;
 pub(crate) mod letter;
@@ -15,3 +16,4 @@ pub(crate) mod letters;
 pub(crate) mod shard_core;
 pub(crate) mod shards;
 pub(crate) mod stage;
+mod tasks;

@@ -26,6 +26,24 @@ impl Mount {
             .ok_or_else(|| strange(path))
     }
 
+    /// The file system of any directory of this host.
+    pub(super) fn below(directory: &Path) -> Option<Self> {
+        Self::of(&Root::real(), &directory.canonicalize().ok()?).ok()
+    }
+
+    /// Why direct I/O would not do here what it says, even if the file system accepts it. A FUSE server, for one, need
+    /// not make a write durable unless a sync follows.
+    pub(super) fn direct_io_flaw(&self) -> Option<String> {
+        let kind = self.file_system.split('.').next().unwrap_or_default();
+        if ["zfs", "fuse", "fuseblk", "virtiofs", "9p"].contains(&kind) {
+            return Some(format!(
+                "{kind} has a cache of its own, which scrubs may read instead of the disk"
+            ));
+        }
+        self.has_option("data=journal")
+            .then(|| "it is mounted with data=journal".to_owned())
+    }
+
     /// The folders of the disks that hold the data: for a logical volume or a RAID, those that it is made of.
     pub(super) fn disks(&self, root: &Root) -> Result<Vec<String>, String> {
         if self.device.starts_with("0:") {

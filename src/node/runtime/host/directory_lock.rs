@@ -177,6 +177,7 @@ mod tests {
     use super::*;
     use crate::runtime::kernel::buffers::ReceiveBufferSizes;
     use crate::runtime::kernel::ring::Ring;
+    use crate::runtime::kernel::ring::tests::has_io_uring;
     use rustix::fs::makedev;
 
     #[test]
@@ -196,6 +197,9 @@ mod tests {
     /// The lock was given up, and a ring still holds on to its file: so may a write that is under way.
     #[test]
     fn a_lock_is_held_as_long_as_a_ring_that_keeps_it() {
+        if !has_io_uring() {
+            return;
+        }
         let directory = tempfile::tempdir().unwrap();
         let held = DirectoryLock::acquire(directory.path()).unwrap();
         let sizes = ReceiveBufferSizes {
@@ -203,7 +207,7 @@ mod tests {
             buffer_bytes: 64,
         };
         let kept = held.file().unwrap();
-        let ring = Ring::new(sizes, Some(&kept)).unwrap();
+        let ring = Ring::uring(sizes, Some(&kept)).unwrap();
         drop((held, kept));
         let error = DirectoryLock::acquire(directory.path()).unwrap_err();
         assert!(

@@ -8,17 +8,20 @@
 //! that counts as unproven. So does whatever has a [`Hazard`]. The probe blocks, so it runs before the cores.
 
 use super::devices::Mount;
+use super::directory_lock;
 use super::root::Root;
+use crate::config::DirectIo;
 use crate::runtime::clock::BootClock;
 use crate::runtime::error::RuntimeError;
 use margay_engine::codes::Code;
 use margay_engine::limits::WRITE_UNIT_BYTES;
 use margay_engine::shard::Clock;
-use margay_engine::storage::Block;
+use margay_engine::storage::{Block, FileAccess};
 use rustix::fs::{
-    AtFlags, CWD, Mode, OFlags, StatxFlags, fsync, major, minor, openat, statx, unlinkat,
+    AtFlags, CWD, FallocateFlags, Mode, OFlags, StatxFlags, fallocate, fdatasync, fsync, major,
+    minor, openat, statx, unlinkat,
 };
-use rustix::io::{Errno, ReadWriteFlags, pwritev2};
+use rustix::io::{Errno, ReadWriteFlags, pwrite, pwritev2};
 use std::fs;
 use std::io::IoSlice;
 use std::os::fd::OwnedFd;
@@ -98,63 +101,49 @@ pub struct DiskFacts {
     pub is_virtual: bool,
     /// What is wrong with the file system.
     pub hazard: Option<Hazard>,
-    /// Median of a direct write.
+    /// Why files go through the page cache; `None` with direct I/O.
+    pub buffered_because: Option<String>,
+    /// Median of a write.
     pub write_ns: u64,
-    /// Median of a synchronous direct write.
+    /// Median of a synchronous write.
     pub synchronous_write_ns: u64,
     /// Whether durable writes are known to be durable.
     pub durability: Durability,
 }
 
-/// Probes the disk under `directory`.
+/// Probes the disk under `directory`, and chooses between direct I/O and buffered files.
 ///
 /// # Errors
-/// `NoDirectIo` when the file system does not take direct writes of our unit, `Directory` when it takes none at all.
-pub fn probe(directory: &Path) -> Result<DiskFacts, RuntimeError> {
-    let refused = |reason: String| RuntimeError::NoDirectIo {
-        directory: directory.to_owned(),
-        reason,
+/// `NoDirectIo` if that is demanded and missing, `Directory` if the file system takes no durable writes at all.
+pub fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, RuntimeError> {
+    let failed = |error: Errno| RuntimeError::Directory {
+        path: directory.join(FILE_NAME),
+        source: error.into(),
     };
-    // Only this error says that direct I/O is what the file system does not do.
-    let failed = |action: &str, error: Errno| match error {
-        Errno::INVAL => refused(format!("{action}: {error}")),
-        other => RuntimeError::Directory {
-            path: directory.join(FILE_NAME),
-            source: other.into(),
+    let (root, mount) = (Root::real(), Mount::below(directory));
+    let direct = match mount.as_ref().and_then(Mount::direct_io_flaw) {
+        Some(flaw) => Err(flaw),
+        None if wanted == DirectIo::Off => Err("io.direct is off".to_owned()),
+        None => match time_writes(directory, FileAccess::Direct) {
+            Err(error @ (Errno::INVAL | Errno::OPNOTSUPP | Errno::NOSYS)) => Err(format!(
+                "the file system takes no direct writes of 4 KiB: {error}"
+            )),
+            timed => Ok(timed.map_err(failed)?),
         },
     };
-    // A node that a full disk stopped must be able to start on it; then only the device can speak for itself.
-    let file = match ProbeFile::create(directory) {
-        Err(error) if is_full(error) => None,
-        created => Some(created.map_err(|error| failed("open with O_DIRECT", error))?),
-    };
-    let alignment = match &file {
-        Some(file) => alignment(&file.file).map_err(|error| failed("statx", error))?,
-        None => WRITE_UNIT_BYTES as u64,
-    };
-    if alignment == 0 {
-        return Err(refused(
-            "the file system offers none (statx: alignment 0)".to_owned(),
-        ));
-    }
-    let unit = alignment.max(WRITE_UNIT_BYTES as u64);
-    if unit > WRITE_UNIT_BYTES as u64 {
-        return Err(refused(format!("the device wants writes of {unit} bytes")));
-    }
-    let (write_ns, synchronous_write_ns) = match file.as_ref().map(ProbeFile::time_writes) {
-        None => NOT_TIMED,
-        Some(Err(error)) if is_full(error) => NOT_TIMED,
-        Some(timed) => timed.map_err(|error| failed("a direct write", error))?,
+    let (write_ns, synchronous_write_ns) = match direct {
+        Ok(times) => times,
+        Err(reason) if wanted == DirectIo::On => {
+            let directory = directory.to_owned();
+            return Err(RuntimeError::NoDirectIo { directory, reason });
+        }
+        Err(_) => time_writes(directory, FileAccess::Buffered).map_err(failed)?,
     };
     let device = Device::below(directory);
-    let root = Root::real();
-    let mount = directory
-        .canonicalize()
-        .ok()
-        .and_then(|it| Mount::of(&root, &it).ok());
     let is_real = mount.as_ref().is_some_and(|it| it.is_on_real_disks(&root));
     let mut facts = DiskFacts {
-        write_unit_bytes: unit,
+        write_unit_bytes: WRITE_UNIT_BYTES as u64,
+        buffered_because: direct.err(),
         write_cache: device.write_cache(),
         has_forced_unit_access: device.says("queue/fua", "1"),
         is_virtual: (!is_real && !device.name.is_empty()) || has_hypervisor() == Some(true),
@@ -168,21 +157,47 @@ pub fn probe(directory: &Path) -> Result<DiskFacts, RuntimeError> {
     Ok(facts)
 }
 
-/// Is there no room, or none for this user?
-fn is_full(error: Errno) -> bool {
-    matches!(error, Errno::NOSPC | Errno::DQUOT)
-}
-
-/// The alignment of offsets; 0 is no direct I/O. Kernels and file systems that do not say are tried by writing.
-fn alignment(file: &OwnedFd) -> Result<u64, Errno> {
-    let found = statx(file, c"", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN)?;
-    if found.stx_mask & StatxFlags::DIOALIGN.bits() == 0 {
-        return Ok(WRITE_UNIT_BYTES as u64);
+/// Does to a file what a log does to a segment. Returns the medians of a plain write and of a durable one.
+fn time_writes(directory: &Path, access: FileAccess) -> Result<(u64, u64), Errno> {
+    let path = directory.join(FILE_NAME);
+    let timed = ProbeFile::open(&path, OFlags::CREATE, access).and_then(|it| it.time_writes());
+    // A file that stays is written over by the next probe.
+    let _ = unlinkat(CWD, &path, AtFlags::empty());
+    match timed {
+        // A node that a full disk stopped must be able to start on it; then only the device can speak for itself.
+        Err(Errno::NOSPC | Errno::DQUOT) => {
+            match ProbeFile::open(
+                &directory.join(directory_lock::FILE_NAME),
+                OFlags::empty(),
+                access,
+            ) {
+                Ok(_) | Err(Errno::NOENT) => Ok(NOT_TIMED),
+                Err(error) => Err(error),
+            }
+        }
+        Err(error) => Err(error),
+        Ok(times) => {
+            let folder = openat(
+                CWD,
+                directory,
+                OFlags::DIRECTORY | OFlags::CLOEXEC,
+                Mode::empty(),
+            )?;
+            fsync(folder).map(|()| times)
+        }
     }
-    Ok(u64::from(found.stx_dio_offset_align))
 }
 
 impl DiskFacts {
+    /// How the log opens its files.
+    #[must_use]
+    pub fn access(&self) -> FileAccess {
+        match self.buffered_because {
+            None => FileAccess::Direct,
+            Some(_) => FileAccess::Buffered,
+        }
+    }
+
     /// Are the medians measured? On a full disk they are not.
     pub(crate) fn is_timed(&self) -> bool {
         (self.write_ns, self.synchronous_write_ns) != NOT_TIMED
@@ -195,7 +210,9 @@ impl DiskFacts {
     }
 
     fn judge(&self) -> Durability {
-        let flush_is_seen = self.synchronous_write_ns >= self.write_ns + self.write_ns / 2;
+        // A plain buffered write does not reach the device, so the difference would show more than the flush.
+        let flush_is_seen = self.access() == FileAccess::Direct
+            && self.synchronous_write_ns >= self.write_ns + self.write_ns / 2;
         match self.write_cache {
             _ if self.hazard.is_some() => Durability::Unproven,
             WriteCache::Back if self.has_forced_unit_access => Durability::Proven,
@@ -208,23 +225,40 @@ impl DiskFacts {
     }
 }
 
-/// A file that is gone when the probe is over.
+/// The file that the probe writes.
 struct ProbeFile {
     file: OwnedFd,
-    path: PathBuf,
+    access: FileAccess,
 }
 
 impl ProbeFile {
-    fn create(directory: &Path) -> Result<Self, Errno> {
-        let path = directory.join(FILE_NAME);
-        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::DIRECT | OFlags::CLOEXEC;
-        let file = openat(CWD, &path, flags, Mode::from_raw_mode(0o640))?;
-        Ok(Self { file, path })
+    fn open(path: &Path, creation: OFlags, access: FileAccess) -> Result<Self, Errno> {
+        let mut flags = OFlags::RDWR | OFlags::CLOEXEC | creation;
+        flags.set(OFlags::DIRECT, access == FileAccess::Direct);
+        let file = openat(CWD, path, flags, Mode::from_raw_mode(0o640))?;
+        // Some file systems take such writes, and buffer them. Those that name no alignment are tried by writing.
+        if access == FileAccess::Direct
+            && let Ok(found) = statx(&file, c"", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN)
+            && found.stx_mask & StatxFlags::DIOALIGN.bits() != 0
+            && !(1..=WRITE_UNIT_BYTES).contains(&(found.stx_dio_offset_align as usize))
+        {
+            return Err(Errno::INVAL);
+        }
+        Ok(Self { file, access })
     }
 
-    /// Medians of a direct write and of a synchronous one, in turn, over blocks that were written before: the first
+    /// Medians of a write and of a synchronous one, in turn, over blocks that were written before: the first
     /// write of a block also changes the file system.
     fn time_writes(&self) -> Result<(u64, u64), Errno> {
+        match fallocate(
+            &self.file,
+            FallocateFlags::empty(),
+            0,
+            WRITE_UNIT_BYTES as u64,
+        ) {
+            Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => {}
+            Err(error) => return Err(error),
+        }
         let block = Block::for_reading(WRITE_UNIT_BYTES);
         self.write(&block, ReadWriteFlags::empty())?;
         fsync(&self.file)?;
@@ -244,19 +278,18 @@ impl ProbeFile {
     }
 
     fn write(&self, block: &Block, flags: ReadWriteFlags) -> Result<(), Errno> {
-        let count = pwritev2(&self.file, &[IoSlice::new(block.bytes())], 0, flags)?;
+        let count = match self.access {
+            FileAccess::Direct => pwritev2(&self.file, &[IoSlice::new(block.bytes())], 0, flags)?,
+            FileAccess::Buffered => pwrite(&self.file, block.bytes(), 0)?,
+        };
+        if self.access == FileAccess::Buffered && flags == ReadWriteFlags::DSYNC {
+            fdatasync(&self.file)?;
+        }
         if count == block.written_bytes() {
             Ok(())
         } else {
             Err(Errno::IO)
         }
-    }
-}
-
-impl Drop for ProbeFile {
-    fn drop(&mut self) {
-        // A file that stays is written over by the next probe.
-        let _ = unlinkat(CWD, &self.path, AtFlags::empty());
     }
 }
 
@@ -339,6 +372,7 @@ mod tests {
             has_forced_unit_access: fua,
             is_virtual: true,
             hazard: None,
+            buffered_because: None,
             write_ns,
             synchronous_write_ns: synchronous,
             durability: Durability::Unproven,
@@ -390,16 +424,23 @@ mod tests {
     }
 
     #[test]
+    fn the_times_of_a_buffered_file_prove_no_flush() {
+        let mut facts = facts(WriteCache::Back, false, 1, 100);
+        facts.buffered_because = Some(String::new());
+        assert_eq!(facts.judge(), Durability::Unproven);
+    }
+
+    #[test]
     fn a_probe_leaves_nothing_behind() {
         let directory = tempfile::tempdir_in(".").unwrap();
-        let facts = probe(directory.path()).unwrap();
+        let facts = probe(directory.path(), DirectIo::Auto).unwrap();
         assert_eq!(facts.write_unit_bytes, 4096);
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 
     #[test]
     fn a_directory_that_is_not_there_is_refused() {
-        let error = probe(Path::new("/nowhere/at/all")).unwrap_err();
+        let error = probe(Path::new("/nowhere/at/all"), DirectIo::Auto).unwrap_err();
         assert_eq!(error.code().exit().number(), 3);
     }
 }

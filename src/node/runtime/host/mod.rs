@@ -4,6 +4,7 @@
 pub mod allocator;
 pub mod certificates;
 mod control_group;
+pub mod copy_on_write;
 mod devices;
 pub mod diagnosis;
 pub(crate) mod directory_lock;

@@ -1,50 +1,12 @@
-//! Looks at the machine before anything depends on it: is io_uring allowed, does the data directory take direct
-//! writes, do synchronous writes really flush, how much memory may be locked.
+//! The limits of this process, and the share that each shard has in them.
 
 use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{
     CLIENTS_MAX, DISPLACED_MAX, PEERS_RESERVED, PROCESS_DESCRIPTORS, SEGMENTS_RESERVED,
     SHARD_DESCRIPTORS,
 };
-use crate::runtime::uring_refusal::UringRefusal;
-use io_uring::{IoUring, Probe, opcode};
 use margay_engine::limits::{SEGMENTS_MAX, WRITE_UNIT_BYTES};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::io;
-
-/// Requests without which nothing works; a kernel that has the newest of them has all.
-const OPCODES: [(u8, &str); 6] = [
-    (opcode::Accept::CODE, "accept"),
-    (opcode::RecvMulti::CODE, "receive"),
-    (opcode::SendMsg::CODE, "sendmsg"),
-    (opcode::MkDirAt::CODE, "mkdirat"),
-    (opcode::Fallocate::CODE, "fallocate"),
-    (opcode::AsyncCancel::CODE, "cancel"),
-];
-
-/// Makes a ring as the cores will, and looks whether the kernel knows our requests. Call it before an executor
-/// starts: the executor would end the process without a word.
-///
-/// # Errors
-/// `NoIoUring`, with everything that an administrator needs to know.
-pub fn require_io_uring() -> Result<(), RuntimeError> {
-    let refused = |call, error| RuntimeError::NoIoUring {
-        refusal: UringRefusal::new(call, error),
-    };
-    let ring: IoUring = IoUring::builder()
-        .setup_single_issuer()
-        .setup_defer_taskrun()
-        .build(8)
-        .map_err(|error| refused("io_uring_setup", error))?;
-    let mut probe = Probe::new();
-    ring.submitter()
-        .register_probe(&mut probe)
-        .map_err(|error| refused("io_uring_register", error))?;
-    match OPCODES.iter().find(|(code, _)| !probe.is_supported(*code)) {
-        None => Ok(()),
-        Some((_, name)) => Err(refused(name, io::Error::from_raw_os_error(libc::ENOSYS))),
-    }
-}
 
 /// Limits of this process, for `status` and for what is built on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,16 +17,15 @@ pub struct ProcessLimits {
     pub descriptors: u64,
 }
 
-/// Raises the descriptor limit as far as the administrator allows, and reads what then holds.
+/// Raises both limits as far as the administrator allows, and reads what then holds.
 #[must_use]
 pub fn process_limits() -> ProcessLimits {
-    let before = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: before.maximum,
-        maximum: before.maximum,
-    };
-    // If it may not be raised, the limit read below is the one that holds.
-    let _ = setrlimit(Resource::Nofile, raised);
+    for resource in [Resource::Nofile, Resource::Memlock] {
+        let maximum = getrlimit(resource).maximum;
+        let current = maximum;
+        // If it may not be raised, the limit read below is the one that holds.
+        let _ = setrlimit(resource, Rlimit { current, maximum });
+    }
     ProcessLimits {
         locked_memory_bytes: getrlimit(Resource::Memlock).current,
         descriptors: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
@@ -121,29 +82,6 @@ pub fn descriptor_shares_beside(
     })
 }
 
-/// Looks whether the memory may be locked that the executor of a core locks for its rings.
-///
-/// # Errors
-/// `Kernel`, with the limit.
-pub fn demand_locked_memory(limits: ProcessLimits) -> Result<(), RuntimeError> {
-    let allowed = limits.locked_memory_bytes.unwrap_or(u64::MAX);
-    if allowed >= LOCKED_MEMORY_BYTES {
-        return Ok(());
-    }
-    let reason = format!(
-        "{} KiB are needed, and {} allowed (ulimit -l, LimitMEMLOCK=)",
-        LOCKED_MEMORY_BYTES >> 10,
-        allowed >> 10
-    );
-    Err(RuntimeError::Kernel {
-        what: "lock memory",
-        source: io::Error::other(reason),
-    })
-}
-
-/// The locked memory that glommio requires to start.
-const LOCKED_MEMORY_BYTES: u64 = 512 << 10;
-
 /// A shard that cannot serve this many clients is not worth starting.
 const CLIENTS_MIN: u64 = 16;
 
@@ -152,17 +90,13 @@ const _: () = assert!(WRITE_UNIT_BYTES.is_power_of_two(), "an alignment");
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn this_machine_allows_io_uring() {
-        require_io_uring().unwrap();
-    }
+    use crate::runtime::uring_refusal::UringRefusal;
 
     #[test]
     fn a_refusal_names_errno_sysctl_and_seccomp() {
         let refusal = UringRefusal {
             call: "io_uring_setup",
-            error: io::Error::from_raw_os_error(libc::EPERM),
+            error: rustix::io::Errno::PERM,
             disabled: Some(2),
             is_filtered: true,
         };
@@ -172,18 +106,6 @@ mod tests {
         for word in ["io_uring_setup", "kernel.io_uring_disabled=2", "seccomp"] {
             assert!(text.contains(word), "{word} is missing in {text}");
         }
-    }
-
-    #[test]
-    fn too_little_locked_memory_is_refused_with_both_numbers() {
-        let limits = |locked_memory_bytes| ProcessLimits {
-            locked_memory_bytes,
-            descriptors: 0,
-        };
-        demand_locked_memory(limits(None)).unwrap();
-        demand_locked_memory(limits(Some(512 << 10))).unwrap();
-        let refused = demand_locked_memory(limits(Some(64 << 10))).unwrap_err();
-        assert!(refused.to_string().contains("512 KiB are needed, and 64"));
     }
 
     #[test]

@@ -20,7 +20,7 @@ impl Usage {
     /// Blocks for as long as the file system of `data` does not answer.
     pub(crate) fn read(data: &Path) -> Self {
         let disk = rustix::fs::statvfs(data).ok();
-        let disk = disk.as_ref();
+        let disk = disk.as_ref().filter(|it| it.f_blocks > 0);
         Self {
             disk_free_bytes: disk.map(|it| it.f_bavail.saturating_mul(it.f_frsize)),
             disk_size_bytes: disk.map(|it| it.f_blocks.saturating_mul(it.f_frsize)),

@@ -39,6 +39,13 @@ pub struct ReceiveBufferSizes {
     pub buffer_bytes: u32,
 }
 
+impl ReceiveBufferSizes {
+    pub(crate) const USUAL: Self = Self {
+        count: 256,
+        buffer_bytes: 16 << 10,
+    };
+}
+
 /// A buffer that the kernel has filled and the core has not returned yet. It is neither `Clone` nor `Copy`, so only its
 /// holder can read the buffer.
 #[derive(Debug)]
@@ -135,6 +142,46 @@ impl ReceiveBuffers {
             let tail = BufRingEntry::tail(entries).cast::<AtomicU16>();
             (*tail).store(self.tail, Ordering::Release);
         }
+    }
+}
+
+/// The same buffers for a core without io_uring, which fills them itself.
+pub(super) struct PlainBuffers {
+    buffers: Vec<Vec<u8>>,
+    /// The last one was used last, and may still be in the processor's cache.
+    free: Vec<u16>,
+}
+
+impl PlainBuffers {
+    pub(super) fn new(sizes: ReceiveBufferSizes) -> Self {
+        Self {
+            buffers: vec![vec![0; sizes.buffer_bytes as usize]; usize::from(sizes.count)],
+            free: (0..sizes.count).collect(),
+        }
+    }
+
+    pub(super) fn free_count(&self) -> usize {
+        self.free.len()
+    }
+
+    /// The buffer that `lend` takes next.
+    pub(super) fn next_free(&mut self) -> Option<&mut [u8]> {
+        Some(&mut self.buffers[usize::from(*self.free.last()?)])
+    }
+
+    pub(super) fn lend(&mut self, filled_bytes: usize) -> ReceivedBuffer {
+        ReceivedBuffer {
+            id: self.free.pop().expect("one was filled"),
+            bytes: u32::try_from(filled_bytes).expect("no more than its size"),
+        }
+    }
+
+    pub(super) fn bytes(&self, buffer: &ReceivedBuffer) -> &[u8] {
+        &self.buffers[usize::from(buffer.id)][..buffer.bytes as usize]
+    }
+
+    pub(super) fn give_back(&mut self, buffer: ReceivedBuffer) {
+        self.free.push(buffer.id);
     }
 }
 

@@ -1,13 +1,16 @@
-//! What a core asks of Linux: operations of its one io_uring, the memory and sockets that they use, and their results.
+//! What a core asks of Linux: operations, the memory and sockets that they use, and their results.
 //!
 //! ```text
-//!     Operation ──request──> ring ──> Linux ──> completion, with the operation and its memory
+//!     Operation ──> ring ──> uring, or epoll and files ──> Linux ──> completion, with the operation and its memory
 //! ```
 
 pub(crate) mod address;
 pub(crate) mod buffers;
+mod epoll;
+pub(crate) mod files;
 pub(crate) mod listener;
 pub(crate) mod operation;
 pub(crate) mod priority;
 pub(crate) mod request;
 pub(crate) mod ring;
+mod uring;

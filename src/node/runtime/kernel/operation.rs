@@ -3,13 +3,20 @@
 //! An operation owns its memory and its descriptors, and the ring owns the operation until the kernel is done.
 //! So a future that is dropped, or a connection that is closed, can never free bytes under the kernel.
 
+use super::buffers::ReceivedBuffer;
 use crate::runtime::slots::Key;
-use io_uring::types::Timespec;
 use margay_engine::storage::{Block, Slice, WriteToken};
+use rustix::io::Errno;
 use std::ffi::CString;
+use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
+use std::time::Duration;
+
+/// Files of the data directory are the server's own business.
+pub(super) const FILE_MODE: libc::mode_t = 0o640;
+pub(super) const DIRECTORY_MODE: libc::mode_t = 0o750;
 
 /// An open file or socket. It is closed when nothing refers to it and the kernel has completed its operations.
 pub(crate) type Descriptor = Rc<OwnedFd>;
@@ -75,7 +82,7 @@ pub(crate) enum Operation {
         socket: Descriptor,
         address: SocketAddr,
     },
-    /// Writes directly and returns when the bytes are durable.
+    /// Writes, and returns when the bytes are durable.
     WriteDurable {
         file: Descriptor,
         offset_bytes: u64,
@@ -112,7 +119,7 @@ pub(crate) enum Operation {
     /// Removes a file.
     Remove { path: CString },
     /// Waits for a span of time.
-    Pause { duration: Timespec },
+    Pause { duration: Duration },
     /// Tells whenever a descriptor becomes readable (many completions).
     Watch { file: Descriptor },
     /// Cancels another operation.
@@ -144,9 +151,62 @@ impl Operation {
         }
     }
 
+    /// Does it wait for a disk?
+    pub(super) fn is_on_file(&self) -> bool {
+        !self.waits_for_others() && !matches!(self, Self::Cancel { .. })
+    }
+
     /// Does it do the same when it is done twice? A sync that failed once may tell nothing of what it lost the next
     /// time, so it is not repeated.
     pub(crate) fn may_be_repeated(&self) -> bool {
-        !self.waits_for_others() && !matches!(self, Self::Sync { .. } | Self::Cancel { .. })
+        self.is_on_file() && !matches!(self, Self::Sync { .. })
+    }
+}
+
+/// What an operation produces in addition to its result code.
+#[derive(Debug)]
+pub(crate) enum Product {
+    /// Nothing else.
+    Nothing,
+    /// An accepted socket or an opened file.
+    Descriptor(OwnedFd),
+    /// Bytes from a socket.
+    Received(ReceivedBuffer),
+    /// The length of a file.
+    SizeBytes(u64),
+}
+
+/// May the core sleep until something happens?
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wait {
+    /// Take what is there.
+    Poll,
+    /// Sleep until there is at least one completion.
+    Block,
+}
+
+/// What a driver reports of a started operation.
+pub(super) struct Outcome {
+    pub(super) key: Key,
+    pub(super) result: io::Result<u32>,
+    pub(super) product: Product,
+    /// Has the driver let go of the operation?
+    pub(super) is_last: bool,
+}
+
+impl Outcome {
+    /// The end of an operation, with the bytes that it has moved.
+    pub(super) fn last(key: Key, result: Result<usize, Errno>) -> Self {
+        let count = |it| u32::try_from(it).expect("a call moves less than 2 GiB");
+        Self {
+            key,
+            result: result.map(count).map_err(io::Error::from),
+            product: Product::Nothing,
+            is_last: true,
+        }
+    }
+
+    pub(super) fn with(self, product: Product) -> Self {
+        Self { product, ..self }
     }
 }

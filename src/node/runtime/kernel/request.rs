@@ -4,15 +4,36 @@
 //! [`Scratch`]. Both stay in place until the request is completed: see `ring`.
 
 use super::address::RawAddress;
-use super::operation::{Descriptor, Operation, Part};
+use super::operation::{DIRECTORY_MODE, Descriptor, FILE_MODE, Operation, Part, Purpose};
 use io_uring::types::{Fd, FsyncFlags, Timespec};
 use io_uring::{opcode, squeue};
+use margay_types::mutant::{self, Mutant};
 use std::mem::MaybeUninit;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::ptr;
 
 /// The one group of receive buffers.
 pub(crate) const RECEIVE_GROUP: u16 = 0;
+
+/// An operation that is under way, with what io_uring needs beside it.
+pub(super) struct Started {
+    pub(super) purpose: Purpose,
+    pub(super) operation: Operation,
+    pub(super) scratch: Option<Box<Scratch>>,
+    /// How often the kernel has returned EAGAIN for it.
+    pub(super) tries_failed: u8,
+}
+
+impl Started {
+    pub(super) fn new(purpose: Purpose, operation: Operation) -> Self {
+        Self {
+            purpose,
+            operation,
+            scratch: None,
+            tries_failed: 0,
+        }
+    }
+}
 
 /// Memory that requests point to, in addition to the bytes of the operation.
 pub(crate) enum Scratch {
@@ -36,7 +57,7 @@ pub(crate) fn scratch_of(operation: &Operation) -> Option<Scratch> {
         }),
         Operation::Connect { address, .. } => Some(Scratch::Address(RawAddress::new(*address))),
         Operation::Size { .. } => Some(Scratch::Metadata(MaybeUninit::zeroed())),
-        Operation::Pause { duration: time } => Some(Scratch::Time(*time)),
+        Operation::Pause { duration: time } => Some(Scratch::Time((*time).into())),
         Operation::Accept { .. }
         | Operation::Receive { .. }
         | Operation::Send { .. }
@@ -129,7 +150,7 @@ fn plain_entry(operation: &mut Operation) -> squeue::Entry {
             file,
             offset_bytes,
             bytes,
-        } => write_entry(fd(file), *offset_bytes, bytes, libc::RWF_DSYNC),
+        } => write_entry(fd(file), *offset_bytes, bytes, durable_flags()),
         Operation::Write {
             file,
             offset_bytes,
@@ -172,7 +193,7 @@ fn plain_entry(operation: &mut Operation) -> squeue::Entry {
         Operation::Remove { path } => {
             opcode::UnlinkAt::new(Fd(libc::AT_FDCWD), path.as_ptr()).build()
         }
-        Operation::Watch { file } => opcode::PollAdd::new(fd(file), READABLE).multi(true).build(),
+        Operation::Watch { file } => watch_entry(file),
         Operation::Cancel { operation } => opcode::AsyncCancel::new(operation.number()).build(),
         Operation::Send {
             socket,
@@ -196,11 +217,23 @@ fn send_entry(socket: Fd, parts: &[Part], sent_bytes: usize) -> squeue::Entry {
         .build()
 }
 
-/// Files of the data directory are the server's own business.
-const FILE_MODE: libc::mode_t = 0o640;
-const DIRECTORY_MODE: libc::mode_t = 0o750;
 const READABLE: u32 = 1;
 const _: () = assert!(libc::POLLIN == 1);
+
+/// Completes whenever the descriptor becomes readable.
+pub(super) fn watch_entry(file: &OwnedFd) -> squeue::Entry {
+    opcode::PollAdd::new(Fd(file.as_raw_fd()), READABLE)
+        .multi(true)
+        .build()
+}
+
+fn durable_flags() -> i32 {
+    if mutant::is(Mutant::SyncLeftOut) {
+        0
+    } else {
+        libc::RWF_DSYNC
+    }
+}
 
 fn write_entry(file: Fd, offset_bytes: u64, bytes: &[u8], flags: i32) -> squeue::Entry {
     opcode::Write::new(file, bytes.as_ptr(), size_of_bytes(bytes))

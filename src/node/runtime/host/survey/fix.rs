@@ -20,8 +20,14 @@ impl Fix {
     /// The fix for an expectation that this host does not meet.
     pub fn new(host: &Host, expectation: &Expectation) -> Self {
         let remedy = remedy(expectation.fact);
-        let remedy = match (expectation.fact, &host.ring, &host.probed) {
-            (Fact::IoUring, Some(Err(cause)), _) | (Fact::DirectIo, _, Some(Err(cause))) => {
+        let buffered = host
+            .probed
+            .as_ref()
+            .and_then(|it| it.buffered_because.as_ref());
+        let remedy = match (expectation.fact, &host.ring, &host.room, buffered) {
+            (Fact::IoUring, Some(Err(cause)), ..)
+            | (Fact::LogsFit, _, Some(Err(cause)), _)
+            | (Fact::DirectIo, .., Some(cause)) => {
                 format!("{remedy} ({cause})")
             }
             _ => remedy.to_owned(),
@@ -92,6 +98,7 @@ const fn remedy(fact: Fact) -> &'static str {
         Fact::NetworkInterrupts => "move them to a core that --cores leaves out; mind irqbalance",
         Fact::NetworkLocal | Fact::DiskLocal => "choose --cores on the NUMA node of the device",
         Fact::FileSystem | Fact::DirectIo => "put the data directory on another file system",
+        Fact::LogsFit => "name fewer --cores, lower log.segment_bytes, or use a larger disk",
         Fact::Lazytime => "add lazytime to the options of the file system in /etc/fstab",
         Fact::Persistent => "put the data directory on a disk, mounted without nobarrier",
         Fact::Nvme | Fact::Fua => "use another disk, or another profile",

@@ -5,7 +5,7 @@ use crate::config::Fact;
 use crate::runtime::host::control_group;
 use crate::runtime::host::devices::{Mount, network_cards, scheduler};
 use crate::runtime::host::disk_probe::{DiskFacts, Durability};
-use crate::runtime::host::probe::{ProcessLimits, descriptor_shares};
+use crate::runtime::host::probe::{ProcessLimits, descriptor_shares_beside};
 use crate::runtime::host::root::{Reading, Root, strange};
 use std::path::PathBuf;
 
@@ -23,8 +23,14 @@ pub struct Host {
     pub directory: Option<PathBuf>,
     /// Whether a ring could be made, or why not; `None` if it was not tried.
     pub ring: Option<Result<(), String>>,
-    /// What the probe of the disk found, or why there is no direct I/O; `None` if it was not tried.
-    pub probed: Option<Result<DiskFacts, String>>,
+    /// What the probe of the disk found; `None` if it was not tried.
+    pub probed: Option<DiskFacts>,
+    /// Whether the disk has room for the empty logs, or why not; `None` without a directory.
+    pub room: Option<Result<(), String>>,
+    /// Descriptors that the shards cannot have.
+    pub reserved_descriptors: usize,
+    /// What the settings demand for a start, however little the profile minds it.
+    pub demanded: Vec<Fact>,
 }
 
 const NOT_TRIED: &str = "it was not tried";
@@ -88,8 +94,8 @@ impl Host {
             }),
             Fact::Scheduler => each(&self.disks()?, |disk| scheduler(root, disk)),
             Fact::DiskLocal => self.locality(&self.disks()?),
-            Fact::DirectIo if matches!(self.probed, Some(Err(_))) => one(answer(false)),
-            Fact::DirectIo => one(self.timed().map(|_| answer(true))?),
+            Fact::DirectIo => one(answer(self.timed()?.buffered_because.is_none())),
+            Fact::LogsFit => one(answer(self.room.as_ref().ok_or(NOT_TRIED)?.is_ok())),
             Fact::Persistent => one(answer(self.timed()?.is_persistent())),
             Fact::Durable => one(durable(self.timed()?.durability).to_owned()),
             Fact::SyncWrite => one(self
@@ -104,9 +110,8 @@ impl Host {
     pub fn timed(&self) -> Result<&DiskFacts, &'static str> {
         match &self.probed {
             None => Err(NOT_TRIED),
-            Some(Err(_)) => Err("the probe needs direct I/O"),
-            Some(Ok(facts)) if facts.is_timed() => Ok(facts),
-            Some(Ok(_)) => Err("the disk is full, so the probe could not write"),
+            Some(facts) if facts.is_timed() => Ok(facts),
+            Some(_) => Err("the disk is full, so the probe could not write"),
         }
     }
 
@@ -128,10 +133,10 @@ impl Host {
         })
     }
 
-    /// The soft limit: a node does not raise it.
+    /// The hard limit: a node raises the soft one to it.
     fn locked_memory(&self) -> Result<String, String> {
         Ok(
-            match self.cell("/proc/self/limits", "Max locked memory", 0)? {
+            match self.cell("/proc/self/limits", "Max locked memory", 1)? {
                 u64::MAX => "unlimited".to_owned(),
                 bytes => format!("{}KiB", bytes >> 10),
             },
@@ -149,7 +154,8 @@ impl Host {
             locked_memory_bytes: None,
             descriptors: self.open_files()?,
         };
-        Ok(descriptor_shares(limits, self.shard_count).map_or(0, |shares| shares.clients_max))
+        let shares = descriptor_shares_beside(limits, self.shard_count, self.reserved_descriptors);
+        Ok(shares.map_or(0, |shares| shares.clients_max))
     }
 
     /// Only XFS hands a write to a worker of the kernel because the time of its file changes.

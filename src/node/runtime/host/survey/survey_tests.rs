@@ -13,7 +13,7 @@ const MACHINE: &str = r"proc/self/mountinfo = 1 0 8:1 / / rw - ext4 /dev/sda1 rw
 proc/self/mountinfo = 2 1 253:0 / /my\040data rw shared:1 - xfs /dev/dm-0 rw
 proc/self/mountinfo = 3 1 0:9 / /my\040data/n rw - tmpfs tmpfs rw
 proc/self/limits = Max open files  512  1024  files
-proc/self/limits = Max locked memory  65536  unlimited  bytes
+proc/self/limits = Max locked memory  4096  65536  bytes
 proc/net/tcp = 0: 00000000:1CE8 00000000:0000 0A 0
 proc/irq/40/effective_affinity_list = 0
 proc/irq/41/effective_affinity_list = 1
@@ -64,6 +64,9 @@ fn host(top: &Path, machine: &str) -> Host {
         directory: Some("/my data/n1".into()),
         ring: None,
         probed: None,
+        room: None,
+        reserved_descriptors: 0,
+        demanded: Vec::new(),
     }
 }
 

@@ -1,0 +1,91 @@
+//! How many shards the disk and the limit of open files carry. A start and the checks use the same code.
+
+use super::placement::{Misplaced, placements};
+use crate::terminal::counted;
+use margay_engine::codes::Code;
+use margay_node::config::{Config, Cores};
+use margay_node::runtime::host::copy_on_write::log_files;
+use margay_node::runtime::probe::{descriptor_shares_beside, process_limits};
+use margay_node::runtime::{HostCores, ShardPlacement};
+use std::os::unix::fs::MetadataExt;
+use std::path::{self, Path};
+
+/// The shards of a node, fitted to its host.
+pub(crate) struct Fitted {
+    pub(crate) shards: Vec<ShardPlacement>,
+    /// Why `auto` takes fewer shards than the cores allow.
+    pub(crate) fewer_because: Option<String>,
+    /// Why the first start cannot make the logs.
+    pub(crate) shortage: Option<Misplaced>,
+}
+
+impl Fitted {
+    /// A directory that has its logs keeps them all, even on a full disk.
+    pub(crate) fn new(
+        config: &Config,
+        host: &HostCores,
+        made_for: Option<usize>,
+    ) -> Result<Self, Misplaced> {
+        let mut this = Self {
+            shards: placements(&config.cores, host, made_for)?,
+            fewer_because: None,
+            shortage: None,
+        };
+        if made_for.is_some() {
+            return Ok(this);
+        }
+        let log_bytes = config.log.options().ready_bytes();
+        let free_bytes = room_bytes(&config.data).unwrap_or(u64::MAX);
+        if config.cores == Cores::Auto {
+            let (limits, reserved) = (process_limits(), config.http_descriptors());
+            this.limit("the limit of open files", |count| {
+                descriptor_shares_beside(limits, count, reserved).is_ok()
+            });
+            // The other half is for data.
+            this.limit("the free disk space", |count| {
+                count as u64 * log_bytes <= free_bytes / 2
+            });
+        }
+        let needed_bytes = this.shards.len() as u64 * log_bytes;
+        this.shortage = (needed_bytes > free_bytes).then(|| Misplaced {
+            code: Code::DiskTooSmall,
+            reason: format!(
+                "for {}, {} MiB are needed, and only {} MiB are free",
+                counted(this.shards.len(), "shard"),
+                needed_bytes >> 20,
+                free_bytes >> 20
+            ),
+            remedy: "name fewer --cores, lower log.segment_bytes, or use a larger disk".to_owned(),
+        });
+        Ok(this)
+    }
+
+    fn limit(&mut self, cause: &str, fits: impl Fn(usize) -> bool) {
+        let count = (1..=self.shards.len()).rfind(|it| fits(*it)).unwrap_or(1);
+        if count < self.shards.len() {
+            self.shards.truncate(count);
+            self.fewer_because = Some(format!(
+                "`auto` takes only {} because of {cause}, and the directory keeps that number; --cores sets another",
+                counted(count, "shard")
+            ));
+        }
+    }
+}
+
+/// The room for new logs. What an interrupted first start has left is removed before they are made.
+fn room_bytes(data: &Path) -> Option<u64> {
+    let data = path::absolute(data).ok()?;
+    let disk = data
+        .ancestors()
+        .find_map(|it| rustix::fs::statvfs(it).ok())?;
+    let left_blocks: u64 = log_files(&data)
+        .flat_map(|it| it.metadata())
+        .map(|it| it.blocks())
+        .sum();
+    // A file system without a size, such as ramfs, reports no blocks at all.
+    (disk.f_blocks > 0).then(|| {
+        disk.f_bavail
+            .saturating_mul(disk.f_frsize)
+            .saturating_add(left_blocks * 512)
+    })
+}

@@ -1,0 +1,53 @@
+//! Runs the loop of a core together with its cold tasks. This is the only file that knows glommio.
+//!
+//! glommio needs io_uring, and locks memory for rings of its own. Without either, the loop polls a plain set of futures.
+
+use super::core_loop::{CoreLoop, Tasks};
+use crate::runtime::driven::Core;
+use crate::runtime::error::RuntimeError;
+use crate::runtime::host::probe::process_limits;
+use crate::runtime::limits::{
+    EXECUTOR_IO_MEMORY_BYTES, EXECUTOR_LOCKABLE_BYTES, EXECUTOR_PREEMPT_TIME, EXECUTOR_RING_ENTRIES,
+};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
+use std::cell::RefCell;
+
+/// Runs a loop on this thread, until it ends.
+pub(super) fn run<C: Core + 'static>(core_loop: CoreLoop<C>) -> Result<Option<C>, RuntimeError> {
+    let parts = &core_loop.parts;
+    if parts.ring.is_uring()
+        && let Some(executor) = executor(parts.shards.numbers().count())
+    {
+        return executor.run(core_loop.run(Tasks {
+            // `Io` counts the task until it ends, and the loop waits for it.
+            spawn: &|task| drop(glommio::spawn_local(task).detach()),
+            yield_once: async || glommio::executor().yield_now().await,
+        }));
+    }
+    let set = RefCell::new(FuturesUnordered::new());
+    let poll = || set.borrow_mut().next().now_or_never().flatten();
+    let tasks = Tasks {
+        spawn: &|task| set.borrow().push(task),
+        yield_once: async || while poll().is_some() {},
+    };
+    let ended = core_loop.run(tasks).now_or_never();
+    ended.expect("the loop waits only in its ring")
+}
+
+fn executor(shard_count: usize) -> Option<LocalExecutor> {
+    let allowed = process_limits().locked_memory_bytes;
+    if allowed.is_some_and(|it| it < shard_count as u64 * EXECUTOR_LOCKABLE_BYTES) {
+        return None;
+    }
+    let make = || {
+        LocalExecutorBuilder::new(Placement::Unbound)
+            .io_memory(EXECUTOR_IO_MEMORY_BYTES)
+            .ring_depth(EXECUTOR_RING_ENTRIES)
+            .preempt_timer(EXECUTOR_PREEMPT_TIME)
+            .make()
+    };
+    // Other processes of this user may have used up the limit. glommio panics if its very first ring is refused.
+    std::panic::catch_unwind(make).ok()?.ok()
+}

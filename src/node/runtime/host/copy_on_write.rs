@@ -1,0 +1,143 @@
+//! Keeps a file system from copying the log on write.
+//!
+//! A log survives a full disk because it overwrites room that it has reserved. Copy on write needs new room for each
+//! write. btrfs does it unless a file is marked, and btrfs and XFS do it for blocks that a copy or a snapshot shares.
+
+use super::devices::Mount;
+use margay_engine::storage::manifest::{FILE_NAMES, NODES_FILE_NAMES};
+use margay_engine::storage::segment::log_directory;
+use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags, statvfs};
+use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Marks a folder as `chattr +C` does. New files in it inherit that; file systems without the mark refuse it.
+pub fn turn_off(folder: &Path) {
+    if let Ok(folder) = File::open(folder)
+        && let Ok(flags) = ioctl_getflags(&folder)
+        && !flags.contains(IFlags::NOCOW)
+    {
+        let _ = ioctl_setflags(&folder, flags | IFlags::NOCOW);
+    }
+}
+
+/// Gives the files of a node blocks of their own. Returns why they are still copied on write, if they are.
+pub fn avoid(data: &Path) -> Option<String> {
+    let kind = Mount::below(data)
+        .map(|it| it.file_system)
+        .unwrap_or_default();
+    if ["zfs", "bcachefs", "nilfs2"].contains(&kind.as_str()) {
+        return Some(format!("{kind} always does"));
+    }
+    turn_off(data);
+    log_folders(data).for_each(|it| turn_off(&it));
+    let manifests = FILE_NAMES
+        .into_iter()
+        .chain(NODES_FILE_NAMES)
+        .map(|it| data.join(it));
+    let (mut shared, mut shared_bytes) = (Vec::new(), 0);
+    for path in manifests.chain(log_files(data)) {
+        // Recovery reports a file that cannot be opened.
+        let Ok(file) = File::open(&path) else {
+            continue;
+        };
+        if kind == "btrfs" && ioctl_getflags(&file).is_ok_and(|it| !it.contains(IFlags::NOCOW)) {
+            return Some(format!("{} lacks the attribute C", path.display()));
+        }
+        if let bytes @ 1.. = count_shared_bytes(&file) {
+            shared.push(path);
+            shared_bytes += bytes;
+        }
+    }
+    let unshared = match statvfs(data) {
+        // Half of the work would fill the disk, and leave files that need more.
+        Ok(disk) if disk.f_bavail.saturating_mul(disk.f_frsize) < shared_bytes => {
+            Err(io::ErrorKind::StorageFull.into())
+        }
+        _ => shared.iter().try_for_each(|it| unshare(it)),
+    };
+    let shared_mib = shared_bytes.div_ceil(1 << 20);
+    unshared.err().map(|error| {
+        format!("{shared_mib} MiB are shared with a copy, and cannot be unshared: {error}")
+    })
+}
+
+fn log_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
+    (0..)
+        .map(|id| log_directory(data, id))
+        .take_while(|it| it.is_dir())
+}
+
+/// The files of all logs in a data directory.
+pub fn log_files(data: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = log_folders(data).flat_map(fs::read_dir).flatten().flatten();
+    entries.map(|it| it.path()).filter(|it| it.is_file())
+}
+
+fn unshare(path: &Path) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    fallocate(
+        &file,
+        FallocateFlags::UNSHARE_RANGE,
+        0,
+        file.metadata()?.len(),
+    )?;
+    file.sync_all()
+}
+
+/// Extents that one call asks for.
+const EXTENTS: u32 = 32;
+
+/// `struct fiemap` of Linux.
+#[derive(Default)]
+#[repr(C)]
+struct ExtentMap {
+    start: u64,
+    length: u64,
+    flags: u32,
+    mapped_count: u32,
+    room_count: u32,
+    reserved: u32,
+    extents: [Extent; EXTENTS as usize],
+}
+
+/// `struct fiemap_extent` of Linux.
+#[derive(Default)]
+#[repr(C)]
+struct Extent {
+    logical: u64,
+    physical: u64,
+    length: u64,
+    reserved: [u64; 2],
+    flags: u32,
+    padding: [u32; 3],
+}
+
+/// Zero on a file system that does not tell.
+fn count_shared_bytes(file: &File) -> u64 {
+    const FIEMAP: Opcode = opcode::read_write::<[u8; 32]>(b'f', 11);
+    const SHARED: u32 = 0x2000;
+    let (mut start, mut shared_bytes) = (0, 0);
+    loop {
+        let mut map = ExtentMap {
+            start,
+            length: u64::MAX - start,
+            room_count: EXTENTS,
+            ..ExtentMap::default()
+        };
+        // SAFETY: the map has the kernel's layout, and room for as many extents as it says.
+        let asked = unsafe { ioctl(file, Updater::<FIEMAP, ExtentMap>::new(&mut map)) };
+        for extent in map.extents.iter().take(map.mapped_count as usize) {
+            shared_bytes += if extent.flags & SHARED == 0 {
+                0
+            } else {
+                extent.length
+            };
+            start = extent.logical + extent.length;
+        }
+        if asked.is_err() || map.mapped_count < EXTENTS || start <= map.start {
+            return shared_bytes;
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! Operations on files, done by threads: for a core without io_uring, and for buffered files.
+//!
+//! ```text
+//!     durable writes ──> writers ──────┐
+//!     all others ──────> cold threads ─┴──> outcomes, and a bell that wakes the core
+//! ```
+//!
+//! Invariants:
+//! * An operation stays with its core. A thread borrows its descriptor and its bytes until it sends the outcome.
+//! * A durable write never waits for cold work.
+//! * Each thread holds the lock of the data directory, so no late write reaches a log that another process has opened.
+
+use super::operation::{DIRECTORY_MODE, FILE_MODE, Operation, Outcome, Product};
+use crate::runtime::limits::{COLD_FILE_THREADS, FILE_THREAD_STACK_BYTES};
+use crate::runtime::slots::Key;
+use crossbeam::queue::SegQueue;
+use margay_engine::storage::FileAccess;
+use margay_types::mutant::{self, Mutant};
+use rustix::event::{EventfdFlags, eventfd};
+use rustix::fs::{self, Advice, FallocateFlags, Mode, OFlags};
+use rustix::io::{Errno, ReadWriteFlags, pread, pwrite, pwritev2, retry_on_intr};
+use std::collections::VecDeque;
+use std::ffi::CStr;
+use std::io::{self, IoSlice};
+use std::num::NonZeroU64;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::{Arc, Condvar, Mutex};
+use std::thread::{self, JoinHandle};
+
+/// How a core uses its files.
+#[derive(Clone, Debug)]
+pub(crate) struct FileOptions {
+    pub(crate) access: FileAccess,
+    /// Durable writes that may be under way at once.
+    pub(crate) writes_max: usize,
+    /// The lock of the data directory.
+    pub(crate) kept: Option<Arc<OwnedFd>>,
+    /// Called by each thread, to leave the core of its shard.
+    pub(crate) unpin: fn(),
+}
+
+/// The threads of one core.
+pub(super) struct FileThreads {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+    access: FileAccess,
+}
+
+struct Shared {
+    durable: Queue,
+    cold: Queue,
+    outcomes: SegQueue<Outcome>,
+    bell: OwnedFd,
+    _kept: Option<Arc<OwnedFd>>,
+}
+
+/// The system calls of one operation.
+type Call<'a> = Box<dyn FnOnce() -> Outcome + Send + 'a>;
+
+impl FileThreads {
+    pub(super) fn start(options: &FileOptions) -> io::Result<Self> {
+        let mut this = Self {
+            shared: Arc::new(Shared {
+                durable: Queue::default(),
+                cold: Queue::default(),
+                outcomes: SegQueue::new(),
+                bell: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
+                _kept: options.kept.clone(),
+            }),
+            threads: Vec::new(),
+            access: options.access,
+        };
+        let writers = match options.access {
+            FileAccess::Direct => options.writes_max,
+            // Of two syncs of one descriptor, either could get the error of the other.
+            FileAccess::Buffered => 1,
+        };
+        for _ in 0..writers {
+            this.spawn("log-writer", options.unpin, |it| &it.durable)?;
+        }
+        for _ in 0..COLD_FILE_THREADS {
+            this.spawn("files", options.unpin, |it| &it.cold)?;
+        }
+        Ok(this)
+    }
+
+    fn spawn(&mut self, name: &str, unpin: fn(), queue: fn(&Shared) -> &Queue) -> io::Result<()> {
+        let shared = Arc::clone(&self.shared);
+        let builder = thread::Builder::new().name(name.to_owned());
+        let thread = builder.stack_size(FILE_THREAD_STACK_BYTES).spawn(move || {
+            unpin();
+            while let Some(call) = queue(&shared).take() {
+                shared.outcomes.push(call());
+                // Nobody reads the counter, but it has 64 bits.
+                let _ = rustix::io::write(&shared.bell, &1_u64.to_ne_bytes());
+            }
+        })?;
+        self.threads.push(thread);
+        Ok(())
+    }
+
+    /// An eventfd that is written after each outcome.
+    pub(super) fn bell(&self) -> &OwnedFd {
+        &self.shared.bell
+    }
+
+    /// Hands an operation to a thread.
+    ///
+    /// # Safety
+    /// Until its outcome is taken, the operation may be moved or leaked, but not dropped, and its bytes not used.
+    pub(super) unsafe fn submit(&self, key: Key, operation: &mut Operation) {
+        let queue = match matches!(operation, Operation::WriteDurable { .. }) {
+            true => &self.shared.durable,
+            false => &self.shared.cold,
+        };
+        let call = call_of(key, operation, self.access);
+        // SAFETY: the call borrows only a descriptor and memory on the heap, which the caller keeps for it.
+        queue.push(Some(unsafe {
+            std::mem::transmute::<Call<'_>, Call<'static>>(call)
+        }));
+    }
+
+    pub(super) fn has_outcomes(&self) -> bool {
+        !self.shared.outcomes.is_empty()
+    }
+
+    pub(super) fn next_outcome(&self) -> Option<Outcome> {
+        self.shared.outcomes.pop()
+    }
+}
+
+/// Waits for the calls that are under way, so that the lock is free when the core has ended.
+impl Drop for FileThreads {
+    fn drop(&mut self) {
+        for _ in &self.threads {
+            self.shared.durable.push(None);
+            self.shared.cold.push(None);
+        }
+        for thread in self.threads.drain(..) {
+            // A panic was printed when it happened.
+            let _ = thread.join();
+        }
+    }
+}
+
+/// Calls that wait for a thread; `None` ends one. A channel would spin before it sleeps, on the cores of the shards.
+#[derive(Default)]
+struct Queue {
+    calls: Mutex<VecDeque<Option<Call<'static>>>>,
+    filled: Condvar,
+}
+
+impl Queue {
+    const UNPOISONED: &str = "nobody panics while it moves a call";
+
+    fn push(&self, call: Option<Call<'static>>) {
+        self.calls.lock().expect(Self::UNPOISONED).push_back(call);
+        self.filled.notify_one();
+    }
+
+    fn take(&self) -> Option<Call<'static>> {
+        let calls = self.calls.lock().expect(Self::UNPOISONED);
+        let calls = self.filled.wait_while(calls, |it| it.is_empty());
+        calls.expect(Self::UNPOISONED).pop_front()?
+    }
+}
+
+/// The call must not borrow the operation itself, which moves when the table of the ring grows.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the others are not about files"
+)]
+fn call_of<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Call<'a> {
+    let borrowed = |file: &'a OwnedFd| File(file.as_fd(), access);
+    let moved = move |result| Outcome::last(key, result);
+    let done = move |result: Result<(), Errno>| moved(result.map(|()| 0));
+    let made = move |result| match result {
+        Ok(product) => moved(Ok(0)).with(product),
+        Err(error) => moved(Err(error)),
+    };
+    match *operation {
+        Operation::WriteDurable {
+            ref file,
+            offset_bytes,
+            ref bytes,
+        } => {
+            let (file, bytes): (_, &[u8]) = (borrowed(file), bytes);
+            Box::new(move || moved(file.write_durable(offset_bytes, bytes)))
+        }
+        Operation::Write {
+            ref file,
+            offset_bytes,
+            ref bytes,
+        } => {
+            let (file, bytes): (_, &[u8]) = (borrowed(file), bytes);
+            Box::new(move || moved(file.write(offset_bytes, bytes)))
+        }
+        Operation::Read {
+            ref file,
+            offset_bytes,
+            ref mut block,
+        } => {
+            let (file, bytes) = (borrowed(file), block.bytes_mut());
+            Box::new(move || moved(file.read(offset_bytes, bytes)))
+        }
+        Operation::Sync { ref file } => {
+            let file = borrowed(file);
+            Box::new(move || done(file.sync()))
+        }
+        Operation::Size { ref file } => {
+            let file = borrowed(file);
+            Box::new(move || made(file.size_bytes().map(Product::SizeBytes)))
+        }
+        Operation::Allocate {
+            ref file,
+            size_bytes,
+        } => {
+            let file = borrowed(file);
+            Box::new(move || done(file.allocate(FallocateFlags::empty(), 0, size_bytes)))
+        }
+        Operation::Punch {
+            ref file,
+            offset_bytes,
+            size_bytes,
+        } => {
+            let file = borrowed(file);
+            let mode = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+            Box::new(move || done(file.allocate(mode, offset_bytes, size_bytes)))
+        }
+        Operation::Open { ref path, flags } => {
+            let path = path.clone();
+            Box::new(move || made(open(&path, flags).map(Product::Descriptor)))
+        }
+        Operation::MakeDirectory { ref path } => {
+            let path = path.clone();
+            Box::new(move || done(fs::mkdir(path, Mode::from_raw_mode(DIRECTORY_MODE))))
+        }
+        Operation::Remove { ref path } => {
+            let path = path.clone();
+            Box::new(move || done(fs::unlink(path)))
+        }
+        _ => unreachable!("{operation:?} is not about a file"),
+    }
+}
+
+fn open(path: &CStr, flags: i32) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::from_bits_retain(flags.cast_unsigned()) | OFlags::CLOEXEC;
+    let file = retry_on_intr(|| fs::open(path, flags, Mode::from_raw_mode(FILE_MODE)))?;
+    // Reading ahead would fill the cache with pages that nobody evicts.
+    let _ = fs::fadvise(&file, 0, None, Advice::Random);
+    Ok(file)
+}
+
+/// An open file, with calls that block. A sync is never repeated: after a failure its pages count as clean.
+#[derive(Clone, Copy)]
+struct File<'a>(BorrowedFd<'a>, FileAccess);
+
+impl File<'_> {
+    fn write_durable(self, offset_bytes: u64, bytes: &[u8]) -> Result<usize, Errno> {
+        if mutant::is(Mutant::SyncLeftOut) {
+            return self.write_all(offset_bytes, bytes);
+        }
+        if self.1 == FileAccess::Direct {
+            let parts = [IoSlice::new(bytes)];
+            return retry_on_intr(|| pwritev2(self.0, &parts, offset_bytes, ReadWriteFlags::DSYNC));
+        }
+        let count = self.write_all(offset_bytes, bytes)?;
+        fs::fdatasync(self.0)?;
+        self.evict(offset_bytes, count);
+        Ok(count)
+    }
+
+    /// Eviction starts the writeback, so a paced caller does not leave all its work to one sync.
+    fn write(self, offset_bytes: u64, bytes: &[u8]) -> Result<usize, Errno> {
+        let count = self.write_all(offset_bytes, bytes)?;
+        self.evict(offset_bytes, count);
+        Ok(count)
+    }
+
+    fn write_all(self, offset_bytes: u64, bytes: &[u8]) -> Result<usize, Errno> {
+        self.whole(bytes.len(), |at| {
+            pwrite(self.0, &bytes[at..], offset_bytes + at as u64)
+        })
+    }
+
+    /// Recovery and scrubs want to know what the disk has.
+    fn read(self, offset_bytes: u64, bytes: &mut [u8]) -> Result<usize, Errno> {
+        self.evict(offset_bytes, bytes.len());
+        let read = self.whole(bytes.len(), |at| {
+            pread(self.0, &mut bytes[at..], offset_bytes + at as u64)
+        });
+        self.evict(offset_bytes, bytes.len());
+        read
+    }
+
+    /// Repeats a short transfer for the rest. Not with direct I/O, where the rest may not be aligned.
+    fn whole(
+        self,
+        size_bytes: usize,
+        mut transfer: impl FnMut(usize) -> Result<usize, Errno>,
+    ) -> Result<usize, Errno> {
+        let mut done_bytes = 0;
+        loop {
+            let count = retry_on_intr(|| transfer(done_bytes))?;
+            done_bytes += count;
+            if count == 0 || done_bytes == size_bytes || self.1 == FileAccess::Direct {
+                return Ok(done_bytes);
+            }
+        }
+    }
+
+    fn sync(self) -> Result<(), Errno> {
+        fs::fsync(self.0).inspect(|()| self.evict(0, 0))
+    }
+
+    fn size_bytes(self) -> Result<u64, Errno> {
+        fs::fstat(self.0).map(|it| it.st_size.cast_unsigned())
+    }
+
+    fn allocate(
+        self,
+        mode: FallocateFlags,
+        offset_bytes: u64,
+        size_bytes: u64,
+    ) -> Result<(), Errno> {
+        retry_on_intr(|| fs::fallocate(self.0, mode, offset_bytes, size_bytes))
+    }
+
+    /// Advises the kernel to drop pages, which a control group counts. A size of 0 means all.
+    fn evict(self, offset_bytes: u64, size_bytes: usize) {
+        if self.1 == FileAccess::Buffered {
+            let size_bytes = NonZeroU64::new(size_bytes as u64);
+            let _ = fs::fadvise(self.0, offset_bytes, size_bytes, Advice::DontNeed);
+        }
+    }
+}

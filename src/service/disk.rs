@@ -1,0 +1,38 @@
+//! Prepares the disk of a node that starts, and puts what was found into the form in which the node reports it.
+
+use margay_engine::codes::Code;
+use margay_engine::limits::WRITE_UNIT_BYTES;
+use margay_node::config::{Config, DirectIo};
+use margay_node::runtime::RuntimeError;
+use margay_node::runtime::disk_probe::{self, DiskFacts};
+use margay_node::runtime::host::copy_on_write;
+use margay_wire::admin::IoReport;
+
+/// Probes the disk, and logs all that an operator should know about it.
+pub(super) fn prepare(config: &Config) -> Result<(DiskFacts, IoReport), RuntimeError> {
+    let disk = disk_probe::probe(&config.data, config.direct_io)?;
+    if let Some(hazard) = disk.hazard {
+        hazard.warn(&config.data);
+    }
+    let mut risks = Vec::new();
+    risks.extend(copy_on_write::avoid(&config.data).map(|it| (Code::CopyOnWrite, it)));
+    if let Some(reason) = &disk.buffered_because {
+        if config.direct_io == DirectIo::Auto {
+            tracing::warn!(code = %Code::DirectIoUnavailable, reason, "no direct I/O: syncing buffered files");
+        }
+        let page_bytes = rustix::param::page_size();
+        if page_bytes > WRITE_UNIT_BYTES {
+            risks.push((
+                Code::LargePages,
+                format!("a page has {} KiB", page_bytes >> 10),
+            ));
+        }
+    }
+    let mut report = IoReport::default();
+    report.buffered_because.clone_from(&disk.buffered_because);
+    for (code, reason) in risks {
+        tracing::warn!(%code, reason, "{}", code.title());
+        report.warnings.push((code.number(), reason));
+    }
+    Ok((disk, report))
+}

@@ -329,6 +329,7 @@ fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>)
             round_trip_us_p50: floor.round_trip_us_p50,
         }),
         durable: facts.durable,
+        driver: facts.driver.clone(),
         check,
         generator: measured.lateness.as_ref().map(|lateness| {
             Generator::new(

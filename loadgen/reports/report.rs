@@ -50,6 +50,9 @@ pub(crate) struct Report {
     pub(crate) floor: Option<FloorUs>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) durable: Option<&'static str>,
+    /// The I/O drivers of the nodes, with the reason if they are not io_uring.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) driver: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) check: Option<Checked>,
     /// How well the generator kept its schedule; absent in a closed loop.

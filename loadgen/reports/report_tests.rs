@@ -54,6 +54,7 @@ pub(crate) fn report() -> Report {
             round_trip_us_p50: 21.0,
         }),
         durable: Some("proven"),
+        driver: None,
         check: Some(Checked {
             commands: 1_200_345,
             items: None,

@@ -31,6 +31,7 @@ pub(crate) struct Saved {
     pub(crate) per_second: Vec<PerSecond>,
     pub(crate) client_busy: Option<f64>,
     pub(crate) durable: Option<String>,
+    pub(crate) driver: Option<String>,
     incomplete: Option<String>,
     generator: Option<Value>,
     pub(crate) verdict: Option<Verdict>,

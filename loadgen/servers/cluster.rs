@@ -14,8 +14,8 @@ use crate::stop::Stop;
 use margay_client::operator::{self, ChoiceError, Deadline, OperatorError};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
-    Durability, IoSettings, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Map, ReplicaRole,
-    Status, StatusRequest,
+    Durability, IoRequest, IoSettings, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Map,
+    ReplicaRole, Status, StatusRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -66,6 +66,8 @@ pub(crate) struct NodeFacts {
     pub(crate) shards: usize,
     /// `proven`, `told`, `unproven` or `no`: the weakest answer of any shard. `None` if no node answered.
     pub(crate) durable: Option<&'static str>,
+    /// Their I/O drivers, each once, with the reason if it is not io_uring. `None` if no node tells.
+    pub(crate) driver: Option<String>,
 }
 
 impl Cluster {
@@ -208,7 +210,19 @@ impl Cluster {
         let told = versions
             .min_by_key(|it| !build::is_unoptimised(it))
             .cloned();
+        let driver = |address: &String| {
+            operator::ask(address, &IoRequest::default(), Deadline::after(ASK_TIME))
+        };
+        let drivers: BTreeSet<String> = self
+            .addresses
+            .values()
+            .flat_map(driver)
+            .map(|it| it.to_string())
+            .collect();
         NodeFacts {
+            driver: drivers
+                .into_iter()
+                .reduce(|all, next| format!("{all} and {next}")),
             version: own_version.or(told).unwrap_or_default(),
             shards: statuses
                 .iter()
@@ -425,4 +439,7 @@ pub(crate) fn announce(console: Console, cluster: &Cluster, facts: &NodeFacts, t
         cluster.machine,
     );
     console.stage(&format!("{line:<92} [{:.1} s]", took.as_secs_f64()));
+    if let Some(driver) = &facts.driver {
+        console.stage(&format!("driver  {driver}"));
+    }
 }

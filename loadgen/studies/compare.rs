@@ -27,6 +27,9 @@ struct Comparison {
     limited_count: usize,
     /// What the runs say of their durability, each answer once.
     durable: BTreeSet<String>,
+    /// The I/O drivers of each side.
+    base_drivers: BTreeSet<String>,
+    new_drivers: BTreeSet<String>,
     /// Whether all runs are valid.
     valid: bool,
     /// How many of all runs had an unoptimised program.
@@ -159,6 +162,8 @@ impl Comparison {
                 .filter(|it| it.limited_by_generator || it.limited_by_host)
                 .count(),
             durable: all().filter_map(|run| run.durable.clone()).collect(),
+            base_drivers: base.iter().filter_map(|run| run.driver.clone()).collect(),
+            new_drivers: new.iter().filter_map(|run| run.driver.clone()).collect(),
             valid: all().all(Saved::is_valid),
             unoptimised_count: all().filter(|run| !run.unoptimised.is_empty()).count(),
             metrics: subjects(&base[0].operations, metrics)
@@ -185,6 +190,9 @@ impl Comparison {
         } else {
             format!("from     {base} and {new} runs, not paired: a change of the host looks like one of the server")
         });
+        for (side, drivers) in [("base", &self.base_drivers), ("new", &self.new_drivers)] {
+            lines.extend(drivers.iter().map(|it| format!("driver   {side}: {it}")));
+        }
         if limited > 0 {
             lines.push(format!(
                 "limit    the generator or its host limited {limited} of the runs"

@@ -319,12 +319,13 @@ fn setting(run: &Saved) -> String {
     let command: Vec<String> = run.command.iter().map(|word| quoted(word)).collect();
     let command = (!command.is_empty()).then(|| format!("```sh\n{}\n```\n\n", command.join(" ")));
     format!(
-        "{}* {}; {}\n* durable: {}{}\n* {}",
+        "{}* {}; {}\n* durable: {}{}\n* driver: {}\n* {}",
         command.unwrap_or_default(),
         head(&run.margay, &host),
         host.cpu,
         run.durable.as_deref().unwrap_or("unknown"),
         disk.unwrap_or_default(),
+        run.driver.as_deref().unwrap_or("unknown"),
         settings.join(" ")
     )
 }

@@ -37,6 +37,8 @@ pub(crate) struct Summary {
     pub(crate) knee_per_s: Option<u64>,
     /// The result in words.
     pub(crate) text: String,
+    /// As in the report of each step.
+    driver: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -80,6 +82,7 @@ pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
         let (report, ended) = testbed.measure(&run, Some(&directory), console, &stop)?;
         ended?;
         let step = Step::new(name, &report, &options.slo);
+        summary.driver.clone_from(&report.driver);
         console.stage(&step.line());
         let holds = step.missed.is_empty();
         summary.steps.push(step);

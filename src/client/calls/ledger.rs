@@ -33,6 +33,8 @@ impl Turn {
 
 /// A call that waits for the answer to a query.
 struct QueryCall {
+    /// It is a command without a session, and so may change something.
+    is_loose: bool,
     group: GroupId,
     answer: Answer<Fate>,
 }
@@ -48,6 +50,18 @@ pub(super) struct Ledger {
     ended: VecDeque<(SessionKey, Refusal)>,
     /// Lower bound of the deadlines that the protocol does not track.
     deadline_ns: u64,
+}
+
+impl Drop for Ledger {
+    /// A caller whose answer is only dropped concludes that its command was never sent.
+    fn drop(&mut self) {
+        let calls = core::mem::take(&mut self.queries).into_values();
+        for call in calls.filter(|it| it.is_loose) {
+            let why = "the client ended before the answer arrived".to_owned();
+            call.answer
+                .send(Fate::Unknown(ClientError::OutcomeUnknown(why)));
+        }
+    }
 }
 
 impl Ledger {
@@ -155,7 +169,14 @@ impl Ledger {
         }
         let group = question.group;
         let key = protocol.ask_as(question, strategy, |out| out.extend_from_slice(bytes));
-        self.queries.insert(key, QueryCall { group, answer });
+        self.queries.insert(
+            key,
+            QueryCall {
+                is_loose: false,
+                group,
+                answer,
+            },
+        );
     }
 
     /// Asks a group for its identity.
@@ -172,7 +193,14 @@ impl Ledger {
             return answer.send(Fate::NotSent(SubmitError::QueueFull.into()));
         }
         let key = protocol.identify((group, index), read_at, deadline_ns);
-        self.queries.insert(key, QueryCall { group, answer });
+        self.queries.insert(
+            key,
+            QueryCall {
+                is_loose: false,
+                group,
+                answer,
+            },
+        );
     }
 
     /// Submits a command. Refuses one that is too large, or whose session is gone.
@@ -214,7 +242,14 @@ impl Ledger {
         let key = protocol.submit_loose(group, command.operation, command.deadline_ns, |out| {
             out.extend_from_slice(&command.bytes)
         });
-        self.queries.insert(key, QueryCall { group, answer });
+        self.queries.insert(
+            key,
+            QueryCall {
+                is_loose: true,
+                group,
+                answer,
+            },
+        );
     }
 
     /// A new reader of a session's events.

@@ -190,3 +190,19 @@ fn a_call_with_little_time_gets_an_unconfirmed_map() {
     let client = tries.find_map(Result::ok).expect("a map has come");
     assert!(client.contact().expect("it runs").is_map_unconfirmed);
 }
+
+#[test]
+fn a_loose_command_has_an_unknown_outcome_when_its_client_ends() {
+    use super::{Fate, Request, Wish};
+    let (address, memory) = serve_from(Memory::default());
+    let client = connect(&address);
+    memory.lock().expect("no server thread panics").manner = Manner::Deaf;
+    let loose = |command| Request::Loose {
+        group: GROUP,
+        command,
+    };
+    let call = client.post_command(ADD, vec![2], Wish::Nothing, loose);
+    let _ = client.within(Duration::ZERO).end();
+    let fate = call.expect("it is queued").wait(TIMEOUT);
+    assert!(matches!(fate, Fate::Unknown(_)), "{fate:?}");
+}

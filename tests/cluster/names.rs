@@ -3,7 +3,8 @@
 //! The nodes have a table of names of their own, `/etc/hosts` in a mount name space; a test writes into it.
 
 use crate::harness::{
-    Cluster, Load, Node, Shape, after, demand_printed, eventually, name_spaces, pass, replica, text,
+    Cluster, Load, Node, Shape, Verb, after, demand_printed, eventually, name_spaces, pass,
+    replica, text,
 };
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -193,4 +194,26 @@ fn commands_use_the_endpoints_of_nodes_whose_own_addresses_do_not_work_from_here
         let is_named = put.0 == Some(4) && put.1.contains(&by_name(&cluster.nodes[leader]));
         (is_true && is_named).then_some(()).ok_or((health, put))
     });
+}
+
+#[test]
+fn verbs_that_name_a_new_node_wait_until_its_name_resolves() {
+    let cluster = Cluster::blank(2);
+    let names = Names::new(cluster.directory());
+    let Some(before) = names.words() else { return };
+    let [first, second] = [0, 1].map(|it| by_name(&cluster.nodes[it]));
+    let endpoint = cluster.nodes[0].address();
+    for words in [
+        format!("bootstrap --name late --nodes {first}"),
+        format!("node join {second} --dry-run -e {endpoint}"),
+    ] {
+        names.forget();
+        let mut command = Command::new(&before[0]);
+        command.args(&before[1..]).arg(env!("CARGO_BIN_EXE_margay"));
+        command.args(words.split(' ')).args(["--timeout", "30s"]);
+        let mut verb = Verb::of(&cluster, command);
+        pass(Duration::from_millis(500));
+        names.resolve();
+        verb.demand_exit(0);
+    }
 }

@@ -120,14 +120,15 @@ impl OperatorError {
     }
 
     /// Whether the same node may answer the same request a moment later, because an election is under way, the node is
-    /// starting, or the answer was lost.
+    /// starting, its name is new, or the answer was lost.
     #[must_use]
     pub const fn may_pass(&self) -> bool {
         match self {
             Self::Refused { refusal, .. } => refusal.is_transient(),
-            Self::NotReached { .. } | Self::OutcomeUnknown { .. } => true,
+            Self::NameNotResolved { .. }
+            | Self::NotReached { .. }
+            | Self::OutcomeUnknown { .. } => true,
             Self::NoAddress
-            | Self::NameNotResolved { .. }
             | Self::TimedOut { .. }
             | Self::NotMargay { .. }
             | Self::OtherProtocol { .. }

@@ -128,6 +128,7 @@ impl Move {
         named: &NamedNode,
         address: String,
     ) -> Result<Found, Failure> {
+        let info = info_of(globals, &address)?;
         let known = identify(globals, &address)?;
         // The node may lead group 0, and the others know only its old address.
         let mut endpoints = globals.addresses();
@@ -143,7 +144,7 @@ impl Move {
             (found, ..) => found?,
         };
         if row.incarnation == known.incarnation {
-            demand_original(&row, &address, &info_of(globals, &address)?)?;
+            demand_original(&row, &address, &info)?;
         }
         if row.incarnation != known.incarnation || !is_member {
             let there = there.filter(|_| is_member);

@@ -6,11 +6,11 @@ use crate::cluster::node_tables::{
 };
 use crate::cluster::{
     GroupOverview, LossPolicy, Named, NamedNode, Outage, Survey, attempts, node_name,
-    operator_failure, outage,
+    operator_failure, outage, retry,
 };
 use crate::terminal::{Globals, counted, refused};
 use clap::Args;
-use margay_client::operator::{self, Deadline, node_info};
+use margay_client::operator::{self, Deadline, OperatorError, node_info};
 use margay_engine::codes::{Code, Failure};
 use margay_types::{Incarnation, NodeId};
 use margay_wire::admin::{
@@ -235,10 +235,11 @@ pub(super) fn demand_no_loss(
 
 /// Who runs at an address.
 pub(super) fn info_of(globals: &Globals, address: &str) -> Result<NodeInfo, Failure> {
-    let info = operator::ask(
-        address,
-        &NodeInfoRequest,
-        Deadline::after(globals.timeout()),
-    );
+    let (deadline, addresses) = (Deadline::after(globals.timeout()), [address.to_owned()]);
+    let attempt = || operator::ask_cluster(&addresses, &NodeInfoRequest, deadline);
+    // The name of a new host or pod may come after its node has started.
+    let info = retry(deadline, LOOK_PAUSE, attempt, |it| {
+        matches!(it, Err(OperatorError::NameNotResolved { .. }))
+    });
     info.map_err(|error| operator_failure(error, Named::Plainly))
 }

@@ -17,8 +17,8 @@ use margay_client::operator::{Deadline, Question, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::Index;
 use margay_wire::admin::{
-    Cause, Formation, MachineOffer, Map, NodeChange, NodeInfo, NodeInfoRequest, NodeReplace,
-    NodeReplaced, NodeState, NodeTable, Upgrade, UpgradeRequest,
+    Cause, Formation, MachineOffer, Map, NodeChange, NodeInfo, NodeReplace, NodeReplaced,
+    NodeState, NodeTable, Upgrade, UpgradeRequest,
 };
 
 /// Add a blank node to the cluster
@@ -42,7 +42,7 @@ impl Join {
         let globals = &with_members(globals)?;
         let (endpoints, address) = (globals.addresses(), self.address.to_string());
         let (map, table) = (read_map(globals)?, change::table(&endpoints, globals)?);
-        let new = self.ask(globals, &NodeInfoRequest)?;
+        let new = change::info_of(globals, &address)?;
         self.demand_new(&map, &table, &new)?;
         if let Some(row) = table.row_of(new.incarnation) {
             change::demand_original(row, &address, &new)?;

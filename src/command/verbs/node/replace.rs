@@ -9,7 +9,7 @@
 //!
 //! Each step can be repeated, so the command continues where it ended.
 
-use super::change::{demand_no_loss, demand_original, is_running};
+use super::change::{demand_no_loss, demand_original, info_of, is_running};
 use super::join::demand_fit_binary;
 use super::refill::Refill;
 use crate::cluster::changes::{self, Pace};
@@ -25,8 +25,8 @@ use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::Index;
 use margay_wire::admin::{
-    Cause, Change, Formation, Map, MapNode, NodeInfo, NodeInfoRequest, NodeRefusal, NodeReplace,
-    NodeReplaced, NodeTable,
+    Cause, Change, Formation, Map, MapNode, NodeInfo, NodeRefusal, NodeReplace, NodeReplaced,
+    NodeTable,
 };
 use serde::Serialize;
 use std::time::Duration;
@@ -75,9 +75,7 @@ impl Replace {
         let map = read_map(globals)?;
         let table = any_table(globals, &map);
         let numbered = with_given_up(map.clone(), table.as_ref());
-        let timeout = Deadline::after(globals.timeout());
-        let new = ask_cluster(std::slice::from_ref(&address), &NodeInfoRequest, timeout)
-            .map_err(|error| operator_failure(error, Named::Plainly))?;
+        let new = info_of(globals, &address)?;
         let old = self.lost_node(&numbered, &new)?;
         self.demand_fit(&map, old, &new)?;
         self.demand_no_move(table.as_ref(), old, &new)?;

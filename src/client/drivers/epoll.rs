@@ -1,34 +1,32 @@
 //! Programs use [`crate::Client`] or [`crate::sync::Client`]; this is the driver for load generators.
 //!
-//! It runs many sessions on one thread, with all sockets of a protocol in one epoll.
+//! It runs many sessions on one thread, with all sockets of a protocol in one epoll, or one kqueue on macOS.
 //!
 //! Each turn sends what is unsent, waits for events, and passes received bytes to the protocol. Per turn, a connection
 //! needs one send and one receive.
 //!
-//! Events are level-triggered. The driver asks for writability only while a connection is being established or its
-//! socket buffer is full. An eventfd, the bell, wakes the thread, because lookups and some callers run in other
-//! threads.
+//! Events are edge-triggered, so a socket that may have more to read is registered again. The driver asks for
+//! writability only while a connection is being established or its socket buffer is full. The bell wakes the thread,
+//! because lookups and some callers run in other threads.
 
 use crate::clock::now_ns;
+#[cfg(target_os = "linux")]
+use crate::drivers::alarm::Alarm;
 use crate::drivers::dialer::Dialer;
 use crate::drivers::socket_options;
 use crate::look_up::look_up;
 use crate::protocol::ConnectionId;
 use crate::protocol::Protocol;
-use core::mem::MaybeUninit;
 use core::task::Waker;
-use rustix::event::{EventfdFlags, Timespec, epoll, eventfd};
-use rustix::fd::OwnedFd;
-use rustix::io::Errno;
-use rustix::net::{
-    AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, connect, recv, send, socket_with,
-    sockopt,
-};
+use mio::event::Event;
+use mio::net::TcpStream;
+use mio::{Events, Interest, Poll, Token};
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::Wake;
+use std::time::Duration;
 
 /// Most bytes received from one connection at a time.
 const RECEIVE_BYTES: usize = 256 << 10;
@@ -37,7 +35,7 @@ const RECEIVE_BYTES: usize = 256 << 10;
 const EVENTS_MAX: usize = 256;
 
 /// The state of a socket.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SocketState {
     Connecting,
     Open,
@@ -48,20 +46,21 @@ enum SocketState {
 /// The socket of a connection.
 #[derive(Debug)]
 struct Socket {
-    fd: OwnedFd,
+    stream: TcpStream,
     state: SocketState,
 }
 
-/// The number of the bell among the connections. No link gets this number.
-const BELL: u64 = u64::MAX;
+/// The token of a socket is the number of its link. No link gets these two.
+const BELL: Token = Token(usize::MAX);
+const ALARM: Token = Token(usize::MAX - 1);
 
 /// Wakes a driver that waits.
-struct Bell(OwnedFd);
+struct Bell(mio::Waker);
 
 impl Wake for Bell {
     fn wake(self: Arc<Self>) {
-        // The write fails only when the bell is already ringing.
-        let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
+        // It fails only when no driver is left to wake.
+        let _ = self.0.wake();
     }
 }
 
@@ -69,10 +68,13 @@ impl Wake for Bell {
 pub struct Driver {
     /// The protocol. Submit to it and take its completions between turns.
     pub protocol: Protocol,
-    epoll: OwnedFd,
+    poll: Poll,
+    /// `None` while a turn uses it.
+    events: Option<Events>,
+    #[cfg(target_os = "linux")]
+    alarm: Alarm,
     sockets: BTreeMap<ConnectionId, Socket>,
     dialer: Dialer,
-    bell: Arc<Bell>,
     waker: Waker,
     received: Vec<u8>,
 }
@@ -91,22 +93,21 @@ impl Driver {
     /// Creates a driver and sets the protocol's clock. Timeouts and pauses count from now on.
     ///
     /// # Errors
-    /// When the kernel cannot create an epoll or an eventfd.
+    /// When the kernel cannot create an epoll, an eventfd or a timer.
     pub fn new(mut protocol: Protocol) -> io::Result<Self> {
         protocol.on_time(now_ns());
         protocol.complete_tls(None);
-        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        let bell = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        let data = epoll::EventData::new_u64(BELL);
-        epoll::add(&epoll, &bell, data, epoll::EventFlags::IN)?;
-        let bell = Arc::new(Bell(bell));
+        let poll = Poll::new()?;
+        let bell = Bell(mio::Waker::new(poll.registry(), BELL)?);
         Ok(Self {
             protocol,
-            epoll,
+            #[cfg(target_os = "linux")]
+            alarm: Alarm::new(poll.registry(), ALARM)?,
+            poll,
+            events: None,
             sockets: BTreeMap::new(),
             dialer: Dialer::new(look_up),
-            waker: Waker::from(Arc::clone(&bell)),
-            bell,
+            waker: Waker::from(Arc::new(bell)),
             received: vec![0; RECEIVE_BYTES],
         })
     }
@@ -130,30 +131,33 @@ impl Driver {
     pub fn turn(&mut self, until_ns: u64) -> io::Result<()> {
         self.protocol.on_time(now_ns());
         self.flush();
-        let wait_ns = until_ns
-            .min(self.protocol.due_ns())
-            .saturating_sub(now_ns());
-        let timeout = Timespec {
-            tv_sec: i64::try_from(wait_ns / 1_000_000_000).unwrap_or(i64::MAX),
-            tv_nsec: i64::try_from(wait_ns % 1_000_000_000).unwrap_or_default(),
-        };
-        let mut places = [const { MaybeUninit::uninit() }; EVENTS_MAX];
-        let events = match epoll::wait(&self.epoll, &mut places, Some(&timeout)) {
-            Ok((events, _)) => events,
-            Err(Errno::INTR) => &mut [],
-            Err(error) => return Err(error.into()),
-        };
-        for event in events {
-            if event.data.u64() == BELL {
-                let _ = rustix::io::read(&self.bell.0, &mut [0_u8; 8]);
-                continue;
-            }
-            let connection = connection_of(event.data.u64());
-            self.on_event(connection, event.flags);
+        let events = self.events.take();
+        let mut events = events.unwrap_or_else(|| Events::with_capacity(EVENTS_MAX));
+        self.wait(&mut events, until_ns.min(self.protocol.due_ns()))?;
+        for event in &events {
+            self.on_event(event);
         }
+        self.events = Some(events);
         self.protocol.on_time(now_ns());
         self.flush();
         Ok(())
+    }
+
+    fn wait(&mut self, events: &mut Events, until_ns: u64) -> io::Result<()> {
+        loop {
+            let began_ns = now_ns();
+            let timeout = match until_ns.saturating_sub(began_ns) {
+                #[cfg(target_os = "linux")]
+                1.. => self.alarm.ring_by(until_ns, began_ns).map(|()| None)?,
+                // kqueue refuses a very long time, and may not count a suspension.
+                left_ns => Some(Duration::from_nanos(left_ns).min(Duration::from_secs(1))),
+            };
+            match self.poll.poll(events, timeout) {
+                Ok(()) if events.iter().all(|it| it.token() == ALARM) && now_ns() < until_ns => {}
+                Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
+                Ok(()) | Err(_) => return Ok(()),
+            }
+        }
     }
 
     /// Opens and closes connections and sends bytes as the protocol requests, without waiting.
@@ -184,72 +188,60 @@ impl Driver {
     }
 
     fn connect(&mut self, connection: ConnectionId, address: SocketAddr) -> io::Result<()> {
-        let family = match address {
-            SocketAddr::V4(_) => AddressFamily::INET,
-            SocketAddr::V6(_) => AddressFamily::INET6,
-        };
-        let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-        let fd = socket_with(family, SocketType::STREAM, flags, None)?;
-        socket_options::prepare(&fd)?;
-        match connect(&fd, &address) {
-            Ok(()) | Err(Errno::INPROGRESS) => {}
-            Err(error) => return Err(error.into()),
-        }
-        let data = epoll::EventData::new_u64(token_of(connection));
-        epoll::add(&self.epoll, &fd, data, epoll::EventFlags::OUT)?;
-        self.sockets.insert(
-            connection,
-            Socket {
-                fd,
-                state: SocketState::Connecting,
-            },
-        );
+        let mut stream = TcpStream::connect(address)?;
+        socket_options::prepare(&stream)?;
+        let registry = self.poll.registry();
+        registry.register(&mut stream, token_of(connection), Interest::WRITABLE)?;
+        let state = SocketState::Connecting;
+        self.sockets.insert(connection, Socket { stream, state });
         Ok(())
     }
 
-    fn on_event(&mut self, connection: ConnectionId, flags: epoll::EventFlags) {
-        let Some(socket) = self.sockets.get_mut(&connection) else {
+    fn on_event(&mut self, event: &Event) {
+        let Ok(link) = u32::try_from(event.token().0) else {
+            return;
+        };
+        let [first, last] = [0, u32::MAX].map(|life| ConnectionId { link, life });
+        let Some((&connection, socket)) = self.sockets.range_mut(first..=last).next_back() else {
             return;
         };
         match socket.state {
             SocketState::Connecting => {
-                let failure = match sockopt::socket_error(&socket.fd) {
-                    Ok(Ok(())) => None,
-                    Ok(Err(error)) | Err(error) => Some(error.to_string()),
-                };
-                if let Some(reason) = failure {
-                    self.fail(connection, &reason);
-                    return;
+                if let Ok(Some(error)) | Err(error) = socket.stream.take_error() {
+                    self.fail(connection, &error.to_string());
+                } else if socket.stream.peer_addr().is_ok() {
+                    self.watch(connection, SocketState::Open);
+                    self.protocol.on_connected(connection, now_ns());
                 }
-                socket.state = SocketState::Open;
-                self.want(connection, epoll::EventFlags::IN);
-                self.protocol.on_connected(connection, now_ns());
                 return;
             }
-            SocketState::Full if flags.contains(epoll::EventFlags::OUT) => {
-                socket.state = SocketState::Open;
-                self.want(connection, epoll::EventFlags::IN);
+            SocketState::Full if event.is_writable() => {
+                self.watch(connection, SocketState::Open);
                 self.send(connection);
             }
             SocketState::Full | SocketState::Open => {}
         }
-        let ended = epoll::EventFlags::HUP | epoll::EventFlags::ERR;
-        if flags.intersects(epoll::EventFlags::IN | ended) {
-            self.receive(connection);
-        }
+        self.receive(connection, event);
     }
 
-    fn receive(&mut self, connection: ConnectionId) {
-        let Some(socket) = self.sockets.get(&connection) else {
+    fn receive(&mut self, connection: ConnectionId, event: &Event) {
+        let has_ended = event.is_read_closed() || event.is_error();
+        let socket = self.sockets.get_mut(&connection);
+        let Some(socket) = socket.filter(|_| has_ended || event.is_readable()) else {
             return;
         };
-        match recv(&socket.fd, self.received.as_mut_slice(), RecvFlags::empty()) {
-            Ok((0, _)) => self.fail(connection, "the server closed the connection"),
-            Ok((bytes, _)) => {
+        let state = socket.state;
+        match socket.stream.read(&mut self.received) {
+            Ok(0) => self.fail(connection, "the server closed the connection"),
+            Ok(bytes) => {
                 let received = self.received.get(..bytes).unwrap_or_default();
                 self.protocol.on_received(connection, received, now_ns());
+                if bytes == self.received.len() || has_ended {
+                    self.watch(connection, state);
+                }
             }
-            Err(Errno::AGAIN | Errno::INTR) => {}
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            Err(error) if error.kind() == ErrorKind::Interrupted => self.watch(connection, state),
             Err(error) => self.fail(connection, &error.to_string()),
         }
     }
@@ -263,12 +255,11 @@ impl Driver {
             if socket.state != SocketState::Open || unsent.is_empty() {
                 return;
             }
-            match send(&socket.fd, unsent, SendFlags::NOSIGNAL) {
+            match socket.stream.write(unsent) {
                 Ok(bytes) => self.protocol.on_sent(connection, bytes),
-                Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) => {
-                    socket.state = SocketState::Full;
-                    self.want(connection, epoll::EventFlags::IN | epoll::EventFlags::OUT);
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    self.watch(connection, SocketState::Full);
                     return;
                 }
                 Err(error) => {
@@ -279,13 +270,18 @@ impl Driver {
         }
     }
 
-    /// Changes the events for which a socket is watched. If that fails, the next use of the socket fails, too.
-    fn want(&mut self, connection: ConnectionId, flags: epoll::EventFlags) {
-        let Some(socket) = self.sockets.get(&connection) else {
+    /// Puts a socket into a state, and asks for the events of that. If it is ready already, the next turn hears so.
+    fn watch(&mut self, connection: ConnectionId, state: SocketState) {
+        let Some(socket) = self.sockets.get_mut(&connection) else {
             return;
         };
-        let data = epoll::EventData::new_u64(token_of(connection));
-        if let Err(error) = epoll::modify(&self.epoll, &socket.fd, data, flags) {
+        socket.state = state;
+        let interest = match state {
+            SocketState::Open => Interest::READABLE,
+            SocketState::Connecting | SocketState::Full => Interest::READABLE | Interest::WRITABLE,
+        };
+        let (registry, token) = (self.poll.registry(), token_of(connection));
+        if let Err(error) = registry.reregister(&mut socket.stream, token, interest) {
             self.fail(connection, &error.to_string());
         }
     }
@@ -296,16 +292,8 @@ impl Driver {
     }
 }
 
-const fn token_of(connection: ConnectionId) -> u64 {
-    (connection.link as u64) << 32 | connection.life as u64
-}
-
-fn connection_of(token: u64) -> ConnectionId {
-    let half = |bits: u64| u32::try_from(bits & u64::from(u32::MAX)).unwrap_or_default();
-    ConnectionId {
-        link: half(token >> 32),
-        life: half(token),
-    }
+const fn token_of(connection: ConnectionId) -> Token {
+    Token(connection.link as usize)
 }
 
 #[cfg(test)]
@@ -314,17 +302,66 @@ mod tests {
     use crate::drivers::socket_options::demand_prepared;
     use crate::options::Options;
     use margay_types::ClientId;
+    use std::net::TcpListener;
+
+    const MINUTE_NS: u64 = 60_000_000_000;
+
+    fn driver(address: String) -> Driver {
+        let client = ClientId::new([1; 16]);
+        Driver::new(Protocol::new(Options::default(), vec![address], client, 1)).unwrap()
+    }
+
+    fn dialing() -> (Driver, TcpListener) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut driver = driver(listener.local_addr().unwrap().to_string());
+        driver.protocol.refresh_map();
+        driver.flush();
+        (driver, listener)
+    }
 
     #[test]
     fn a_connection_asks_whether_the_server_is_still_there() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let client = ClientId::new([1; 16]);
-        let protocol = Protocol::new(Options::default(), vec![address], client, 1);
-        let mut driver = Driver::new(protocol).unwrap();
+        let (driver, _listener) = dialing();
+        demand_prepared(&driver.sockets.values().next().expect("it dials").stream);
+    }
+
+    #[test]
+    fn bytes_beyond_one_receive_are_read_without_a_new_edge() {
+        let mut driver = driver(crate::fake_server::serve(None));
+        driver.received.truncate(3);
         driver.protocol.refresh_map();
-        driver.flush();
-        let socket = driver.sockets.values().next().expect("it dials");
-        demand_prepared(&socket.fd);
+        let until_ns = now_ns() + MINUTE_NS;
+        while driver.protocol.map().is_none() {
+            assert!(now_ns() < until_ns);
+            driver.turn(until_ns).unwrap();
+        }
+    }
+
+    #[test]
+    fn an_end_that_comes_with_the_last_bytes_is_noticed() {
+        let (mut driver, listener) = dialing();
+        let (mut server, _) = listener.accept().unwrap();
+        server.write_all(b"M").unwrap();
+        server.shutdown(std::net::Shutdown::Write).unwrap();
+        while driver.protocol.last_failure().is_none() {
+            driver.turn(u64::MAX).unwrap();
+        }
+        let failure = driver.protocol.last_failure().unwrap();
+        assert!(failure.contains("the server closed"), "{failure}");
+    }
+
+    #[test]
+    fn a_wait_is_not_rounded_to_milliseconds_nor_cut_short_by_an_earlier_one() {
+        let (mut driver, mut events) = (driver(String::new()), Events::with_capacity(2));
+        for earlier_ns in [100_000, MINUTE_NS] {
+            // A busy host makes most of them late.
+            assert!((0..1_000).any(|_| {
+                driver.waker.wake_by_ref();
+                driver.wait(&mut events, now_ns() + earlier_ns).unwrap();
+                let until_ns = now_ns() + 200_000;
+                driver.wait(&mut events, until_ns).unwrap();
+                now_ns().checked_sub(until_ns).expect("it is not early") < 500_000
+            }));
+        }
     }
 }

@@ -8,6 +8,7 @@ use margay_wire::vanishing::{KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, UNACKNOWLEDGED_
 use rustix::fd::AsFd;
 use rustix::net::sockopt;
 use std::io;
+use std::time::Duration;
 
 /// Sends small frames at once, and detects a server that vanished, whether or not something was sent to it.
 pub(crate) fn prepare(socket: impl AsFd) -> io::Result<()> {
@@ -16,19 +17,26 @@ pub(crate) fn prepare(socket: impl AsFd) -> io::Result<()> {
     sockopt::set_socket_keepalive(socket, true)?;
     sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL)?;
-    let timeout_ms = u32::try_from(UNACKNOWLEDGED_MAX.as_millis()).expect("some seconds");
-    sockopt::set_tcp_user_timeout(socket, timeout_ms)?;
+    let milliseconds = |time: Duration| u32::try_from(time.as_millis()).expect("some seconds");
+    #[cfg(target_os = "linux")]
+    sockopt::set_tcp_user_timeout(socket, milliseconds(UNACKNOWLEDGED_MAX))?;
+    // Other systems count the probes. That covers idle connections, and the protocol covers the rest.
+    #[cfg(not(target_os = "linux"))]
+    sockopt::set_tcp_keepcnt(
+        socket,
+        milliseconds(UNACKNOWLEDGED_MAX - KEEPALIVE_IDLE) / milliseconds(KEEPALIVE_INTERVAL),
+    )?;
     Ok(())
 }
 
 /// Checks the options of a socket, as the kernel reports them.
 #[cfg(test)]
 pub(crate) fn demand_prepared(socket: impl AsFd) {
-    use std::time::Duration;
     let socket = socket.as_fd();
     assert_eq!(sockopt::tcp_nodelay(socket), Ok(true));
     assert_eq!(sockopt::socket_keepalive(socket), Ok(true));
     assert_eq!(sockopt::tcp_keepidle(socket), Ok(Duration::from_secs(2)));
     assert_eq!(sockopt::tcp_keepintvl(socket), Ok(Duration::from_secs(1)));
+    #[cfg(target_os = "linux")]
     assert_eq!(sockopt::tcp_user_timeout(socket), Ok(5_000));
 }

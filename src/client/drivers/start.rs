@@ -5,8 +5,9 @@ use crate::input::Endpoint;
 use crate::options::Options;
 use crate::protocol::Protocol;
 use crate::tls::Tls;
+#[cfg(not(target_os = "linux"))]
+use getrandom::fill;
 use margay_types::ClientId;
-use rustix::rand::{GetRandomFlags, getrandom};
 
 /// Creates a client of the cluster at these addresses, which must have this name if there is one.
 ///
@@ -45,14 +46,22 @@ pub(crate) fn listed(addresses: &str) -> Vec<String> {
 /// A random client id, and a random seed.
 fn drawn() -> Result<(ClientId, u64), String> {
     let mut bytes = [0; 24];
-    let filled =
-        getrandom(&mut bytes, GetRandomFlags::empty()).map_err(|error| error.to_string())?;
-    if filled < bytes.len() {
-        return Err("the kernel returned too few random bytes".to_owned());
-    }
+    fill(&mut bytes).map_err(|error| error.to_string())?;
     let (id, seed) = bytes
         .split_first_chunk::<16>()
         .ok_or("24 bytes are at least 16")?;
     let seed = seed.first_chunk::<8>().copied().unwrap_or_default();
     Ok((ClientId::new(*id), u64::from_le_bytes(seed)))
+}
+
+/// Asks the kernel itself, because a static program may run in a root without `/dev/urandom`.
+#[cfg(target_os = "linux")]
+fn fill(bytes: &mut [u8]) -> std::io::Result<()> {
+    use rustix::rand::{GetRandomFlags, getrandom};
+    if getrandom(&mut *bytes, GetRandomFlags::empty())? < bytes.len() {
+        return Err(std::io::Error::other(
+            "the kernel returned too few random bytes",
+        ));
+    }
+    Ok(())
 }

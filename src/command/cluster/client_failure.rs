@@ -38,8 +38,11 @@ pub(crate) fn client_failure(asked: &[String], error: ClientError) -> Failure {
         }
         ClientError::NotReached { addresses, reason } => Failure::new(Code::Unreachable)
             .with("nodes", addresses)
-            .with("reason", reason)
-            .remedy("start a node, or name running nodes with --endpoints or MARGAY_ENDPOINTS"),
+            .with("reason", &reason)
+            .remedy(match reason.starts_with("the client's driver failed") {
+                true => "the nodes may be well: check the limits and the seccomp profile of this process",
+                false => "start a node, or name running nodes with --endpoints or MARGAY_ENDPOINTS",
+            }),
         ClientError::TimedOut => timed_out(&nodes, &[]),
         ClientError::Refused(Refusal::CommandTooLarge { bytes_max }) => {
             too_large(bytes_max as usize)

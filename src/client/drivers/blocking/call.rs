@@ -1,8 +1,9 @@
 //! A command in flight, while its thread does something else.
 
+use super::line::Ending;
 use crate::calls::answer::{Awaited, Ticket};
 use crate::calls::fate::Fate;
-use crate::error::{ClientError, not_reached};
+use crate::error::ClientError;
 use core::task::Poll;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +15,15 @@ pub struct Call {
     answered: Awaited<Fate>,
     /// The final outcome, once it is known.
     decided: Option<Fate>,
-    endpoints: Arc<[String]>,
+    ending: Arc<Ending>,
 }
 
 impl Call {
-    pub(super) const fn new(answered: Awaited<Fate>, endpoints: Arc<[String]>) -> Self {
+    pub(super) const fn new(answered: Awaited<Fate>, ending: Arc<Ending>) -> Self {
         Self {
             answered,
             decided: None,
-            endpoints,
+            ending,
         }
     }
 
@@ -35,9 +36,7 @@ impl Call {
         let fate = match self.answered.wait_for(timeout) {
             Poll::Ready(Some(fate)) => fate,
             // The client reports an outcome for each command that it sent, so this one was not sent.
-            Poll::Ready(None) => {
-                Fate::NotSent(not_reached(&self.endpoints, "the client was closed"))
-            }
+            Poll::Ready(None) => Fate::NotSent(self.ending.error()),
             Poll::Pending => {
                 let why = "not answered in time".to_owned();
                 Fate::UnderWay(ClientError::OutcomeUnknown(why))

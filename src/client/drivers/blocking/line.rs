@@ -7,10 +7,11 @@ use crate::calls::status::ClientState;
 use crate::calls::watched::Watched;
 use crate::calls::{Desk, Turn};
 use crate::drivers::epoll::Driver;
-use crate::error::{ClientError, SubmitError};
+use crate::error::{ClientError, SubmitError, not_reached};
 use crate::protocol::Protocol;
 use core::task::Waker;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, sync_channel};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{io, process, thread};
 
@@ -23,35 +24,73 @@ pub(super) struct Line {
     /// `None` only while this is being dropped.
     requests: Option<SyncSender<Request>>,
     waker: Waker,
-    addresses: String,
+    pub(super) ending: Arc<Ending>,
     /// The process that started the thread. After a fork, the child has this queue, but not the thread.
     process: u32,
     ended: Awaited<()>,
     pub(super) state: Watched<ClientState>,
 }
 
+/// Why the thread gives no answer.
+#[derive(Debug)]
+pub(super) struct Ending {
+    addresses: String,
+    /// Set before the thread drops its open calls.
+    failure: OnceLock<io::Error>,
+}
+
+impl Ending {
+    /// The error of a request that was not sent.
+    pub(super) fn error(&self) -> ClientError {
+        self.not_reached(&match self.failure.get() {
+            // The command line knows these first words.
+            Some(error) => format!("the client's driver failed on this host: {error}"),
+            None => "the client was closed".to_owned(),
+        })
+    }
+
+    fn of(&self, failure: io::Error) -> ClientError {
+        self.failure.get_or_init(|| failure);
+        self.error()
+    }
+
+    fn not_reached(&self, reason: &str) -> ClientError {
+        not_reached(std::slice::from_ref(&self.addresses), reason)
+    }
+}
+
 impl Line {
     /// Starts the thread. After this queue is dropped, the thread ends within `timeout_ns`.
     ///
     /// # Errors
-    /// When the kernel cannot create a thread, an epoll or an eventfd.
-    pub(super) fn open(protocol: Protocol, addresses: String, timeout_ns: u64) -> io::Result<Self> {
-        let driver = Driver::new(protocol)?;
+    /// When the kernel cannot create a thread or the driver.
+    pub(super) fn open(
+        protocol: Protocol,
+        addresses: String,
+        timeout_ns: u64,
+    ) -> Result<Self, ClientError> {
+        let mut desk = Desk::new(addresses.clone());
+        let failure = OnceLock::new();
+        let ending = Arc::new(Ending { addresses, failure });
+        let driver = Driver::new(protocol).map_err(|error| ending.of(error))?;
         let waker = driver.waker();
         let (requests, queue) = sync_channel(QUEUE_PLACES);
-        let desk = Desk::new(addresses.clone());
-        let state = desk.state();
+        let (state, told) = (desk.state(), Arc::clone(&ending));
         let (end, ended) = pair();
         thread::Builder::new()
             .name("margay-client".to_owned())
             .spawn(move || {
-                drive(driver, desk, &queue, timeout_ns);
+                if let Err(error) = drive(driver, &mut desk, &queue, timeout_ns) {
+                    told.failure.get_or_init(|| error);
+                }
+                drop(desk);
                 end.send(());
-            })?;
+            })
+            .map_err(|error| ending.of(error))?;
         Ok(Self {
             requests: Some(requests),
             waker,
-            addresses,
+            ending,
             process: process::id(),
             ended,
             state,
@@ -63,15 +102,11 @@ impl Line {
     /// # Errors
     /// When the queue is full or the client has ended. The request was not sent.
     pub(super) fn post(&self, request: Request) -> Result<(), ClientError> {
-        let not_reached = |reason: &str| ClientError::NotReached {
-            addresses: self.addresses.clone(),
-            reason: reason.to_owned(),
-        };
-        let ended = || not_reached("the client was closed");
+        let ended = || self.ending.error();
         if self.process != process::id() {
-            return Err(not_reached(
-                "the process has forked: each process needs a client of its own",
-            ));
+            return Err(self
+                .ending
+                .not_reached("the process has forked: each process needs a client of its own"));
         }
         let requests = self.requests.as_ref().ok_or_else(ended)?;
         match requests.try_send(request) {
@@ -96,21 +131,24 @@ impl Drop for Line {
 }
 
 /// Runs until the client is closed or its last handle is dropped, and then until its sessions are closed.
-fn drive(mut driver: Driver, mut desk: Desk, queue: &Receiver<Request>, timeout_ns: u64) {
+fn drive(
+    mut driver: Driver,
+    desk: &mut Desk,
+    queue: &Receiver<Request>,
+    timeout_ns: u64,
+) -> io::Result<()> {
     while !desk.is_over(driver.now_ns()) {
         let now_ns = driver.now_ns();
         desk.on_time(&mut driver.protocol, now_ns);
-        let taken = take(&mut driver, &mut desk, queue, timeout_ns);
+        let taken = take(&mut driver, desk, queue, timeout_ns);
         let until_ns = match taken.and(desk.deliver(&mut driver.protocol)) {
             Turn::Moved => 0,
             Turn::Idle => desk.due_ns(&driver.protocol),
         };
-        // Without epoll, nothing can be sent or received. `finish` answers the open calls.
-        if driver.turn(until_ns).is_err() {
-            break;
-        }
+        driver.turn(until_ns)?;
     }
     desk.finish(&mut driver.protocol, queue.try_iter());
+    Ok(())
 }
 
 /// Takes requests from the queue, a limited number per turn.

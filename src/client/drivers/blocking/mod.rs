@@ -38,7 +38,7 @@ use crate::calls::status::ClientState;
 use crate::calls::watched::Watched;
 use crate::clock::{nanoseconds, now_ns};
 use crate::drivers::start::start;
-use crate::error::{ClientError, SubmitError, not_reached};
+use crate::error::{ClientError, SubmitError};
 use crate::options::Options;
 use crate::protocol::SessionKey;
 use crate::protocol::{Contact, Question};
@@ -61,7 +61,6 @@ pub struct Client {
     line: Arc<Line>,
     /// The newest map that this handle has seen.
     map: Arc<SlotMap>,
-    endpoints: Arc<[String]>,
     timeout_ns: u64,
     /// Its renewal applies only to sessions that the program has as its own.
     strategy: Strategy,
@@ -102,14 +101,11 @@ impl Client {
     ) -> Result<Self, ClientError> {
         let protocol = start(cluster, tls, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
-        let line = Line::open(protocol, endpoints.join(","), timeout_ns);
-        let line = line.map_err(|error| not_reached(endpoints, &error.to_string()))?;
-        let endpoints: Arc<[String]> = endpoints.into();
-        let map = ask_map(&line, &endpoints, timeout_ns, None)?;
+        let line = Line::open(protocol, endpoints.join(","), timeout_ns)?;
+        let map = ask_map(&line, timeout_ns, None)?;
         Ok(Self {
             line: Arc::new(line),
             map: Arc::new(map),
-            endpoints,
             timeout_ns,
             strategy: Strategy::default(),
         })
@@ -148,7 +144,7 @@ impl Client {
     /// # Errors
     /// `NotReached` when no node sent a map in time.
     pub fn refresh_map(&mut self) -> Result<(), ClientError> {
-        self.map = Arc::new(ask_map(&self.line, &self.endpoints, self.timeout_ns, None)?);
+        self.map = Arc::new(ask_map(&self.line, self.timeout_ns, None)?);
         Ok(())
     }
 
@@ -183,7 +179,7 @@ impl Client {
     /// `NotReached` when no node sent a map in time.
     pub fn slot_map(&self, keyspace: &str) -> Result<SlotMap, ClientError> {
         let keyspace = Some(keyspace.to_owned());
-        ask_map(&self.line, &self.endpoints, self.timeout_ns, keyspace)
+        ask_map(&self.line, self.timeout_ns, keyspace)
     }
 
     /// Opens a session in a group.
@@ -286,7 +282,7 @@ impl Client {
             wish,
         };
         self.line.post(request(command))?;
-        Ok(Call::new(answered, Arc::clone(&self.endpoints)))
+        Ok(Call::new(answered, Arc::clone(&self.line.ending)))
     }
 
     /// Cancels a command of this session. Wait for the call again to learn the outcome: `Refused` with `Skipped` means
@@ -416,7 +412,7 @@ impl Client {
     }
 
     fn ended(&self) -> ClientError {
-        not_reached(&self.endpoints, "the client was closed")
+        self.line.ending.error()
     }
 
     /// A handle to the same client whose calls wait until `until_ns` at most.
@@ -443,19 +439,14 @@ impl Post for Client {
     }
 }
 
-fn ask_map(
-    line: &Line,
-    endpoints: &[String],
-    timeout_ns: u64,
-    keyspace: Option<String>,
-) -> Result<SlotMap, ClientError> {
+fn ask_map(line: &Line, timeout_ns: u64, keyspace: Option<String>) -> Result<SlotMap, ClientError> {
     let (answer, answered) = pair();
     line.post(Request::Map {
         keyspace,
         deadline_ns: now_ns().saturating_add(timeout_ns),
         answer,
     })?;
-    let ended = || Err(not_reached(endpoints, "the client was closed"));
+    let ended = || Err(line.ending.error());
     answered.wait().unwrap_or_else(ended)
 }
 

@@ -1,7 +1,7 @@
 //! TLS towards the clients of a door.
 
 use crate::listening::new_thread;
-use margay_tls::{Chain, ClientCertificates, Failure, Store};
+use margay_tls::{Chain, ClientCertificates, Failure, Store, unmapped};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl Handshakes {
         &self,
         socket: TcpStream,
     ) -> Option<(TlsStream<TcpStream>, Trusted)> {
-        let (credentials, client) = (self.store.current(), socket.peer_addr().ok()?);
+        let (credentials, client) = (self.store.current(), unmapped(socket.peer_addr().ok()?));
         let server = match self.takes_tls12 {
             true => credentials.server_from_tls12(self.protocols),
             false => credentials.server(ClientCertificates::Required, self.protocols),

@@ -46,6 +46,13 @@ impl HostRule {
     }
 }
 
+/// An address as people know it. A port of both families sees 10.0.0.1 as `::ffff:10.0.0.1`.
+#[must_use]
+pub fn unmapped(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
+}
+
 /// Is it a name that nobody else can point elsewhere?
 fn is_local(host: &[u8]) -> bool {
     let host = String::from_utf8_lossy(host).to_ascii_lowercase();

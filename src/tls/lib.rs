@@ -24,7 +24,7 @@ pub use certificate::{Certificate, NODE_UNIT, common_name, unix_seconds};
 pub use chain::Chain;
 pub use credentials::{ClientCertificates, Credentials, Usage};
 pub use files::{FileError, Files};
-pub use hosts::{HostRule, HostVerdict};
+pub use hosts::{HostRule, HostVerdict, unmapped};
 pub use store::{Reload, Store};
 pub use stream::{Stream, begins_handshake};
 

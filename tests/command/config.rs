@@ -10,7 +10,7 @@ fn the_reference_lists_every_setting_with_default_and_range() {
     assert!(text.starts_with("KEY "), "{text}");
     for words in [
         "must be given",
-        "0.0.0.0:7400",
+        "[::]:7400",
         "log.spares",
         "2..64",
         "longer bursts",

@@ -7,8 +7,8 @@ use clap::Args;
 use margay_client::tls;
 use margay_doors::Budget;
 use margay_engine::codes::{Code, Failure};
-use margay_node::runtime::Signals;
 use margay_node::runtime::host::{certificates, memory, probe};
+use margay_node::runtime::{Signals, listen};
 use margay_tls::{Files, Store, Usage};
 
 use std::cell::Cell;
@@ -45,7 +45,7 @@ pub(crate) struct Admission {
 
     /// Listen beyond loopback, though clients need no certificate
     #[arg(long)]
-    insecure: bool,
+    pub(crate) insecure: bool,
 
     /// Memory for its callers [default: half of the limit, up to 2GiB]
     #[arg(long, value_name = "SIZE", value_parser = budget_bytes)]
@@ -175,7 +175,7 @@ pub(crate) fn bind(
     option: &str,
     rival: &str,
 ) -> Result<(TcpListener, SocketAddr), Failure> {
-    let bound = TcpListener::bind(address).and_then(|it| Ok((it.local_addr()?, it)));
+    let bound = listen(address).and_then(|it| Ok((it.local_addr()?, it)));
     let (address, listener) = bound.map_err(|error| {
         Failure::new(Code::DoorNotListening)
             .with("address", address)

@@ -75,7 +75,7 @@ fn listen_refused(failure: Failure, address: SocketAddr, source: &std::io::Error
         failure
             .with("listen", address)
             .with("reason", source)
-            .remedy("set `listen` to an address of this host, or to 0.0.0.0")
+            .remedy("set `listen` to an address of this host, or to [::]")
     }
 }
 

@@ -158,7 +158,7 @@ async fn greet(
     handshakes: Option<Arc<Handshakes>>,
     routes: Arc<Routes>,
 ) -> Option<()> {
-    let own_address = socket.local_addr().ok()?;
+    let own_address = margay_tls::unmapped(socket.local_addr().ok()?);
 
     let Some(handshakes) = handshakes else {
         converse(

@@ -124,11 +124,11 @@ pub(super) const DATA: Setting = Setting {
 
 pub(super) const LISTEN: Setting = Setting {
     key: "listen",
-    default: Some("0.0.0.0:7400"),
+    default: Some("[::]:7400"),
     range: None,
     unit: "address:port",
     consequence: "the address for clients, other nodes and operators; the cluster keeps the address that the \
-                  bootstrap named, so do not change it later",
+                  bootstrap named, so do not change it later; [::] is all of IPv4 and IPv6, 0.0.0.0 of IPv4 alone",
     restart: Restart::Needed,
 };
 

@@ -30,7 +30,7 @@ use margay_engine::shard::Clock;
 use margay_tls::HostRule;
 use node::{Attached, Node};
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
@@ -116,10 +116,8 @@ impl Monitor {
     pub fn attach(&self, executor: &Executor<ShardCore>) {
         let mut address = executor.address();
         if address.ip().is_unspecified() {
-            address.set_ip(match address {
-                SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-                SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-            });
+            // `[::]` takes IPv4 too, and many containers have no `::1`.
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         self.attached.get_or_init(|| Attached {
             shards: executor.shards(),

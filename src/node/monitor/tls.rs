@@ -3,7 +3,7 @@
 use crate::runtime::BootClock;
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
-use margay_tls::{ClientCertificates, Failure, Store, begins_handshake};
+use margay_tls::{ClientCertificates, Failure, Store, begins_handshake, unmapped};
 use std::cell::Cell;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -53,7 +53,7 @@ pub(super) async fn admit(socket: TcpStream, protection: Option<Protection>) -> 
     }
     let credentials = protection.store.current();
     let acceptor = TlsAcceptor::from(credentials.server(protection.clients, &["http/1.1"]));
-    let client = socket.peer_addr().ok()?;
+    let client = unmapped(socket.peer_addr().ok()?);
     let error = match acceptor.accept(socket).await {
         Ok(stream) => return Some(Admitted::Served(Box::new(stream))),
         Err(error) => error,

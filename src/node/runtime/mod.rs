@@ -48,5 +48,6 @@ pub use host::signal::Signals;
 pub use host::{disk_probe, huge_pages, probe};
 pub use kernel::buffers::ReceiveBufferSizes;
 pub(crate) use kernel::listener::bind;
+pub use kernel::listener::listen;
 pub use security::Security;
 pub use sockets::outbox::RingOutbox;

@@ -242,7 +242,7 @@ impl Names {
     }
 }
 
-/// Takes the first IPv4 address, or else the first: a server listens on 0.0.0.0 by default, and `localhost` is ::1
+/// Takes the first IPv4 address, or else the first: a server may listen on 0.0.0.0 alone, and `localhost` is ::1
 /// first on many machines.
 fn resolve(address: &str) -> io::Result<SocketAddr> {
     #[cfg(test)]

@@ -4,11 +4,12 @@
 //! connections. SO_REUSEADDR only lets a port be bound again while old connections linger.
 
 use crate::runtime::error::RuntimeError;
+use margay_tls::unmapped;
 use margay_wire::vanishing::{KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, UNACKNOWLEDGED_MAX};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ const BACKLOG: i32 = 8192;
 /// # Errors
 /// `PortInUse` when any process listens there, or on the wildcard address with this port; `Listen` otherwise.
 pub(crate) fn bind(address: SocketAddr) -> Result<OwnedFd, RuntimeError> {
-    try_bind(address).map_err(|error| {
+    listen(address).map(OwnedFd::from).map_err(|error| {
         if error.kind() == io::ErrorKind::AddrInUse {
             RuntimeError::PortInUse { address }
         } else {
@@ -33,12 +34,24 @@ pub(crate) fn bind(address: SocketAddr) -> Result<OwnedFd, RuntimeError> {
     })
 }
 
-fn try_bind(address: SocketAddr) -> io::Result<OwnedFd> {
-    let socket = new_socket(address)?;
+/// Listens, for any port of Margay. `[::]` takes both families whatever `net.ipv6.bindv6only` says, and IPv4 alone
+/// where there is no IPv6.
+///
+/// # Errors
+/// Those of the kernel.
+pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let takes_both = address.ip() == Ipv6Addr::UNSPECIFIED;
+    let socket = match new_socket(address) {
+        Err(_) if takes_both => return listen((Ipv4Addr::UNSPECIFIED, address.port()).into()),
+        socket => socket?,
+    };
+    if takes_both {
+        sockopt::set_ipv6_v6only(&socket, false)?;
+    }
     sockopt::set_socket_reuseaddr(&socket, true)?;
     rustix::net::bind(&socket, &address)?;
     rustix::net::listen(&socket, BACKLOG)?;
-    Ok(socket)
+    Ok(socket.into())
 }
 
 /// Does a connection wait to be accepted? It does not block.
@@ -59,6 +72,7 @@ pub(crate) fn remote_address(socket: &OwnedFd) -> Option<SocketAddr> {
         .ok()
         .flatten()
         .and_then(|address| SocketAddr::try_from(address).ok())
+        .map(unmapped)
 }
 
 /// A socket to dial `address` with.
@@ -142,6 +156,15 @@ mod tests {
             assert!(matches!(error, RuntimeError::PortInUse { .. }), "{error}");
             assert!(error.to_string().contains(&port.to_string()));
         }
+    }
+
+    #[test]
+    fn a_client_of_ipv4_is_named_plainly_on_a_port_of_both_families() {
+        let listener = listen((Ipv6Addr::UNSPECIFIED, 0).into()).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let client = std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+        let accepted = listener.accept().unwrap().0.into();
+        assert_eq!(remote_address(&accepted), client.local_addr().ok());
     }
 
     #[test]

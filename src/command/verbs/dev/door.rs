@@ -3,9 +3,9 @@
 use crate::terminal::Globals;
 use crate::verbs::etcd::options::DoorOptions;
 use crate::verbs::etcd::{open, serve_failure};
-use margay_engine::codes::Failure;
+use margay_engine::codes::{Code, Failure};
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -20,9 +20,26 @@ pub(super) struct DevDoor {
 }
 
 impl DevDoor {
-    /// Takes the address.
-    pub(super) fn bind(address: SocketAddr, globals: &Globals) -> Result<Self, Failure> {
-        let (listener, address) = DoorOptions::at(address).bind("--etcd=IP:PORT")?;
+    /// Takes the address. `listen` is the user's consent to open ports.
+    pub(super) fn bind(
+        address: SocketAddr,
+        listen: Option<IpAddr>,
+        globals: &Globals,
+    ) -> Result<Self, Failure> {
+        let mut options = DoorOptions::at(address);
+        // This door has no TLS and is the administrator, so it would be a way around --tls.
+        options.admission.insecure = listen.is_some() && !super::tls::is_wanted(globals)?;
+        options.address().map_err(|_| {
+            Failure::new(Code::DoorExposed)
+                .with("address", address)
+                .with("reason", "the door of `dev` asks nobody for a certificate")
+                .remedy("keep it on this host with --etcd 127.0.0.1:2379,")
+                .remedy("or open it with --listen 0.0.0.0 and without --tls")
+        })?;
+        let (listener, mut address) = options.bind("--etcd=IP:PORT")?;
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
         Ok(Self {
             listener,
             address,

@@ -15,12 +15,12 @@ use crate::local::data_directory::{demand_empty, demand_formatted, failed};
 use crate::local::{identity, runtime_failure};
 use crate::terminal::counted;
 use margay_engine::codes::{Code, Failure};
-use margay_node::runtime::DirectoryLock;
+use margay_node::runtime::{DirectoryLock, listen};
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
@@ -42,6 +42,8 @@ pub(super) struct Wish<'a> {
     pub(super) nodes: Option<u16>,
     /// The port of the first node.
     pub(super) port: Option<u16>,
+    /// The address on which all ports listen instead of 127.0.0.1.
+    pub(super) listen: Option<IpAddr>,
     /// What happens to a temporary folder at the end.
     pub(super) temporary: Temporary,
 }
@@ -61,6 +63,7 @@ pub(super) struct DevFolder {
     path: PathBuf,
     plan: Plan,
     age: Age,
+    listen: Option<IpAddr>,
     _lock: DirectoryLock,
     /// Deleted when this is dropped, unless the user wants to keep it.
     _temporary: Option<TempDir>,
@@ -91,6 +94,8 @@ pub(super) struct DevPlace {
     pub(super) address: SocketAddr,
     /// The address of its HTTP port. The folder does not store it, so it is chosen at each start.
     pub(super) http: Option<SocketAddr>,
+    /// The address on which all ports listen instead of 127.0.0.1.
+    pub(super) listen: Option<IpAddr>,
     pub(super) data: PathBuf,
     pub(super) log: PathBuf,
     /// Further settings, as `KEY=VALUE`.
@@ -123,6 +128,7 @@ impl DevFolder {
             path: path.canonicalize().map_err(|error| failed(&path, &error))?,
             plan,
             age,
+            listen: wish.listen,
             _lock: lock,
             is_removed: temporary.is_some() && wish.temporary == Temporary::Removed,
             _temporary: temporary,
@@ -146,6 +152,7 @@ impl DevFolder {
             name: format!("n{number}"),
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, *port)),
             http: None,
+            listen: self.listen,
             settings: Vec::new(),
             data: self.path.join(format!("n{number}")),
             log: self.path.join(format!("n{number}.log")),
@@ -159,7 +166,7 @@ impl DevFolder {
     /// `ListenRefused` or `PermissionDenied`, with the first port that is not available.
     pub(super) fn demand_ports(&self) -> Result<(), Failure> {
         for place in self.places() {
-            if let Err(error) = TcpListener::bind(place.address) {
+            if let Err(error) = listen(opened(place.address, self.listen)) {
                 return Err(port_refused(&place, self.age, &error));
             }
         }
@@ -253,6 +260,11 @@ impl Plan {
     }
 }
 
+/// Where a port listens that this host reaches at `address`.
+pub(super) fn opened(address: SocketAddr, listen: Option<IpAddr>) -> SocketAddr {
+    SocketAddr::new(listen.unwrap_or(address.ip()), address.port())
+}
+
 /// The plan of a folder; `None` when it has none.
 fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
     let file = path.join(PLAN_FILE);
@@ -293,7 +305,7 @@ fn port_refused(place: &DevPlace, age: Age, error: &io::Error) -> Failure {
     let failure = |code| {
         Failure::new(code)
             .with("node", &place.name)
-            .with("listen", place.address)
+            .with("listen", opened(place.address, place.listen))
     };
     if error.kind() == ErrorKind::AddrInUse {
         failure(Code::ListenRefused)

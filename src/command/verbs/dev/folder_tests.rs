@@ -1,11 +1,13 @@
 //! Tests which folders `dev` accepts, and what it creates in them.
 
 use super::*;
+use std::net::TcpListener;
 
 const THREE: Wish<'static> = Wish {
     data: None,
     nodes: None,
     port: None,
+    listen: None,
     temporary: Temporary::Removed,
 };
 

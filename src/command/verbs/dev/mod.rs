@@ -33,6 +33,7 @@ use margay_wire::admin::{KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, NodeI
 use margay_wire::genesis::NODES_MAX;
 use nodes::DevNodes;
 use report::{Report, ReportNode, text};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 use tls::DevTls;
@@ -91,11 +92,14 @@ pub(crate) struct Dev {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     http_port: Option<u16>,
 
-    /// Serve the API of etcd, too [default: 127.0.0.1:2379]
+    /// 0.0.0.0 or :: opens all its ports to the network, as a container needs
+    #[arg(long, value_name = "IP", value_parser = wildcard)]
+    listen: Option<IpAddr>,
+
+    /// Serve the API of etcd, too [default: 127.0.0.1:2379, or at --listen]
     #[cfg(feature = "etcd")]
-    #[arg(long, value_name = "IP:PORT", num_args = 0..=1, default_missing_value = "127.0.0.1:2379")]
-    #[arg(value_parser = crate::local::door::address)]
-    etcd: Option<std::net::SocketAddr>,
+    #[arg(long, value_name = "IP:PORT", value_parser = crate::local::door::address)]
+    etcd: Option<Option<std::net::SocketAddr>>,
 }
 
 /// A keyspace that `dev` makes.
@@ -127,13 +131,26 @@ struct Start<'a> {
 }
 
 impl Dev {
-    /// The option for the door with a space before it, if it was given.
-    fn door_option(&self) -> String {
+    /// The options that the folder does not keep, each with a space before it.
+    fn passing_options(&self) -> String {
+        let listen = self
+            .listen
+            .map(|ip| format!(" --listen {ip}"))
+            .unwrap_or_default();
         #[cfg(feature = "etcd")]
-        if let Some(address) = self.etcd {
-            return format!(" --etcd {}", shell_word::quoted(&address.to_string()));
+        if let Some(address) = self.door_address() {
+            return format!(
+                "{listen} --etcd {}",
+                shell_word::quoted(&address.to_string())
+            );
         }
-        String::new()
+        listen
+    }
+
+    #[cfg(feature = "etcd")]
+    fn door_address(&self) -> Option<std::net::SocketAddr> {
+        let usual = super::etcd::options::LISTEN_DEFAULT;
+        Some(self.etcd?.unwrap_or(folder::opened(usual, self.listen)))
     }
 
     pub(super) fn execute(
@@ -146,13 +163,14 @@ impl Dev {
         let signals = Signals::block_with_hangup().map_err(runtime_failure)?;
         #[cfg(feature = "etcd")]
         let mut door = self
-            .etcd
-            .map(|it| door::DevDoor::bind(it, globals))
+            .door_address()
+            .map(|it| door::DevDoor::bind(it, self.listen, globals))
             .transpose()?;
         let folder = DevFolder::open(Wish {
             data: self.data.as_deref(),
             nodes: self.nodes,
             port: self.port,
+            listen: self.listen,
             temporary: if self.keep {
                 Temporary::Kept
             } else {
@@ -166,10 +184,7 @@ impl Dev {
         http_ports::assign(&mut places, self.http_port);
         let tls = has_tls.then(|| DevTls::provide(folder.path(), CLUSTER_NAME, &mut places));
         let tls = tls.transpose()?;
-        console.note(&greeting(&folder, &places));
-        if !margay_node::IS_OPTIMISED {
-            console.note(UNOPTIMISED);
-        }
+        self.greet(console, &folder, &places, tls.as_ref());
         let endpoints = places.iter().map(|place| place.address.to_string());
         let endpoints: Vec<String> = endpoints.collect();
         let mut nodes = DevNodes::start(places, globals)?;
@@ -201,9 +216,28 @@ impl Dev {
         stopped?;
         console.note(&farewell(
             &folder,
-            &(self.door_option() + if has_tls { " --tls" } else { "" }),
+            &(self.passing_options() + if has_tls { " --tls" } else { "" }),
         ));
         Ok(exit)
+    }
+
+    fn greet(
+        &self,
+        console: &Console,
+        folder: &DevFolder,
+        places: &[DevPlace],
+        tls: Option<&DevTls>,
+    ) {
+        console.note(&greeting(folder, places));
+        if !margay_node::IS_OPTIMISED {
+            console.note(UNOPTIMISED);
+        }
+        if let Some(ip) = self.listen {
+            let what = tls.map_or("do everything", |_| "read the page and the metrics");
+            console.note(&format!(
+                "listening on {ip}: whoever reaches this host can {what}"
+            ));
+        }
     }
 }
 
@@ -321,6 +355,13 @@ impl Keyspace {
             groups: 1,
         }
     }
+}
+
+/// Reads `--listen`. The nodes know each other at 127.0.0.1, so that a folder outlives the address of its container.
+fn wildcard(text: &str) -> Result<IpAddr, &'static str> {
+    let ip = text.trim_matches(['[', ']']).parse().ok();
+    ip.filter(IpAddr::is_unspecified)
+        .ok_or("write 0.0.0.0, or :: for IPv6 too; --port chooses the ports")
 }
 
 /// Whether another attempt may succeed.

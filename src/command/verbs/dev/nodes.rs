@@ -3,7 +3,7 @@
 //! No node is left, however `dev` ends. Normally the nodes are asked to stop, and killed if they are late. If an error
 //! drops this, they are killed. If `dev` itself is killed, the kernel kills them.
 
-use super::folder::DevPlace;
+use super::folder::{DevPlace, opened};
 use crate::local::data_directory::failed;
 use crate::local::parent;
 use crate::terminal::Globals;
@@ -203,9 +203,9 @@ fn run_arguments(place: &DevPlace) -> Vec<String> {
         "--data".to_owned(),
         place.data.display().to_string(),
         "--set".to_owned(),
-        format!("listen={}", place.address),
+        format!("listen={}", opened(place.address, place.listen)),
     ];
-    if let Some(http) = place.http {
+    if let Some(http) = place.http.map(|it| opened(it, place.listen)) {
         arguments.extend(["--set".to_owned(), format!("http.listen={http}")]);
     }
     for setting in &place.settings {
@@ -261,6 +261,7 @@ mod tests {
             name: "n1".to_owned(),
             address: SocketAddr::from(([127, 0, 0, 1], 7400)),
             http: None,
+            listen: None,
             settings: Vec::new(),
             data: folder.join("n1"),
             log: folder.join("n1.log"),

@@ -241,6 +241,7 @@ fn a_project_takes_margay_from_a_commit_or_from_a_folder() {
     let client = format!("margay-client = {{ path = \"{here}/src/client\" }}");
     demand_lines(&read("a/Cargo.toml"), &[&client]);
     assert!(!read("a/Cargo.toml").contains("git ="));
+    assert!(read("a/.cargo/config.toml").contains("-U_GNU_SOURCE"));
     assert!(read("a/Cargo.lock").contains("margay-client"));
 
     generate("b", &["--git", "file:///m", "--rev", "v1"]).succeeds();

@@ -13,7 +13,8 @@ macro_rules! files {
     };
 }
 
-const FILES: [(&str, &str); 7] = files![
+const FILES: [(&str, &str); 8] = files![
+    ".cargo/config.toml",
     ".gitignore",
     "Cargo.toml",
     "src/lib.rs",

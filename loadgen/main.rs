@@ -57,7 +57,10 @@ fn main() -> ExitCode {
         Verb::Sweep(options) => studies::sweep::execute(options),
         Verb::Compare(options) => studies::compare::execute(options),
         Verb::Report(options) => studies::page::execute(options),
-        Verb::Floor(options) => floor::execute(options),
+        Verb::Floor(options) => {
+            stop::obey_as_init();
+            floor::execute(options)
+        }
         Verb::Etcd(options) => etcd::execute(&options.load, options.output),
     });
     match done {

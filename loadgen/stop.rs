@@ -41,6 +41,16 @@ impl Stop {
     }
 }
 
+/// For a verb without the flag. The kernel drops a signal for process 1 of a container, unless it has a handler.
+pub(crate) fn obey_as_init() {
+    if rustix::process::getpid().is_init() {
+        for signal in [SIGINT, SIGTERM] {
+            flag::register_conditional_shutdown(signal, 128 + signal, Arc::new(true.into()))
+                .expect("it can be caught");
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

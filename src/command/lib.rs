@@ -19,7 +19,7 @@ mod verbs;
 
 use arguments::Arguments;
 use clap::CommandFactory;
-use local::parent;
+use local::{interruption, parent};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use std::ffi::OsString;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -76,6 +76,7 @@ fn exit_soon(exit: Exit) -> Sender<()> {
 
 fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Outcome {
     let Arguments { mut globals, verb } = arguments;
+    interruption::obey_as_init();
     if matches!(verb, Verb::Lock(_)) {
         // It belongs to the command that runs under the lock.
         console.yield_output();

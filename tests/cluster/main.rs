@@ -29,6 +29,7 @@
 //! * `outages` — what verbs say that they would stop or lose.
 //! * `moments` — backups of one moment.
 //! * `walk` — random verbs and faults.
+//! * `containers` — process 1, refused system calls, both families of addresses, and published ports.
 //! * `names` — peers whose names do not resolve.
 //! * `other_sessions` — clients that speak for the sessions of others.
 //! * `pauses` — a leader whose time stands still for a while.
@@ -65,6 +66,7 @@ mod backups;
 mod bootstraps;
 mod bundles;
 mod clocks;
+mod containers;
 mod copies;
 mod crowds;
 mod damaged_frames;

@@ -3,7 +3,7 @@
 //! A seccomp filter belongs to a thread, and children inherit it: a thread that installs it, runs the child and ends
 //! leaves the rest of the test as it was.
 
-use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
+use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, SeccompRule};
 use std::collections::BTreeMap;
 use std::process::{Command, Output};
 
@@ -16,9 +16,19 @@ pub(crate) fn without_io_uring(mut command: Command) -> Output {
 
 /// Does the work on a thread for which one system call fails.
 pub(crate) fn refusing<T: Send>(call: i64, errno: i32, work: impl FnOnce() -> T + Send) -> T {
+    refusing_if(call, vec![], errno, work)
+}
+
+/// The same, but only for calls that match one of the rules, if there are any.
+pub(crate) fn refusing_if<T: Send>(
+    call: i64,
+    rules: Vec<SeccompRule>,
+    errno: i32,
+    work: impl FnOnce() -> T + Send,
+) -> T {
     let filtered = || {
         let filter = SeccompFilter::new(
-            BTreeMap::from([(call, vec![])]),
+            BTreeMap::from([(call, rules)]),
             SeccompAction::Allow,
             SeccompAction::Errno(errno.cast_unsigned()),
             std::env::consts::ARCH

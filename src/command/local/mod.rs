@@ -5,6 +5,7 @@ pub(crate) mod certificates;
 pub(crate) mod data_directory;
 pub(crate) mod door;
 pub(crate) mod identity;
+pub(crate) mod interruption;
 pub(crate) mod late;
 pub(crate) mod logging;
 pub(crate) mod ownership;

@@ -1,12 +1,11 @@
 //! The speed of a backup or restore, its progress bar, and what ends it early.
 
+use crate::local::interruption;
 use crate::terminal::{Console, Progress, exact_size, rough_size};
 use margay_client::input;
 use margay_client::operator::{Deadline, PAUSE};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::BACKUP_RATE_MIN;
-use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::flag;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
@@ -85,11 +84,8 @@ impl<'a> Pace<'a> {
         if self.is_catching.replace(true) {
             return;
         }
-        for signal in [SIGINT, SIGTERM] {
-            // Without a handler the signal kills at once, which is safe, too.
-            let _ = flag::register_conditional_default(signal, Arc::clone(&self.is_interrupted))
-                .and_then(|_| flag::register(signal, Arc::clone(&self.is_interrupted)));
-        }
+        // Without a handler the signal kills at once, which is safe, too.
+        let _ = interruption::catch_first(&self.is_interrupted);
     }
 
     /// Becomes true at a signal.

@@ -1,6 +1,7 @@
 //! `margay listen`: opens a session, and prints its events.
 
 use super::target::{Target, read_input};
+use crate::local::interruption;
 use crate::terminal::{Console, Globals, Outcome, has_reader, refused};
 use clap::Args;
 use margay_client::EventError;
@@ -9,8 +10,6 @@ use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
 use serde::Serialize;
 use serde_json::Value;
-use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::flag;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -101,14 +100,10 @@ impl Listen {
 /// The first signal lets the session be closed, so that what it holds is free at once. The second ends the process.
 fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
     let should_stop = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM] {
-        flag::register_conditional_default(signal, Arc::clone(&should_stop))
-            .and_then(|_| flag::register(signal, Arc::clone(&should_stop)))
-            .map_err(|error| {
-                Failure::new(Code::KernelRefused)
-                    .with("call", "sigaction")
-                    .with("reason", error)
-            })?;
-    }
+    interruption::catch_first(&should_stop).map_err(|error| {
+        Failure::new(Code::KernelRefused)
+            .with("call", "sigaction")
+            .with("reason", error)
+    })?;
     Ok(should_stop)
 }

@@ -1,5 +1,6 @@
 //! The signals that `margay lock` passes on to its command.
 
+use crate::local::interruption;
 use rustix::process::Signal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,16 +17,17 @@ impl Signals {
         // If this one were ignored, the kernel would drop the exit code of the command.
         signal_hook::flag::register(Signal::CHILD.as_raw(), Arc::default())
             .expect("it can be caught");
-        let ignored = ignored().unwrap_or(0);
         let all = ENDING.into_iter().chain([Signal::USR1, Signal::USR2]);
-        let wanted = all.filter(|signal| ignored & (1 << (signal.as_raw() - 1)) == 0);
+        let wanted = all.filter(|signal| !interruption::is_ignored(signal.as_raw()));
         let caught = wanted.map(|signal| {
             let has_come = Arc::default();
             signal_hook::flag::register(signal.as_raw(), Arc::clone(&has_come))
                 .expect("these signals can be caught");
             (signal, has_come)
         });
-        Self(caught.collect())
+        let caught = caught.collect();
+        interruption::take_over();
+        Self(caught)
     }
 
     pub(crate) fn take(&self) -> Option<Signal> {
@@ -43,13 +45,4 @@ impl Signals {
             .filter(|(_, has_come)| has_come.swap(false, Ordering::Relaxed));
         come.map(|(signal, _)| *signal).collect()
     }
-}
-
-/// One bit for each signal that this process ignores.
-fn ignored() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let mask = status
-        .lines()
-        .find_map(|line| line.strip_prefix("SigIgn:"))?;
-    u64::from_str_radix(mask.trim(), 16).ok()
 }

@@ -12,7 +12,7 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from nspawn import ADDRESSES, HOSTS_FILE, NODES, Failed, demand, eventually, isolate, run
+from nspawn import ADDRESSES, HOSTS_FILE, NODES, Failed, demand, isolate, run
 
 RESOLVER = "10.0.0.254"
 
@@ -93,14 +93,13 @@ def main() -> None:
         usual = [it for it in image.profile["syscalls"][0]["names"] if not it.startswith("io_uring")]
         without = {**image.profile, "syscalls": [{"action": "SCMP_ACT_ALLOW", "names": usual},
                                                  {"action": "SCMP_ACT_ERRNO", "names": ["io_uring_setup"]}]}
-        refusal = run(*image.words("n1", profile=without), codes=tuple(range(1, 64)))
-        demand("--security-opt seccomp=" in refusal, refusal)
         for host in NODES:
             log = stack.enter_context((Path(folder) / f"{host}.log").open("w"))
-            node = subprocess.Popen(image.words(host), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            words = image.words(host, profile=without if host == "n1" else None)
+            node = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
             stack.callback(node.wait, 30)
             stack.callback(node.terminate)
-        eventually(lambda: run(*image.words("ops", "margay bootstrap --name prod --nodes n1,n2,n3")), 30)
+        run(*image.words("ops", "margay bootstrap --name prod --nodes n1,n2,n3 --timeout 60s"))
         for line in ["keyspace create users --machine map", "kv put users ada lovelace", "health --wait",
                      "backup create --to /data/backups --keyspace users", "debug bundle --to /data/bundle"]:
             run(*image.words("ops", f"margay -e n1,n2,n3 {line}"))

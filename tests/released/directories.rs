@@ -61,6 +61,13 @@ pub(crate) const GROWN: Kept = Kept {
     shards: 1,
 };
 
+/// One node that an etcd door and a gateway have written to: see `doors`.
+pub(crate) const DOORS: Kept = Kept {
+    name: "doors",
+    addresses: &["127.64.1.3:17400"],
+    shards: 1,
+};
+
 /// The groups with checkpoints are those of the second shard.
 fn has_checkpoint(group: GroupId) -> bool {
     group.number() % 2 == 1
@@ -218,8 +225,8 @@ impl Written {
 }
 
 /// The folders of the kept files, oldest first.
-pub(crate) fn formats() -> [PathBuf; 4] {
-    ["format-1", "format-2", "format-3", "format-8"]
+pub(crate) fn formats() -> [PathBuf; 5] {
+    ["format-1", "format-2", "format-3", "format-8", "format-9"]
         .map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join(name))
 }
 

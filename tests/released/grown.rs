@@ -205,10 +205,14 @@ impl Grown {
 
 #[test]
 fn a_cluster_that_grew_under_a_release_opens_whole() {
-    Grown::read(&formats()[3]).demand_directories(Version::Today);
+    for format in &formats()[3..] {
+        Grown::read(format).demand_directories(Version::Today);
+    }
 }
 
 #[test]
 fn the_backup_of_a_release_restores_whole() {
-    Grown::read(&formats()[3]).demand_backup(Version::Today);
+    for format in &formats()[3..] {
+        Grown::read(format).demand_backup(Version::Today);
+    }
 }

@@ -1,6 +1,6 @@
 //! Clients that were written for the releases.
 
-use crate::harness::{Cluster, Version};
+use crate::harness::{Cluster, Version, demand_done};
 
 /// Those of the first release; each has another driver.
 const CLIENTS: [&str; 2] = ["released-blocking", "released-driven"];
@@ -24,6 +24,12 @@ pub(crate) const KEYSPACES_OF_WORKERS: [Needed; 5] = [
     ("notes", "notes", &[]),
     ("locks", "lock", SPREAD),
     ("spread", "map", SPREAD),
+];
+
+pub(crate) const KEYSPACES_OF_TALLY: [Needed; 3] = [
+    ("store", "kv", &[]),
+    ("work", "work", &[]),
+    ("tally", "tally", &["--options", "sum_max=10"]),
 ];
 
 /// Makes those of these keyspaces that are not there.
@@ -63,11 +69,19 @@ pub(crate) fn demand_short_client(of: Version, cluster: &Cluster) {
     of.demand_client("released-short", &cluster.endpoints());
 }
 
+/// Runs the client that needs users of `kv` and idempotency keys, and demands that all is well. Once for each cluster.
+pub(crate) fn demand_tally_client(of: Version, cluster: &Cluster) {
+    create_keyspaces(of, cluster, &KEYSPACES_OF_TALLY);
+    let mut client = of.margay(&["client", &cluster.endpoints().join(",")]);
+    demand_done("the client", &client.output().expect("it was built"));
+}
+
 #[test]
 fn the_programs_of_all_releases_are_built_and_work_today() {
     let cluster = Cluster::form(&[Version::Today; 3]);
     demand_clients(Version::Today, &cluster);
     demand_short_client(Version::Today, &cluster);
     demand_workers(Version::Today, &cluster);
+    demand_tally_client(Version::Today, &cluster);
     cluster.demand_agreement();
 }

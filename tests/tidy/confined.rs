@@ -135,6 +135,7 @@ const CONFINED: [Confined; 13] = [
             "tests/cluster/security/roles.rs",
             "tests/released/0c491be/",
             "tests/released/3f5461bd/",
+            "tests/released/12bf19bc/",
             "tests/template/",
         ],
         reason: "a shard never waits for another executor; the client has a driver for its users",

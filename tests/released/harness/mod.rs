@@ -15,6 +15,7 @@ mod keyspaces;
 #[allow(dead_code, reason = "other tests need more of it")]
 mod load;
 mod node;
+mod proxy;
 #[path = "../../cluster/harness/raw_client.rs"]
 #[allow(dead_code, reason = "other tests need more of it")]
 mod raw_client;
@@ -34,6 +35,7 @@ pub(crate) use cluster::Cluster;
 pub(crate) use keyspaces::KEYSPACES;
 pub(crate) use load::{Load, Shape};
 pub(crate) use node::text;
+pub(crate) use proxy::Proxy;
 pub(crate) use raw_client::RawClient;
-pub(crate) use version::Version;
+pub(crate) use version::{Version, demand_done};
 pub(crate) use waiting::eventually;

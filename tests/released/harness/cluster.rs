@@ -8,6 +8,7 @@ use super::waiting::eventually;
 use margay_client::operator;
 use margay_types::{GroupId, Index};
 use margay_wire::admin::{Chain, MapNode, ReplicaRole};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::Output;
@@ -20,8 +21,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The keyspace that loads write to.
 pub(crate) const KEYSPACE: &str = "bench";
 
-/// Kept directories name their addresses, so only one cluster at a time can have those.
-static KEPT_ADDRESSES: Mutex<()> = Mutex::new(());
+/// Kept directories name their addresses, so only one cluster at a time can have the same ones.
+static KEPT_ADDRESSES: Mutex<BTreeMap<Vec<String>, &Mutex<()>>> = Mutex::new(BTreeMap::new());
 
 /// Nodes, and the directory that all of theirs lie in.
 #[derive(Debug)]
@@ -46,7 +47,11 @@ impl Cluster {
     /// Nodes at these addresses, with so many shards each, that do not run, and whose directories are to be filled.
     pub(crate) fn existing(addresses: &[String], shards: usize) -> Self {
         let mut cluster = Self::at(addresses.iter().map(|it| Some(it.as_str())), shards);
-        let held = KEPT_ADDRESSES.lock();
+        let mut locks = KEPT_ADDRESSES.lock().expect("no holder panics");
+        let entry = locks.entry(addresses.to_vec());
+        let lock = *entry.or_insert_with(|| Box::leak(Box::default()));
+        drop(locks);
+        let held = lock.lock();
         cluster._addresses = Some(held.unwrap_or_else(PoisonError::into_inner));
         cluster
     }

@@ -21,6 +21,9 @@ VERB_EXITS = (0, 2, 3, 4, 5, 6, 10)
 NODE_IS_GONE = 20
 # The kernel refuses each node more memory than this.
 CAP_BYTES = 448 << 20
+# The values of `io.driver` and `io.direct` that each node takes in turn. With `auto` in the place of `uring`, the walk
+# also runs where io_uring is refused.
+IO_TURNS = [("auto", "auto"), ("epoll", "auto"), ("auto", "off"), ("epoll", "off")]
 
 
 @dataclass(eq=False)
@@ -37,6 +40,7 @@ class Node:
     relay: Relay | None = None
     is_paused: bool = False
     older_disk: Path | None = None
+    starts: int = 0
 
     @property
     def address(self) -> str:
@@ -81,6 +85,7 @@ class Hosts:
         # The nodes that belong to the cluster, as far as the walk knows; and all that were ever made.
         self.members: list[Node] = []
         self.everybody: list[Node] = []
+        self._seed = seed
         self._numbers = itertools.count(1)
         self._certificates: Path | None = None
 
@@ -119,9 +124,16 @@ class Hosts:
         self.journal.say(f"{twin.name} is a copy of {node.name}")
         return twin
 
+    def io_settings(self, node: Node) -> list[str]:
+        """Neighbours begin with different drivers, and each start changes it. A release may lack these settings."""
+        driver, direct = IO_TURNS[(self._seed + self.everybody.index(node) + node.starts) % len(IO_TURNS)]
+        return [f"io.driver={driver}", f"io.direct={direct}"] if node.binary == self.margay else []
+
     def launch(self, node: Node, cut_from: Node | None = None) -> None:
         """Starts the process, and does not wait for it."""
-        settings = [f"listen={HOST}:{node.own_port}", "log.segment_bytes=4MiB"]
+        node.starts += 1
+        io = self.io_settings(node)
+        settings = [f"listen={HOST}:{node.own_port}", "log.segment_bytes=4MiB", *io]
         if folder := self._certificates:
             settings += ["security.mode=required", "security.admin=root", f"security.ca={folder}/ca.crt"]
             settings += [f"security.cert={folder}/node.crt", f"security.key={folder}/node.key"]
@@ -133,7 +145,7 @@ class Hosts:
             node.send(signal.SIGSTOP)
             self.cut(node, cut_from)
             node.send(signal.SIGCONT)
-        self.journal.say(f"start {node.name} at {node.address}: process {node.process.pid}, {node.shards} shards")
+        self.journal.say(f"start {node.name} at {node.address}: process {node.process.pid}, {node.shards} shards, {io}")
 
     def start(self, node: Node, cut_from: Node | None = None) -> None:
         """Starts the process, and opens its address once it listens."""

@@ -83,10 +83,10 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Is a damaged segment still needed?
+    /// Is a damaged segment still needed, or would a start still look for one?
     #[must_use]
     pub fn has_doubtful(&self) -> bool {
-        !self.doubtful.is_empty()
+        !self.doubtful.is_empty() || !self.spares.state().borrow().unlisting.is_empty()
     }
 
     /// Is this segment known to be damaged?

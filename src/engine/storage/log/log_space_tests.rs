@@ -40,6 +40,24 @@ fn the_oldest_segment_goes_when_nobody_needs_it_and_comes_back_under_a_new_gener
     assert_eq!(listed.segments[0].full, None);
 }
 
+/// The task that writes the manifest may be filling a spare for seconds.
+#[test]
+fn a_deleted_segment_is_in_doubt_until_the_manifest_has_dropped_it() {
+    let disk = TestDisk::new();
+    let (mut log, _) = with_a_full_segment(&disk);
+    checkpoint(&mut log, GROUP);
+    checkpoint(&mut log, OTHER);
+    settle(&mut log, &disk);
+    rest(&mut log, &disk);
+    assert!(log.on_missing(log.segments[0].live.name));
+    log.release(GROUP, log.last(GROUP).index);
+    log.tend();
+    assert_eq!(log.segments.len(), 1);
+    assert!(log.has_doubtful());
+    disk.run_tasks();
+    assert!(!log.has_doubtful());
+}
+
 /// The truncation is needed only because the entries that it removed are still on disk. The checkpoint of another group
 /// keeps their segment in use.
 #[test]

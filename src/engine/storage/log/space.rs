@@ -379,8 +379,11 @@ impl<D: Disk> Log<D> {
             let Some(freed) = self.segments.remove(at) else {
                 break;
             };
-            self.doubtful.remove(&freed.live.name.number);
-            self.spares.state().borrow_mut().free(FreedSegment {
+            let mut spares = self.spares.state().borrow_mut();
+            if self.doubtful.remove(&freed.live.name.number) {
+                spares.unlisting.push(freed.live.name);
+            }
+            spares.free(FreedSegment {
                 name: freed.live.name,
                 file: freed.live.file,
                 pin: freed.pin,

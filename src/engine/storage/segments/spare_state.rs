@@ -30,6 +30,8 @@ pub(crate) struct SpareState<F> {
     freed: VecDeque<FreedSegment<F>>,
     /// Segments in use whose files were deleted. They are not used again.
     gone: BTreeSet<u32>,
+    /// Damaged or deleted segments that are given up, but that the manifest on disk may still list.
+    pub(crate) unlisting: Vec<SegmentName>,
     /// Somebody has deleted files, perhaps also one that is being made ready.
     pub(super) has_lost_files: bool,
     wanted: usize,
@@ -93,6 +95,7 @@ impl<F: Clone> SpareState<F> {
             ready: ready.into(),
             freed: VecDeque::new(),
             gone: BTreeSet::new(),
+            unlisting: Vec::new(),
             has_lost_files: false,
             wanted,
             segments_max,
@@ -179,7 +182,8 @@ impl<F: Clone> SpareState<F> {
 
     /// These files are lost, and so is nothing that is needed.
     pub(crate) fn forget(&mut self, numbers: &[u32]) {
-        self.entries.retain(|number, _| !numbers.contains(number));
+        let lost = numbers.iter().filter_map(|it| self.entries.remove(it));
+        self.unlisting.extend(lost.map(|it| it.name));
         self.gone.retain(|number| !numbers.contains(number));
         self.is_stale = true;
     }

@@ -278,18 +278,15 @@ impl<D: Disk> Spares<D> {
     }
 
     async fn write_manifest(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
-        let body = {
-            let state = self.state.borrow();
-            let segments = state.entries.values().copied().collect();
-            let (log_id, segment_bytes) = (self.log_id, self.segment_bytes);
-            LogManifest {
-                log_id,
-                segment_bytes,
-                segments,
-            }
-            .encode()
+        let listed = LogManifest {
+            log_id: self.log_id,
+            segment_bytes: self.segment_bytes,
+            segments: self.state.borrow().entries.values().copied().collect(),
         };
-        manifest.replace(body).await
+        manifest.replace(listed.encode()).await?;
+        let is_listed = |name: &SegmentName| listed.segments.iter().any(|it| it.name == *name);
+        self.state.borrow_mut().unlisting.retain(is_listed);
+        Ok(())
     }
 }
 

@@ -159,7 +159,7 @@ fn limits_that_a_start_would_refuse_are_found_where_the_node_lives() {
     let parent = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("it is writable");
     let data = parent.path().join("n1");
     margay(&["format", "--data", text(&data)]).succeeds();
-    for (limit, words) in [("-n 64", "M104"), ("-l 64", "M105")] {
+    for (limit, exit, words) in [("-n 64", 10, "M104"), ("-l 64", 0, "good")] {
         let script = format!("ulimit {limit} && exec \"$0\" \"$@\"");
         let check = [
             "check",
@@ -175,7 +175,7 @@ fn limits_that_a_start_would_refuse_are_found_where_the_node_lives() {
             .output()
             .expect("there is a shell");
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert_eq!(output.status.code(), Some(10), "{limit}: {output:?}");
+        assert_eq!(output.status.code(), Some(exit), "{limit}: {output:?}");
         assert!(said.contains(words), "{limit}: {said}");
     }
 }

@@ -53,9 +53,10 @@ fn without_fallocate_every_segment_has_its_room_before_it_is_used() {
     };
     for seed in 0..8 {
         let mut world = World::on(formatted_as(seed, kind), seed);
-        Workload::new(seed).run(&mut world, 200);
+        let mut workload = Workload::new(seed);
+        workload.run(&mut world, 200);
         world.disk.set_capacity_bytes(world.disk.used_bytes());
-        Workload::new(seed + 1).run(&mut world, 200);
+        workload.run(&mut world, 200);
         assert!(world.log.failure().is_none(), "seed {seed}");
         world.disk.set_capacity_bytes(kind.capacity_bytes);
         let next = World::next(world.disk.crash(&Loss::Drawn(seed)), world.model, 2);

@@ -47,8 +47,8 @@ impl IoOverview {
 
     pub(crate) fn warnings(&self, survey: &Survey) -> impl Iterator<Item = Warning> {
         self.report.warnings.iter().filter_map(|(number, text)| {
-            let code = Code::ALL.iter().find(|it| it.number() == *number)?;
-            Some(Warning::new(survey, *code, self.node, Some(text.clone())))
+            let code = Code::from_number(*number)?;
+            Some(Warning::new(survey, code, self.node, Some(text.clone())))
         })
     }
 }

@@ -179,8 +179,8 @@ pub(crate) const EXECUTOR_PREEMPT_TIME: Duration = Duration::from_secs(100 * 365
 /// Memory that each of the executor's three rings locks. They carry none of our I/O, and glommio takes no less.
 pub const EXECUTOR_IO_MEMORY_BYTES: usize = 64 << 10;
 
-/// The executor is used only if the limit of locked memory has this much for each shard. It takes about 220 KiB, and the
-/// rings of all nodes of a user share that limit.
+/// The executor is used only if the limit of locked memory has this much for each shard. It takes about 220 KiB, and
+/// the rings of all nodes of a user share that limit.
 pub(crate) const EXECUTOR_LOCKABLE_BYTES: u64 = 1 << 20;
 
 /// Threads of a shard for all work on files but durable writes, unless io_uring does it. Further work waits its turn.

@@ -38,8 +38,8 @@ pub enum OpenMode {
 pub enum FileAccess {
     /// Past the page cache. A sync makes all that can be read durable.
     Direct,
-    /// Through a cache that outlives the process. After a failed sync it may show bytes that the disk lacks, and that no
-    /// later sync writes.
+    /// Through a cache that outlives the process. After a failed sync it may show bytes that the disk lacks, and that
+    /// no later sync writes.
     Buffered,
 }
 

@@ -1,6 +1,6 @@
 //! Runs the loop of a core together with its cold tasks. This is the only file that knows glommio.
 //!
-//! glommio needs io_uring, and locks memory for rings of its own. Without either, the loop polls a plain set of futures.
+//! glommio needs io_uring, and locks memory for rings of its own. Without either, the loop polls a set of futures.
 
 use super::core_loop::{CoreLoop, Tasks};
 use crate::runtime::driven::Core;

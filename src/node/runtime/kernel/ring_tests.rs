@@ -392,9 +392,10 @@ fn files_are_written_read_and_removed(kind: Kind) {
         },
     );
     assert_eq!(read.result.unwrap(), 4096, "the file ends there");
-    assert!(
-        matches!(read.operation, Some(Operation::Read { block, .. }) if block.bytes()[..4096] == [7; 4096])
-    );
+    let Some(Operation::Read { block, .. }) = read.operation else {
+        panic!("no block")
+    };
+    assert_eq!(block.bytes()[..4096], [7; 4096]);
     assert_eq!(
         errno(&run(&mut ring, Operation::Remove { path: path() })),
         0

@@ -1,6 +1,6 @@
 //! Makes durable what a start reads through the page cache.
 //!
-//! After a failed sync, the cache may keep pages that it counts as clean although the disk lacks them. A node that built
+//! After a failed sync, the cache may keep pages as clean although the disk lacks them. A node that built
 //! on them would lose later writes with the power. So the same bytes are written again, and synced. With direct I/O,
 //! nothing here does anything.
 

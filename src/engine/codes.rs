@@ -223,7 +223,7 @@ codes! {
     /// The messages to the service manager cannot be sent.
     ManagerNotTold = 192, Done, "the service manager cannot be told";
     /// Each write to the log needs new room, so a full disk ends the node.
-    CopyOnWrite = 193, Done, "the file system copies on write";
+    CopyOnWrite = 193, Done, "the room of the log is not reserved";
     /// The page cache writes more than a batch, including batches that were acknowledged.
     LargePages = 194, Done, "buffered files have large pages";
     /// The disk has no room for the empty logs of all shards.

@@ -270,7 +270,47 @@ fn a_full_xfs_does_not_end_a_node_that_was_copied() {
     node.start();
     form(&node);
     assert!(node.stop().success());
-    volume.shell(&node, COPY);
+    // The copy shares what was written, and has holes for the rest.
+    volume.shell(&node, &format!("{COPY} && mv log-0 old && mv copy log-0"));
     node.start();
     volume.demand_service_when_full(&node);
+}
+
+#[test]
+fn a_second_mount_of_fuse_gets_no_second_node() {
+    let cluster = Cluster::blank(0);
+    let first = plain(&cluster);
+    first.format();
+    // The name space of processes ends the server of the mount with the node.
+    let apart = "--mount --pid --fork --kill-child --mount-proc".split(' ');
+    let mounted = |words: &[&str]| {
+        let mut command = Command::new("unshare");
+        command.args(apart.clone()).args(after(
+            r#"bindfs "$0" "$0""#,
+            text(&cluster.directory().join("n1")),
+        ));
+        command.args(words);
+        command
+    };
+    if !mounted(&["true"]).output().unwrap().status.success() {
+        return skip("fuse", "it takes root and bindfs");
+    }
+    let run = |node: &Node, log: &str| {
+        let mut command = mounted(&[
+            "timeout",
+            "120",
+            env!("CARGO_BIN_EXE_margay"),
+            "run",
+            "--profile=laptop",
+        ]);
+        command.args(["--cores=anywhere:1", "--data", text(node.data())]);
+        command.arg(format!("--set=listen={}", node.address()));
+        Process::start(command, cluster.directory().join(log))
+    };
+    let _running = run(&first, "first.log");
+    assert!(report(&first).buffered_because.unwrap().contains("fuse"));
+    form(&first);
+    let second = run(&node_on(first.data()), "second.log");
+    assert_eq!(second.wait().code(), Some(20), "{}", second.log());
+    assert_eq!(say(&first, "kv get kv key"), "first");
 }

@@ -35,7 +35,7 @@ impl Fitted {
             return Ok(this);
         }
         let log_bytes = config.log.options().ready_bytes();
-        let free_bytes = room_bytes(&config.data).unwrap_or(u64::MAX);
+        let room = |count| room_bytes(&config.data, count).unwrap_or(u64::MAX);
         if config.cores == Cores::Auto {
             let (limits, reserved) = (process_limits(), config.http_descriptors());
             this.limit("the limit of open files", |count| {
@@ -43,10 +43,11 @@ impl Fitted {
             });
             // The other half is for data.
             this.limit("the free disk space", |count| {
-                count as u64 * log_bytes <= free_bytes / 2
+                count as u64 * log_bytes <= room(count) / 2
             });
         }
         let needed_bytes = this.shards.len() as u64 * log_bytes;
+        let free_bytes = room(this.shards.len());
         this.shortage = (needed_bytes > free_bytes).then(|| Misplaced {
             code: Code::DiskTooSmall,
             reason: format!(
@@ -72,13 +73,13 @@ impl Fitted {
     }
 }
 
-/// The room for new logs. What an interrupted first start has left is removed before they are made.
-fn room_bytes(data: &Path) -> Option<u64> {
+/// The room for new logs. What an interrupted first start has left of them is removed before they are made.
+fn room_bytes(data: &Path, log_count: usize) -> Option<u64> {
     let data = path::absolute(data).ok()?;
     let disk = data
         .ancestors()
         .find_map(|it| rustix::fs::statvfs(it).ok())?;
-    let left_blocks: u64 = log_files(&data)
+    let left_blocks: u64 = log_files(&data, log_count)
         .flat_map(|it| it.metadata())
         .map(|it| it.blocks())
         .sum();

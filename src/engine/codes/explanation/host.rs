@@ -86,9 +86,11 @@ pub(super) const MANAGER_NOT_TOLD: Explanation = Explanation {
 
 pub(super) const COPY_ON_WRITE: Explanation = Explanation {
     meaning: "The file system needs new room for each write to the log. ZFS always does. btrfs does for files without \
-              the attribute C. btrfs and XFS do for blocks that a copy or a snapshot shares.",
+              the attribute C. btrfs and XFS do for blocks that a copy or a snapshot shares. \
+              A sparse copy has holes.",
     danger: "If the disk gets full, the node ends (M201) instead of refusing commands. Nothing acknowledged is lost.",
-    done: "Marked its folders so that new files are not copied, and unshared blocks if the file system could.",
+    done: "Marked its folders so that new files are not copied, and filled holes and unshared blocks \
+           as far as it could.",
     remedy: "Keep room free on this disk. Delete the copy or the snapshot. On btrfs, stop the node, make a new \
              directory, give it `chattr +C`, fill it with `cp -a --reflink=never`, and put it in place of the old one.",
     avoid: "Do not back up a node with snapshots: use `margay backup create`.",

@@ -2,6 +2,7 @@
 //!
 //! A log survives a full disk because it overwrites room that it has reserved. Copy on write needs new room for each
 //! write. btrfs does it unless a file is marked, and btrfs and XFS do it for blocks that a copy or a snapshot shares.
+//! A copy may also have holes where the original had reserved room.
 
 use super::devices::Mount;
 use margay_engine::storage::manifest::{FILE_NAMES, NODES_FILE_NAMES};
@@ -10,7 +11,11 @@ use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setfla
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+/// Unsharing needs some room beyond the blocks themselves.
+const MARGIN_BYTES: u64 = 64 << 20;
 
 /// Marks a folder as `chattr +C` does. New files in it inherit that; file systems without the mark refuse it.
 pub fn turn_off(folder: &Path) {
@@ -22,7 +27,7 @@ pub fn turn_off(folder: &Path) {
     }
 }
 
-/// Gives the files of a node blocks of their own. Returns why they are still copied on write, if they are.
+/// Gives the files of a node blocks of their own. Returns why writes still need new room, if they do.
 pub fn avoid(data: &Path) -> Option<String> {
     let kind = Mount::below(data)
         .map(|it| it.file_system)
@@ -36,8 +41,8 @@ pub fn avoid(data: &Path) -> Option<String> {
         .into_iter()
         .chain(NODES_FILE_NAMES)
         .map(|it| data.join(it));
-    let (mut shared, mut shared_bytes) = (Vec::new(), 0);
-    for path in manifests.chain(log_files(data)) {
+    let (mut shared, mut shared_bytes, mut flaw) = (Vec::new(), 0, None);
+    for path in manifests.chain(log_files(data, usize::MAX)) {
         // Recovery reports a file that cannot be opened.
         let Ok(file) = File::open(&path) else {
             continue;
@@ -45,22 +50,32 @@ pub fn avoid(data: &Path) -> Option<String> {
         if kind == "btrfs" && ioctl_getflags(&file).is_ok_and(|it| !it.contains(IFlags::NOCOW)) {
             return Some(format!("{} lacks the attribute C", path.display()));
         }
+        if file.metadata().is_ok_and(|it| it.blocks() * 512 < it.len())
+            && let Err(error) = allocate(&path, FallocateFlags::empty())
+        {
+            flaw = Some(format!("{} has holes: {error}", path.display()));
+        }
         if let bytes @ 1.. = count_shared_bytes(&file) {
             shared.push(path);
             shared_bytes += bytes;
         }
     }
+    if shared.is_empty() {
+        return flaw;
+    }
     let unshared = match statvfs(data) {
         // Half of the work would fill the disk, and leave files that need more.
-        Ok(disk) if disk.f_bavail.saturating_mul(disk.f_frsize) < shared_bytes => {
+        Ok(disk) if disk.f_bavail.saturating_mul(disk.f_frsize) < shared_bytes + MARGIN_BYTES => {
             Err(io::ErrorKind::StorageFull.into())
         }
-        _ => shared.iter().try_for_each(|it| unshare(it)),
+        _ => shared
+            .iter()
+            .try_for_each(|it| allocate(it, FallocateFlags::UNSHARE_RANGE)),
     };
     let shared_mib = shared_bytes.div_ceil(1 << 20);
-    unshared.err().map(|error| {
-        format!("{shared_mib} MiB are shared with a copy, and cannot be unshared: {error}")
-    })
+    let told =
+        |error| format!("{shared_mib} MiB are shared with a copy, and cannot be unshared: {error}");
+    unshared.err().map(told).or(flaw)
 }
 
 fn log_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
@@ -69,20 +84,19 @@ fn log_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
         .take_while(|it| it.is_dir())
 }
 
-/// The files of all logs in a data directory.
-pub fn log_files(data: &Path) -> impl Iterator<Item = PathBuf> {
-    let entries = log_folders(data).flat_map(fs::read_dir).flatten().flatten();
+/// The files of the first logs in a data directory.
+pub fn log_files(data: &Path, log_count: usize) -> impl Iterator<Item = PathBuf> {
+    let entries = log_folders(data)
+        .take(log_count)
+        .flat_map(fs::read_dir)
+        .flatten()
+        .flatten();
     entries.map(|it| it.path()).filter(|it| it.is_file())
 }
 
-fn unshare(path: &Path) -> io::Result<()> {
+fn allocate(path: &Path, mode: FallocateFlags) -> io::Result<()> {
     let file = File::options().write(true).open(path)?;
-    fallocate(
-        &file,
-        FallocateFlags::UNSHARE_RANGE,
-        0,
-        file.metadata()?.len(),
-    )?;
+    fallocate(&file, mode, 0, file.metadata()?.len())?;
     file.sync_all()
 }
 

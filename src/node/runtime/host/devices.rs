@@ -1,6 +1,8 @@
 //! Finds the devices that a node uses: the disks below its directory, and the network cards.
 
 use super::root::{Root, strange};
+use rustix::fs::{Mode, OFlags, open};
+use std::os::fd::AsRawFd;
 use std::path::Path;
 
 /// A mounted file system.
@@ -18,6 +20,14 @@ impl Mount {
     pub(super) fn of(root: &Root, directory: &Path) -> Result<Self, String> {
         let path = "/proc/self/mountinfo";
         let text = root.text(path)?;
+        // Paths alone would also find a mount that a later one hides.
+        let id = mount_id(root, directory);
+        let own = text
+            .lines()
+            .find(|it| it.split(' ').next() == id.as_deref());
+        if let Some(mount) = own.and_then(Self::parse) {
+            return Ok(mount);
+        }
         let mounts = text.lines().filter_map(Self::parse);
         let above = mounts.filter(|mount| directory.starts_with(&mount.point));
         // Of several at one point this takes the last, which hides the others.
@@ -31,14 +41,24 @@ impl Mount {
         Self::of(&Root::real(), &directory.canonicalize().ok()?).ok()
     }
 
+    /// Does a program serve it? Then the kernel cannot know which other mounts show the same files.
+    pub(super) fn has_server(&self) -> bool {
+        let kind = self.file_system.split('.').next().unwrap_or_default();
+        ["fuse", "fuseblk", "virtiofs", "9p"].contains(&kind)
+    }
+
     /// Why direct I/O would not do here what it says, even if the file system accepts it. A FUSE server, for one, need
     /// not make a write durable unless a sync follows.
     pub(super) fn direct_io_flaw(&self) -> Option<String> {
-        let kind = self.file_system.split('.').next().unwrap_or_default();
-        if ["zfs", "fuse", "fuseblk", "virtiofs", "9p"].contains(&kind) {
+        let cache = "scrubs may read its cache instead of the disk";
+        if self.has_server() {
+            let kind = &self.file_system;
             return Some(format!(
-                "{kind} has a cache of its own, which scrubs may read instead of the disk"
+                "{kind} is as durable as its server makes a sync, and {cache}"
             ));
+        }
+        if self.file_system == "zfs" {
+            return Some(format!("zfs buffers small writes, and {cache}"));
         }
         self.has_option("data=journal")
             .then(|| "it is mounted with data=journal".to_owned())
@@ -120,6 +140,12 @@ impl Mount {
             options: kind.rsplit(' ').next()?.to_owned(),
         })
     }
+}
+
+fn mount_id(root: &Root, path: &Path) -> Option<String> {
+    let opened = open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
+    let details = format!("/proc/self/fdinfo/{}", opened.as_raw_fd());
+    root.row(&details, "mnt_id:").ok()?.pop()
 }
 
 /// Does the name of the disk with this folder begin with one of these?

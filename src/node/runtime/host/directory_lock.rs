@@ -9,6 +9,8 @@
 //! same moment could otherwise fail. The list contains only processes of the same name space, so a server in another
 //! container is not seen.
 
+use super::devices::Mount;
+use super::lock_heartbeat::LockHeartbeat;
 use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{LOCK_PATIENCE, LOCK_PAUSE};
 use rustix::fs::{
@@ -32,6 +34,7 @@ static HELD_COUNT: AtomicUsize = AtomicUsize::new(0);
 #[derive(Debug)]
 pub struct DirectoryLock {
     file: OwnedFd,
+    _heartbeat: Option<LockHeartbeat>,
 }
 
 impl DirectoryLock {
@@ -58,8 +61,12 @@ impl DirectoryLock {
                 holder,
             });
         }
+        let has_server = Mount::below(directory).is_some_and(|it| it.has_server());
+        let _heartbeat = has_server
+            .then(|| heartbeat(directory, &file))
+            .transpose()?;
         HELD_COUNT.fetch_add(1, Ordering::Relaxed);
-        let lock = Self { file };
+        let lock = Self { file, _heartbeat };
         lock.name_holder().map_err(failed)?;
         Ok(lock)
     }
@@ -100,6 +107,18 @@ impl DirectoryLock {
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
         HELD_COUNT.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+fn heartbeat(directory: &Path, file: &OwnedFd) -> Result<LockHeartbeat, RuntimeError> {
+    let directory = directory.to_owned();
+    match LockHeartbeat::start(directory.join(FILE_NAME)) {
+        Ok(Some(heartbeat)) => Ok(heartbeat),
+        Ok(None) => {
+            let holder = format!("{}, through another mount", holder(file));
+            Err(RuntimeError::DirectoryLocked { directory, holder })
+        }
+        Err(source) => Err(RuntimeError::Lock { directory, source }),
     }
 }
 

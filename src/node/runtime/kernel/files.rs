@@ -246,8 +246,12 @@ fn call_of<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Ca
 fn open(path: &CStr, flags: i32) -> Result<OwnedFd, Errno> {
     let flags = OFlags::from_bits_retain(flags.cast_unsigned()) | OFlags::CLOEXEC;
     let file = retry_on_intr(|| fs::open(path, flags, Mode::from_raw_mode(FILE_MODE)))?;
-    // Reading ahead would fill the cache with pages that nobody evicts.
-    let _ = fs::fadvise(&file, 0, None, Advice::Random);
+    if !flags.intersects(OFlags::DIRECT | OFlags::DIRECTORY) {
+        // Reading ahead would fill the cache with pages that nobody evicts.
+        let _ = fs::fadvise(&file, 0, None, Advice::Random);
+        // Another reader may have left folios that are larger than any range that we evict.
+        File(file.as_fd(), FileAccess::Buffered).evict(0, 0);
+    }
     Ok(file)
 }
 

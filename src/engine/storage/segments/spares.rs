@@ -117,6 +117,10 @@ impl<D: Disk> Spares<D> {
             let step = self.state.borrow_mut().next_step();
             let Some(step) = step else { break };
             if let Err(failure) = self.carry_out(step, &mut manifest).await {
+                if failure.is_cancelled() {
+                    // It still counts as running, so nobody starts it again.
+                    return;
+                }
                 self.state.borrow_mut().failure = Some(failure);
                 break;
             }

@@ -99,7 +99,7 @@ impl<'a> Holding<'a> {
         come.insert(0, first);
         let ending = come.iter().copied().find(|it| ENDING.contains(it));
         self.interruption = ending.or(self.interruption);
-        let refusing = self.job.pass_on(&come);
+        let refusing = self.job.pass_on(&come, signals);
         self.warn("a signal was not passed on", &refusing);
         ending
             .filter(|_| !self.job.was_allowed())

@@ -11,6 +11,7 @@
 use super::family::{self, Family, Process};
 use super::guard::{ALLOW, ENDED, EXPIRED, FAILED, READY, STARTED};
 use super::helper::{Heard, Helper, Role};
+use super::signals::Signals;
 use super::witness::{Witness, is_witness};
 use crate::terminal::Console;
 use margay_client::clock::now_ns;
@@ -144,8 +145,8 @@ impl Job {
     }
 
     /// Passes on signals that this process has got, to those that have not got them. Returns who is out of reach.
-    pub(crate) fn pass_on(&mut self, signals: &[Signal]) -> Vec<u64> {
-        let (seen, mut attached) = (self.witness.take_seen(), self.attached());
+    pub(crate) fn pass_on(&mut self, signals: &[Signal], caught: &Signals) -> Vec<u64> {
+        let (seen, mut attached) = (self.witness.take_seen(caught), self.attached());
         // A nested `margay lock` asks its witness as soon as it has a signal.
         attached.sort_by_cached_key(|it| !is_witness(it));
         let mut refusing = Vec::new();
@@ -158,8 +159,8 @@ impl Job {
     }
 
     /// The same for the command alone. What it has started gets only what a terminal sends to all.
-    pub(crate) fn pass_on_to_command(&mut self, signals: &[Signal]) {
-        let (seen, mut command) = (self.witness.take_seen(), self.members());
+    pub(crate) fn pass_on_to_command(&mut self, signals: &[Signal], caught: &Signals) {
+        let (seen, mut command) = (self.witness.take_seen(caught), self.members());
         command.retain(|it| Some(it.id) == self.guarding.command);
         for &signal in signals.iter().filter(|it| !seen.has(**it)) {
             wake_with(signal, &command);

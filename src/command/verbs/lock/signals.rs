@@ -38,6 +38,15 @@ impl Signals {
         come.map(|(signal, _)| *signal)
     }
 
+    /// Those that have come and were not taken yet.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = Signal> {
+        let come = self
+            .0
+            .iter()
+            .filter(|(_, has_come)| has_come.load(Ordering::Relaxed));
+        come.map(|(signal, _)| *signal)
+    }
+
     pub(crate) fn take_all(&self) -> Vec<Signal> {
         let come = self
             .0

@@ -6,6 +6,7 @@
 
 use super::family::Process;
 use super::helper::{Heard, Helper, Line, Role};
+use super::signals::Signals;
 use margay_client::operator::Deadline;
 use nix::sys::signal::{SigSet, SigmaskHow};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -20,6 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(super) struct Witness {
     helper: Helper,
     questions: u8,
+    /// What it has told of signals that the caller had not taken yet.
+    early: Seen,
 }
 
 /// A set of signals.
@@ -41,11 +44,20 @@ impl Witness {
         Ok(Self {
             helper: helper?,
             questions: 0,
+            early: Seen::default(),
         })
     }
 
     /// The signals that it has got since it was last asked.
-    pub(super) fn take_seen(&mut self) -> Seen {
+    /// One that still waits in `caught` is told again next time, when the caller passes it on.
+    pub(super) fn take_seen(&mut self, caught: &Signals) -> Seen {
+        let told = self.ask();
+        let waiting = caught.waiting().fold(0, |all, it| all | 1 << it.as_raw());
+        let before = std::mem::replace(&mut self.early, Seen(told.0 & waiting));
+        Seen(told.0 | before.0)
+    }
+
+    fn ask(&mut self) -> Seen {
         self.questions = self.questions.wrapping_add(1);
         self.helper.line.say(self.questions, 0, None);
         let deadline = Deadline::after(PATIENCE);

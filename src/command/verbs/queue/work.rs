@@ -361,8 +361,8 @@ impl Worker<'_> {
                     match self.work.on_stop {
                         _ if come.is_empty() => {}
                         OnStop::Finish if is_first => {}
-                        OnStop::SignalCommand => job.pass_on_to_command(&come),
-                        OnStop::SignalAll | OnStop::Finish => _ = job.pass_on(&come),
+                        OnStop::SignalCommand => job.pass_on_to_command(&come, &self.signals),
+                        OnStop::SignalAll | OnStop::Finish => _ = job.pass_on(&come, &self.signals),
                     }
                 }
                 (Stage::NotStarted, None) => {}

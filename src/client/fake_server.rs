@@ -236,6 +236,8 @@ fn answer(frame: Frame<'_>, memory: &mut Memory, out: &mut Vec<u8>) {
     } else if frame.kind == FrameKind::Close {
         memory.closed += 1;
         write_done(out, request, head, &[]);
+    } else if frame.kind == FrameKind::LooseCommand && memory.manner == Manner::Deaf {
+        memory.received += 1;
     } else if frame.kind != FrameKind::Listen {
         write_refusal(out, request, head, &Refusal::BadRequest);
     }

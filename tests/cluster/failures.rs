@@ -1,7 +1,7 @@
 //! Nodes die, one and all, while clients write: nothing acknowledged is lost, nothing is done twice, and nobody has
 //! to do anything.
 
-use crate::harness::{Cluster, Load, Shape, eventually, now, pass};
+use crate::harness::{Cluster, Load, Shape, eventually, has_io_uring, now, pass};
 use std::fs;
 use std::time::Duration;
 
@@ -50,8 +50,14 @@ fn nodes_that_die_again_and_again_cost_no_command() {
 #[test]
 fn every_ring_that_writes_holds_on_to_the_lock_of_the_directory() {
     const SHARDS: usize = 2;
-    let cluster = Cluster::blank_with_shards(&[SHARDS]);
-    let node = &cluster.nodes[0];
+    if !has_io_uring() {
+        return;
+    }
+    let cluster = Cluster::blank(0);
+    let mut node = cluster.stranger("n1");
+    node.set_cores(&format!("anywhere:{SHARDS}"));
+    node.add_setting("io.driver=uring");
+    node.start();
     let lock = node.data().join("lock");
     let lock = lock.to_str().expect("a path of this test");
     let holding = || {

@@ -33,8 +33,12 @@ fn three_nodes_form_a_cluster_and_a_keyspace_made_at_run_time_serves() {
     }
     let list = cluster.succeeds(&["keyspace", "list"]);
     assert!(list.contains(KEYSPACE), "{list}");
-    // A busy machine causes these: a slow entry, a slow disk, a late hello.
-    let is_noise = |line: &str| ["M216", "M217", "M403"].iter().any(|it| line.contains(it));
+    // A busy machine causes these: a slow entry, a slow disk, a late hello. The last two describe the host.
+    let is_noise = |line: &str| {
+        ["M216", "M217", "M403", "M101", "M102"]
+            .iter()
+            .any(|it| line.contains(it))
+    };
     for node in &cluster.nodes {
         let printed = node.log();
         let mut warnings = printed.lines().filter(|line| line.contains("WARN"));

@@ -84,7 +84,7 @@ fn a_backup_gets_a_service_and_a_timer_and_a_warning_if_its_user_cannot_read_a_f
     std::fs::set_permissions(units, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
     let words = format!(
         "generate systemd --backup --to /backups --keep 2 --schedule hourly \
-         --units {units} --user nobody --binary {units}/m -e n1"
+         --units {units} --user daemon --binary {units}/m -e n1"
     );
     let run = margay(&words.split(' ').collect::<Vec<_>>());
     assert!(
@@ -97,7 +97,7 @@ fn a_backup_gets_a_service_and_a_timer_and_a_warning_if_its_user_cannot_read_a_f
         format!("ExecStart={units}/m backup create --to=/backups --keep=2 --endpoints=n1:7400");
     demand_lines(
         &read("service"),
-        &[&command, "ReadWritePaths=/backups", "User=nobody"],
+        &[&command, "ReadWritePaths=/backups", "User=daemon"],
     );
     demand_lines(
         &read("timer"),

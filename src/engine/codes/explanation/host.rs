@@ -92,7 +92,7 @@ pub(super) const COPY_ON_WRITE: Explanation = Explanation {
     done: "Marked its folders so that new files are not copied, and filled holes and unshared blocks \
            as far as it could.",
     remedy: "Keep room free on this disk. Delete the copy or the snapshot. On btrfs, stop the node, make a new \
-             directory, give it `chattr +C`, fill it with `cp -a --reflink=never`, and put it in place of the old one.",
+             directory, give it `chattr +C`, copy all into it without reflinks, and put it in place of the old one.",
     avoid: "Do not back up a node with snapshots: use `margay backup create`.",
     concerns: &["data", "M201"],
 };

@@ -44,6 +44,15 @@ impl ReceiveBufferSizes {
         count: 256,
         buffer_bytes: 16 << 10,
     };
+
+    fn check(self) {
+        assert!(
+            self.count.is_power_of_two() && self.count <= 1 << 15,
+            "{} receive buffers: the kernel takes powers of two up to 32,768",
+            self.count
+        );
+        assert!(self.buffer_bytes > 0, "a receive buffer of no bytes");
+    }
 }
 
 /// A buffer that the kernel has filled and the core has not returned yet. It is neither `Clone` nor `Copy`, so only its
@@ -65,12 +74,7 @@ pub(crate) struct ReceiveBuffers {
 impl ReceiveBuffers {
     /// Allocates the buffers and offers all of them.
     pub(crate) fn new(sizes: ReceiveBufferSizes) -> Self {
-        assert!(
-            sizes.count.is_power_of_two() && sizes.count <= 1 << 15,
-            "{} receive buffers: the kernel takes powers of two up to 32,768",
-            sizes.count
-        );
-        assert!(sizes.buffer_bytes > 0, "a receive buffer of no bytes");
+        sizes.check();
         let count = usize::from(sizes.count);
         let mut buffers = Self {
             entries: Page::pages(count * size_of::<BufRingEntry>()),
@@ -154,6 +158,7 @@ pub(super) struct PlainBuffers {
 
 impl PlainBuffers {
     pub(super) fn new(sizes: ReceiveBufferSizes) -> Self {
+        sizes.check();
         Self {
             buffers: vec![vec![0; sizes.buffer_bytes as usize]; usize::from(sizes.count)],
             free: (0..sizes.count).collect(),

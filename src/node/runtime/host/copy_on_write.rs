@@ -41,7 +41,7 @@ pub fn avoid(data: &Path) -> Option<String> {
         .into_iter()
         .chain(NODES_FILE_NAMES)
         .map(|it| data.join(it));
-    let (mut shared, mut shared_bytes, mut flaw) = (Vec::new(), 0, None);
+    let (mut lacking, mut lacking_bytes) = (Vec::new(), 0);
     for path in manifests.chain(log_files(data, usize::MAX)) {
         // Recovery reports a file that cannot be opened.
         let Ok(file) = File::open(&path) else {
@@ -50,32 +50,29 @@ pub fn avoid(data: &Path) -> Option<String> {
         if kind == "btrfs" && ioctl_getflags(&file).is_ok_and(|it| !it.contains(IFlags::NOCOW)) {
             return Some(format!("{} lacks the attribute C", path.display()));
         }
-        if file.metadata().is_ok_and(|it| it.blocks() * 512 < it.len())
-            && let Err(error) = allocate(&path, FallocateFlags::empty())
-        {
-            flaw = Some(format!("{} has holes: {error}", path.display()));
-        }
-        if let bytes @ 1.. = count_shared_bytes(&file) {
-            shared.push(path);
-            shared_bytes += bytes;
+        let hole_bytes = file
+            .metadata()
+            .map_or(0, |it| it.len().saturating_sub(it.blocks() * 512));
+        for (bytes, mode) in [
+            (hole_bytes, FallocateFlags::empty()),
+            (count_shared_bytes(&file), FallocateFlags::UNSHARE_RANGE),
+        ] {
+            lacking.extend((bytes > 0).then(|| (path.clone(), mode)));
+            lacking_bytes += bytes;
         }
     }
-    if shared.is_empty() {
-        return flaw;
-    }
-    let unshared = match statvfs(data) {
-        // Half of the work would fill the disk, and leave files that need more.
-        Ok(disk) if disk.f_bavail.saturating_mul(disk.f_frsize) < shared_bytes + MARGIN_BYTES => {
-            Err(io::ErrorKind::StorageFull.into())
+    let free_bytes = statvfs(data).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
+    // Half of the work would fill the disk, and leave files that need more.
+    let allocated = lacking.iter().try_for_each(|(path, mode)| {
+        match free_bytes < lacking_bytes + MARGIN_BYTES {
+            true => Err(io::ErrorKind::StorageFull.into()),
+            false => allocate(path, *mode),
         }
-        _ => shared
-            .iter()
-            .try_for_each(|it| allocate(it, FallocateFlags::UNSHARE_RANGE)),
-    };
-    let shared_mib = shared_bytes.div_ceil(1 << 20);
-    let told =
-        |error| format!("{shared_mib} MiB are shared with a copy, and cannot be unshared: {error}");
-    unshared.err().map(told).or(flaw)
+    });
+    let mib = lacking_bytes.div_ceil(1 << 20);
+    allocated
+        .err()
+        .map(|error| format!("{mib} MiB are holes, or shared with a copy: {error}"))
 }
 
 fn log_folders(data: &Path) -> impl Iterator<Item = PathBuf> {

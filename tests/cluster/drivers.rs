@@ -312,5 +312,8 @@ fn a_second_mount_of_fuse_gets_no_second_node() {
     form(&first);
     let second = run(&node_on(first.data()), "second.log");
     assert_eq!(second.wait().code(), Some(20), "{}", second.log());
+    let mut beside = node_on(first.data());
+    beside.spawn();
+    assert_eq!(beside.wait().code(), Some(20), "without a mount");
     assert_eq!(say(&first, "kv get kv key"), "first");
 }

@@ -10,7 +10,7 @@
 //! container is not seen.
 
 use super::devices::Mount;
-use super::lock_heartbeat::LockHeartbeat;
+use super::lock_claim;
 use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{LOCK_PATIENCE, LOCK_PAUSE};
 use rustix::fs::{
@@ -22,6 +22,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::Sender;
 use std::thread;
 
 /// Name of the lock file.
@@ -34,7 +35,7 @@ static HELD_COUNT: AtomicUsize = AtomicUsize::new(0);
 #[derive(Debug)]
 pub struct DirectoryLock {
     file: OwnedFd,
-    _heartbeat: Option<LockHeartbeat>,
+    _defended: Sender<()>,
 }
 
 impl DirectoryLock {
@@ -61,21 +62,29 @@ impl DirectoryLock {
                 holder,
             });
         }
-        let has_server = Mount::below(directory).is_some_and(|it| it.has_server());
-        let _heartbeat = has_server
-            .then(|| heartbeat(directory, &file))
-            .transpose()?;
+        let unusable = |source| RuntimeError::Lock {
+            directory: directory.to_owned(),
+            source,
+        };
+        let (path, last) = (directory.join(FILE_NAME), holder(&file));
+        let is_shared = Mount::below(directory).is_some_and(|it| it.has_server());
+        let Some(name) = lock_claim::claim(&path, is_shared).map_err(unusable)? else {
+            return Err(RuntimeError::DirectoryLocked {
+                directory: directory.to_owned(),
+                holder: format!("{last}, through another mount"),
+            });
+        };
+        let _defended = lock_claim::defend(path, name.clone()).map_err(unusable)?;
         HELD_COUNT.fetch_add(1, Ordering::Relaxed);
-        let lock = Self { file, _heartbeat };
-        lock.name_holder().map_err(failed)?;
+        let lock = Self { file, _defended };
+        lock.name_holder(&name).map_err(failed)?;
         Ok(lock)
     }
 
     /// Overwrites the old content and then cuts the file. If the file were emptied first, a full disk might have no
     /// block for it. That can also happen to a new file; the name is only for people, so it is no error.
-    fn name_holder(&self) -> rustix::io::Result<()> {
-        let process = format!("{}\n", std::process::id());
-        match rustix::io::pwrite(&self.file, process.as_bytes(), 0) {
+    fn name_holder(&self, name: &str) -> rustix::io::Result<()> {
+        match rustix::io::pwrite(&self.file, name.as_bytes(), 0) {
             Ok(count) => ftruncate(&self.file, count as u64),
             Err(Errno::NOSPC | Errno::DQUOT) => Ok(()),
             Err(error) => Err(error),
@@ -107,18 +116,6 @@ impl DirectoryLock {
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
         HELD_COUNT.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-fn heartbeat(directory: &Path, file: &OwnedFd) -> Result<LockHeartbeat, RuntimeError> {
-    let directory = directory.to_owned();
-    match LockHeartbeat::start(directory.join(FILE_NAME)) {
-        Ok(Some(heartbeat)) => Ok(heartbeat),
-        Ok(None) => {
-            let holder = format!("{}, through another mount", holder(file));
-            Err(RuntimeError::DirectoryLocked { directory, holder })
-        }
-        Err(source) => Err(RuntimeError::Lock { directory, source }),
     }
 }
 

@@ -53,10 +53,11 @@ fn without_fallocate_every_segment_has_its_room_before_it_is_used() {
     };
     for seed in 0..8 {
         let mut world = World::on(formatted_as(seed, kind), seed);
-        let mut workload = Workload::new(seed);
-        workload.run(&mut world, 200);
+        if seed >= 4 {
+            world.make_spares();
+        }
         world.disk.set_capacity_bytes(world.disk.used_bytes());
-        workload.run(&mut world, 200);
+        Workload::new(seed).run(&mut world, 400);
         assert!(world.log.failure().is_none(), "seed {seed}");
         world.disk.set_capacity_bytes(kind.capacity_bytes);
         let next = World::next(world.disk.crash(&Loss::Drawn(seed)), world.model, 2);

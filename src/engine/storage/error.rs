@@ -119,12 +119,6 @@ impl StorageError {
         }
     }
 
-    /// Did the operation fail only because the shard stops?
-    pub(crate) fn is_cancelled(&self) -> bool {
-        const ECANCELED: i32 = 125;
-        matches!(self, Self::Io { cause, .. } if cause.raw_os_error() == Some(ECANCELED))
-    }
-
     /// The segment whose data are not as they were written, if that is the reason.
     #[must_use]
     pub fn damaged_segment(&self) -> Option<u32> {

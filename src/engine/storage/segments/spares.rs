@@ -117,7 +117,7 @@ impl<D: Disk> Spares<D> {
             let step = self.state.borrow_mut().next_step();
             let Some(step) = step else { break };
             if let Err(failure) = self.carry_out(step, &mut manifest).await {
-                if failure.is_cancelled() {
+                if failure.is_given_up() {
                     // It still counts as running, so nobody starts it again.
                     return;
                 }

@@ -130,6 +130,14 @@ def tls(it):
               "0.75", [it["share"] >= 0.75])
 
 
+def drivers(it: dict[str, list[float]]) -> list[Row]:
+    share, times = median(it["per_s"]), median(it["p50_us"])
+    return [Row("loads", "throughput with epoll and 1,024 outstanding, relative to io_uring", [f"{share:.2f}"], "0.7",
+                [share >= 0.7]),
+            Row("loads", "p50 latency with epoll and 1 outstanding, relative to io_uring", [f"{times:.2f}"], "1.5",
+                [times <= 1.5])]
+
+
 def peers(it):
     def row(name, what, wanted):
         load = it[name]
@@ -249,7 +257,7 @@ def benches(it):
 
 
 ROWS = {rows.__name__: rows
-        for rows in (headline, keys, speed, bandwidth, connections, groups, spread, tls, peers, idle, endurance,
+        for rows in (headline, keys, speed, bandwidth, connections, groups, spread, tls, drivers, peers, idle, endurance,
                      followers, overload, crowd, disk, growth, state, events, healing, shares, benches)}
 # The marks on the pages, beside those of the hosts and the targets.
 MARKS = "headline native same_api keys speed loads peers resources failures state shares benches".split()

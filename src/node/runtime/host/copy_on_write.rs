@@ -62,13 +62,15 @@ pub fn avoid(data: &Path) -> Option<String> {
         }
     }
     let free_bytes = statvfs(data).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
+    let has_shared = lacking.iter().any(|(_, mode)| !mode.is_empty());
+    let needed_bytes = lacking_bytes + if has_shared { MARGIN_BYTES } else { 0 };
     // Half of the work would fill the disk, and leave files that need more.
-    let allocated = lacking.iter().try_for_each(|(path, mode)| {
-        match free_bytes < lacking_bytes + MARGIN_BYTES {
+    let allocated = lacking
+        .iter()
+        .try_for_each(|(path, mode)| match free_bytes < needed_bytes {
             true => Err(io::ErrorKind::StorageFull.into()),
             false => allocate(path, *mode),
-        }
-    });
+        });
     let mib = lacking_bytes.div_ceil(1 << 20);
     allocated
         .err()

@@ -94,16 +94,19 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         lacks_security_mode: config.lacks_security_mode,
     };
     let preparation = Preparation::new();
-    let kept = lock.file().map_err(|source| RuntimeError::Lock {
-        directory: data.clone(),
-        source,
-    })?;
+    let kept = lock
+        .file()
+        .map(Arc::new)
+        .map_err(|source| RuntimeError::Lock {
+            directory: data.clone(),
+            source,
+        })?;
     let executor = Executor::start(
         ExecutorConfig {
             driver: config.driver,
             access: disk.access(),
             writes_in_flight: plan.log.writes_in_flight,
-            kept: Some(Arc::new(kept)),
+            kept: Some(lock.share()),
             clients_max: shares.clients_max,
             security,
             ..ExecutorConfig::new(shards, config.listen)

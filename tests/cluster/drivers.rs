@@ -279,7 +279,7 @@ fn a_full_xfs_does_not_end_a_node_that_was_copied() {
 #[test]
 fn a_second_mount_of_fuse_gets_no_second_node() {
     let cluster = Cluster::blank(0);
-    let first = plain(&cluster);
+    let mut first = plain(&cluster);
     first.format();
     // The name space of processes ends the server of the mount with the node.
     let apart = "--mount --pid --fork --kill-child --mount-proc".split(' ');
@@ -307,6 +307,14 @@ fn a_second_mount_of_fuse_gets_no_second_node() {
         command.arg(format!("--set=listen={}", node.address()));
         Process::start(command, cluster.directory().join(log))
     };
+    // A holder that is silent may only be paused.
+    first.start();
+    first.pause();
+    let early = run(&node_on(first.data()), "early.log");
+    assert_eq!(early.wait().code(), Some(20), "{}", early.log());
+    first.resume();
+    assert!(first.stop().success());
+
     let _running = run(&first, "first.log");
     assert!(report(&first).buffered_because.unwrap().contains("fuse"));
     form(&first);

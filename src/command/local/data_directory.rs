@@ -5,6 +5,7 @@
 //!   <data>/manifest.new                an unfinished copy, left when `format` was interrupted
 //!   <data>/nodes.a  nodes.b            the nodes of its cluster, once they have changed
 //!   <data>/lock                        locked by the process that uses the directory
+//!   <data>/lock.*                      says through which mount that process came
 //!   <data>/probe                       tests the disk when a server starts, and is deleted
 //!   <data>/log-<id>/                   one log per shard
 //!   <data>/lost+found                  belongs to the file system, if the directory is a mount point
@@ -14,6 +15,7 @@
 //! changed.
 
 use margay_engine::codes::{Code, Failure};
+use margay_node::runtime::is_lock_marker;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -47,7 +49,7 @@ pub(crate) fn demand_empty(directory: &Path) -> Result<(), Failure> {
     let others: Vec<&str> = names
         .iter()
         .map(String::as_str)
-        .filter(|name| !ours.contains(name))
+        .filter(|name| !ours.contains(name) && !is_lock_marker(name))
         .collect();
     if others.is_empty() {
         return Ok(());
@@ -88,7 +90,7 @@ pub(crate) fn demand_formatted(directory: &Path) -> Result<Option<String>, Failu
     let foreign: Vec<&str> = names
         .iter()
         .map(String::as_str)
-        .filter(|name| !is_ours(name))
+        .filter(|name| !is_ours(name) && !is_lock_marker(name))
         .collect();
     let is_segment = |name: &&str| Path::new(name).extension().is_some_and(|it| it == SEGMENT);
     if foreign.iter().any(is_segment) {

@@ -18,6 +18,10 @@ pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
             .with("directory", directory.display())
             .with("process", holder)
             .remedy("stop that process, or give this node a directory of its own"),
+        RuntimeError::LockedElsewhere { marker } => failure
+            .with("marker", marker.display())
+            .with("reason", "a process has this directory through another mount, or has crashed there")
+            .remedy("stop that process; if you are sure that it has ended, delete the marker"),
         RuntimeError::DirectoryGone { directory, missing } => failure
             .with("directory", directory.display())
             .with("missing", missing.display())

@@ -28,6 +28,12 @@ pub enum RuntimeError {
         /// Process id of the holder, or a question mark.
         holder: String,
     },
+    /// A process has the data directory through another mount, or has crashed there.
+    #[error("data directory may be in use through another mount: {} is there", marker.display())]
+    LockedElsewhere {
+        /// The file that says so.
+        marker: PathBuf,
+    },
     /// The data directory was deleted, moved or unmounted while the node ran. Put it back before you start the node
     /// again.
     #[error("{} disappeared while the node ran", missing.display())]
@@ -137,7 +143,7 @@ impl RuntimeError {
             Self::TooFewDescriptors { .. } => Code::LimitTooLow,
             Self::Kernel { .. } | Self::Executor { .. } => Code::KernelRefused,
             Self::Panicked { .. } => Code::ShardPanicked,
-            Self::DirectoryLocked { .. } => Code::DirectoryLocked,
+            Self::DirectoryLocked { .. } | Self::LockedElsewhere { .. } => Code::DirectoryLocked,
             Self::DirectoryGone { .. } => Code::DirectoryGone,
             Self::Lock { .. } | Self::Directory { .. } => Code::DirectoryFailed,
             Self::Core { code, .. } => *code,

@@ -187,13 +187,6 @@ pub(crate) const EXECUTOR_LOCKABLE_BYTES: u64 = 1 << 20;
 /// Test: `a_durable_write_does_not_wait_for_cold_work`.
 pub(crate) const COLD_FILE_THREADS: usize = 2;
 
-/// How often the holder of a data directory looks for claims from other mounts.
-pub(crate) const CLAIM_LOOK: Duration = Duration::from_millis(250);
-
-/// How long a claim waits for an answer.
-/// Test: `a_second_mount_of_fuse_gets_no_second_node`.
-pub(crate) const CLAIM_WAIT: Duration = Duration::from_secs(3);
-
 /// The stack of a thread that only makes system calls.
 pub(crate) const FILE_THREAD_STACK_BYTES: usize = 256 << 10;
 

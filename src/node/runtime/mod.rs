@@ -42,6 +42,7 @@ pub use error::RuntimeError;
 pub use facts::Facts;
 pub use host::directory_lock::DirectoryLock;
 pub use host::directory_watch::DirectoryWatch;
+pub use host::lock_marker::is_lock_marker;
 pub use host::placement::{HostCores, keep_off, physical_core};
 pub use host::placement::{ShardPlacement, allowed_cores, parse_core_list};
 pub use host::signal::Signals;

@@ -5,7 +5,8 @@ use super::Explanation;
 pub(super) const DIRECTORY_LOCKED: Explanation = Explanation {
     meaning: "Another process uses the data directory. The facts name its process id, as the lock file has it. That \
               process may have ended already: the kernel keeps the lock while its last writes are under way, and a \
-              start waits ten seconds for them.",
+              start waits ten seconds for them. If the facts name a marker instead, the process came through another \
+              mount, such as one of FUSE, and only you can tell whether it has ended.",
     danger: "Two processes on one directory would destroy the data. The lock prevents that.",
     done: "Changed nothing, and left the other process alone.",
     remedy: "If the other process is this node, it is already running: see `margay status`. If it should not run, \

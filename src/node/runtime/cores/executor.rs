@@ -281,7 +281,7 @@ impl<C: Core + 'static> Start<C> {
         thread::Builder::new()
             .name(format!("shard-{shard}"))
             .spawn(move || {
-                let _alive = alive;
+                let _alive = (alive, self.config.kept.clone());
                 self.run(choice, shards, make_core)
             })
             .map_err(|error| RuntimeError::Executor {

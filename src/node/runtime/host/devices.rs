@@ -42,9 +42,17 @@ impl Mount {
     }
 
     /// Does a program serve it? Then the kernel cannot know which other mounts show the same files.
-    pub(super) fn has_server(&self) -> bool {
+    fn has_server(&self) -> bool {
         let kind = self.file_system.split('.').next().unwrap_or_default();
-        ["fuse", "fuseblk", "virtiofs", "9p"].contains(&kind)
+        ["fuse", "fuseblk", "virtiofs", "9p", "vboxsf"].contains(&kind)
+    }
+
+    /// Its device, if a lock here may not keep out a process that has the same files through another mount.
+    pub(super) fn scope_of_locks(self) -> Option<String> {
+        // NFS shows `nolock` as the first of these. The last one is of SMB.
+        let options = ["local_lock=all", "local_lock=flock", "nobrl"];
+        let is_confined = self.has_server() || options.iter().any(|it| self.has_option(it));
+        is_confined.then_some(self.device)
     }
 
     /// Why direct I/O would not do here what it says, even if the file system accepts it. A FUSE server, for one, need

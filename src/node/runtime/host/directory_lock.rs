@@ -9,8 +9,7 @@
 //! same moment could otherwise fail. The list contains only processes of the same name space, so a server in another
 //! container is not seen.
 
-use super::devices::Mount;
-use super::lock_claim;
+use super::lock_marker::LockMarker;
 use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{LOCK_PATIENCE, LOCK_PAUSE};
 use rustix::fs::{
@@ -21,8 +20,8 @@ use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::Sender;
 use std::thread;
 
 /// Name of the lock file.
@@ -34,8 +33,9 @@ static HELD_COUNT: AtomicUsize = AtomicUsize::new(0);
 /// A lock that is held.
 #[derive(Debug)]
 pub struct DirectoryLock {
-    file: OwnedFd,
-    _defended: Sender<()>,
+    /// It goes before the lock does, or it might be the next holder's by then.
+    marker: Option<LockMarker>,
+    file: Arc<OwnedFd>,
 }
 
 impl DirectoryLock {
@@ -62,28 +62,17 @@ impl DirectoryLock {
                 holder,
             });
         }
-        let unusable = |source| RuntimeError::Lock {
-            directory: directory.to_owned(),
-            source,
-        };
-        let (path, last) = (directory.join(FILE_NAME), holder(&file));
-        let is_shared = Mount::below(directory).is_some_and(|it| it.has_server());
-        let Some(name) = lock_claim::claim(&path, is_shared).map_err(unusable)? else {
-            return Err(RuntimeError::DirectoryLocked {
-                directory: directory.to_owned(),
-                holder: format!("{last}, through another mount"),
-            });
-        };
-        let _defended = lock_claim::defend(path, name.clone()).map_err(unusable)?;
+        let (marker, file) = (Some(LockMarker::set(directory)?), Arc::new(file));
         HELD_COUNT.fetch_add(1, Ordering::Relaxed);
-        let lock = Self { file, _defended };
-        lock.name_holder(&name).map_err(failed)?;
+        let lock = Self { marker, file };
+        lock.name_holder().map_err(failed)?;
         Ok(lock)
     }
 
     /// Overwrites the old content and then cuts the file. If the file were emptied first, a full disk might have no
     /// block for it. That can also happen to a new file; the name is only for people, so it is no error.
-    fn name_holder(&self, name: &str) -> rustix::io::Result<()> {
+    fn name_holder(&self) -> rustix::io::Result<()> {
+        let name = format!("{}\n", std::process::id());
         match rustix::io::pwrite(&self.file, name.as_bytes(), 0) {
             Ok(count) => ftruncate(&self.file, count as u64),
             Err(Errno::NOSPC | Errno::DQUOT) => Ok(()),
@@ -94,6 +83,11 @@ impl DirectoryLock {
     /// The file that is locked, whatever has become of its name.
     pub fn file(&self) -> io::Result<OwnedFd> {
         self.file.try_clone()
+    }
+
+    /// The same file, for whoever writes to the directory.
+    pub fn share(&self) -> Arc<OwnedFd> {
+        Arc::clone(&self.file)
     }
 
     /// The process that holds the lock of `directory`. Locks and writes nothing.
@@ -115,6 +109,10 @@ impl DirectoryLock {
 
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
+        if Arc::strong_count(&self.file) > 1 {
+            // A shard that hangs may yet write, so the directory stays marked as after a crash.
+            std::mem::forget(self.marker.take());
+        }
         HELD_COUNT.fetch_sub(1, Ordering::Relaxed);
     }
 }

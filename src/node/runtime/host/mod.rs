@@ -11,7 +11,7 @@ pub(crate) mod directory_lock;
 pub(crate) mod directory_watch;
 pub mod disk_probe;
 pub mod huge_pages;
-mod lock_claim;
+pub(crate) mod lock_marker;
 pub mod memory;
 pub(crate) mod placement;
 pub mod probe;

@@ -94,13 +94,6 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         lacks_security_mode: config.lacks_security_mode,
     };
     let preparation = Preparation::new();
-    let kept = lock
-        .file()
-        .map(Arc::new)
-        .map_err(|source| RuntimeError::Lock {
-            directory: data.clone(),
-            source,
-        })?;
     let executor = Executor::start(
         ExecutorConfig {
             driver: config.driver,

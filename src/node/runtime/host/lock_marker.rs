@@ -10,6 +10,7 @@
 //! only be paused.
 
 use super::devices::Mount;
+use super::directory_lock::FILE_NAME;
 use super::root::Root;
 use crate::runtime::error::RuntimeError;
 use std::fs::{self, File};
@@ -34,10 +35,12 @@ impl LockMarker {
         };
         let own = own_name(directory);
         let marker = Self(directory.join(&own));
-        match File::create(&marker.0) {
+        // A link needs no free inode.
+        let link = |_| fs::hard_link(directory.join(FILE_NAME), &marker.0);
+        match File::create(&marker.0).map(drop).or_else(link) {
             Err(error) if own != LOCAL => return Err(failed(error)),
             // A full local disk must not stop a start.
-            Ok(_) | Err(_) => {}
+            Ok(()) | Err(_) => {}
         }
         for entry in fs::read_dir(directory).map_err(failed)? {
             let entry = entry.map_err(failed)?;
@@ -79,8 +82,9 @@ fn own_name(directory: &Path) -> String {
 }
 
 fn machine_and_boot(name: &str) -> Option<(&str, &str)> {
+    let is_id = |it: &str| [0, ID_DIGITS].contains(&it.len());
     match name.split('.').collect::<Vec<_>>()[..] {
-        ["lock", machine, boot, _] => Some((machine, boot)),
+        ["lock", machine, boot, _] if is_id(machine) && is_id(boot) => Some((machine, boot)),
         _ => None,
     }
 }
@@ -99,24 +103,22 @@ mod tests {
 
     #[test]
     fn only_a_reboot_of_the_same_machine_proves_that_a_holder_is_gone() {
-        let own = "lock.aa.b2.0-50";
-        assert!(is_of_earlier_boot("lock.aa.b1.0-50", own));
-        for name in [
-            "lock.aa.b2.0-51",
-            "lock.cc.b1.0-50",
-            "lock.aa..0-50",
-            LOCAL,
-            "lock",
-        ] {
-            assert!(!is_of_earlier_boot(name, own), "{name}");
+        let name = |machine: &str, boot: &str| {
+            format!("lock.{}.{}.0-50", machine.repeat(16), boot.repeat(16))
+        };
+        let own = name("a", "2");
+        assert!(is_of_earlier_boot(&name("a", "1"), &own));
+        for other in [&own, &name("b", "1"), &name("a", ""), LOCAL, "lock"] {
+            assert!(!is_of_earlier_boot(other, &own), "{other}");
         }
-        assert!(!is_of_earlier_boot("lock..b1.0-50", "lock..b2.0-50"));
+        assert!(!is_of_earlier_boot(&name("", "1"), &name("", "2")));
+        assert!(!is_lock_marker("lock.2027.01.bak"));
     }
 
     #[test]
     fn a_crash_on_the_same_mount_needs_no_operator_and_one_on_another_does() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, other) = (directory.path(), directory.path().join("lock.aa.b1.0-50"));
+        let (path, other) = (directory.path(), directory.path().join("lock...0-50"));
         File::create(path.join(own_name(path))).unwrap();
         drop(LockMarker::set(path).unwrap());
         File::create(&other).unwrap();

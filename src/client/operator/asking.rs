@@ -62,7 +62,7 @@ impl Line {
             Some(link) => link,
             None => Link::open(&self.address, deadline)?,
         };
-        let answer = link.ask::<Q>(&frame, deadline);
+        let answer = link.ask(question, &frame, deadline);
         // A late answer must not be taken for that of the next request.
         let is_answered = answer
             .as_ref()
@@ -93,7 +93,7 @@ pub fn ask_cluster<Q: Question>(
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let is_settled = tries.note::<Q>(&error);
+        let is_settled = tries.note(question.effect(), &error);
         if is_settled || !deadline.pause(PAUSE) {
             return Err(tries.conclude(error));
         }
@@ -109,8 +109,8 @@ pub(super) struct Tries {
 
 impl Tries {
     /// Notes a failure. Returns whether it is of no use to ask again.
-    pub(super) fn note<Q: Question>(&mut self, error: &OperatorError) -> bool {
-        if Q::EFFECT == Effect::Changes && error.conclusion() == Conclusion::Unknown {
+    pub(super) fn note(&mut self, effect: Effect, error: &OperatorError) -> bool {
+        if effect == Effect::Changes && error.conclusion() == Conclusion::Unknown {
             self.unknown.get_or_insert(error.clone());
         }
         match error {
@@ -180,7 +180,7 @@ fn ask_on<Q: Question>(
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
     let address = link.address().to_owned();
-    let outcome = link.ask::<Q>(frame, deadline);
+    let outcome = link.ask(question, frame, deadline);
     let Some(leader) = leader_told(&address, &outcome, deadline) else {
         return outcome;
     };
@@ -248,7 +248,7 @@ fn ask_within<Q: Question>(
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
     let frame = frame_of(question)?;
-    Link::open(address, reach)?.ask::<Q>(&frame, deadline)
+    Link::open(address, reach)?.ask(question, &frame, deadline)
 }
 
 fn frame_of<Q: Question>(question: &Q) -> Result<Vec<u8>, OperatorError> {

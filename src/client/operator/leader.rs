@@ -35,7 +35,7 @@ pub fn ask_leader<Q: Question>(
                 Ok(answer) => return Ok(Some(answer)),
                 Err(error) => error,
             };
-            let is_settled = tries.note::<Q>(&error);
+            let is_settled = tries.note(question.effect(), &error);
             if is_settled || !deadline.pause(PAUSE) {
                 return Err(tries.conclude(error));
             }

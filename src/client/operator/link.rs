@@ -76,6 +76,7 @@ impl Link {
     /// Sends a request and waits for its answer.
     pub(super) fn ask<Q: Question>(
         &mut self,
+        question: &Q,
         frame: &[u8],
         deadline: Deadline,
     ) -> Result<Q::Answer, OperatorError> {
@@ -86,7 +87,7 @@ impl Link {
             });
         }
         self.deadline = deadline;
-        self.effect = Q::EFFECT;
+        self.effect = question.effect();
         let mut frame = frame.to_vec();
         if self.has_checksums {
             Checksums::default().add(&mut frame);

@@ -1,11 +1,10 @@
 //! The requests of operators, and whether they change anything.
 
-use margay_types::Rules;
-use margay_wire::admin::MovesConfirm;
+use margay_types::{Ballot, Rules};
 use margay_wire::admin::access::{AccessChange, AccessListRequest, CallersRequest};
 use margay_wire::admin::audit::AuditRequest;
 use margay_wire::admin::backup::HoldStep;
-use margay_wire::admin::backup::{BackupStep, KeyspaceRestore, RestoreStep};
+use margay_wire::admin::backup::{BackupStep, KeyspaceRestore, RestoreAction, RestoreStep};
 use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest};
 use margay_wire::admin::diagnosis::DiagnosisRequest;
 use margay_wire::admin::security::SecurityRequest;
@@ -20,6 +19,7 @@ use margay_wire::admin::{
     GroupsCountOn, KeptRequest, LogsRequest, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
 use margay_wire::admin::{Intent, OptionsRequest, QuorumsRequest, TypesRequest, UsageRequest};
+use margay_wire::admin::{MovesConfirm, RecoverStep, RecoveryAction};
 use margay_wire::admin::{SessionExpire, SessionListRequest};
 
 /// Whether a request changes the cluster. If it does, a missing answer leaves the outcome unknown.
@@ -33,11 +33,16 @@ pub enum Effect {
 
 /// A request that an operator can send.
 pub trait Question: Request {
-    /// Whether the request changes the cluster.
+    /// Whether a request of this type may change the cluster.
     const EFFECT: Effect;
     /// The first rules whose servers know the kind of its frame. It is not sent to older ones, which would close the
     /// connection: they count as having refused it as a bad request.
     const SINCE: Rules = Rules::FIRST;
+
+    /// Whether this very request does. Some types have values that only look.
+    fn effect(&self) -> Effect {
+        Self::EFFECT
+    }
 
     /// Whether a leader may begin to carry it out, and refuse it as not ready until it is in force.
     fn acts_while_not_ready(&self) -> bool {
@@ -46,241 +51,93 @@ pub trait Question: Request {
 }
 
 macro_rules! questions {
-    ($($request:ty = $effect:ident;)*) => {
+    ($(
+        $request:ty: $since:ident, $effect:ident $(if |$it:ident| $changes:expr)?
+        $(, while not ready if |$early:ident| $acts:expr)?;
+    )*) => {
         $(impl Question for $request {
             const EFFECT: Effect = Effect::$effect;
+            const SINCE: Rules = Rules::$since;
+
+            $(fn effect(&self) -> Effect {
+                let $it = self;
+                if $changes { Effect::Changes } else { Effect::Reads }
+            })?
+
+            $(fn acts_while_not_ready(&self) -> bool {
+                let $early = self;
+                $acts
+            })?
         })*
     };
 }
 
+// Each request, the first rules that know it, and its effect.
 questions! {
-    NodeInfoRequest = Reads;
-    Bootstrap = Changes;
-    // A claim expires by itself.
-    Claim = Reads;
-    KeyspaceCreate = Changes;
-    KeyspaceCreateSpread = Changes;
-    KeyspaceListRequest = Reads;
-    KeyspaceDetailsRequest = Reads;
-    StatusRequest = Reads;
-    ChainRequest = Reads;
-    MapRequest = Reads;
-    SlotMapRequest = Reads;
-    // The rules are raised step by step, and the request is repeated until that is done.
-    UpgradeRequest = Reads;
+    AccessListRequest: ACCESS, Reads;
+    AuditRequest: ACCESS, Reads;
+    BackupTimesRequest: TRUST, Reads;
+    CallersRequest: TRUST, Reads;
+    ChainRequest: FIRST, Reads;
+    ChangeListRequest: MEMBERS, Reads;
+    DiagnosisRequest: TRUST, Reads;
+    IoRequest: TRUST, Reads;
+    KeptRequest: KEEPING, Reads;
+    KeyspaceDetailsRequest: FIRST, Reads;
+    KeyspaceListRequest: FIRST, Reads;
+    KnownNodesRequest: MEMBERS, Reads;
+    LogsRequest: KEEPING, Reads;
+    MapRequest: FIRST, Reads;
+    NodeInfoRequest: FIRST, Reads;
+    QuorumsRequest: TRUST, Reads;
+    SecurityRequest: ACCESS, Reads;
+    SessionListRequest: RESTORING, Reads;
+    SlotMapRequest: FIRST, Reads;
+    StatusRequest: FIRST, Reads;
+    TimingRequest: READERS, Reads;
+    TypesRequest: TRUST, Reads;
+    UsageRequest: TRUST, Reads;
+
+    // Pins, claims and holds end by themselves.
+    BackupStep: RESTORING, Reads;
+    Claim: FIRST, Reads;
+    HoldStep: TRUST, Reads;
+
+    AccessChange: ACCESS, Changes;
+    AddressesSet: MEMBERS, Changes;
+    BackupFinished: TRUST, Changes;
+    Bootstrap: FIRST, Changes;
+    ChangeRequest: MEMBERS, Changes, while not ready if |it| it.intent == Intent::Begin;
+    GroupAcknowledge: MEMBERS, Changes;
+    GroupSkip: EVENTS, Changes if |it| it.intent == Intent::Begin;
+    GroupTransfer: MEMBERS, Changes;
+    GroupsCountOn: MEMBERS, Changes;
+    KeyspaceCreate: FIRST, Changes;
+    KeyspaceCreateSpread: FIRST, Changes;
+    KeyspaceDelete: HEALING, Changes;
+    KeyspaceRestore: RESTORING, Changes;
+    MovesConfirm: TRUST, Changes;
+    NodeChangeRequest: MEMBERS, Changes;
+    NodeReplace: HEALING, Changes;
+    OptionsRequest: TRUST, Changes if |it| it.change.as_ref().is_some_and(|it| !it.is_plan);
+    RecoveryPromise: MEMBERS, Changes if |it| it.0.ballot != Ballot::default();
+    RecoveryRestart: MEMBERS, Changes;
+    RecoveryStep: MEMBERS, Changes if |it| !is_look(it.action);
+    ReplicaRecover: HEALING, Changes if |it| it.step != RecoverStep::Look;
+    ReplicaReplace: HEALING, Changes if |it| it.intent == Intent::Begin;
+    RestoreStep: RESTORING, Changes if |it| !matches!(it.action, RestoreAction::Look);
+    SessionExpire: RESTORING, Changes;
+    SettingsRequest: MEMBERS, Changes, while not ready if |it| it.put.is_some();
+    UpgradeRequest: FIRST, Changes if |it| it.raise.is_some();
 }
 
-/// Also done step by step.
-impl Question for ReplicaReplace {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::HEALING;
+const fn is_look(action: RecoveryAction) -> bool {
+    matches!(
+        action,
+        RecoveryAction::Step(RecoverStep::Look) | RecoveryAction::StepWithout(_, RecoverStep::Look)
+    )
 }
 
-impl Question for GroupTransfer {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::MEMBERS;
-}
-
-impl Question for ReplicaRecover {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::HEALING;
-}
-
-impl Question for RecoveryPromise {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::MEMBERS;
-}
-
-impl Question for RecoveryStep {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::MEMBERS;
-}
-
-impl Question for RecoveryRestart {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::MEMBERS;
-}
-
-impl Question for GroupsCountOn {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::MEMBERS;
-}
-
-impl Question for NodeReplace {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::HEALING;
-}
-
-impl Question for KnownNodesRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::MEMBERS;
-}
-
-impl Question for NodeChangeRequest {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::MEMBERS;
-}
-
-impl Question for AddressesSet {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::MEMBERS;
-}
-
-impl Question for ChangeRequest {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::MEMBERS;
-
-    fn acts_while_not_ready(&self) -> bool {
-        self.intent == Intent::Begin
-    }
-}
-
-impl Question for ChangeListRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::MEMBERS;
-}
-
-impl Question for SettingsRequest {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::MEMBERS;
-
-    fn acts_while_not_ready(&self) -> bool {
-        self.put.is_some()
-    }
-}
-
-impl Question for CallersRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::TRUST;
-}
-
-impl Question for BackupFinished {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::TRUST;
-}
-
-impl Question for BackupTimesRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::TRUST;
-}
-
-impl Question for DiagnosisRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::TRUST;
-}
-
-impl Question for TimingRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::READERS;
-}
-
-impl Question for IoRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::TRUST;
-}
-
-impl Question for KeyspaceDelete {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::HEALING;
-}
-
-impl Question for GroupSkip {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::EVENTS;
-}
-
-/// A pin ends by itself.
-impl Question for BackupStep {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::RESTORING;
-}
-
-impl Question for KeyspaceRestore {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::RESTORING;
-}
-
-/// Done step by step.
-impl Question for RestoreStep {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::RESTORING;
-}
-
-impl Question for KeptRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::KEEPING;
-}
-
-impl Question for SessionListRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::RESTORING;
-}
-
-impl Question for SessionExpire {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::RESTORING;
-}
-
-impl Question for LogsRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::KEEPING;
-}
-
-/// Safe to repeat.
-impl Question for GroupAcknowledge {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::MEMBERS;
-}
-
-impl Question for AccessChange {
-    const EFFECT: Effect = Effect::Changes;
-    const SINCE: Rules = Rules::ACCESS;
-}
-
-impl Question for AccessListRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::ACCESS;
-}
-
-impl Question for AuditRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::ACCESS;
-}
-
-impl Question for SecurityRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::ACCESS;
-}
-
-/// Safe to repeat.
-impl Question for MovesConfirm {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::TRUST;
-}
-
-impl Question for TypesRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::TRUST;
-}
-
-impl Question for UsageRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::TRUST;
-}
-
-/// Safe to repeat.
-impl Question for OptionsRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::TRUST;
-}
-
-impl Question for QuorumsRequest {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::TRUST;
-}
-
-/// Safe to repeat.
-impl Question for HoldStep {
-    const EFFECT: Effect = Effect::Reads;
-    const SINCE: Rules = Rules::TRUST;
-}
+#[cfg(test)]
+#[path = "question_tests.rs"]
+mod tests;

@@ -115,11 +115,17 @@ impl ReplicaPlace<'_> {
         };
         let mut last = None;
         loop {
-            let answer = ask_leader(self.globals, self.map, self.group, &asked, deadline);
+            // A repetition without time for its answer would turn a refusal into an unknown outcome.
+            let time = last.map_or(deadline, |_| Deadline::after(self.globals.timeout()));
+            let answer = ask_leader(self.globals, self.map, self.group, &asked, time);
             let refusal = match (answer, last) {
                 (Ok(Replacement::Refused(refusal)), _) => refusal,
                 (Err(Unanswered::NotUnderstood), _) => ReplaceRefusal::RulesNeeded(Rules::HEALING),
-                (Err(Unanswered::Failed(_)), Some(refusal)) => refusal,
+                (Err(Unanswered::Failed(it)), Some(refusal))
+                    if it.code() != Code::OutcomeUnknown =>
+                {
+                    refusal
+                }
                 (answer, _) => return answer,
             };
             let may_pass = matches!(

@@ -111,8 +111,9 @@ impl Nodes {
             .lines
             .remove(&node)
             .map_or_else(|| place.connect().map(|(line, _)| line), Ok);
+        let deadline = Deadline::after(self.globals.timeout());
         let answer = line.and_then(|mut line| {
-            let answer = line.ask(question, Deadline::after(self.globals.timeout()));
+            let answer = line.ask(question, deadline);
             if answer
                 .as_ref()
                 .err()
@@ -122,7 +123,9 @@ impl Nodes {
             }
             answer
         });
-        if let Err(OperatorError::TimedOut { .. }) = answer {
+        if answer.as_ref().is_err_and(|it| {
+            matches!(it, OperatorError::TimedOut { .. }) || deadline.left().is_none()
+        }) {
             self.silent.insert(node, Deadline::after(SILENT_TIME));
         }
         answer

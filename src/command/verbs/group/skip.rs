@@ -64,13 +64,20 @@ impl Skip {
             state = plan()?;
         }
         let skipped = self.chosen(&state, &map)?;
+        let unknown = |reason: &str| {
+            let failure = Failure::new(Code::OutcomeUnknown).with("reason", reason);
+            failure.remedy("margay health --wait   waits for it")
+        };
+        let mut has_begun = false;
         while let Some(callback) = skipped.filter(|callback| !is_past(&state, *callback)) {
             if !deadline.pause(PAUSE) {
-                let failure = Failure::new(Code::OutcomeUnknown)
-                    .with("reason", "the machine is not rebuilt yet");
-                return Err(failure.remedy("margay health --wait   waits for it"));
+                return Err(unknown("the machine is not rebuilt yet"));
             }
-            state = ask(callback, Intent::Begin)?;
+            state = match ask(callback, Intent::Begin).map_err(Failure::from) {
+                Err(failure) if has_begun => return Err(unknown(&failure.summary())),
+                answer => answer?,
+            };
+            has_begun = true;
         }
         let stopped_at = if let SkipState::Panicked { callback, .. } = state {
             Some(callback.0.number())

@@ -363,7 +363,7 @@ impl Finalize {
 
 /// After the raise was requested, a missing answer leaves its progress unknown.
 fn begun(failure: Failure) -> Failure {
-    if failure.exit() != Exit::NotReached {
+    if !matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown) {
         return failure;
     }
     unfinished("reason", failure.summary())

@@ -33,7 +33,7 @@ const PLAIN_DATA: [(&str, &str); 8] = [
 ];
 
 /// Open fields of holders that have no type of their own: they belong to the turn or to the replica as a whole.
-const LOOSE_FIELDS: [&str; 10] = [
+const LOOSE_FIELDS: [&str; 9] = [
     "answers",
     "applied_configuration",
     "effects",
@@ -42,7 +42,6 @@ const LOOSE_FIELDS: [&str; 10] = [
     "now_ns",
     "pending_ticks",
     "requests",
-    "stopped",
     "turns",
 ];
 

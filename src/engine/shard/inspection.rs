@@ -46,7 +46,7 @@ impl<S: Seams> Shard<S> {
             history: group.history_number(),
             replica: &group.replica,
             host: &group.machine.host,
-            stopped: group.machine.stopped.as_deref(),
+            stopped: group.machine.state.stopped(),
             waiters_count: group.leader_state().map_or(0, LeaderState::waiters_count),
             refills: self.context.log.stream_epoch(group.id()),
             awaits_witness: group.awaits_witness(),

@@ -321,7 +321,7 @@ impl Group {
     /// Does this replica have older versions than its group should have, or could a restart lose them? A stopped
     /// replica is never behind, because it could not catch up by itself. One that is being built cannot tell yet.
     pub(crate) fn is_behind<S: Seams>(&self, context: &ShardContext<S>) -> bool {
-        if self.machine.stopped.is_some() || self.id() == GroupId::SYSTEM {
+        if !self.machine.state.is_running() || self.id() == GroupId::SYSTEM {
             return self.is_being_built();
         }
         let (machine, version) = self.machine.host.machine();

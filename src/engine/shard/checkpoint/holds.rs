@@ -180,8 +180,8 @@ impl Group {
         let Some(leader) = self.as_leader() else {
             return HoldStage::NotLeader;
         };
-        if let Some(stopped) = &leader.machine.stopped {
-            match stopped.is_being_built() {
+        if !leader.machine.state.is_running() {
+            match leader.machine.state.is_being_built() {
                 true => HoldStage::Busy,
                 false => HoldStage::Stopped,
             }
@@ -316,7 +316,7 @@ impl Group {
                 .writing
                 .as_ref()
                 .is_some_and(|it| it.at == at);
-            if self.machine.stopped.is_some() {
+            if !self.machine.state.is_running() {
                 return lost("its machine has stopped");
             }
             if self.machine.host.applied_index() >= at.index && !is_written {

@@ -45,11 +45,9 @@ impl Group {
     /// Does the state at `at` help this replica? Yes if its log lacks that entry. A replica whose machine has stopped
     /// needs a state that includes the entry that stopped it.
     fn would_use(&self, at: Position) -> bool {
-        let stopped = self.machine.stopped.as_deref();
-        let is_refused = stopped.is_some_and(|stopped| stopped.reason == StopReason::Refused);
+        let stopped = self.machine.state.stopped();
         // A new replica may wait for nothing but the state.
-        let is_refused =
-            is_refused && !self.awaits_state() && !self.is_unloaded() && !self.is_being_built();
+        let is_refused = self.machine.state.is_unsupported_by_binary() && !self.awaits_state();
         let is_refused = is_refused || self.has_mixed_histories();
         match self.replica.refill_at(at) {
             Some(Refill::Replaces) => !is_refused,
@@ -90,9 +88,9 @@ impl Group {
             return;
         }
         self.replica.on_state_offered(at);
-        let stopped = self.machine.stopped.as_ref();
+        let stopped = self.machine.state.stopped();
         let is_old = stopped.is_some_and(|it| {
-            it.index > at.index && (it.reason != StopReason::Refused || it.lacks_memory())
+            it.index > at.index && (it.reason != StopReason::Refused || self.is_unloaded())
         });
         self.machine.triggers.needs_newer_state = is_old;
         if is_old {
@@ -141,7 +139,7 @@ impl Group {
         let is_short = room_for_states(context.log.disk(), self.id()) / 2 <= bytes;
         // Only a machine can take the checkpoint that frees the log for the chunks.
         if context.log.room() > Room::Free {
-            if self.machine.stopped.is_none() {
+            if self.machine.state.is_running() {
                 return !is_short;
             }
             if self.is_being_built() || (self.is_unloaded() && self.may_own_state_fit(context)) {
@@ -150,7 +148,7 @@ impl Group {
         }
         let is_large =
             self.memory_bytes() >= UNLOADED_FOR_REFILL_BYTES && self.id() != GroupId::SYSTEM;
-        let must_unload = (is_short || is_large) && self.machine.stopped.is_none();
+        let must_unload = (is_short || is_large) && self.machine.state.is_running();
         if must_unload && !self.unload(context) {
             return false;
         }
@@ -351,7 +349,7 @@ impl Group {
             self.checkpoints.useless =
                 Some("the state does not fit into the memory of the node".into());
         } else {
-            if self.machine.stopped.is_none() {
+            if self.machine.state.is_running() {
                 self.unload(context);
             }
             context.news.tell(News::of_misfit(self.id()));

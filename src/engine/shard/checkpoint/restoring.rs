@@ -109,7 +109,7 @@ impl Group {
         let description = self.identity.description();
         let is_meant = match self.replica.lacks_first_state() {
             true => self.awaits_backup(),
-            false => self.machine.host.is_closed() && self.machine.stopped.is_none(),
+            false => self.machine.host.is_closed() && self.machine.state.is_running(),
         };
         (is_meant && !self.is_set_aside()).then(|| News {
             code: Code::BeingRestored,
@@ -123,11 +123,11 @@ impl Group {
 
     fn restore_stage(&self) -> RestoreStage {
         if !self.replica.lacks_first_state() {
-            return match &self.machine.stopped {
+            return match self.machine.state.stopped() {
                 None if !self.machine.host.is_closed() => RestoreStage::Open,
                 None if self.has_applied_own_term() => RestoreStage::Ready,
                 None => RestoreStage::Filled,
-                Some(stopped) if stopped.is_being_built() => RestoreStage::Filled,
+                Some(_) if self.is_being_built() => RestoreStage::Filled,
                 Some(stopped) => RestoreStage::Failed(stopped.to_string()),
             };
         }

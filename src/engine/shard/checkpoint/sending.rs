@@ -76,7 +76,7 @@ impl Leader<'_> {
         if context.versions.rules() < Rules::HEALING {
             return;
         }
-        let stopped = self.machine.stopped.as_deref();
+        let stopped = self.machine.state.stopped();
         if stopped
             .is_some_and(|it| matches!(it.reason, StopReason::Diverged | StopReason::SkipCameLate))
         {

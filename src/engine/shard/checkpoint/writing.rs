@@ -77,7 +77,7 @@ impl Group {
         let bytes = self.checkpoints.bytes();
         let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
         let is_busy = is_writing_much || self.is_being_refilled() || self.is_rebuilding();
-        self.machine.stopped.is_none()
+        self.machine.state.is_running()
             && !is_busy
             && (bytes <= bytes_max || self.has_shrunk_to(bytes_max))
     }
@@ -144,8 +144,8 @@ impl Group {
         let is_current = self.machine.host.applied_index() == self.replica.commit_index()
             && !self.is_rebuilding();
         let would_take_it =
-            is_current && self.machine.stopped.is_none() && !self.is_writing_checkpoint();
-        self.machine.triggers.needs_newer_state &= self.machine.stopped.is_some();
+            is_current && self.machine.state.is_running() && !self.is_writing_checkpoint();
+        self.machine.triggers.needs_newer_state &= !self.machine.state.is_running();
         let is_wanted = (holds_space && would_take_it) || self.machine.triggers.needs_newer_state;
         self.replica.set_wants_checkpoint(is_wanted);
     }
@@ -164,7 +164,7 @@ impl Group {
             applied > Index::ZERO && !self.is_rebuilding() && !self.machine.host.is_paused();
         if is_stuck
             && has_applied
-            && self.machine.stopped.is_none()
+            && self.machine.state.is_running()
             && !self.is_writing_checkpoint()
         {
             let at = Position {
@@ -251,7 +251,7 @@ impl Group {
     /// machine stops, so that an operator acts before there are too many entries.
     fn on_checkpoint_failed<S: Seams>(&mut self, context: &mut ShardContext<S>, message: String) {
         self.drop_checkpoint(context);
-        if self.machine.stopped.is_none() {
+        if self.machine.state.is_running() {
             let stopped = self.machine.host.stop_by(StopReason::Unkept, message);
             self.on_stopped(context, stopped);
             self.touch(context);
@@ -457,7 +457,7 @@ impl Group {
 impl Leader<'_> {
     /// Proposes a checkpoint, unless another entry of the leader's upkeep is under way.
     pub(super) fn propose_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        if !self.is_housekeeping() && self.has_applied_own_term() && self.machine.stopped.is_none()
+        if !self.is_housekeeping() && self.has_applied_own_term() && self.machine.state.is_running()
         {
             self.append_housekeeping(context, EntryKind::Checkpoint, &[]);
         }

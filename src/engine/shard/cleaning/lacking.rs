@@ -99,7 +99,7 @@ impl Group {
             context.log.kept_bytes(self.id(), id).is_some() && !self.kept.lacking.ids.contains(&id)
         };
         let is_applied =
-            self.machine.stopped.is_none() && index <= self.machine.host.applied_index();
+            self.machine.state.is_running() && index <= self.machine.host.applied_index();
         let is_in_tail = self.checkpoints.index() < index && index <= self.replica.last_index();
         is_applied || is_in_tail || live.is_some_and(is_readable)
     }

@@ -239,7 +239,7 @@ impl Group {
             rebuild.check_invariants(group);
         } else {
             assert!(
-                self.machine.stopped.is_some() || self.machine.host.next_to_reinstate().is_none(),
+                !self.machine.state.is_running() || self.machine.host.next_to_reinstate().is_none(),
                 "the machine of group {group} lacks kept entries, and is not being rebuilt"
             );
         }

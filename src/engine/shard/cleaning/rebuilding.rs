@@ -14,6 +14,7 @@ use crate::shard::cleaning::{Next, id_of};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::applying::keeping_entry;
+use crate::shard::group::machine_state::MachineState;
 use crate::shard::health::lost_in_words;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
@@ -177,7 +178,7 @@ impl Group {
         self.kept.lacking = Lacking::default();
         self.suspend_applying(false);
         self.resume_log_time(context);
-        if self.machine.stopped.is_none() {
+        if self.machine.state.is_running() {
             self.replica.set_applies(Applies::Yes);
         }
         self.touch(context);
@@ -195,7 +196,7 @@ impl Group {
         if self.machine.host.next_to_reinstate() != before
             && std::mem::take(&mut rebuild.is_stopped)
         {
-            self.machine.stopped = None;
+            self.machine.state = MachineState::Running;
         }
         match pause {
             Pause::Budget => {
@@ -309,7 +310,7 @@ impl Group {
         rebuild.unread = next.map_or(rebuild.unread, |it| it.index);
         rebuild.again_ns = Some(context.now_ns + REBUILD_RETRY_NS);
         let lost = self.lost_entries(context.now_ns);
-        if !lost.is_empty() && self.machine.stopped.is_none() {
+        if !lost.is_empty() && self.machine.state.is_running() {
             rebuild.is_stopped = true;
             let stopped = Stopped {
                 // Only a later state can help.
@@ -318,7 +319,7 @@ impl Group {
                 reason: StopReason::Unreadable,
                 message: lost_in_words(&lost),
             };
-            self.on_stopped(context, stopped);
+            self.enter_state(context, MachineState::EntriesLost(Box::new(stopped)));
         }
     }
 }

@@ -81,7 +81,7 @@ impl Group {
     fn owes_chain(&self) -> bool {
         !self.is_leading()
             && !self.awaits_witness()
-            && self.machine.stopped.is_none()
+            && self.machine.state.is_running()
             && self.machine.host.rules() > Rules::FIRST
             && self.machine.host.applied_index() > self.machine.chain.reported
     }
@@ -125,7 +125,7 @@ impl Group {
             Some(witnesses) => witnesses.copied_to(),
             None => self.replica.hard_state().copied_to,
         };
-        self.machine.stopped.is_none() && is_unconfirmed.is_some()
+        self.machine.state.is_running() && is_unconfirmed.is_some()
     }
 
     /// Do the hard state and the witnesses differ? A stopped machine passes its checkpoint on, too, but recalls nobody.
@@ -133,7 +133,7 @@ impl Group {
         let saved = self.replica.hard_state().copied_to;
         match &self.machine.chain.witnesses {
             Some(witnesses) => witnesses.copied_to() != saved,
-            None => saved.is_some() && self.machine.stopped.is_none(),
+            None => saved.is_some() && self.machine.state.is_running(),
         }
     }
 
@@ -168,7 +168,7 @@ impl Group {
 
     /// Asks the awaited voters for their chains, since they report to a leader only.
     fn ask_witnesses<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        let is_running = self.machine.stopped.is_none();
+        let is_running = self.machine.state.is_running();
         if is_running {
             self.recall_witnesses();
         }
@@ -242,7 +242,7 @@ impl Group {
             ChainSays::WhatIsYours => {
                 let newest = || self.machine.host.chain_history().last();
                 let known = own.map(|own| (word.index, own)).or_else(newest);
-                let has_vote = self.machine.stopped.is_none() && !self.awaits_witness();
+                let has_vote = self.machine.state.is_running() && !self.awaits_witness();
                 if let Some((index, chain)) = known.filter(|_| has_vote) {
                     self.routing()
                         .send_chain(context, from, index, chain, ChainSays::Mine);
@@ -296,7 +296,7 @@ impl Group {
     }
 
     fn stop_diverged<S: Seams>(&mut self, context: &mut ShardContext<S>, message: String) {
-        if self.machine.stopped.is_some() {
+        if !self.machine.state.is_running() {
             return;
         }
         let stopped = self.machine.host.stop_by(StopReason::Diverged, message);

@@ -53,7 +53,7 @@ impl Group {
 
     /// Did log time or terms go back in the committed entries? No single history has that.
     pub(crate) fn has_mixed_histories(&self) -> bool {
-        let stopped = self.machine.stopped.as_ref();
+        let stopped = self.machine.state.stopped();
         stopped.is_some_and(|stopped| stopped.reason == StopReason::WentBack)
     }
 

@@ -39,7 +39,7 @@ pub(super) enum Loading {
 impl Group {
     /// Are there committed entries that the machine has not applied, and can it apply them now?
     pub(super) fn can_apply(&self) -> bool {
-        self.machine.stopped.is_none()
+        self.machine.state.is_running()
             && self.loading == Loading::No
             && self.machine.host.applied_index() < self.replica.commit_index()
     }
@@ -63,7 +63,8 @@ impl Group {
             self.tend_readers(context);
         }
         let term = self.replica.term();
-        let are_answered = self.reads.answer_ready(&self.machine.host, term, context);
+        let are_answered =
+            self.is_being_built() || self.reads.answer_ready(&self.machine.host, term, context);
         context.deferred.note_blocked(self.id);
         if self.can_apply() || !are_answered {
             self.will_apply(context);
@@ -187,7 +188,7 @@ impl Group {
         (records, from): (Vec<u8>, usize),
     ) {
         let applied = self.apply_records(context, &records[from..]);
-        if from + applied < records.len() && self.machine.stopped.is_none() {
+        if from + applied < records.len() && self.machine.state.is_running() {
             self.machine.loaded = Some((records, from + applied));
         }
     }
@@ -200,7 +201,7 @@ impl Group {
         let mut shown_bytes = 0;
         for entry in record::lent_records(bytes) {
             if entry.index() > self.replica.commit_index()
-                || self.machine.stopped.is_some()
+                || !self.machine.state.is_running()
                 || context.budget.is_spent()
             {
                 break;
@@ -284,7 +285,7 @@ impl Group {
     /// Log time stands still while an entry takes several turns, so that no lease or session ends for it.
     #[cold]
     pub(super) fn time_pause<S: Seams>(&mut self, context: &ShardContext<S>) {
-        let is_paused = self.machine.host.is_paused() && self.machine.stopped.is_none();
+        let is_paused = self.machine.host.is_paused() && self.machine.state.is_running();
         self.machine.are_sessions_dirty = true;
         if let Some(leader) = self.as_leader() {
             leader.state.clock.set_stopped(is_paused, context.observed);

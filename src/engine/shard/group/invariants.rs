@@ -72,7 +72,7 @@ impl Group {
             "{} requests wait for entries of group {group}",
             state.waiters.count()
         );
-        if self.machine.stopped.is_none() {
+        if self.machine.state.is_running() {
             let mut sessions = state.waiters.sessions();
             let ended = sessions.find(|session| self.machine.host.session(*session).is_none());
             assert!(

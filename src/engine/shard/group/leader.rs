@@ -21,7 +21,6 @@ use crate::shard::group::events::listeners::{Listeners, Way};
 use crate::shard::group::freeing::Freeing;
 use crate::shard::group::lease::RoundStarts;
 use crate::shard::group::machine::MachineInstance;
-use crate::shard::group::machine::refusal_for;
 use crate::shard::group::members::{Members, Routing};
 use crate::shard::group::renewals::Renewals;
 use crate::shard::group::{Group, LogTail};
@@ -152,12 +151,12 @@ impl Group {
     pub(crate) fn serving(&mut self) -> Result<Leader<'_>, Refusal> {
         let loading = self.loading;
         let leader = self.leading()?;
-        match (&leader.machine.stopped, loading) {
-            (Some(stopped), _) => Err(refusal_for(stopped)),
-            (None, Loading::Rebuilding | Loading::Paused) => Err(Refusal::NotReady {
+        leader.machine.state.demand_running()?;
+        match loading {
+            Loading::Rebuilding | Loading::Paused => Err(Refusal::NotReady {
                 retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
             }),
-            (None, Loading::No | Loading::UnderWay) => Ok(leader),
+            Loading::No | Loading::UnderWay => Ok(leader),
         }
     }
 
@@ -196,7 +195,7 @@ impl Group {
     /// Does this replica lead and apply, with no change of leader or members under way?
     pub(crate) fn is_steady(&self) -> bool {
         self.has_applied_own_term()
-            && self.machine.stopped.is_none()
+            && self.machine.state.is_running()
             && !self.replica.is_transferring()
             && !self.replica.configuration().is_joint()
             && self.replica.configuration_index() <= self.replica.commit_index()

@@ -3,7 +3,7 @@
 //! A replica gets another instance when it installs the state of a member, or goes back to its own checkpoint. What
 //! must not outlive the old one belongs in [`MachineInstance`], so that nobody has to remember to reset it.
 
-use crate::limits::{DROPPED_AT_ONCE_BYTES_MAX, NOT_READY_RETRY_MS};
+use crate::limits::DROPPED_AT_ONCE_BYTES_MAX;
 use crate::shard::checkpoint::Triggers;
 use crate::shard::context::ShardContext;
 use crate::shard::divergence::OwnChain;
@@ -11,7 +11,8 @@ use crate::shard::group::Group;
 use crate::shard::group::answers::refusal_of;
 use crate::shard::group::applying::Loading;
 use crate::shard::group::events::listeners::Way;
-use crate::shard::health::{News, SlowEntries};
+use crate::shard::group::machine_state::MachineState;
+use crate::shard::health::SlowEntries;
 use crate::shard::links::seams::Seams;
 use crate::shard::upkeep::Task;
 use crate::storage::{Disk, StorageError};
@@ -29,8 +30,7 @@ pub(crate) struct MachineInstance {
     /// Did anything change that may make the session upkeep due earlier?
     pub(super) are_sessions_dirty: bool,
     pub(crate) triggers: Triggers,
-    /// Why the machine stopped, if it did.
-    pub(crate) stopped: Option<Box<Stopped>>,
+    pub(crate) state: MachineState,
     /// Committed entries read from disk, and the offset of the first one that is not applied.
     pub(super) loaded: Option<(Vec<u8>, usize)>,
     pub(crate) host: Host,
@@ -47,7 +47,7 @@ impl MachineInstance {
         Self {
             are_sessions_dirty: true,
             triggers: Triggers::default(),
-            stopped: None,
+            state: MachineState::Running,
             host,
             applied_configuration,
             loaded: None,
@@ -58,7 +58,7 @@ impl MachineInstance {
 
     /// Has it stopped? One that is only being built has not.
     pub(crate) fn has_stopped(&self) -> bool {
-        self.stopped.as_ref().is_some_and(|it| !it.is_being_built())
+        !self.state.is_running() && !self.state.is_being_built()
     }
 
     /// The head of a response from this state.
@@ -88,20 +88,10 @@ impl MachineInstance {
     }
 }
 
-/// What a client is told by a replica that has no machine.
-pub(crate) fn refusal_for(stopped: &Stopped) -> Refusal {
-    match stopped.is_being_built() {
-        true => Refusal::NotReady {
-            retry_after_ms: NOT_READY_RETRY_MS,
-        },
-        false => Refusal::StoppedMachine,
-    }
-}
-
 /// A leader whose machine has stopped hands over leadership as soon as another member can take it.
 impl Task for MachineInstance {
     fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
-        group.is_leading() && group.machine.stopped.is_some()
+        group.is_leading() && !group.machine.state.is_running()
     }
 
     fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
@@ -112,10 +102,7 @@ impl Task for MachineInstance {
 impl Group {
     /// Does the replica wait for its large state to be read, after the start?
     pub(crate) fn is_being_built(&self) -> bool {
-        self.machine
-            .stopped
-            .as_ref()
-            .is_some_and(|it| it.is_being_built())
+        self.machine.state.is_being_built()
     }
 
     /// Goes on with another host, which has not stopped.
@@ -142,28 +129,38 @@ impl Group {
     /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
     /// on other replicas; the next leader of the group knows the outcome.
     pub(crate) fn on_stopped<S: Seams>(&mut self, context: &mut ShardContext<S>, stopped: Stopped) {
-        if !stopped.is_passing() {
-            context.news.tell(News::of_stopped(self.id(), &stopped));
+        self.enter_state(context, MachineState::of(stopped));
+    }
+
+    /// The same, for a caller that knows the state.
+    pub(crate) fn enter_state<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        state: MachineState,
+    ) {
+        if let Some(news) = state.news(self.id()).filter(|_| state.needs_help()) {
+            context.news.tell(news);
         }
-        self.stop_serving(context, stopped);
+        self.stop_serving(context, state);
     }
 
     /// The same, without a line in the log.
     pub(crate) fn stop_serving<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        stopped: Stopped,
+        state: MachineState,
     ) {
-        if stopped.lacks_memory() {
+        assert!(!state.is_running(), "a machine that runs serves");
+        if matches!(state, MachineState::Unloaded(_)) {
             self.on_unloaded(context);
         }
-        if stopped.reason == StopReason::SkipCameLate {
+        if matches!(&state, MachineState::Failed(it) if it.reason == StopReason::SkipCameLate) {
             self.give_up_checkpoint(context);
         }
         if self.machine.host.stopped().is_some() {
             context.dismantle(&mut self.machine.host);
         }
-        self.machine.stopped = Some(Box::new(stopped));
+        self.machine.state = state;
         self.time_pause(context);
         self.replica.set_applies(Applies::Stopped);
         if let Some(mut leader) = self.as_leader() {
@@ -196,7 +193,7 @@ impl Group {
     /// Transfers leadership to a replica whose machine still applies, if this one has stopped: otherwise the group
     /// could make no progress. If there is no such replica, this one keeps leading.
     pub(crate) fn hand_over_if_stopped<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        if self.machine.stopped.is_some() {
+        if !self.machine.state.is_running() {
             self.hand_over(context, |member| member.applies);
         }
     }

@@ -22,6 +22,7 @@ pub(crate) mod invariants;
 pub(crate) mod leader;
 mod lease;
 pub(crate) mod machine;
+pub(crate) mod machine_state;
 pub(crate) mod members;
 mod prefetching;
 pub(crate) mod proposals;

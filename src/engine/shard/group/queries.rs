@@ -21,7 +21,6 @@ use crate::limits::{
 };
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
-use crate::shard::group::machine::refusal_for;
 use crate::shard::group::reads::Question;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
@@ -160,9 +159,7 @@ impl Group {
         let (_, stamp) = self.identity.description().origin();
         let host = &self.machine.host;
         let payload = Identity::new(stamp, self.recovery_number(), host.type_name()).encode();
-        if let Some(stopped) = &self.machine.stopped {
-            return Err(refusal_for(stopped));
-        }
+        self.machine.state.demand_running()?;
         if index <= host.applied_index() {
             context.answer(to, self.head(), &payload);
             return Ok(());

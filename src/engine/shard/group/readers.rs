@@ -12,7 +12,6 @@ use crate::limits::{NOT_READY_RETRY_MS, READER_LAG_ENTRIES_MAX};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::events::listeners::Way;
-use crate::shard::group::machine::refusal_for;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::Requester;
 use margay_raft::Standing;
@@ -54,9 +53,7 @@ impl Group {
 
     /// Whether sessions may read and listen here.
     pub(super) fn check_readers(&self) -> Result<(), Refusal> {
-        if let Some(stopped) = &self.machine.stopped {
-            return Err(refusal_for(stopped));
-        }
+        self.machine.state.demand_running()?;
         if self.replica.standing() != Standing::Whole || self.replica.leader().is_none() {
             return Err(self.routing().not_leader());
         }

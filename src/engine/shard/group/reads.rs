@@ -11,7 +11,7 @@ use crate::shard::links::outbox::Outbox;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::requester::{Freshness, Purpose, Requester};
 use crate::shard::upkeep::Task;
-use margay_machine::{Host, Outcome, QueryError, Stopped};
+use margay_machine::{Host, Outcome, QueryError};
 use margay_raft::ReadId;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, OperationId, SequenceNumber, SessionId, Term};
@@ -148,11 +148,7 @@ impl Reads {
         term: Term,
         context: &mut ShardContext<S>,
     ) -> bool {
-        if self.confirmed.is_empty()
-            || host.is_paused()
-            || host.next_to_reinstate().is_some()
-            || host.stopped().is_some_and(Stopped::is_being_built)
-        {
+        if self.confirmed.is_empty() || host.is_paused() || host.next_to_reinstate().is_some() {
             return true;
         }
         let behind = (host.applied_index().next(), ReadId(0));

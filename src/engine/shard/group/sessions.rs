@@ -221,7 +221,7 @@ impl Group {
         let is_free = |state: &LeaderState| state.housekeeping <= applied;
         self.leader_state().is_some_and(is_free)
             && self.has_applied_own_term()
-            && self.machine.stopped.is_none()
+            && self.machine.state.is_running()
             && !self.is_set_aside()
     }
 

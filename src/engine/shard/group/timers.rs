@@ -30,7 +30,7 @@ impl Group {
         let due = timer_due.map_or(time_due, |due| due.min(time_due));
         let is_free = self.leader_state()?.tick <= self.machine.host.applied_index();
         let serves =
-            self.has_applied_own_term() && self.machine.stopped.is_none() && !self.is_set_aside();
+            self.has_applied_own_term() && self.machine.state.is_running() && !self.is_set_aside();
         (is_free && serves).then_some(due)
     }
 

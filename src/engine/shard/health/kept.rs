@@ -24,7 +24,7 @@ pub(crate) fn report_kept<S: Seams>(
     let mut report = KeptReport::default();
     report.live = host.live().map(|it| it.operations().map(told).collect());
     report.rebuilding_at = host.next_to_reinstate().map(|it| it.index);
-    report.is_stopped = group.machine.stopped.is_some();
+    report.is_stopped = !group.machine.state.is_running();
     report.applied = host.applied_index();
     report.lost = group.lost_entries(context.now_ns);
     report.may_lack_more = report.lost.len() >= KEPT_IDS_MAX;
@@ -83,7 +83,7 @@ impl Group {
 
     /// Says that the replica cannot serve yet, although nothing is wrong with it.
     pub(super) fn news_of_rebuilding(&self) -> Option<News> {
-        (self.is_rebuilding() && self.machine.stopped.is_none()).then(|| News {
+        (self.is_rebuilding() && self.machine.state.is_running()).then(|| News {
             code: Code::MemberBehind,
             group: Some(self.id()),
             text: "its machine is being rebuilt from the entries that it keeps".to_owned(),

@@ -19,7 +19,7 @@ impl Group {
     /// The state of the others is about to replace the machine's. That is no news if the machine runs or never began,
     /// or if an operator's skip asks for it.
     pub(crate) fn note_state_replaced<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        let Some(stopped) = &self.machine.stopped else {
+        let Some(stopped) = self.machine.state.stopped() else {
             return;
         };
         let is_skipped = stopped.reason == StopReason::SkipCameLate || self.missed_skip().is_some();

@@ -110,11 +110,10 @@ impl<S: Seams> Shard<S> {
         let mut reasons: Vec<HealthReason> = Vec::new();
         let own = self.context.facts.shard;
         let stopped = self.groups.iter().filter_map(|(id, group)| {
-            let stopped = group.machine.stopped.as_ref();
             group
                 .news_of_memory(&self.context)
                 .or_else(|| group.news_of_restore())
-                .or_else(|| Some(News::of_stopped(id, stopped?)))
+                .or_else(|| group.machine.state.news(id))
         });
         let now_ns = self.context.now_ns;
         let slow = self.groups.values();

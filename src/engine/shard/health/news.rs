@@ -27,9 +27,6 @@ pub struct News {
     pub text: String,
 }
 
-/// How the text about lost entries begins. It tells that cause of a stop from other unreadable entries.
-const LOST: &str = "kept entries are damaged, and no member has sent them";
-
 /// Names kept entries that are lost, the first few by their indexes.
 pub(crate) fn lost_in_words(lost: &[Index]) -> String {
     const NAMED_MAX: usize = 8;
@@ -39,7 +36,8 @@ pub(crate) fn lost_in_words(lost: &[Index]) -> String {
     } else {
         ""
     };
-    format!("{LOST}: {}{more}", named.join(", "))
+    let named = named.join(", ");
+    format!("kept entries are damaged, and no member has sent them: {named}{more}")
 }
 
 impl News {
@@ -75,22 +73,6 @@ impl News {
 
     /// The machine of a group stopped applying.
     pub(crate) fn of_stopped(group: GroupId, stopped: &Stopped) -> Self {
-        if stopped.is_passing() {
-            let (code, group) = (Code::MemberBehind, Some(group));
-            let text = stopped.message.clone();
-            return Self { code, group, text };
-        }
-        if stopped.lacks_memory() {
-            return Self::of_misfit(group);
-        }
-        if stopped.reason == StopReason::Unreadable && stopped.message.starts_with(LOST) {
-            let text = format!(
-                "{}; the machine has stopped: see `margay recover plan {group}`",
-                stopped.message
-            );
-            let (code, group) = (Code::KeptEntriesLost, Some(group));
-            return Self { code, group, text };
-        }
         let code = match stopped.reason {
             StopReason::Panicked
             | StopReason::Unfit

@@ -121,8 +121,7 @@ impl Inventory {
         let (replica, host) = (&group.replica, &group.machine.host);
         let mut sessions = 0;
         self.replicas += 1;
-        let stopped = group.machine.stopped.as_ref();
-        self.stopped += u64::from(stopped.is_some_and(|it| !it.is_passing()));
+        self.stopped += u64::from(group.machine.state.needs_help());
         let commit = replica.commit_index().number();
         self.apply_lag += commit.saturating_sub(host.applied_index().number());
         if let Some(state) = group.leader_state() {

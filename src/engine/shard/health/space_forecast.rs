@@ -110,10 +110,9 @@ impl SpaceForecast {
             return;
         }
         // A machine that waits for its state keeps no entries. The log grows by that state, and then no more.
-        let stopped = groups.iter().filter_map(|(id, group)| {
-            let stopped = group.machine.stopped.as_ref()?;
-            (!stopped.is_passing()).then_some(id)
-        });
+        let stopped = groups
+            .iter()
+            .filter_map(|(id, group)| group.machine.state.needs_help().then_some(id));
         let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
         let kept = damaged.chain(stopped).map(Keeper::Group);
         self.keepers = kept

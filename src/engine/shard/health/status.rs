@@ -160,9 +160,9 @@ fn group_status<S: Seams>(context: &ShardContext<S>, group: &Group) -> GroupStat
         members: members.collect(),
         stopped: group
             .machine
-            .stopped
-            .as_ref()
-            .map(|it| match it.is_being_built() {
+            .state
+            .stopped()
+            .map(|it| match group.is_being_built() {
                 true => it.message.clone(),
                 false => format!("{:?} at index {}: {}", it.reason, it.index, it.message),
             }),

@@ -40,7 +40,7 @@ impl Health {
 /// What this shard uses.
 pub(super) fn usage_part<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> UsageReport {
     let is_whole = |it: &&Group| {
-        it.id() != GroupId::SYSTEM && it.machine.stopped.is_none() && !it.is_rebuilding()
+        it.id() != GroupId::SYSTEM && it.machine.state.is_running() && !it.is_rebuilding()
     };
     let mut part = UsageReport::default();
     part.memory_bytes = context

@@ -204,7 +204,7 @@ impl Group {
         context: &mut ShardContext<S>,
         is_fit: impl Fn(ReplicaNumber) -> bool,
     ) {
-        let is_stopped = self.machine.stopped.is_some();
+        let is_stopped = !self.machine.state.is_running();
         self.hand_over(context, |it| it.applies && is_fit(it.number));
         self.hand_over(context, |it| is_stopped && is_fit(it.number));
     }

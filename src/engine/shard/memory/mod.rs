@@ -294,7 +294,7 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
 /// Returns false if the largest state cannot be dropped at this moment.
 fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) -> bool {
     let is_loaded = |it: &Group| {
-        it.id() != GroupId::SYSTEM && it.machine.stopped.is_none() && !it.is_set_aside()
+        it.id() != GroupId::SYSTEM && it.machine.state.is_running() && !it.is_set_aside()
     };
     let sizes = groups
         .values()

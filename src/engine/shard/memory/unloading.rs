@@ -14,6 +14,7 @@ use crate::limits::{MISFIT_NS_MAX, MISFIT_NS_MIN, RELOAD_PAUSE_NS};
 use crate::shard::checkpoint::{DecodedState, NotRead};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
+use crate::shard::group::machine_state::MachineState;
 use crate::shard::health::News;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::ColdDone;
@@ -116,7 +117,7 @@ impl Task for Unloading {
             && commit >= group.leader_commit()
             && group.replica.leader().is_some();
         if has_caught_up
-            && group.machine.stopped.is_none()
+            && group.machine.state.is_running()
             && !group.is_rebuilding()
             && !context.memory.is_exhausted()
         {
@@ -127,10 +128,7 @@ impl Task for Unloading {
 
 impl Group {
     pub(crate) fn is_unloaded(&self) -> bool {
-        self.machine
-            .stopped
-            .as_ref()
-            .is_some_and(|it| it.lacks_memory())
+        matches!(self.machine.state, MachineState::Unloaded(_))
     }
 
     /// Drops the machine, without a line in the log. Returns false while entries are read for it.
@@ -147,7 +145,7 @@ impl Group {
         self.give_up_checkpoint(context);
         self.end_reads(context);
         self.replace_host(context, host, self.machine.applied_configuration.clone());
-        self.stop_serving(context, stopped);
+        self.stop_serving(context, MachineState::Unloaded(Box::new(stopped)));
         true
     }
 
@@ -294,11 +292,7 @@ impl Group {
         };
         let is_meant = self.is_unloaded()
             || (self.unloading.attempts.is_some()
-                && self
-                    .machine
-                    .stopped
-                    .as_ref()
-                    .is_some_and(|it| it.awaits_state()));
+                && matches!(self.machine.state, MachineState::AwaitingState(_)));
         is_meant.then(|| News {
             code,
             group: Some(self.id()),

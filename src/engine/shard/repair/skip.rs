@@ -14,7 +14,6 @@ use crate::shard::checkpoint::{DecodedState, NotRead};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
-use crate::shard::group::machine::refusal_for;
 use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::{ColdDone, LoadFor};
 use crate::shard::upkeep::Task;
@@ -82,8 +81,8 @@ impl Group {
     pub(crate) fn missed_skip(&self) -> Option<Callback> {
         let failed = self
             .machine
-            .stopped
-            .as_ref()
+            .state
+            .stopped()
             .and(self.machine.host.failed_callback())?;
         let mut reached = self.skips.found.range(..=failed);
         reached
@@ -93,7 +92,7 @@ impl Group {
 
     /// Has a callback failed, and is there something to do about it?
     fn awaits_skip(&self) -> bool {
-        if self.machine.stopped.is_none() || self.machine.host.failed_callback().is_none() {
+        if self.machine.state.is_running() || self.machine.host.failed_callback().is_none() {
             return false;
         }
         match self.missed_skip() {
@@ -104,9 +103,10 @@ impl Group {
 
     /// Searches for the skip of the callback that has failed, and rebuilds the machine when it is found.
     fn run_skips<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        let (Some(failed), Some(stopped)) =
-            (self.machine.host.failed_callback(), &self.machine.stopped)
-        else {
+        let (Some(failed), Some(stopped)) = (
+            self.machine.host.failed_callback(),
+            self.machine.state.stopped(),
+        ) else {
             return;
         };
         if stopped.reason == StopReason::SkipCameLate {
@@ -234,11 +234,11 @@ impl Leader<'_> {
         context: &mut ShardContext<S>,
         asked: &GroupSkip,
     ) -> Result<SkipState, Refusal> {
-        let Some(stopped) = self.machine.stopped.as_deref() else {
+        let Some(stopped) = self.machine.state.stopped() else {
             return Ok(SkipState::Runs(self.machine.host.applied_index()));
         };
-        if stopped.is_being_built() {
-            return Err(refusal_for(stopped));
+        if self.machine.state.is_being_built() {
+            self.machine.state.demand_running()?;
         }
         let Some(failed) = self.machine.host.failed_callback() else {
             return Ok(SkipState::Stopped(stopped.to_string()));

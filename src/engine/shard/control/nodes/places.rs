@@ -49,7 +49,7 @@ impl<D: Disk> NodeCopy<D> {
         manifest: &Manifest<D>,
     ) -> Vec<Placed> {
         let group = system.replica();
-        let serving = group.filter(|group| group.machine.stopped.is_none());
+        let serving = group.filter(|group| group.machine.state.is_running());
         let applied = serving.map_or(Index::ZERO, |group| group.machine.host.applied_index());
         let mut places = kept_places(manifest);
         places.retain(|placed| placed.since > applied);

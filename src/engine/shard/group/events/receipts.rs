@@ -49,7 +49,7 @@ impl Leader<'_> {
                 .on_received(&self.machine.host, session, received, now);
         // One such entry is under way at a time. What arrives meanwhile goes into the next one.
         let is_free = self.state.refresh <= self.machine.host.applied_index();
-        if is_urgent && is_free && self.machine.stopped.is_none() {
+        if is_urgent && is_free && self.machine.state.is_running() {
             self.try_refresh(context, now);
         }
     }

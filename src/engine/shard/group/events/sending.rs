@@ -142,7 +142,8 @@ impl Group {
             return Sent::AsFarAsPossible;
         }
         // A host that stopped within an entry has events of that entry, which may never count.
-        if self.machine.stopped.is_some() || !context.attachments.is_open(listener.to.connection) {
+        if !self.machine.state.is_running() || !context.attachments.is_open(listener.to.connection)
+        {
             return Sent::AsFarAsPossible;
         }
         for (number, event) in self.machine.host.events_after(session, listener.sent) {

@@ -326,13 +326,7 @@ impl Replica {
         self.keep_in_mind(member);
         self.note_earlier_lives(member);
         match &mut self.role {
-            RoleState::Leader(leader) => {
-                leader.reads.forget(member);
-                leader.append_rounds_ticks = 0;
-                if let Some(progress) = leader.progress_mut(member) {
-                    progress.on_new_life();
-                }
-            }
+            RoleState::Leader(leader) => leader.forget(member),
             RoleState::PreCandidate(campaign) | RoleState::Candidate(campaign) => {
                 campaign.forget(member);
             }

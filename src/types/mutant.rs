@@ -313,6 +313,9 @@ mutants! {
     /// A copy of a node takes the place of the original, although the link to that one answers.
     /// Test: `a_twin_is_refused_while_the_original_answers`.
     TwinAdmitted = "twin-admitted",
+    /// A peer that connects again is believed to have forgotten nothing, unless its process is a new one.
+    /// Test: `a_follower_that_goes_back_with_its_memory_is_fenced_and_catches_up`.
+    SameLifeTrusted = "same-life-trusted",
     /// A leader that holds for a backup appends a command.
     /// Test: `a_leader_that_holds_appends_nothing`.
     HoldLetsEntryThrough = "hold-lets-entry-through",

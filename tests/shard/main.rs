@@ -60,6 +60,7 @@ mod restarts;
 mod resting;
 mod restore_faults;
 mod restores;
+mod reverts;
 mod revocations;
 mod rival_recoveries;
 mod room;

@@ -170,6 +170,10 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         "holds::a_leader_that_was_replaced_does_not_call_its_hold_unbroken",
     ),
     (
+        Mutant::SameLifeTrusted,
+        "reverts::a_follower_that_goes_back_with_its_memory_is_fenced_and_catches_up",
+    ),
+    (
         Mutant::TwinAdmitted,
         "twins::a_twin_is_refused_while_the_original_answers",
     ),

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! The members of another group may all be away, or remember nothing, and its replica would vote with what the disk has
-//! lost. So no replica votes at a start before all shards have begun to ask. The fence falls once in a life of the
-//! process. A replica whose group could never readmit it keeps its vote, and gets a reason instead.
+//! lost. So no replica votes at a start before all shards have begun to ask. A replica whose group could never
+//! readmit it keeps its vote, and gets a reason instead.
 
 use crate::codes::Code;
 use crate::shard::context::ShardContext;
@@ -39,22 +39,30 @@ pub(crate) struct OlderDisk {
 enum Proof {
     #[default]
     None,
-    /// It came in this turn.
+    /// A replica of this shard got it in this turn.
     New,
+    /// Another shard told of it in this turn.
+    Heard,
     ActedOn,
 }
 
 impl OlderDisk {
-    /// A replica of this node has lost promises. The end of the turn acts on it.
-    pub(crate) fn on_proof(&mut self) {
-        if self.proof == Proof::None {
+    /// A replica of this shard has lost promises. The end of the turn acts on it. If the replica was whole although the
+    /// fence had fallen, the process has gone back in time once more.
+    pub(crate) fn on_proof(&mut self, was_whole: bool) {
+        if self.proof == Proof::None || was_whole {
             self.proof = Proof::New;
         }
     }
 
+    /// A replica of another shard has.
+    pub(crate) fn on_proof_of_sibling(&mut self) {
+        self.proof = Proof::Heard;
+    }
+
     /// Must the end of this turn call [`fence_all`]?
     pub(crate) fn is_news(&self) -> bool {
-        self.proof == Proof::New
+        matches!(self.proof, Proof::New | Proof::Heard)
     }
 
     /// From shard 0: the creations that the node may have forgotten.
@@ -77,8 +85,9 @@ impl OlderDisk {
 /// Fences all replicas of this shard, and has the other shards do the same.
 #[cold]
 pub(crate) fn fence_all<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
-    context.older_disk.proof = Proof::ActedOn;
-    context.tell_siblings(|| Word::OlderDisk);
+    if std::mem::replace(&mut context.older_disk.proof, Proof::ActedOn) == Proof::New {
+        context.tell_siblings(|| Word::OlderDisk);
+    }
     if groups.contains_key(&GroupId::SYSTEM) {
         doubt_creations(context, ALL_CREATIONS);
     }

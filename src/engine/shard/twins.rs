@@ -5,14 +5,14 @@
 //!          ├─ a known copy ─────────────────────────────────────> refused until it answers at the node's address
 //!          ├─ another life, with an unknown move or recovery ──> refused until it answers at the node's address
 //!          ├─ another life, while the link to the node answers ─> refused; a restarted node is let in a little later
-//!          └─ otherwise ───────────────────────────────────────> let in; another life than the last is reminded
+//!          └─ otherwise ───────────────────────────────────────> let in, and reminded
 //! ```
 //!
 //! While two processes dial, the driver asks who answers at the node's address. The other one is a known copy from then
 //! on: it loses its link, and does not get it back while the node restarts.
 //!
 //! A refused hello fences nothing, so copies of all nodes cannot stop the originals. A process that returns after
-//! another has acted in its name was never restarted, and asks nobody. So each life that a shard meets is told what its
+//! another has acted in its name was never restarted, and asks nobody. So each process that connects is told what its
 //! members remember, and is fenced like an older disk if that is more than it has.
 //!
 //! Not done: two copies that no node sees together cannot be told apart.
@@ -79,8 +79,6 @@ impl Caller {
 #[derive(Debug, Default)]
 struct Admitted {
     life: Option<ProcessLife>,
-    /// It is another one than before, and was not reminded yet.
-    has_changed: bool,
     /// The moves that its directory had confirmed at its hello.
     move_count: u32,
 }
@@ -155,7 +153,7 @@ impl Twins {
             return Err(AnyCode::TwinConnected);
         }
         admitted.move_count = move_count;
-        admitted.has_changed |= admitted.life.replace(life) != Some(life);
+        admitted.life = Some(life);
         Ok(())
     }
 
@@ -195,13 +193,6 @@ impl Twins {
         {
             self.refused.remove(&oldest);
         }
-    }
-
-    /// A peer is up. Returns whether it is another process than the last one here, which may have acted in its name.
-    pub(crate) fn take_change_of_life(&mut self, peer: PeerId) -> bool {
-        self.peers
-            .get_mut(&peer)
-            .is_some_and(|it| std::mem::take(&mut it.has_changed))
     }
 
     /// The nodes in whose name a process was refused lately. One refusal counts: a node may dial a shard only once.

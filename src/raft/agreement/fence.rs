@@ -73,6 +73,7 @@ impl Replica {
         let can_return = self.memory.heals && quorum::reached(self.configuration(), is_other) > 0;
         if can_return && self.standing() == Standing::Whole {
             self.lose_standing(Standing::Fenced, effects);
+            self.drop_own_tail(effects);
             self.settle(effects);
         }
         self.standing() != Standing::Whole
@@ -112,6 +113,20 @@ impl Replica {
         }
         if self.hard_state.standing == Standing::Whole {
             self.lose_standing(Standing::Fenced, effects);
+        }
+        self.drop_own_tail(effects);
+    }
+
+    /// A leader that went back in time may have appended other entries under the indexes and the term of forgotten
+    /// ones. No later leader could tell them apart.
+    fn drop_own_tail(&mut self, effects: &mut Vec<Effect>) {
+        if self.standing() == Standing::Fenced
+            && !self.is_leader()
+            && let Some(start) = self.memory.own_term_start.take()
+            && let from = start.index.max(self.commit_index.next())
+            && from <= self.log.last_index()
+        {
+            self.truncate(from, effects);
         }
     }
 

@@ -196,6 +196,7 @@ impl Replica {
         if known.is_none() {
             self.memory.note_term(from, self.hard_state.term);
             self.memory.meet(from);
+            self.memory.own_term_start = None;
             self.report_role(effects);
         }
         true
@@ -354,7 +355,7 @@ impl Replica {
     }
 
     /// Deletes the entries from `from` on, with their configurations.
-    fn truncate(&mut self, from: Index, effects: &mut Vec<Effect>) {
+    pub(crate) fn truncate(&mut self, from: Index, effects: &mut Vec<Effect>) {
         assert!(
             from > self.commit_index,
             "{from} is committed, up to {}",

@@ -16,13 +16,15 @@
 //! pre-vote, which leaves no trace on disk.
 //!
 //! * **Remembering.** What a leader knows of its followers is in its [`Progress`] anyway, and joins this memory when
-//!   the leader steps down or a follower's process is restarted. Leaders tell their own share. At most every
+//!   the leader steps down or a follower connects again. Leaders tell their own share. At most every
 //!   `remember_ticks`, with a heartbeat, what changed is written down, together with the commit index. Groups at rest
 //!   have no heartbeats, so they write nothing.
 //! * **Asking.** After its start, a replica asks all members what they remember. It holds its acknowledgements back
 //!   until all have answered, or half of the silent start is over. A leader that needs them can wait for that long.
 //!   Until then, the answers can only be about earlier lives, so they are compared with the disk as it was found. Later
 //!   answers are compared with the present state. Votes wait for the whole silent start anyway.
+//! * **Reminding.** A virtual machine that goes back to a snapshot with its memory has no start, and asks nobody. But
+//!   it loses its connections, so each connection begins with what its members remember of each other.
 //!
 //! Nothing of this happens before the host says that all members know these messages (`begin_healing`). What follows
 //! from a proof is in `fence`.
@@ -80,12 +82,18 @@ impl Replica {
         }
     }
 
-    /// Tells a member what is remembered of it, although it has not asked: a copy may have acted in its name.
-    pub fn remind(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
-        if self.memory.heals {
-            self.on_recall(member, effects);
-            self.settle(effects);
+    /// There is a new connection to a member. Either side may have gone back in time without a restart, so the member
+    /// must prove again what it has. Returns a reminder, which must leave before any other message.
+    #[must_use]
+    pub fn on_new_connection(&mut self, member: ReplicaNumber) -> Option<Message> {
+        self.keep_in_mind(member);
+        if let RoleState::Leader(leader) = &mut self.role {
+            leader.forget(member);
+            if let Some(progress) = leader.progress_mut(member) {
+                progress.is_unheard = true;
+            }
         }
+        self.memory.heals.then(|| self.recollection_of(member))
     }
 
     /// Begins to ask all members what they remember of this replica.
@@ -175,11 +183,14 @@ impl Replica {
     }
 
     pub(crate) fn on_recall(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) {
-        let recollection = Recollection {
+        self.send(from, self.recollection_of(from), effects);
+    }
+
+    fn recollection_of(&self, member: ReplicaNumber) -> Message {
+        Message::Recollection(Recollection {
             term: self.hard_state.term,
-            remembered: self.remembered_of(from),
-        };
-        self.send(from, Message::Recollection(recollection), effects);
+            remembered: self.remembered_of(member),
+        })
     }
 
     pub(crate) fn on_recollection(
@@ -228,7 +239,14 @@ impl Replica {
             true => self.was_released(it),
             false => it.index <= last && self.log.term_at(it.index) == Some(it.term),
         };
-        !holds(committed) || answered > term || (matched.term == term && matched.index > last)
+        // Only this process can have told the member of that commit. It may have used the index again since.
+        let has_lost_commit = self.memory.own_term_start.is_some_and(|it| {
+            [answered, committed.term] == [it.term; 2] && committed.index > self.commit_index
+        });
+        has_lost_commit
+            || !holds(committed)
+            || answered > term
+            || (matched.term == term && matched.index > last)
     }
 
     /// Was this the entry at an index that the log has released? Yes, unless another term is known there.

@@ -345,7 +345,8 @@ fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<R
         return None;
     };
     // A member that does not answer is asked whether it is there, not sent the same bytes again and again.
-    let is_absent = is_probe && progress.silent_ticks() >= options.election_ticks_min.number();
+    let is_absent = is_probe
+        && (progress.is_unheard || progress.silent_ticks() >= options.election_ticks_min.number());
     if next > last_index || is_absent {
         progress.on_sent(previous.index, 0);
         return Some(Range {

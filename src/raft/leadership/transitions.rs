@@ -135,6 +135,7 @@ impl Replica {
         self.role = RoleState::Leader(Box::new(leader));
         self.report_role(effects);
         let first = self.append_own(EntryKind::NoOp, Vec::new(), effects);
+        self.memory.own_term_start = Some(first.position);
         let first = first.position.index;
         assert!(
             first == term_start,

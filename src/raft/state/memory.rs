@@ -36,6 +36,8 @@ pub(crate) struct Memories {
     pub(crate) stored_standing: Option<Standing>,
     /// Present since the members compare their lineages.
     pub(crate) ancestry: Option<Box<Ancestry>>,
+    /// The first entry that this process appended as a leader, until it follows another one.
+    pub(crate) own_term_start: Option<Position>,
 }
 
 /// What a replica knows of its history beyond the entries that it holds.

@@ -90,6 +90,12 @@ enum State {
     Stream,
 }
 
+const NEW_PROBE: State = State::Probe {
+    waited_ticks: None,
+    has_entries: false,
+    is_held: false,
+};
+
 /// The leader's view of one member (thesis 3.5).
 #[derive(Clone, Debug)]
 pub(crate) struct Progress {
@@ -104,6 +110,8 @@ pub(crate) struct Progress {
     is_fenced: bool,
     /// Does nobody wait for it?
     pub(crate) is_passive: bool,
+    /// Has it yet to answer on a new connection? It may know that this leader has forgotten entries.
+    pub(crate) is_unheard: bool,
     /// Up to where a fenced member must hold the log to count again. It stays, however fast the log grows.
     readmission: Option<Index>,
     appetite: Appetite,
@@ -124,17 +132,14 @@ impl Progress {
         Self {
             match_index: Index::ZERO,
             next_index: last_index.next(),
-            state: State::Probe {
-                waited_ticks: None,
-                has_entries: false,
-                is_held: false,
-            },
+            state: NEW_PROBE,
             confirmed: Round(0),
             silent_ticks: 0,
             honoured: None,
             applies: false,
             is_fenced: false,
             is_passive: false,
+            is_unheard: false,
             readmission: None,
             appetite: Appetite::FULL,
         }
@@ -283,6 +288,7 @@ impl Progress {
     /// An answer of this term arrived. Only a newer round than before is news of the member: a duplicate or a late
     /// answer confirms nothing.
     pub(crate) fn on_heard(&mut self, heard: Heard) {
+        self.is_unheard = false;
         if heard.round > self.confirmed {
             self.confirmed = heard.round;
             self.silent_ticks = 0;
@@ -385,7 +391,7 @@ impl Progress {
         }
     }
 
-    /// Its process was restarted: nothing is known to be durable there but by new proof.
+    /// It was restarted, or has connected again: nothing is known to be durable there but by new proof.
     pub(crate) fn on_new_life(&mut self) {
         // Where to ask next stays the best guess, however often the process restarts: a guess that starts from nothing
         // would ask for entries below the floor.
@@ -393,11 +399,7 @@ impl Progress {
             State::Replicate { .. } => self.match_index.next(),
             State::Probe { .. } | State::Stream => self.next_index,
         };
-        assert!(
-            next > self.match_index,
-            "{next} is asked for, and {} proven",
-            self.match_index
-        );
+        self.check();
         self.match_index = Index::ZERO;
         self.become_probe(next);
     }
@@ -421,11 +423,7 @@ impl Progress {
     /// The next request starts at `next`, alone.
     pub(crate) fn become_probe(&mut self, next: Index) {
         self.next_index = next;
-        self.state = State::Probe {
-            waited_ticks: None,
-            has_entries: false,
-            is_held: false,
-        };
+        self.state = NEW_PROBE;
         self.check();
     }
 

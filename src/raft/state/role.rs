@@ -118,6 +118,15 @@ impl Campaign {
 }
 
 impl Leader {
+    /// A member must prove again what it has, and its requests need no answers.
+    pub(crate) fn forget(&mut self, member: ReplicaNumber) {
+        self.reads.forget(member);
+        self.append_rounds_ticks = 0;
+        if let Some(progress) = self.progress_mut(member) {
+            progress.on_new_life();
+        }
+    }
+
     /// Whatever is sent from now on belongs to the next round.
     pub(crate) fn start_round(&mut self) {
         self.round = Round(self.round.0 + 1);

@@ -340,6 +340,10 @@ fn is_over<S: Seams>(
     commit: Index,
     context: &mut ShardContext<S>,
 ) -> bool {
+    if stream.checkpoint.is_none() && member.match_index == Index::ZERO && !needs_state(member) {
+        // It has connected again, and has yet to prove that it still has the state.
+        return stream.is_given_up(context.now_ns);
+    }
     let is_up_to_date = stream.note_progress(member.match_index, commit, context.now_ns);
     let has_state = member.match_index >= stream.at.index && !needs_state(member);
     // It had the state, and needs another one.

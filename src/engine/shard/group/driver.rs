@@ -12,9 +12,9 @@ use crate::shard::links::seams::Seams;
 use crate::storage::record::{self, RecordView};
 use crate::storage::{Entries, Lent, NewEntry};
 use margay_raft::{
-    AppendEntries, Effect, EntryKind, EntryView, Message, Proposed, Replica, WriteId,
+    AppendEntries, Effect, EntryKind, EntryView, Message, Proposed, Replica, Standing, WriteId,
 };
-use margay_types::{Index, NodeId, ProcessLife, ReplicaNumber, Rules, Ticks};
+use margay_types::{Index, ReplicaNumber, Rules, Ticks};
 use smallvec::SmallVec;
 
 /// When this many bytes wait for the next write, appends leave without it: sending them takes a while, too.
@@ -121,61 +121,6 @@ impl Group {
         self.alarm_tick = u64::MAX;
     }
 
-    /// There is a new connection to the shard that has this group on another node.
-    pub(crate) fn on_peer_up<S: Seams>(
-        &mut self,
-        context: &mut ShardContext<S>,
-        node: NodeId,
-        life: ProcessLife,
-    ) {
-        self.stamps.forget(node);
-        let members = self.replica.configuration().members();
-        let there = members.filter(|member| member.node == node);
-        let numbers: Vec<_> = there.map(|member| member.number).collect();
-        if let Some(mut leader) = self.as_leader() {
-            leader.on_followers_back(&numbers, context.now_ns);
-        }
-        self.on_members_back(context, &numbers);
-        self.report_chain_again(context, node);
-        let is_new_life = self.peer_lives.insert(node, life) != Some(life);
-        for number in numbers {
-            if is_new_life {
-                self.on_new_life(context, number);
-            }
-            self.on_connected(context, number);
-        }
-    }
-
-    /// Tells the members on a node what is remembered of them: another process may have acted in their name.
-    pub(crate) fn remind<S: Seams>(&mut self, context: &mut ShardContext<S>, node: NodeId) {
-        let members = self.replica.configuration().members();
-        let there: Vec<_> = members.filter(|member| member.node == node).collect();
-        for member in there {
-            self.step(context, |core, effects| core.remind(member.number, effects));
-        }
-    }
-
-    /// The process of that member's node was restarted.
-    fn on_new_life<S: Seams>(&mut self, context: &mut ShardContext<S>, member: ReplicaNumber) {
-        self.advance_ticks(context);
-        self.replica.on_new_life(member);
-        if self.preferred_leader(context) == Some(member) {
-            self.tenure.restart(context.alarms.tick());
-        }
-        self.touch(context);
-    }
-
-    /// There is a new connection to the node of that member.
-    pub(crate) fn on_connected<S: Seams>(
-        &mut self,
-        context: &mut ShardContext<S>,
-        member: ReplicaNumber,
-    ) {
-        if !self.replica.has_asked_all() || self.replica.is_leader() {
-            self.step(context, |core, effects| core.on_connected(member, effects));
-        }
-    }
-
     /// All nodes know how to find out who forgot something. They do from now on.
     pub(crate) fn begin_healing<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if context.versions.rules() >= Rules::MEMBERS {
@@ -197,12 +142,13 @@ impl Group {
             matches!(&message, Message::HeartbeatResponse(answer) if answer.wants_checkpoint);
         let is_heard = matches!(&message, Message::HeartbeatResponse(_));
         let may_prove = matches!(&message, Message::Recollection(_));
+        let was_whole = may_prove && self.replica.standing() == Standing::Whole;
         if let Message::Heartbeat(heartbeat) = &message {
             self.on_leader_commit(context, heartbeat.commit_index);
         }
         self.step(context, |core, effects| core.step(from, message, effects));
         if may_prove && self.replica.has_lost_promises() {
-            context.older_disk.on_proof();
+            context.older_disk.on_proof(was_whole);
         }
         if is_heard && let Some(mut leader) = self.as_leader() {
             leader.check_need_of_state(context, from);

@@ -74,13 +74,16 @@ impl<S: Seams> Shard<S> {
         self.nodes.send_places(context, peer);
         self.nodes.send_table(context, peer);
         self.tombstones.doubt_leaders();
-        let is_other_life = self.twins.take_change_of_life(peer);
+        for (id, group) in groups.iter_mut() {
+            if context.peers.peer_of(peer.node, id) == peer && !group.is_set_aside() {
+                group.remind(&mut context.peers, peer.node, life);
+            }
+        }
+        // Any other message could teach a member the term that it has forgotten, and so hide the proof.
+        context.flush_peers();
         for (id, group) in groups.iter_mut() {
             if context.peers.peer_of(peer.node, id) == peer {
                 group.on_peer_up(context, peer.node, life);
-                if is_other_life {
-                    group.remind(context, peer.node);
-                }
             }
         }
     }

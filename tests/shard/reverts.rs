@@ -1,0 +1,106 @@
+//! A virtual machine goes back to a snapshot with its memory. Its process lives on, and only its connections break.
+//!
+//! Worlds are deterministic, so the node of a second world with the same past is such a snapshot.
+
+use crate::client::{Client, GROUP, Session, formed, leader_of};
+use crate::forgetting::{SECOND, count, health, standing};
+use crate::memory::{state, until_equal};
+use crate::world::World;
+use margay_engine::codes::Code;
+use margay_raft::Standing;
+use margay_types::{GroupId, Term};
+
+fn past() -> (World, Client, Session) {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let mut client = Client::connect(&mut world, leader, 1);
+    let request = client.send_open(&mut world, 60_000);
+    let session = client.bound(&mut world, request);
+    world.steps(2 * SECOND);
+    (world, client, session)
+}
+
+/// The node stays cut off.
+fn revert(world: &mut World, mut snapshot: World, place: usize) {
+    std::mem::swap(world.node(place), snapshot.node(place));
+    world.isolate(place);
+}
+
+fn demand_fence_and_return(world: &mut World, place: usize) {
+    world.cuts.clear();
+    world.until("all its replicas are fenced", |world| {
+        let standings = [GROUP, GroupId::SYSTEM].map(|it| standing(world, place, it));
+        (standings == [Some(Standing::Fenced); 2]).then_some(())
+    });
+    world.steps(3 * SECOND);
+    until_equal(world);
+    assert_eq!(health(world, place), []);
+}
+
+fn terms(world: &mut World, place: usize) -> Vec<Term> {
+    world
+        .shard(place)
+        .replicas()
+        .map(|it| it.replica.term())
+        .collect()
+}
+
+fn after_one_revert() -> (World, usize) {
+    let (mut world, mut client, session) = past();
+    let follower = (client.place + 1) % 3;
+    count(&mut world, &mut client, session, 1..6);
+    revert(&mut world, past().0, follower);
+    demand_fence_and_return(&mut world, follower);
+    (world, follower)
+}
+
+#[test]
+fn a_follower_that_goes_back_with_its_memory_is_fenced_and_catches_up() {
+    let (mut world, follower) = after_one_revert();
+    // The second snapshot remembers that the fence has fallen.
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    Client::connect(&mut world, leader, 2).open(&mut world);
+    world.steps(2 * SECOND);
+    revert(&mut world, after_one_revert().0, follower);
+    demand_fence_and_return(&mut world, follower);
+}
+
+#[test]
+fn a_leader_that_goes_back_keeps_none_of_the_entries_that_it_appends_in_place_of_forgotten_ones() {
+    for (away_steps, appended) in [(2, 1), (2, 9), (2 * SECOND, 1), (2 * SECOND, 9)] {
+        let (mut world, mut client, session) = past();
+        let leader = client.place;
+        count(&mut world, &mut client, session, 1..4);
+        world.steps(2 * SECOND);
+        revert(&mut world, past().0, leader);
+        for sequence in 1..=appended {
+            client.count(&mut world, session, (sequence, 1), 7);
+        }
+        world.steps(away_steps);
+        demand_fence_and_return(&mut world, leader);
+        for place in 0..3 {
+            let news = world.shard(place).take_news();
+            assert!(news.iter().all(|it| it.code != Code::ReplicaDiverged));
+        }
+    }
+}
+
+#[test]
+fn a_mere_reconnection_fences_nobody_and_causes_no_election() {
+    let (mut world, mut client, session) = past();
+    let (before, applied) = (terms(&mut world, 0), state(&mut world, 0).unwrap().0);
+    for (sequence, place) in (1..=30).zip((0..3).cycle()) {
+        client.count(&mut world, session, (sequence, 1), 0);
+        world.steps(1 + usize::from(sequence % 2 == 0));
+        world.isolate(place);
+        world.cuts.clear();
+        world.steps(10);
+    }
+    until_equal(&mut world);
+    assert!(state(&mut world, 0).unwrap().0.since(applied) >= 30);
+    for place in 0..3 {
+        assert_eq!(terms(&mut world, place), before);
+        let news = world.shard(place).take_news();
+        assert!(news.iter().all(|it| it.code != Code::ReplicaForgot));
+    }
+}

@@ -164,7 +164,8 @@ fn reports(survey: &Survey, member: &MemberOverview<'_>, code: Code) -> bool {
 fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
     voter.told.is_some_and(|own| {
         own.role != ReplicaRole::Inactive
-            && voter.match_index.unwrap_or(own.durable) >= commit
+            && own.durable >= commit
+            && voter.match_index.is_none_or(|it| it >= commit)
             && voter
                 .silent_ms
                 .is_none_or(|silent_ms| silent_ms < SILENT_MS)
@@ -325,6 +326,17 @@ mod tests {
             stopping([&forgot; 2], &NO_LOGS, &[NodeId::new(4)], &earlier),
             []
         );
+    }
+
+    #[test]
+    fn a_voter_that_has_less_than_its_leader_believes_does_not_count() {
+        let mut survey = with(ReplicaRole::Follower, 5);
+        let Some(Seen::Up(leader)) = survey.seen.get_mut(&ONE) else {
+            unreachable!("it is up")
+        };
+        leader.groups[0].members[1].match_index = Some(Index::new(9));
+        let found = stopping([&survey; 2], &NO_LOGS, &[THREE], &commits_of(&survey));
+        assert_eq!(found[0].lacking, [2]);
     }
 
     #[test]

@@ -287,6 +287,8 @@ codes! {
     OlderDiskInUse = 226, Done, "a group goes on with an older disk";
     /// The states of a shard are almost as large as the free space of its disk.
     LittleHeadroom = 227, Done, "the next checkpoints may not fit on the disk";
+    /// A group has a leader, and its entries wait in vain for a quorum.
+    CommitsNothing = 228, Done, "a group commits nothing";
     /// Groups go on without their replicas on this node, and these are gone.
     ReplicasLeft = 235, Done, "replicas have left their groups";
 

@@ -1,7 +1,7 @@
 //! A disk hangs. The group that writes notices it. The idle groups that this node leads must also get another leader,
 //! although they write nothing.
 
-use crate::client::{Client, formed, leader_of};
+use crate::client::{Client, GROUP, formed, leader_of};
 use margay_engine::codes::Code;
 use margay_types::GroupId;
 use margay_wire::admin::StatusRequest;
@@ -54,4 +54,24 @@ fn a_disk_that_hangs_is_a_reason_and_one_line_in_the_log() {
     world.node(place).holds_writes = false;
     world.steps(5);
     assert_eq!(operator.admin(&mut world, &asked).health, []);
+}
+
+#[test]
+fn a_group_whose_followers_store_nothing_has_a_reason() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let mut client = Client::connect(&mut world, leader, 1);
+    let session = client.open(&mut world);
+    client.count(&mut world, session, (1, 1), 0);
+    for is_held in [true, false] {
+        for more in [1, 2] {
+            world.node((leader + more) % 3).holds_writes = is_held;
+        }
+        world.steps(if is_held { 700 } else { 50 });
+        let mut reasons = crate::forgetting::health(&mut world, leader).into_iter();
+        assert_eq!(
+            reasons.any(|it| it.code == Code::CommitsNothing.number() && it.group == Some(GROUP)),
+            is_held
+        );
+    }
 }

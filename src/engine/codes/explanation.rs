@@ -138,6 +138,7 @@ impl Code {
             Self::GroupRecovered => &forgetting::GROUP_RECOVERED,
             Self::StateReplaced => &forgetting::STATE_REPLACED,
             Self::CommandsMayBeLost => &forgetting::COMMANDS_MAY_BE_LOST,
+            Self::CommitsNothing => &log::COMMITS_NOTHING,
             Self::DiskHangs => &log::DISK_HANGS,
             Self::TooFewReplicas => &whole::TOO_FEW_REPLICAS,
             Self::KeptEntriesLost => &log::KEPT_ENTRIES_LOST,

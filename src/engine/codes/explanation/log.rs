@@ -1,4 +1,4 @@
-//! M200..M219 and M240: the log of a running node.
+//! M200..M219, M228 and M240: the log of a running node.
 
 use super::Explanation;
 
@@ -256,6 +256,17 @@ pub(super) const MEMBER_BEHIND: Explanation = Explanation {
              the same version of Margay.",
     avoid: "Do not restart the node to help it: it would first have to read its log.",
     concerns: &["margay health", "margay status", "LAG", "M212"],
+};
+
+pub(super) const COMMITS_NOTHING: Explanation = Explanation {
+    meaning: "A group has a leader, and a quorum answers it. But for five seconds too few voters have stored its \
+              entries. Their disks are full or hang, or they are far behind.",
+    danger: "Commands of the group wait. Nothing that was acknowledged is lost.",
+    done: "Goes on sending the entries.",
+    remedy: "`margay group show` tells which voters are behind, and `margay health` why. Start the voters that are \
+             down.",
+    avoid: "Do not stop another node, and do not force a recovery.",
+    concerns: &["margay group show", "margay health", "M212", "M217", "M240"],
 };
 
 pub(super) const DISK_HANGS: Explanation = Explanation {

@@ -17,6 +17,7 @@ use crate::shard::context::ShardContext;
 use crate::shard::divergence::ChainReports;
 use crate::shard::group::agenda::OnAgenda;
 use crate::shard::group::applying::Loading;
+use crate::shard::group::committed::Committed;
 use crate::shard::group::events::listeners::{Listeners, Way};
 use crate::shard::group::freeing::Freeing;
 use crate::shard::group::lease::RoundStarts;
@@ -362,7 +363,7 @@ impl Leader<'_> {
     pub(crate) fn note_commit(&mut self) {
         self.state
             .committed
-            .note_commit(self.replica.commit_index());
+            .note_commit(self.replica.commit_index(), self.tail.last);
     }
 
     /// The machine went back to an earlier state. Nothing is decided until it has applied the whole log again.
@@ -438,40 +439,13 @@ impl LeaderState {
         self.committed.is_missed_by(proved)
     }
 
+    /// Has the commit index stood here for seconds, although entries wait?
+    pub(crate) fn is_stalled_at(&self, commit: Index) -> bool {
+        self.committed.is_stalled_at(commit)
+    }
+
     /// The number of requests that wait for an entry.
     pub(crate) fn waiters_count(&self) -> usize {
         self.waiters.count()
-    }
-}
-
-/// The commit index at the last two checks.
-#[derive(Clone, Copy, Debug)]
-struct Committed {
-    before: Index,
-    last: Index,
-    has_looked: bool,
-}
-
-impl Committed {
-    /// The state when a leader begins.
-    const fn new(commit: Index) -> Self {
-        let (before, last) = (commit, commit);
-        let has_looked = false;
-        Self {
-            before,
-            last,
-            has_looked,
-        }
-    }
-
-    /// Before the first check, 0 does not count: a new leader does not know yet what the others have.
-    fn is_missed_by(&self, proved: Index) -> bool {
-        proved < self.before && (proved > Index::ZERO || self.has_looked)
-    }
-
-    const fn note_commit(&mut self, commit: Index) {
-        self.before = self.last;
-        self.last = commit;
-        self.has_looked = true;
     }
 }

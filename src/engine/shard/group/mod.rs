@@ -15,6 +15,7 @@ pub(crate) mod agenda;
 pub(crate) mod answers;
 pub(crate) mod applying;
 pub(crate) mod budget;
+mod committed;
 mod connections;
 pub(crate) mod driver;
 pub(crate) mod events;

@@ -158,6 +158,7 @@ impl<S: Seams> Shard<S> {
         reasons.extend(self.changes.stuck());
         reasons.extend(self.changes.short_groups());
         reasons.extend(self.groups.values().filter_map(|it| full(own, it)));
+        reasons.extend(self.groups.values().filter_map(|it| stalled(own, it)));
         for (code, text) in self.access.problems(!self.context.cluster.is_zero()) {
             reasons.push(reason(own, code, None, text));
         }
@@ -240,6 +241,15 @@ fn full(shard: ShardId, group: &Group) -> Option<HealthReason> {
             "keyspace {keyspace} uses {percent:.0} % of its limit, and refuses to grow beyond it"
         );
         reason(shard, Code::KeyspaceFull, Some(group.id()), text)
+    })
+}
+
+/// That a group commits nothing, whatever the cause. Only the leader says so.
+fn stalled(shard: ShardId, group: &Group) -> Option<HealthReason> {
+    let state = group.leader_state()?;
+    state.is_stalled_at(group.replica.commit_index()).then(|| {
+        let text = "its entries wait for a quorum to store them".to_owned();
+        reason(shard, Code::CommitsNothing, Some(group.id()), text)
     })
 }
 

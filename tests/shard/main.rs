@@ -56,6 +56,7 @@ mod reasons;
 mod recovering;
 mod renewals;
 mod replacing;
+mod replays;
 mod restarts;
 mod resting;
 mod restore_faults;

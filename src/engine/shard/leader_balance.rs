@@ -129,7 +129,10 @@ impl Group {
             return Ok(Transferred::Possible(context.node));
         }
         let is_close = member.way == Way::Replicate && !leader.state.is_behind(member.match_index);
-        if is_close && context.peers.is_up(asked.to, asked.group) {
+        if is_close
+            && self.can_serve(&member, context.now_ns)
+            && context.peers.is_up(asked.to, asked.group)
+        {
             self.hand_over(context, |it| it.number == member.number);
         }
         Err(Refusal::NotReady {
@@ -179,7 +182,7 @@ impl Group {
                 || context.nodes.is_shedding(node)
         });
         if member.silent.number() >= self.replica.election_timeout().number() * 2 / 5
-            || !member.applies
+            || !self.can_serve(&member, context.now_ns)
             || member.is_fenced
             || is_unfit
         {

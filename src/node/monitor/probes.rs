@@ -45,7 +45,7 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         {
             find(
                 Code::NodeRecovering,
-                format!("shard {number} builds the machines of large groups, {count} more"),
+                format!("shard {number} builds machines, or replays their logs: {count} more"),
             );
         }
     }

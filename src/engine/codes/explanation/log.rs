@@ -247,7 +247,7 @@ pub(super) const MEMBER_BEHIND: Explanation = Explanation {
               its disk is slower than those of the others. The text gives the number of entries and, if it is \
               catching up, the time that is left. Or the state that its leader sent cannot be used there; the text \
               has the reason. Or a machine is being built from a large checkpoint, or from the entries that it \
-              keeps, as after each start: its replica votes and stores, but serves no client yet.",
+              keeps, or replays the log, as after each start: its replica votes and stores, but serves no client yet.",
     danger: "Until it has caught up, it cannot replace another member. In a cluster of three, do not stop another \
              node before that: commands would have to wait for this one.",
     done: "Sends the missing entries, at a pace that leaves room for clients.",

@@ -28,6 +28,8 @@ pub(crate) struct Builds {
     /// its next report to the leader.
     waiting: BTreeMap<(u64, GroupId), u64>,
     is_reading: bool,
+    /// Those, and the ones that get their kept entries back, or replay.
+    starting: Vec<GroupId>,
 }
 
 impl Builds {
@@ -35,12 +37,22 @@ impl Builds {
         self.waiting.insert((state_bytes, group), 0);
     }
 
-    pub(crate) fn count(&self) -> usize {
-        self.waiting.len()
+    /// A replica has come from the disk.
+    pub(crate) fn on_recovered(&mut self, group: GroupId) {
+        self.starting.push(group);
+    }
+
+    /// The replicas from the disk whose machines are on their way to serving.
+    pub(crate) fn count(&self, groups: &Groups) -> usize {
+        self.starting
+            .iter()
+            .filter(|id| is_starting(groups, **id))
+            .count()
     }
 
     /// Reads the next checkpoint, and tells the leaders that these replicas need no state of theirs.
     pub(crate) fn tend<S: Seams>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
+        self.starting.retain(|id| is_starting(groups, *id));
         let is_reading = &mut self.is_reading;
         self.waiting.retain(|(_, id), report_ns| {
             let Some(group) = groups.get(id).filter(|it| it.is_being_built()) else {
@@ -87,6 +99,13 @@ impl Builds {
             self.tend(groups, context);
         }
     }
+}
+
+fn is_starting(groups: &Groups, id: GroupId) -> bool {
+    let group = groups
+        .get(&id)
+        .filter(|it| !it.machine.has_stopped() && !it.is_set_aside());
+    group.is_some_and(|it| it.is_being_built() || it.is_rebuilding() || it.is_replaying())
 }
 
 fn finish<S: Seams>(

@@ -9,6 +9,7 @@
 use crate::limits::APPLY_BYTES_PER_TURN;
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
+use crate::shard::group::backlog::Backlog;
 use crate::shard::health::BUDGET_NS;
 use crate::shard::links::clock::Clock;
 use crate::shard::links::seams::Seams;
@@ -58,6 +59,9 @@ impl Group {
             if self.machine.are_sessions_dirty && !self.can_apply() {
                 self.append_due_tick(context);
             }
+        }
+        if self.machine.backlog != Backlog::None {
+            self.follow_backlog(context);
         }
         if self.listeners.has_readers() {
             self.tend_readers(context);
@@ -282,10 +286,11 @@ impl Group {
         }
     }
 
-    /// Log time stands still while an entry takes several turns, so that no lease or session ends for it.
+    /// Log time stands still while an entry or a backlog takes several turns, so that no lease or session ends for it.
     #[cold]
     pub(super) fn time_pause<S: Seams>(&mut self, context: &ShardContext<S>) {
         let is_paused = self.machine.host.is_paused() && self.machine.state.is_running();
+        let is_paused = is_paused || self.applies_backlog();
         self.machine.are_sessions_dirty = true;
         if let Some(leader) = self.as_leader() {
             leader.state.clock.set_stopped(is_paused, context.observed);

@@ -224,6 +224,8 @@ impl Group {
                 commit,
             ));
             self.review_memory_as_leader(context);
+            self.machine.backlog.on_elected(self.replica.last_index());
+            self.time_pause(context);
         }
     }
 
@@ -304,7 +306,11 @@ impl Group {
             .max_by_key(|member| {
                 let node = self.routing().node_of(member.number);
                 let stays = node.is_some_and(|node| !context.nodes.is_shedding(node));
-                (stays, member.match_index)
+                (
+                    self.can_serve(member, context.now_ns),
+                    stays,
+                    member.match_index,
+                )
             });
         let Some(to) = best.map(|member| member.number) else {
             return;

@@ -10,6 +10,7 @@ use crate::shard::divergence::OwnChain;
 use crate::shard::group::Group;
 use crate::shard::group::answers::refusal_of;
 use crate::shard::group::applying::Loading;
+use crate::shard::group::backlog::Backlog;
 use crate::shard::group::events::listeners::Way;
 use crate::shard::group::machine_state::MachineState;
 use crate::shard::health::SlowEntries;
@@ -31,6 +32,7 @@ pub(crate) struct MachineInstance {
     pub(super) are_sessions_dirty: bool,
     pub(crate) triggers: Triggers,
     pub(crate) state: MachineState,
+    pub(super) backlog: Backlog,
     /// Committed entries read from disk, and the offset of the first one that is not applied.
     pub(super) loaded: Option<(Vec<u8>, usize)>,
     pub(crate) host: Host,
@@ -43,11 +45,16 @@ pub(crate) struct MachineInstance {
 }
 
 impl MachineInstance {
-    pub(super) fn new(host: Host, applied_configuration: (Index, Configuration)) -> Self {
+    pub(super) fn new(
+        host: Host,
+        applied_configuration: (Index, Configuration),
+        last: Index,
+    ) -> Self {
         Self {
             are_sessions_dirty: true,
             triggers: Triggers::default(),
             state: MachineState::Running,
+            backlog: Backlog::of_new_machine(host.applied_index(), last),
             host,
             applied_configuration,
             loaded: None,
@@ -88,14 +95,15 @@ impl MachineInstance {
     }
 }
 
-/// A leader whose machine has stopped hands over leadership as soon as another member can take it.
+/// A leader whose machine has stopped, or replays, hands over leadership as soon as another member can take it.
 impl Task for MachineInstance {
     fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
-        group.is_leading() && !group.machine.state.is_running()
+        (group.is_leading() && !group.machine.state.is_running()) || group.is_replaying()
     }
 
     fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
         group.hand_over_if_stopped(context);
+        group.avoid_leading(context);
     }
 }
 
@@ -114,8 +122,8 @@ impl Group {
     ) {
         self.tail.time_max = self.tail.time_max.max(host.log_time());
         let bytes_before = self.state_bytes();
-        let before =
-            std::mem::replace(&mut self.machine, MachineInstance::new(host, configuration));
+        let machine = MachineInstance::new(host, configuration, self.replica.last_index());
+        let before = std::mem::replace(&mut self.machine, machine);
         self.follow_seed();
         let is_open = |session| self.machine.host.session(session).is_some();
         context.attachments.keep_open(self.id, is_open);
@@ -123,6 +131,7 @@ impl Group {
         self.skips.announce(&mut self.machine.host);
         self.replica.set_applies(Applies::Yes);
         self.on_new_machine(context);
+        self.time_pause(context);
         context.drop_apart(before.host, bytes_before);
     }
 

@@ -14,6 +14,7 @@ pub(crate) mod admission;
 pub(crate) mod agenda;
 pub(crate) mod answers;
 pub(crate) mod applying;
+mod backlog;
 pub(crate) mod budget;
 mod committed;
 mod connections;
@@ -139,7 +140,7 @@ impl Group {
                 time_max: log_time_max.max(host.log_time()),
             },
             upkeep_ns: upkeep::NEVER,
-            machine: MachineInstance::new(host, applied_configuration),
+            machine: MachineInstance::new(host, applied_configuration, replica.last_index()),
             leader: None,
             tenure: Tenure::default(),
             peer_lives: BTreeMap::new(),

@@ -68,7 +68,7 @@ impl Group {
         Ok(())
     }
 
-    fn is_far_behind(&self, commit: Index) -> bool {
+    pub(super) fn is_far_behind(&self, commit: Index) -> bool {
         let applied = self.machine.host.applied_index();
         commit.number().saturating_sub(applied.number()) > READER_LAG_ENTRIES_MAX
     }

@@ -127,6 +127,7 @@ impl<S: Seams> Shard<S> {
         let lost = self.groups.values().filter_map(|it| {
             it.news_of_lost_entries(now_ns)
                 .or_else(|| it.news_of_rebuilding())
+                .or_else(|| it.news_of_replay())
         });
         for news in damaged
             .chain(lost)

@@ -25,7 +25,7 @@ pub struct Pulse {
     pub state: Option<NodeState>,
     pub is_stopping: bool,
     pub is_disk_hung: bool,
-    /// Large states whose machines are not built yet.
+    /// Replicas whose machines are still being built, or replay, since the start.
     pub unbuilt: usize,
     /// The other nodes, each with its address and whether it is heard. Only the first shard tells them.
     pub peers: BTreeMap<NodeId, (String, bool)>,
@@ -178,7 +178,7 @@ impl<S: Seams> Shard<S> {
             state: context.nodes.state_of(context.node),
             is_stopping: self.is_stopping(),
             is_disk_hung: self.health.disk_watch.reason(&self.context).is_some(),
-            unbuilt: self.builds.count(),
+            unbuilt: self.builds.count(&self.groups),
             peers: peers.collect(),
             counts: context.meters.counts().clone(),
             turns: self.turns,

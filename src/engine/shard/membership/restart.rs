@@ -74,6 +74,7 @@ impl<S: Seams> Shard<S> {
         group.on_live_set_found(&mut self.context, live);
         group.on_new_machine(&mut self.context);
         self.add_group(group);
+        self.builds.on_recovered(id);
         if found.is_built_later {
             self.builds.add(id, found.checkpoint_bytes);
         }

@@ -23,8 +23,9 @@ mod kept;
 mod memory;
 pub mod monitor;
 mod operators;
+mod stop;
 
-pub use self::{access::*, backup::*, journal::*, kept::*, memory::*, operators::*};
+pub use self::{access::*, backup::*, journal::*, kept::*, memory::*, operators::*, stop::*};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -452,10 +453,6 @@ pub const DROPPED_AT_ONCE_BYTES_MAX: u64 = 1 << 20;
 
 // Handing over leadership.
 
-/// Ticks that a stopping shard waits until other nodes lead its groups.
-pub const STOP_TICKS: u64 = 50;
-/// A longer election timeout adds to that, up to this many ticks.
-pub const STOP_TICKS_MAX: u64 = 500;
 /// Ticks that a leader away from its group's home keeps leading before it hands over: half a minute.
 pub const HOMING_TICKS: u64 = 3_000;
 /// When leadership returns soon after it was handed over, the wait doubles, but at most this many times: up to a

@@ -109,3 +109,44 @@ fn a_deleted_segment_is_written_again_from_memory() {
         assert_eq!(health(&mut world, leader), []);
     }
 }
+
+#[test]
+fn a_stop_waits_until_deleted_segments_are_written_again() {
+    let mut world = formed(3, 1);
+    let leader = leader_of(&mut world, GROUP).unwrap();
+    let mut client = Client::connect(&mut world, leader, 1);
+    let session = client.open(&mut world);
+    for sequence in 1..=10 {
+        let request = client.count_large(&mut world, session, sequence, 200 << 10);
+        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    }
+    for node in &world.nodes {
+        let paths = (0..30).map(|number| segment_path(Path::new("data/log-0"), number));
+        assert!(
+            paths
+                .filter(|path| node.disk.lose_file(path).is_ok())
+                .count()
+                > 3
+        );
+    }
+    (0..3).for_each(|place| world.shard(place).request_stop());
+    world.until("all have stopped", |world| {
+        for place in 0..3 {
+            let Some(shard) = &mut world.node(place).shard else {
+                continue;
+            };
+            if shard.is_ready_to_stop() {
+                world.crash(place);
+            }
+        }
+        world
+            .nodes
+            .iter()
+            .all(|it| it.shard.is_none())
+            .then_some(())
+    });
+    (0..3).for_each(|place| world.start(place));
+    world.steps(200);
+    until_equal(&mut world);
+    assert_eq!(health(&mut world, leader), []);
+}

@@ -19,6 +19,7 @@
 //! | `repair` | what becomes of a damaged replica, and of a callback that fails everywhere |
 //! | `forced_recovery` | how a group goes on without its quorum, and what follows from a second history |
 //! | `twins` | which of two processes with the same data directory is let in |
+//! | `stop` | what a shard finishes before its process ends |
 //! | `older_disk` | what follows for all replicas when one has forgotten its promises |
 //! | `divergence` | which replica stops when results differ |
 //! | `health` | what operators see |
@@ -79,6 +80,7 @@ mod shapes;
 mod shard;
 mod space;
 mod stand_in;
+mod stop;
 mod timing;
 mod twins;
 mod upkeep;

@@ -10,7 +10,7 @@
 //!                4 steps 1 and 2 again, for what step 3 made possible; the collected messages for peers are sent
 //! ```
 
-use crate::limits::{GROUPS_AT_ONCE, STOP_TICKS, STOP_TICKS_MAX};
+use crate::limits::GROUPS_AT_ONCE;
 use crate::shard::access::Access;
 use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
@@ -36,6 +36,7 @@ use crate::shard::requests::askers::Operators;
 use crate::shard::schedule::cold::ColdDone;
 use crate::shard::space::Space;
 use crate::shard::stand_in::StandIn;
+use crate::shard::stop::Stop;
 use crate::shard::twins::Twins;
 use crate::shard::{catch_up, checkpoint, cleaning, older_disk, versions};
 use crate::storage::WriteToken;
@@ -82,7 +83,7 @@ pub struct Shard<S: Seams> {
 
     /// Group 0 has applied entries in this turn and may have created groups.
     is_system_served: bool,
-    stop_by_ticks: Option<u64>,
+    pub(crate) stop: Stop,
 }
 
 impl<S: Seams> Shard<S> {
@@ -133,7 +134,7 @@ impl<S: Seams> Shard<S> {
 
             // The first turn learns the versions and continues creations. The log writes nothing before that.
             is_system_served: true,
-            stop_by_ticks: None,
+            stop: Stop::Running,
         };
         for damaged in shard.repairs.damaged() {
             shard.context.news.tell(News::of_damaged(damaged));
@@ -238,7 +239,10 @@ impl<S: Seams> Shard<S> {
             ColdDone::Built { group: id, result } => {
                 self.builds.on_read(groups, context, id, result)
             }
-            ColdDone::SegmentsGone(segments) => self.repairs.on_segments_gone(context, &segments),
+            ColdDone::SegmentsGone(segments) => {
+                self.repairs.on_segments_gone(context, &segments);
+                self.stop.tend(groups, context, &self.repairs);
+            }
             ColdDone::DiskRoom(to, bytes) => {
                 let question = self.health.on_disk_room(bytes);
                 self.survey_for(vec![to], question);
@@ -415,28 +419,25 @@ impl<S: Seams> Shard<S> {
 
     /// The process should end. The shard hands over its leaderships and accepts no new ones.
     pub fn request_stop(&mut self) {
-        let ticks = STOP_TICKS + self.context.timing.extra_ticks();
-        let until = self.context.alarms.tick() + ticks.min(STOP_TICKS_MAX);
-        self.stop_by_ticks.get_or_insert(until);
-        self.hand_over_all();
+        self.stop.begin(self.context.alarms.tick());
+        self.repairs.look_for_files(&self.context);
+        self.stop
+            .tend(&mut self.groups, &mut self.context, &self.repairs);
     }
 
     /// Was the process asked to end?
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stop_by_ticks.is_some()
+        self.stop != Stop::Running
     }
 
-    /// Hands over all leaderships of this shard, as far as other members can take them.
-    pub(crate) fn hand_over_all(&mut self) {
-        for group in self.groups.values_mut() {
-            group.hand_over(&mut self.context, |member| member.applies);
-            group.hand_over(&mut self.context, |_| true);
-        }
+    /// Does its stop wait for lost segments to be written again?
+    pub fn is_stop_delayed(&self) -> bool {
+        matches!(self.stop, Stop::Rewriting { .. })
     }
 
     /// Has the shard handed over all leaderships and its records of the audit, or has the time for that passed?
     pub fn is_ready_to_stop(&self) -> bool {
-        let Some(until) = self.stop_by_ticks else {
+        let Stop::HandingOver { until_tick } = self.stop else {
             return false;
         };
         let is_shared_leader = |group: &Group| {
@@ -444,7 +445,7 @@ impl<S: Seams> Shard<S> {
                 && group.replica.configuration().voters.len() > 1
                 && !group.is_set_aside()
         };
-        self.context.alarms.tick() >= until
+        self.context.alarms.tick() >= until_tick
             || !(self.audit.has_to_send(&self.context)
                 || self.groups.values().any(|it| is_shared_leader(it)))
     }

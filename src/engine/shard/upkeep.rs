@@ -103,9 +103,6 @@ impl<S: Seams> Shard<S> {
         if !self.context.alarms.tick().is_multiple_of(HOUSE_TICKS) {
             return;
         }
-        if self.is_stopping() {
-            self.hand_over_all();
-        }
         let Self {
             groups,
             context,
@@ -114,6 +111,7 @@ impl<S: Seams> Shard<S> {
             ..
         } = self;
 
+        self.stop.tend(groups, context, repairs);
         self.space.check(groups, context, repairs);
         freeing::clean_up_full_groups(groups, context);
         self.health.watch(groups, context, repairs);

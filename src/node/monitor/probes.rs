@@ -49,6 +49,9 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
             );
         }
     }
+    if snapshot.pulses().any(|pulse| pulse.is_rewriting) {
+        find(Code::DamageFound, "it writes segments again".to_owned());
+    }
     if snapshot.pulses().any(|pulse| pulse.is_stopping) {
         find(Code::NodeStopping, "it hands over what it leads".to_owned());
     }
@@ -105,6 +108,7 @@ mod tests {
             state: Some(NodeState::Active),
             is_stopping: false,
             is_disk_hung: false,
+            is_rewriting: false,
             unbuilt: 0,
             peers: [(NodeId::new(2), ("n2:7400".to_owned(), false))].into(),
             counts: Counts::default(),
@@ -145,6 +149,7 @@ mod tests {
     fn only_a_shard_that_hangs_is_a_reason_to_restart() {
         let unready = |change, code| assert_eq!(verdict(change, 0), (true, vec![code]));
         unready(|it| it.is_disk_hung = true, Code::DiskHangs);
+        unready(|it| it.is_rewriting = true, Code::DamageFound);
         unready(|it| it.is_stopping = true, Code::NodeStopping);
         unready(|it| it.unbuilt = 1, Code::NodeRecovering);
         unready(|it| it.formation = Formation::Blank, Code::NotFormed);

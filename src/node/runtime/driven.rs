@@ -132,6 +132,11 @@ pub trait Core {
     /// The process is asked to end: take no new work and get ready.
     fn request_stop(&mut self);
 
+    /// How much longer than usual its stop may take, in nanoseconds.
+    fn stop_delay_ns(&self) -> u64 {
+        0
+    }
+
     /// Is it ready to be dropped? Also true when it gave up by itself.
     fn is_stopped(&self) -> bool;
 

@@ -9,6 +9,7 @@ pub struct Facts {
     receives: AtomicU64,
     has_recovered: AtomicBool,
     is_asked_to_stop: AtomicBool,
+    stop_delay_ns: AtomicU64,
     connections: AtomicUsize,
     /// Sockets in its mailbox.
     handed: AtomicUsize,
@@ -89,6 +90,15 @@ impl Facts {
 
     pub(crate) fn set_recovered(&self) {
         self.has_recovered.store(true, Ordering::Relaxed);
+    }
+
+    /// How much longer than usual its stop may take.
+    pub(crate) fn stop_delay_ns(&self) -> u64 {
+        self.stop_delay_ns.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn delay_stop(&self, by_ns: u64) {
+        self.stop_delay_ns.fetch_max(by_ns, Ordering::Relaxed);
     }
 
     pub(crate) fn set_asked_to_stop(&self) {

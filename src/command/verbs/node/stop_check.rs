@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   exit 0    each group with a voter on these nodes keeps a quorum of voters that are up to date and can store
-//!   exit 10   some do not, or a machine there has the only effect of lost entries: each group is a line
+//!   exit 10   some do not, or one of the nodes has data only in its memory: each cause is a line
 //! ```
 //!
 //! Under load, a voter nearly always lacks the newest entries. So it is up to date if it has, at a second look, what
@@ -46,6 +46,8 @@ struct Report {
     groups: Vec<Stopping>,
     /// The groups with lost kept entries whose machines still run on these nodes.
     unrebuildable: Vec<u32>,
+    /// Those of the nodes that are writing damaged or deleted segments again.
+    rewriting: Vec<u16>,
 }
 
 /// A group that would lack a quorum.
@@ -79,12 +81,14 @@ impl StopCheck {
             groups = stopping([&first, &look()?], &logs, &nodes, &commits);
         }
         let unrebuildable = unrebuildable(&first, &nodes);
+        let rewriting = rewriting(&first, &nodes);
         let report = Report {
-            safe: groups.is_empty() && unrebuildable.is_empty(),
+            safe: groups.is_empty() && unrebuildable.is_empty() && rewriting.is_empty(),
             nodes: numbers(&nodes),
             draining: numbers(&draining(&first, &nodes)),
             groups,
             unrebuildable,
+            rewriting,
         };
         console.result(&report, |report| text(report, &first));
         Ok(match report.safe {
@@ -150,6 +154,18 @@ fn unrebuildable(survey: &Survey, nodes: &[NodeId]) -> Vec<u32> {
     groups.map(|it| it.group.number()).collect()
 }
 
+fn rewriting(survey: &Survey, nodes: &[NodeId]) -> Vec<u16> {
+    let rewrites = |node: &&NodeId| {
+        let mut reasons = survey.status(**node).into_iter().flat_map(|it| &it.health);
+        reasons.any(|it| it.code == Code::DamageFound.number())
+    };
+    nodes
+        .iter()
+        .filter(rewrites)
+        .map(|it| it.number())
+        .collect()
+}
+
 /// Does its node report this of the replica? One that is being rebuilt is reported as behind.
 fn reports(survey: &Survey, member: &MemberOverview<'_>, code: Code) -> bool {
     let mut reasons = survey
@@ -181,9 +197,10 @@ fn cannot_store(survey: &Survey, voter: &MemberOverview<'_>) -> bool {
     };
     let mut shards = status.shards.iter();
     let is_full = shards.any(|it| it.shard == own.shard && it.space != SpaceMark::Free);
+    let of_disk = [Code::DiskHangs, Code::DamageFound].map(Code::number);
     let is_hindered = status.health.iter().any(|it| {
         it.code == Code::NodeStopping.number()
-            || (it.code == Code::DiskHangs.number() && it.shard == Some(own.shard))
+            || (of_disk.contains(&it.code) && it.shard == Some(own.shard))
     });
     is_full || is_hindered
 }
@@ -204,6 +221,12 @@ fn text(report: &Report, survey: &Survey) -> String {
         )
     });
     let mut lines: Vec<String> = forgetting.collect();
+    if !report.rewriting.is_empty() {
+        let (nodes, code) = (names(&report.rewriting), Code::DamageFound);
+        lines.push(format!(
+            "safe to stop: no   lost segments are being written again ({code}) on {nodes}"
+        ));
+    }
     let rows = report.groups.iter().map(|it| {
         let (group, needed) = (it.group.to_string(), it.needed.to_string());
         let keyspace = it.keyspace.clone();
@@ -298,7 +321,7 @@ mod tests {
             let elsewhere = [shard(0, SpaceMark::Free), shard(1, space)];
             assert!(is_safe(&|it| it.shards = elsewhere.to_vec()));
         }
-        for code in [Code::DiskHangs, Code::NodeStopping] {
+        for code in [Code::DiskHangs, Code::NodeStopping, Code::DamageFound] {
             let reason = HealthReason {
                 code: code.number(),
                 since_ms: 0,
@@ -383,6 +406,14 @@ mod tests {
         assert_eq!(
             stopping([&survey; 2], &NO_LOGS, &[TWO], &commits_of(&survey)),
             []
+        );
+    }
+
+    #[test]
+    fn a_node_that_writes_segments_again_must_not_stop() {
+        assert_eq!(
+            rewriting(&reporting(Code::DamageFound, None), &[ONE, TWO]),
+            [2]
         );
     }
 

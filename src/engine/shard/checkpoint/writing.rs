@@ -158,6 +158,8 @@ impl Group {
         let waits = self
             .as_leader()
             .is_some_and(|leader| leader.is_housekeeping() || leader.replica.is_transferring());
+        let helps = applied > self.checkpoints.newest || applied == self.replica.last_index();
+        let waits = waits || (helps && self.replica.leader().is_none());
         let is_stuck =
             context.log.room() >= Room::Hard || (waits && context.log.is_in_doubt(self.id()));
         let has_applied =
@@ -382,7 +384,7 @@ impl Group {
                 }
                 context.workers.written_bytes += chunk.len() as u64;
                 let is_ahead = self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
-                let is_short = context.log.room() > Room::Free;
+                let is_short = context.log.room() > Room::Free || context.log.has_doubtful();
                 let is_hurried = is_ahead || is_short || context.workers.encoders.is_waited_for();
                 writing.flow.is_hurried.set(is_hurried);
                 context.fail_on_error(written);

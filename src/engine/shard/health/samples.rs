@@ -25,6 +25,8 @@ pub struct Pulse {
     pub state: Option<NodeState>,
     pub is_stopping: bool,
     pub is_disk_hung: bool,
+    /// Are damaged or deleted segments being written again?
+    pub is_rewriting: bool,
     /// Replicas whose machines are still being built, or replay, since the start.
     pub unbuilt: usize,
     /// The other nodes, each with its address and whether it is heard. Only the first shard tells them.
@@ -178,6 +180,7 @@ impl<S: Seams> Shard<S> {
             state: context.nodes.state_of(context.node),
             is_stopping: self.is_stopping(),
             is_disk_hung: self.health.disk_watch.reason(&self.context).is_some(),
+            is_rewriting: self.repairs.is_rewriting(context),
             unbuilt: self.builds.count(&self.groups),
             peers: peers.collect(),
             counts: context.meters.counts().clone(),

@@ -66,6 +66,17 @@ impl Repairs {
             self.scrub_next(context);
         }
         if self.scrub.files_ns <= now_ns {
+            self.look_for_files(context);
+        }
+    }
+
+    pub(crate) const fn is_looking_for_files(&self) -> bool {
+        self.scrub.files_ns == u64::MAX
+    }
+
+    /// Begins to look whether the file of each segment is there.
+    pub(crate) fn look_for_files<S: Seams>(&mut self, context: &ShardContext<S>) {
+        if !self.is_looking_for_files() {
             self.scrub.files_ns = u64::MAX;
             let (missing, inbox) = (context.log.find_missing(), context.cold.clone());
             let look = async move { inbox.push(ColdDone::SegmentsGone(missing.await)) };

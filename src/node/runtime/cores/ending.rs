@@ -6,6 +6,7 @@
 
 use super::shards::Shards;
 use crate::runtime::clock::{BootClock, nanoseconds};
+use crate::runtime::facts::Facts;
 use crate::runtime::host::signal;
 use crate::runtime::limits::END_TIMEOUT;
 use margay_engine::shard::Clock;
@@ -98,10 +99,11 @@ impl<C> Drop for Alive<C> {
 }
 
 impl Deadline {
-    /// Waits until `is_done`, and says whether that came in time.
-    pub(super) fn wait_until(self, is_done: impl Fn() -> bool) -> bool {
+    /// Waits until `is_done`, and says whether that came in time. These shards may ask for more.
+    pub(super) fn wait_until(self, shards: &[Arc<Facts>], is_done: impl Fn() -> bool) -> bool {
         while !is_done() {
-            if BootClock.now_ns() >= self.at_ns {
+            let delay_ns = shards.iter().map(|it| it.stop_delay_ns()).max();
+            if BootClock.now_ns() >= self.at_ns + delay_ns.unwrap_or(0) {
                 return false;
             }
             thread::sleep(PAUSE);

@@ -240,7 +240,7 @@ impl<C: Core + 'static> Executor<C> {
         let deadline = deadline.map_err(kernel("wait for signals"))?;
         let mut ended = Ok(Exit { failure: None });
         for (number, thread) in (0..).zip(self.threads) {
-            if !deadline.wait_until(|| self.ending.has_ended(number)) {
+            if !deadline.wait_until(&self.facts, || self.ending.has_ended(number)) {
                 tracing::error!(code = %Code::StopTooLong, "shard {number} hangs: the node ends without it");
                 continue;
             }
@@ -254,7 +254,7 @@ impl<C: Core + 'static> Executor<C> {
             }
         }
         // A shard that hangs keeps the helper, too, and a disk that hangs may hold it.
-        if !deadline.wait_until(|| self.helper.is_finished()) {
+        if !deadline.wait_until(&self.facts, || self.helper.is_finished()) {
             return ended;
         }
         self.helper.join().map_err(|_| RuntimeError::Kernel {

@@ -8,6 +8,7 @@ use crate::runtime::limits::SECURITY_TICKS;
 use crate::runtime::security::Security;
 use crate::runtime::sockets::outbox::RingOutbox;
 use margay_engine::codes::Code;
+use margay_engine::limits::{STOP_REWRITE_TICKS_MAX, TICK_NS};
 use margay_engine::shard::{
     ConnectionId, News, NodeFacts, PeerId, Places, Principal, Shard, ShardError, SiblingMessage,
 };
@@ -260,6 +261,10 @@ impl Core for ShardCore {
 
     fn request_stop(&mut self) {
         self.shard.request_stop();
+    }
+
+    fn stop_delay_ns(&self) -> u64 {
+        u64::from(self.shard.is_stop_delayed()) * STOP_REWRITE_TICKS_MAX * TICK_NS
     }
 
     fn is_stopped(&self) -> bool {

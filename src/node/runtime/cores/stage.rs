@@ -48,7 +48,10 @@ impl<C: Core + 'static> CoreLoop<C> {
             Stage::Starting => self.take_made(now_ns),
             Stage::Running => {
                 let core = self.core.as_mut().expect("a shard that runs is there");
-                let is_late = self.stop_by_ns.is_some_and(|by_ns| by_ns <= now_ns);
+                let is_late = self.stop_by_ns.is_some_and(|by_ns| {
+                    self.parts.facts.delay_stop(core.stop_delay_ns());
+                    by_ns + self.parts.facts.stop_delay_ns() <= now_ns
+                });
                 if is_late {
                     tracing::error!(code = %Code::StopTooLong, "the shard was not ready to stop in time");
                 }

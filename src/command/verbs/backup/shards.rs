@@ -1,11 +1,13 @@
-//! Asks many groups at once: all nodes in parallel, each over one connection, with one request for each shard.
+//! Asks many groups at once: all shards of all nodes in parallel, because a hold lasts only a few round trips.
 
 use super::nodes::{Nodes, Place, SILENT_TIME};
+use crate::cluster::at_once;
 use margay_client::operator::{Deadline, Line, OperatorError};
 use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::admin::backup::{HoldAction, HoldAnswer, HoldStep};
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 /// The groups that each node is asked about.
@@ -24,8 +26,10 @@ pub(super) struct Shards(BTreeMap<NodeId, Contact>);
 
 struct Contact {
     place: Place,
-    /// With the number of shards of the node.
-    line: Option<(Line, u16)>,
+    /// Each takes one request at a time, for any shard.
+    lines: Mutex<Vec<Line>>,
+    /// Known while there is a line.
+    shard_count: u16,
     /// A node that did not answer in time is passed over until then.
     silent: Option<Deadline>,
 }
@@ -40,7 +44,8 @@ impl Shards {
                     node,
                     Contact {
                         place,
-                        line: None,
+                        lines: Mutex::default(),
+                        shard_count: 0,
                         silent: None,
                     },
                 );
@@ -85,8 +90,8 @@ impl Contact {
         action: HoldAction,
         groups: &[GroupId],
     ) -> Vec<Reply> {
-        let (mut line, shard_count) = match self.take_line() {
-            Ok(line) => line,
+        let shard_count = match self.shard_count() {
+            Ok(count) => count,
             Err(error) => return vec![self.reply(node, groups.to_vec(), Err(error))],
         };
         let mut by_shard: BTreeMap<ShardId, Vec<GroupId>> = BTreeMap::new();
@@ -96,28 +101,42 @@ impl Contact {
                 .or_default()
                 .push(*group);
         }
-        let mut replies = Vec::new();
-        for groups in by_shard.into_values() {
-            let step = HoldStep::new(run, action, groups);
-            let answer = line.ask(&step, Deadline::after(self.place.patience));
-            let is_lost = answer.as_ref().is_err_and(|it| it.refusal().is_none());
-            replies.push(self.reply(node, step.groups, answer));
-            if is_lost {
-                return replies;
-            }
-        }
-        self.line = Some((line, shard_count));
-        replies
+        let steps: Vec<_> = by_shard
+            .into_values()
+            .map(|it| HoldStep::new(run, action, it))
+            .collect();
+        let answers = at_once(&steps, |step| self.ask_shard(step));
+        let both = steps.into_iter().zip(answers);
+        both.map(|(step, answer)| self.reply(node, step.groups, answer))
+            .collect()
     }
 
-    fn take_line(&mut self) -> Result<(Line, u16), OperatorError> {
+    fn ask_shard(&self, step: &HoldStep) -> Result<HoldAnswer, OperatorError> {
+        let idle = self.idle_lines().pop();
+        let mut line = idle.map_or_else(|| self.place.connect().map(|(line, _)| line), Ok)?;
+        let answer = line.ask(step, Deadline::after(self.place.patience));
+        if !answer.as_ref().is_err_and(|it| it.refusal().is_none()) {
+            self.idle_lines().push(line);
+        }
+        answer
+    }
+
+    fn idle_lines(&self) -> MutexGuard<'_, Vec<Line>> {
+        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn shard_count(&mut self) -> Result<u16, OperatorError> {
         if self.silent.is_some_and(|until| until.left().is_some()) {
             let address = self.place.address.clone();
             return Err(OperatorError::TimedOut { address });
         }
         self.silent = None;
-        let connect = || self.place.connect().map(|(line, info)| (line, info.shards));
-        self.line.take().map_or_else(connect, Ok)
+        if self.idle_lines().is_empty() {
+            let (line, info) = self.place.connect()?;
+            self.idle_lines().push(line);
+            self.shard_count = info.shards;
+        }
+        Ok(self.shard_count)
     }
 
     fn reply(

@@ -3,10 +3,17 @@
 use crate::network::ConnectionNumber;
 use crate::node::node::{Node, Phase};
 use crate::node::sockets::{Own, Reaction};
-use margay_types::{ClusterId, ShardId};
+use margay_types::{ClusterId, ProcessLife, ShardId};
 use margay_wire::Checksums;
 
 impl Node {
+    /// Identifies the current process in hellos.
+    #[must_use]
+    pub fn process_life(&self) -> ProcessLife {
+        let own = ProcessLife::new(((self.place as u64 + 1) << 32) | self.life);
+        self.continued_life.unwrap_or(own)
+    }
+
     /// What it says about itself.
     pub(crate) fn own(&self) -> Own {
         Own {

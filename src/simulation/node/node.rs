@@ -77,6 +77,8 @@ pub struct Node {
     pub phase: Phase,
     /// The number of its current process, or of the last one.
     pub life: u64,
+    /// The process that this one continues, after a snapshot of its virtual machine.
+    pub continued_life: Option<ProcessLife>,
     /// Its connections to clients, operators and peers.
     pub sockets: Sockets,
     /// Its process is stopped until this time, and all its inputs wait.
@@ -174,6 +176,7 @@ impl Node {
             disk,
             phase: Phase::Down,
             life: 0,
+            continued_life: None,
             sockets: Sockets::default(),
             paused_until_ns: 0,
             shard_count,
@@ -205,12 +208,6 @@ impl Node {
         let mut principal = Principal::new("client".to_owned(), margay_types::PrincipalId::new(1));
         principal.is_unlimited = true;
         (self.principal, self.clock.1) = (Some(principal), true);
-    }
-
-    /// Identifies the current process in hellos.
-    #[must_use]
-    pub fn process_life(&self) -> ProcessLife {
-        ProcessLife::new(((self.place as u64 + 1) << 32) | self.life)
     }
 
     /// Starts a process, which begins to recover its logs.

@@ -5,6 +5,9 @@
 //!        ── the node goes on, is told what the copy has promised, and catches up ── faults
 //! ```
 //!
+//! At every other place, the copy has the life of the node, and never runs beside it. To the others, the node then goes
+//! back to a snapshot of its memory and its disk.
+//!
 //! The world is calm meanwhile: two copies that no node sees together may split a group.
 
 use crate::disk::fault::{Fate, FaultPlan, Loss};
@@ -65,7 +68,9 @@ impl World {
             return Ok(0);
         }
         let mut twin = Twin::of(self, place);
-        twin.run_for(self, BESIDE_NS)?;
+        if twin.node.continued_life.is_none() {
+            twin.run_for(self, BESIDE_NS)?;
+        }
         if !twin.node.sockets.peers().is_empty() {
             return Err(format!("a copy of node {place} is let in beside it"));
         }
@@ -138,6 +143,7 @@ impl Twin {
         node.disk = original.disk.fork().crash(&Loss::All(Fate::Lost));
         node.disk.set_plan(FaultPlan::none());
         (node.incarnation, node.log_options) = (original.incarnation, original.log_options);
+        node.continued_life = place.is_multiple_of(2).then(|| original.process_life());
         node.start(world.now_ns);
         world
             .trace

@@ -89,14 +89,24 @@ impl Group {
 
     fn send_quiescence<S: Seams>(&self, context: &mut ShardContext<S>, says: RestSays) {
         for (to, node) in self.relied_on() {
-            let word = RestWord {
-                envelope: self.routing().envelope(to),
-                term: self.replica.term(),
-                last: self.replica.last_index(),
-                says,
-            };
-            context.peers.send_rest(node, word, &mut context.outbox);
+            self.send_quiescence_to(context, to, node, says);
         }
+    }
+
+    fn send_quiescence_to<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        node: NodeId,
+        says: RestSays,
+    ) {
+        let word = RestWord {
+            envelope: self.routing().envelope(to),
+            term: self.replica.term(),
+            last: self.replica.last_index(),
+            says,
+        };
+        context.peers.send_rest(node, word, &mut context.outbox);
     }
 
     /// Wakes the replica because of an input or missed beats. It continues as if the last beat had been a message from
@@ -137,7 +147,8 @@ impl Group {
             self.quiescence.is_quiescent = true;
             self.clear_alarm();
         } else {
-            self.send_quiescence(context, RestSays::Wake);
+            // It may know no leader, as just after it was fenced.
+            self.send_quiescence_to(context, from, node, RestSays::Wake);
         }
     }
 }

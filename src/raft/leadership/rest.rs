@@ -60,6 +60,7 @@ impl Replica {
             && term == self.hard_state.term
             && follower.asked.oldest_ticks().is_none()
             && !self.wants_checkpoint
+            && self.is_whole()
             && self.is_calm_at(last)
             && !self.has_to_remember()
     }

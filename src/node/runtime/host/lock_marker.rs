@@ -10,7 +10,6 @@
 //! only be paused.
 
 use super::devices::Mount;
-use super::directory_lock::FILE_NAME;
 use super::root::Root;
 use crate::runtime::error::RuntimeError;
 use std::fs::{self, File};
@@ -35,8 +34,8 @@ impl LockMarker {
         };
         let own = own_name(directory);
         let marker = Self(directory.join(&own));
-        // A link needs no free inode.
-        let link = |_| fs::hard_link(directory.join(FILE_NAME), &marker.0);
+        // A link to the lock file needs no free inode.
+        let link = |_| fs::hard_link(directory.join(LOCAL).with_extension(""), &marker.0);
         match File::create(&marker.0).map(drop).or_else(link) {
             Err(error) if own != LOCAL => return Err(failed(error)),
             // A full local disk must not stop a start.

@@ -257,8 +257,8 @@ def benches(it):
 
 
 ROWS = {rows.__name__: rows
-        for rows in (headline, keys, speed, bandwidth, connections, groups, spread, tls, drivers, peers, idle, endurance,
-                     followers, overload, crowd, disk, growth, state, events, healing, shares, benches)}
+        for rows in (headline, keys, speed, bandwidth, connections, groups, spread, tls, drivers, peers, idle,
+                     endurance, followers, overload, crowd, disk, growth, state, events, healing, shares, benches)}
 # The marks on the pages, beside those of the hosts and the targets.
 MARKS = "headline native same_api keys speed loads peers resources failures state shares benches".split()
 

@@ -183,7 +183,7 @@ impl<S: Seams> Shard<S> {
     }
 
     fn on_cold_done(&mut self, done: ColdDone<S::Disk>) {
-        let (groups, context) = (&mut self.groups, &mut self.context);
+        let (groups, context, builds) = (&mut self.groups, &mut self.context, &mut self.builds);
         match done {
             ColdDone::Loaded {
                 group: id,
@@ -236,9 +236,7 @@ impl<S: Seams> Shard<S> {
                 replica,
                 result,
             } => self.with_replica(id, replica, |it, context| it.on_reloaded(context, result)),
-            ColdDone::Built { group: id, result } => {
-                self.builds.on_read(groups, context, id, result)
-            }
+            ColdDone::Built { group: id, result } => builds.on_read(groups, context, id, result),
             ColdDone::SegmentsGone(segments) => {
                 self.repairs.on_segments_gone(context, &segments);
                 self.stop.tend(groups, context, &self.repairs);

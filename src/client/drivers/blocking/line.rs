@@ -35,8 +35,8 @@ pub(super) struct Line {
 #[derive(Debug)]
 pub(super) struct Ending {
     addresses: String,
-    /// Set before the thread drops its open calls.
-    failure: OnceLock<io::Error>,
+    /// Set before the thread drops its open calls. With an `io::Error` here, no handle would be `UnwindSafe`.
+    failure: OnceLock<String>,
 }
 
 impl Ending {
@@ -49,8 +49,8 @@ impl Ending {
         })
     }
 
-    fn of(&self, failure: io::Error) -> ClientError {
-        self.failure.get_or_init(|| failure);
+    fn of(&self, failure: &io::Error) -> ClientError {
+        self.failure.get_or_init(|| failure.to_string());
         self.error()
     }
 
@@ -72,7 +72,7 @@ impl Line {
         let mut desk = Desk::new(addresses.clone());
         let failure = OnceLock::new();
         let ending = Arc::new(Ending { addresses, failure });
-        let driver = Driver::new(protocol).map_err(|error| ending.of(error))?;
+        let driver = Driver::new(protocol).map_err(|error| ending.of(&error))?;
         let waker = driver.waker();
         let (requests, queue) = sync_channel(QUEUE_PLACES);
         let (state, told) = (desk.state(), Arc::clone(&ending));
@@ -81,12 +81,12 @@ impl Line {
             .name("margay-client".to_owned())
             .spawn(move || {
                 if let Err(error) = drive(driver, &mut desk, &queue, timeout_ns) {
-                    told.failure.get_or_init(|| error);
+                    told.failure.get_or_init(|| error.to_string());
                 }
                 drop(desk);
                 end.send(());
             })
-            .map_err(|error| ending.of(error))?;
+            .map_err(|error| ending.of(&error))?;
         Ok(Self {
             requests: Some(requests),
             waker,

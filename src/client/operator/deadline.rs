@@ -4,6 +4,9 @@ use crate::clock::{nanoseconds, now_ns};
 use std::thread;
 use std::time::Duration;
 
+/// An attempt with less time would time out, and so hide why the attempts before it have failed.
+pub(super) const ATTEMPT_MIN: Duration = Duration::from_millis(20);
+
 /// The time at which callers stop waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline {
@@ -50,14 +53,15 @@ impl Deadline {
         (left_ns > 0).then(|| Duration::from_nanos(left_ns))
     }
 
-    /// Sleeps before the next attempt. Returns false at once when less time is left.
+    /// Sleeps before the next attempt. Returns false if no time is left for that attempt, and at once if none is left
+    /// for the pause.
     #[must_use]
     pub fn pause(&self, pause: Duration) -> bool {
         let has_time = self.left().is_some_and(|left| left > pause);
         if has_time {
             thread::sleep(pause);
         }
-        has_time
+        has_time && self.left() > Some(pause.min(ATTEMPT_MIN))
     }
 }
 
@@ -71,6 +75,13 @@ mod tests {
         assert_eq!(deadline.left(), None);
         assert!(!deadline.pause(Duration::ZERO));
         assert_eq!(deadline.share(3).left(), None);
+    }
+
+    #[test]
+    fn no_attempt_follows_a_pause_that_has_used_the_time_up() {
+        let pause = Duration::from_millis(30);
+        assert!(!Deadline::after(pause + ATTEMPT_MIN / 2).pause(pause));
+        assert!(Deadline::after(Duration::from_secs(3_600)).pause(pause));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! Most requests open a new connection. Operators ask rarely, and a connection that is not kept cannot be stale.
 
-use super::deadline::Deadline;
+use super::deadline::{ATTEMPT_MIN, Deadline};
 use super::error::OperatorError;
 use super::name::resolve;
 use super::question::{Effect, Question};
@@ -40,7 +40,8 @@ impl Link {
         let mut last = io::Error::from(ErrorKind::TimedOut);
         for (tried, place) in places.iter().enumerate() {
             let share = deadline.share(places.len() - tried);
-            let Some(left) = share.left() else { break };
+            // Also a caller that was held up should learn that nothing listens.
+            let left = share.left().unwrap_or(ATTEMPT_MIN);
             let connected = TcpStream::connect_timeout(place, left);
             match connected.and_then(|it| Socket::new(it, address, deadline)) {
                 Ok(stream) => {
@@ -236,5 +237,22 @@ fn lost(address: &str, effect: Effect, error: &io::Error) -> OperatorError {
         Effect::Changes => OperatorError::OutcomeUnknown { address, reason },
         Effect::Reads if is_late => OperatorError::TimedOut { address },
         Effect::Reads => OperatorError::NotReached { address, reason },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+    use std::time::Duration;
+
+    #[test]
+    fn a_port_without_a_listener_is_not_called_slow_when_the_time_is_up() {
+        // The port of a client is taken, and nothing listens there.
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let address = client.local_addr().unwrap().to_string();
+        let opened = Link::open(&address, Deadline::after(Duration::ZERO));
+        assert!(matches!(opened, Err(OperatorError::NotReached { .. })));
     }
 }

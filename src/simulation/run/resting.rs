@@ -78,7 +78,9 @@ impl World {
                 + STATES_KEPT * self.state_bytes()
                 + after.keeping_bytes;
             if after.used_bytes > kept_bytes && !self.agreement.may_keep_entries() {
-                self.check_room(place, kept_bytes + STATES_UNDER_WAY * self.state_bytes())?;
+                // A segment that was just freed is there beside the spare that was made for it.
+                let under_way_bytes = segments_bytes + STATES_UNDER_WAY * self.state_bytes();
+                self.check_room(place, kept_bytes + under_way_bytes)?;
                 swollen.push((place, kept_bytes));
             }
         }

@@ -54,6 +54,10 @@ impl LockMarker {
         }
         Ok(marker)
     }
+
+    pub(super) fn is_local(&self) -> bool {
+        self.0.ends_with(LOCAL)
+    }
 }
 
 impl Drop for LockMarker {

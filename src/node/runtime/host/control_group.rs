@@ -8,17 +8,21 @@ pub(super) fn memory_bytes_max(root: &Root) -> Option<u64> {
     let groups = root.text("/proc/self/cgroup").ok()?;
     let limits = groups.lines().filter_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (top, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
+        let (top, files): (&str, &[&str]) = match controllers {
+            // Above `memory.high`, the kernel slows a process until it misses its heartbeats.
+            "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
             _ if controllers.split(',').any(|it| it == "memory") => {
-                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+                ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
             }
             _ => return None,
         };
         // A container may have its own group at the top. No limit is `max`, which is not a number.
         let limit = |folder: &Path| {
-            root.number(&format!("{top}{}/{file}", folder.display()))
-                .ok()
+            let read = |file: &&str| {
+                root.number(&format!("{top}{}/{file}", folder.display()))
+                    .ok()
+            };
+            files.iter().filter_map(read).min()
         };
         Path::new(group).ancestors().filter_map(limit).min()
     });

@@ -134,6 +134,10 @@ fn memory_is_the_lowest_limit_of_the_host_and_of_the_control_groups() {
             "0::/a/b\nsys/fs/cgroup/a/b/memory.max = 419430400\nsys/fs/cgroup/a/memory.max = 209715200",
             "200MiB",
         ),
+        (
+            "0::/a\nsys/fs/cgroup/a/memory.max = 419430400\nsys/fs/cgroup/a/memory.high = 209715200",
+            "200MiB",
+        ),
         ("0::/\nsys/fs/cgroup/memory.max = 4294967296", "1024MiB"),
         (
             "4:memory:/unseen\nsys/fs/cgroup/memory/memory.limit_in_bytes = 209715200",

@@ -316,6 +316,12 @@ mutants! {
     /// A peer that connects again is believed to have forgotten nothing, unless its process is a new one.
     /// Test: `a_follower_that_goes_back_with_its_memory_is_fenced_and_catches_up`.
     SameLifeTrusted = "same-life-trusted",
+    /// A leader that went back in time keeps what it has appended since.
+    /// Test: `a_leader_that_goes_back_keeps_none_of_the_entries_that_it_appends_in_place_of_forgotten_ones`.
+    OwnTailKept = "own-tail-kept",
+    /// A leader admits every member that wants to repack.
+    /// Test: `replicas_with_the_same_holes_repack_one_at_a_time_and_the_leader_last`.
+    AllRepackAtOnce = "all-repack-at-once",
     /// A leader that holds for a backup appends a command.
     /// Test: `a_leader_that_holds_appends_nothing`.
     HoldLetsEntryThrough = "hold-lets-entry-through",

@@ -17,7 +17,7 @@ use margay_wire::{AnyKind, Refusal, Splitter};
 const SMALL: GroupId = GroupId::new(2);
 
 /// Gives `GROUP` a checkpoint of megabytes, by the answers that a session keeps.
-fn enlarge(world: &mut World) {
+pub(crate) fn enlarge(world: &mut World) {
     let leader = leader_of(world, GROUP).unwrap();
     let mut client = Client::connect(world, leader, 7);
     let sessions = client.open_many(world, 2);
@@ -32,7 +32,7 @@ fn enlarge(world: &mut World) {
     world.steps(SECOND);
 }
 
-fn is_being_built(world: &mut World, place: usize) -> bool {
+pub(crate) fn is_being_built(world: &mut World, place: usize) -> bool {
     let view = world.shard(place).replicas().find(|it| it.group == GROUP);
     view.unwrap().stopped.is_some_and(Stopped::is_being_built)
 }

@@ -55,6 +55,7 @@ mod reads;
 mod reasons;
 mod recovering;
 mod renewals;
+mod repacking;
 mod replacing;
 mod replays;
 mod restarts;

@@ -84,6 +84,16 @@ impl Stage {
         }
     }
 
+    /// With a state that is worth dropping, before a checkpoint and after one.
+    fn not_tiny() -> Self {
+        let mut stage = Self::new();
+        let other = stage.client.open_many(&mut stage.world, 2)[1];
+        let request = stage.client.count(&mut stage.world, other, (1, 1), 20_000);
+        stage.client.wait(&mut stage.world, request);
+        stage.write(1, 20_000);
+        stage
+    }
+
     /// The leader comes last, so that it has nobody to hand over to.
     fn set_all(&mut self, percent: u64) {
         for step in 1..=3 {
@@ -200,7 +210,7 @@ fn a_full_leader_hands_over_and_two_full_followers_make_it_refuse() {
 
 #[test]
 fn an_exhausted_follower_unloads_and_returns() {
-    let mut stage = Stage::new();
+    let mut stage = Stage::not_tiny();
     let follower = stage.follower;
     stage.write(3, 10);
     until_equal(&mut stage.world);
@@ -225,7 +235,7 @@ fn an_exhausted_follower_unloads_and_returns() {
 
 #[test]
 fn a_short_peak_costs_no_state() {
-    let mut stage = Stage::new();
+    let mut stage = Stage::not_tiny();
     set_percent(&mut stage.world, stage.follower, 95);
     stage.write(3, 10);
     stage.world.steps(ticks(UNLOAD_TICKS / 2));
@@ -239,7 +249,7 @@ fn a_short_peak_costs_no_state() {
 
 #[test]
 fn a_leader_that_is_about_to_be_killed_drops_its_state() {
-    let mut stage = Stage::new();
+    let mut stage = Stage::not_tiny();
     let leader = stage.leader;
     stage.set_all(96);
     stage.world.steps(ticks(2 * UNLOAD_TICKS));
@@ -272,7 +282,7 @@ fn a_leader_deletes_again_below_its_own_mark() {
 /// Followers may be exhausted by a state that their leader just held. One of them must serve the deletions.
 #[test]
 fn a_follower_that_is_elected_while_it_is_exhausted_serves() {
-    let mut stage = Stage::new();
+    let mut stage = Stage::not_tiny();
     stage.write(3, 10);
     stage.world.crash(stage.leader);
     for step in [1, 2] {
@@ -363,7 +373,7 @@ fn a_large_state_that_only_its_leader_holds_does_not_grow() {
 /// Meanwhile its log fills up, and the others release what it lacks.
 #[test]
 fn an_unloaded_follower_returns_after_a_long_time() {
-    let mut stage = Stage::new();
+    let mut stage = Stage::not_tiny();
     stage.write(40, 200 << 10);
     stage.unload_follower();
     stage.write(120, 200 << 10);
@@ -396,7 +406,7 @@ fn nodes_without_room_for_a_state_start_and_delete_its_keyspace() {
 
 #[test]
 fn nodes_that_all_dropped_a_state_serve_it_again() {
-    let mut stage = Stage::new();
+    let mut stage = Stage::not_tiny();
     stage.write(40, 200 << 10);
     for place in 0..3 {
         stage.world.crash(place);
@@ -413,7 +423,7 @@ fn nodes_that_all_dropped_a_state_serve_it_again() {
     let mut client = Client::connect(&mut stage.world, leader, 2);
     let session = client.open_many(&mut stage.world, 1)[0];
     let request = client.count(&mut stage.world, session, (1, 1), 0);
-    assert!(matches!(client.wait(&mut stage.world, request), Told::Done(it) if it[0] == 41));
+    assert!(matches!(client.wait(&mut stage.world, request), Told::Done(it) if it[0] == 43));
 }
 
 /// Machines finish a large deletion in timers. But timers that never end must not use up the rest of the log.

@@ -170,6 +170,14 @@ const BY_SCHEDULE: &[(Mutant, &str)] = &[
         "holds::a_leader_that_was_replaced_does_not_call_its_hold_unbroken",
     ),
     (
+        Mutant::OwnTailKept,
+        "reverts::a_leader_that_goes_back_keeps_none_of_the_entries_that_it_appends_in_place_of_forgotten_ones",
+    ),
+    (
+        Mutant::AllRepackAtOnce,
+        "repacking::replicas_with_the_same_holes_repack_one_at_a_time_and_the_leader_last",
+    ),
+    (
         Mutant::SameLifeTrusted,
         "reverts::a_follower_that_goes_back_with_its_memory_is_fenced_and_catches_up",
     ),

@@ -85,6 +85,32 @@ fn a_leader_that_goes_back_keeps_none_of_the_entries_that_it_appends_in_place_of
     }
 }
 
+/// Its new process cannot know which entries are of the second time. Their effects tell.
+#[test]
+fn a_leader_that_goes_back_appends_and_restarts_unseen_gets_the_state_of_the_others() {
+    for appended in [1, 9] {
+        let (mut world, mut client, session) = past();
+        let (leader, other) = (client.place, (client.place + 1) % 3);
+        count(&mut world, &mut client, session, 1..4);
+        world.steps(2 * SECOND);
+        revert(&mut world, past().0, leader);
+        for sequence in 1..=appended {
+            client.count(&mut world, session, (sequence, 1), 7);
+        }
+        world.steps(2 * SECOND);
+        world.crash(leader);
+        world.cuts.clear();
+        world.start(leader);
+        world.steps(20 * SECOND);
+        until_equal(&mut world);
+        let news = world.shard(other).take_news();
+        assert!(
+            news.iter().all(|it| !it.text.contains("has stopped")),
+            "{news:?}"
+        );
+    }
+}
+
 #[test]
 fn a_mere_reconnection_fences_nobody_and_causes_no_election() {
     let (mut world, mut client, session) = past();

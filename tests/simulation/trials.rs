@@ -140,6 +140,12 @@ fn nodes_are_short_of_memory_under_all_faults() {
     assert!(reports.iter().any(|it| it.unloads > 0));
 }
 
+#[test]
+fn nodes_repack_and_keep_a_reserve_under_all_faults() {
+    let reports = demand_kept(&[Trial::Holes, Trial::Reserve], 12_000, [7, 16]);
+    assert!(reports.iter().any(|it| it.repacks > 0));
+}
+
 /// Each put is judged by the limit at its own index.
 #[test]
 fn options_change_under_all_faults() {

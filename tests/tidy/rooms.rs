@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 64] = [
+const ROOMS: [Room; 65] = [
     room("command", "build", &[]),
     room("command", "arguments", &["help", "verbs", "terminal"]),
     room("command", "help", &[]),
@@ -69,7 +69,9 @@ const ROOMS: [Room; 64] = [
     room(
         "shard",
         "*",
-        &["*", "schedule", "requests", "links", "disk", "facts"],
+        &[
+            "*", "schedule", "requests", "links", "disk", "facts", "capacity",
+        ],
     ),
     room(
         "shard",
@@ -80,10 +82,11 @@ const ROOMS: [Room; 64] = [
     room(
         "shard",
         "links",
-        &["control", "membership", "timing", "versions"],
+        &["capacity", "control", "membership", "timing", "versions"],
     ),
     room("shard", "disk", &["control", "membership", "checkpoint"]),
     room("shard", "facts", &[]),
+    room("shard", "capacity", &[]),
     room(
         "runtime",
         "cores",

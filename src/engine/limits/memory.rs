@@ -1,5 +1,19 @@
 //! The marks of memory, in percent of a node's limit, and what a node does about them.
 
+/// From here on a node repacks its states if its memory has many holes.
+/// Test: `replicas_with_the_same_holes_repack_one_at_a_time_and_the_leader_last`.
+pub const MEMORY_REPACK_PERCENT: u64 = 75;
+/// So much of the limit is worth that.
+pub const HOLES_PERCENT: u64 = 10;
+/// A state is left out if nothing has gone on for it for this long. Test: `the_only_holder_of_a_state_gets_advice`.
+pub const REPACK_PATIENCE_NS: u64 = 5_000_000_000;
+/// The pause between two passes through the states. It grows up to the second value while they free nothing.
+pub const REPACK_PAUSE_NS_MIN: u64 = 30_000_000_000;
+/// See [`REPACK_PAUSE_NS_MIN`].
+pub const REPACK_PAUSE_NS_MAX: u64 = 86_400_000_000_000;
+/// A group whose checkpoint has taken all the memory that it may takes commands that grow the state at this pace. More
+/// are refused: `Overloaded`. Test: `a_checkpoint_that_takes_much_memory_slows_only_its_own_group`.
+pub const SLOWED_BYTES_PER_SECOND: u64 = 1 << 20;
 /// From here on `health` has a reason. Test: `the_marks_warn_refuse_and_let_deletions_through`.
 pub const MEMORY_LOW_PERCENT: u64 = 80;
 /// From here on the node counts as full, and commands that grow the state are refused with `NoSpace`.
@@ -17,7 +31,7 @@ pub const MEMORY_EXHAUSTED_PERCENT: u64 = 94;
 /// From here on leaders apply nothing either. What they have admitted was more than anybody could know.
 /// Test: `a_leader_that_is_about_to_be_killed_drops_its_state`.
 pub const MEMORY_CRITICAL_PERCENT: u64 = 97;
-/// While memory stays exhausted, a shard unloads one state in so many ticks. What it frees takes a moment to show.
+/// While memory stays exhausted, a node unloads one state in so many ticks. What it frees takes a moment to show.
 pub const UNLOAD_TICKS: u64 = 150;
 /// A state of this size is dropped before that of the leader takes its place, however much room there is.
 pub const UNLOADED_FOR_REFILL_BYTES: u64 = 16 << 20;
@@ -53,6 +67,8 @@ pub struct MemoryUse {
     pub used_bytes: u64,
     /// Beyond this, the kernel would end the process.
     pub limit_bytes: u64,
+    /// About what lies unused between values, in pages that the allocator cannot give back.
+    pub hole_bytes: u64,
 }
 
 /// The highest mark that is reached.
@@ -72,7 +88,14 @@ impl MemoryUse {
         Self {
             used_bytes,
             limit_bytes,
+            hole_bytes: 0,
         }
+    }
+
+    /// The same, with so many bytes of holes.
+    #[must_use]
+    pub const fn with_holes(self, hole_bytes: u64) -> Self {
+        Self { hole_bytes, ..self }
     }
 
     /// How much more can be used below the mark at this percentage.

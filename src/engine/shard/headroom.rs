@@ -9,7 +9,8 @@
 //! ```
 
 use crate::codes::Code;
-use crate::limits::{HEADROOM_LOOK_TICKS, RESERVE_SEGMENTS};
+use crate::limits::HEADROOM_LOOK_TICKS;
+use crate::shard::capacity::disk;
 use crate::shard::context::ShardContext;
 use crate::shard::group::{Group, Groups};
 use crate::shard::health::reason;
@@ -18,11 +19,6 @@ use crate::shard::schedule::cold::ColdDone;
 use crate::storage::{Disk, Log, Room};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::HealthReason;
-
-/// An early checkpoint must replace entries of this share of its size.
-const WORTH_SHARE: u64 = 4;
-/// Deletions go on while a checkpoint is written. The reserve has this share of its size for them.
-const DELETIONS_SHARE: u64 = 8;
 
 /// What the next checkpoints of a shard need, and what its disk has.
 #[derive(Debug, Default)]
@@ -46,9 +42,7 @@ impl Headroom {
         }
         self.looked = (tick, log.written_bytes());
         self.needed_bytes = groups.values().map(|it| it.next_checkpoint_bytes()).sum();
-        // The states may grow as much again before the next look.
-        let coming_bytes = grown_bytes.min(self.needed_bytes) + self.needed_bytes / DELETIONS_SHARE;
-        log.reserve_for_checkpoints(self.needed_bytes + coming_bytes);
+        log.reserve_for_checkpoints(disk::reserve_bytes(self.needed_bytes, grown_bytes));
         // Smaller ones fit into the reserve that each log has.
         if self.needed_bytes > log.segment_bytes() || log.checkpoint_reserve_bytes() > 0 {
             ask_for_free_bytes(context);
@@ -65,11 +59,16 @@ impl Headroom {
     /// The bytes that checkpoints can take before the log refuses commands, if that is less than `percent` of what
     /// they need.
     fn room_below<D: Disk>(&self, log: &Log<D>, percent: u64) -> Option<u64> {
-        let kept_bytes = (RESERVE_SEGMENTS as u64 + 1) * log.segment_bytes();
-        let room_bytes = (self.free_bytes? + log.spare_bytes()).saturating_sub(kept_bytes);
+        let room_bytes =
+            disk::room_bytes(self.free_bytes? + log.spare_bytes(), log.segment_bytes());
         let is_large = self.needed_bytes > log.segment_bytes();
         (is_large && log.room() == Room::Free && room_bytes < self.needed_bytes / 100 * percent)
             .then_some(room_bytes)
+    }
+
+    /// Is there room for checkpoints that the log does not need?
+    pub(crate) fn is_ample<D: Disk>(&self, log: &Log<D>) -> bool {
+        log.room() == Room::Free && self.room_below(log, 125).is_none()
     }
 
     /// The groups that should take a checkpoint now, because a later one may not fit.
@@ -79,8 +78,7 @@ impl Headroom {
         };
         let is_worth = |group: &Group| {
             let bytes = group.next_checkpoint_bytes();
-            bytes <= room_bytes
-                && group.bytes_since_checkpoint() >= bytes / WORTH_SHARE
+            disk::is_worth_early(bytes, group.bytes_since_checkpoint(), room_bytes)
                 && !group.is_writing_checkpoint()
                 && group.can_take_checkpoint(u64::MAX)
         };

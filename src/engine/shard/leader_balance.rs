@@ -23,9 +23,13 @@ use margay_types::{GroupId, ReplicaNumber, Rules};
 use margay_wire::admin::{GroupTransfer, Intent, Transferred};
 use margay_wire::refusal::Refusal;
 
+/// Such members report twice in this time.
+const REPORTS_WAIT_TICKS: u64 = 100;
+
 /// How long a replica has led in place of the preferred leader, and how long it waits before it hands over.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Tenure {
+    elected_tick: u64,
     since_tick: u64,
     doublings: u32,
     /// An operator wants this replica to lead.
@@ -43,7 +47,7 @@ impl Tenure {
             self.doublings = 0;
         }
         self.is_chosen = false;
-        self.since_tick = tick;
+        (self.elected_tick, self.since_tick) = (tick, tick);
     }
 
     /// The preferred leader was not fit to lead, so the wait starts again.
@@ -61,6 +65,11 @@ impl Tenure {
 
     fn wait_ticks(&self, patience_ticks: u64) -> u64 {
         patience_ticks << self.doublings
+    }
+
+    /// Has the leader not had the time yet to hear which members build their machines, or replay?
+    pub(crate) const fn is_new(&self, tick: u64) -> bool {
+        tick - self.elected_tick < REPORTS_WAIT_TICKS
     }
 
     pub(crate) fn is_over(&self, tick: u64, patience_ticks: u64) -> bool {

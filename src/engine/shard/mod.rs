@@ -29,6 +29,9 @@
 //! | `leader_balance` | which member should lead |
 //! | `space` | what groups do when a log is full |
 //! | `headroom` | whether the next checkpoints of large states still fit on the disk |
+//! | `memory` | what groups do when memory is short |
+//! | `repacking` | when a machine is built again, to free the holes in memory |
+//! | `capacity` | the arithmetic of those four |
 //! | `timing` | how long replicas wait for each other, and whether leaders use leases |
 //! | `versions` | which rules and machine versions are in force |
 //! | `stand_in` | when another shard tells the map in place of shard 0 |
@@ -45,6 +48,7 @@
 //! and the time comes only from `links::clock`.
 
 mod access;
+mod capacity;
 mod catch_up;
 mod checkpoint;
 mod cleaning;
@@ -69,6 +73,7 @@ mod memory;
 mod older_disk;
 mod options;
 mod quiescence;
+mod repacking;
 mod repair;
 mod requests;
 mod schedule;

@@ -31,6 +31,7 @@ use crate::shard::links::clock::Clock;
 use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
 use crate::shard::membership::{Membership, Tombstones};
+use crate::shard::repacking::Repacking;
 use crate::shard::repair::Repairs;
 use crate::shard::requests::askers::Operators;
 use crate::shard::schedule::cold::ColdDone;
@@ -68,6 +69,7 @@ pub struct Shard<S: Seams> {
     pub(crate) tombstones: Tombstones,
     pub(crate) repairs: Repairs,
     pub(crate) builds: checkpoint::Builds,
+    pub(crate) repacking: Repacking,
     pub(crate) health: Health,
     pub(crate) twins: Twins,
     pub(crate) balancer: Balancer,
@@ -118,6 +120,7 @@ impl<S: Seams> Shard<S> {
             changes: Changes::default(),
             repairs: Repairs::new(recovered.found.damaged),
             builds: checkpoint::Builds::default(),
+            repacking: Repacking::default(),
             health: Health::new(context.now_ns),
             context,
             balancer: Balancer::default(),

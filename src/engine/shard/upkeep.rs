@@ -103,6 +103,7 @@ impl<S: Seams> Shard<S> {
         if !self.context.alarms.tick().is_multiple_of(HOUSE_TICKS) {
             return;
         }
+        let may_repack = !self.is_stopping() && self.health.headroom().is_ample(&self.context.log);
         let Self {
             groups,
             context,
@@ -131,6 +132,8 @@ impl<S: Seams> Shard<S> {
             .follow_own_row(groups, context, &self.nodes, repairs, &self.membership);
         changes.drive(&mut SystemGroup::of(groups, context));
         repairs.scrub_if_due(context);
+        self.repacking
+            .tend(groups, context, &mut self.builds, may_repack);
         self.builds.tend(groups, context);
         checkpoint::end_pins(groups, context);
         cleaning::look_at_kept_entries(groups, context);

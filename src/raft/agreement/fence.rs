@@ -122,6 +122,7 @@ impl Replica {
     fn drop_own_tail(&mut self, effects: &mut Vec<Effect>) {
         if self.standing() == Standing::Fenced
             && !self.is_leader()
+            && !mutant::is(Mutant::OwnTailKept)
             && let Some(start) = self.memory.own_term_start.take()
             && let from = start.index.max(self.commit_index.next())
             && from <= self.log.last_index()

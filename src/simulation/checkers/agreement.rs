@@ -169,6 +169,8 @@ pub struct Agreement {
     pub ends: Vec<End>,
     /// The replicas that have dropped their state for lack of memory.
     pub unloaded: BTreeSet<(Place, GroupId)>,
+    /// How often a machine that had applied entries was built again.
+    pub repacks: u64,
     seen: BTreeMap<(Place, GroupId), Seen>,
     flipped: BTreeSet<Place>,
 }
@@ -314,9 +316,9 @@ impl Agreement {
         }
         let agreed = self.groups.entry(view.group).or_default();
         // A state that was dropped for lack of memory, or is not read yet, begins again at its checkpoint.
-        let is_unloaded = view
-            .stopped
-            .is_some_and(|it| it.lacks_memory() || it.is_being_built());
+        let is_built = view.stopped.is_some_and(Stopped::is_being_built);
+        let is_unloaded = is_built || view.stopped.is_some_and(Stopped::lacks_memory);
+        self.repacks += u64::from(is_built && seen.applied > Index::ZERO);
         if is_unloaded {
             seen.applied = Index::ZERO;
         }

@@ -42,6 +42,8 @@ pub enum FaultKind {
     FullDisk,
     /// The node is at one of the marks of its memory for a while.
     ShortMemory,
+    /// The memory of all nodes is full of holes for a while.
+    Holes,
     /// The power fails during one of the next operations of the disk.
     CrashAtOperation,
     /// All disks hang, then all machines lose power.

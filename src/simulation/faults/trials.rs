@@ -18,6 +18,8 @@ const FIRST_WITH_TWINS: u64 = 7_000_000;
 const FIRST_WITH_MEMORY: u64 = 7_500_000;
 /// The same for [`Trial::Pauses`].
 const FIRST_WITH_PAUSES: u64 = 8_100_000;
+/// The same for [`Trial::Holes`] and [`Trial::Reserve`].
+const FIRST_WITH_HOLES: u64 = 9_500_000;
 
 /// A fault or a checker that can be turned on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,11 +62,15 @@ pub enum Trial {
     Options,
     /// The machine with events and timers takes many turns for some of its entries.
     Pauses,
+    /// The memory of all nodes is full of holes, so they repack their states.
+    Holes,
+    /// Logs keep a reserve for their checkpoints.
+    Reserve,
 }
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 28] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -91,6 +97,8 @@ impl Trial {
         Self::ShortMemory,
         Self::Options,
         Self::Pauses,
+        Self::Holes,
+        Self::Reserve,
     ];
 
     /// Its name on the command line.
@@ -123,6 +131,8 @@ impl Trial {
             Self::ShortMemory => "short-memory",
             Self::Options => "options",
             Self::Pauses => "pauses",
+            Self::Holes => "holes",
+            Self::Reserve => "reserve",
         }
     }
 
@@ -141,6 +151,8 @@ impl Trial {
             | Self::Principals
             | Self::ShortMemory
             | Self::Options
+            | Self::Holes
+            | Self::Reserve
             | Self::Pauses => 4,
             Self::Moving | Self::BusyShards | Self::DamagedFrames | Self::Holds => 5,
             Self::Deleting => 8,
@@ -159,6 +171,7 @@ impl Trial {
             Self::DamagedFrames | Self::Twins | Self::Holds => FIRST_WITH_TWINS,
             Self::ShortMemory | Self::Options => FIRST_WITH_MEMORY,
             Self::Pauses => FIRST_WITH_PAUSES,
+            Self::Holes | Self::Reserve => FIRST_WITH_HOLES,
             Self::Mistake(_)
             | Self::LargeState
             | Self::Replacing

@@ -47,6 +47,8 @@ pub struct Report {
     pub moments: u64,
     /// How many replicas dropped their state for lack of memory.
     pub unloads: u64,
+    /// How often a replica repacked its state.
+    pub repacks: u64,
     /// How many changes of options were seen in force.
     pub alterations: u64,
     /// How often the term at an index fell.
@@ -129,6 +131,7 @@ fn report_of(world: &World, fences: u64, moments: u64) -> Report {
             .sum(),
         fences,
         flipped_bits: world.network.flip_count(),
+        repacks: world.agreement.repacks,
         unloads: world.agreement.unloaded.len() as u64,
         alterations: world.operator.alter_count,
         moments,

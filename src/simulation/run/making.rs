@@ -60,6 +60,9 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
         let nodes = nodes.iter_mut();
         nodes.for_each(|node| node.log_options = small_log_options());
     }
+    for node in &mut nodes {
+        node.log_options.reserves_checkpoints = options.trials.has(Trial::Reserve);
+    }
     if options.trials.has(Trial::Principals) {
         nodes.iter_mut().for_each(Node::use_principals);
     }
@@ -126,6 +129,9 @@ fn draw_schedule(random: &mut Random, options: &RunOptions, node_count: usize) -
     }
     if options.trials.has(Trial::ShortMemory) {
         schedule.add(FaultKind::ShortMemory, SHORTAGE_NS);
+    }
+    if options.trials.has(Trial::Holes) {
+        schedule.add(FaultKind::Holes, SHORTAGE_NS);
     }
     schedule
 }

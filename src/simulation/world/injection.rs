@@ -9,6 +9,8 @@ use margay_engine::limits::MemoryUse;
 use std::time::Duration;
 
 const MS: u64 = 1_000_000;
+/// Long enough for a node to begin to repack.
+const HOLES_NS: u64 = 6_000 * MS;
 /// The memory of a node that is short of it.
 const MEMORY_BYTES: u64 = 100_000_000;
 /// What it uses then: low, full, with room for small states only, and exhausted.
@@ -149,12 +151,22 @@ impl World {
                 self.nodes[place].disk.set_capacity_bytes(0);
                 self.repair_after(2 * long_ns, Repair::Room(place));
             }
+            FaultKind::Holes => self.make_holes(),
             FaultKind::ShortMemory => {
                 let memory = MemoryUse::new(*self.random.pick(&USED_BYTES), MEMORY_BYTES);
                 self.trace.note(now_ns, &format!("{memory:?}"));
                 self.nodes[place].disk.set_memory(Some(memory));
                 self.repair_after(3 * long_ns, Repair::Memory(place));
             }
+        }
+    }
+
+    fn make_holes(&mut self) {
+        // So little that the usual states do not count as tiny.
+        let memory = MemoryUse::new(770_000, 1_000_000).with_holes(500_000);
+        for place in 0..self.nodes.len() {
+            self.nodes[place].disk.set_memory(Some(memory));
+            self.repair_after(HOLES_NS, Repair::Memory(place));
         }
     }
 

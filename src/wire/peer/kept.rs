@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   0       4      6    8      9      16
-//!   │ group │ from │ to │ says │ zero │ wanted: (index u64, checksum u32)*, or their records, or a size u64
+//!   │ group │ from │ to │ says │ zero │ wanted: (index u64, checksum u32)*, or their records, or a u64
 //! ```
 //!
 //! Index and checksum name an entry in every history, so any member may answer, in any term.
@@ -20,6 +20,9 @@ const WHAT: &str = "a word about kept entries";
 const WANTS: u8 = 1;
 const SENDS: u8 = 2;
 const REBUILDS: u8 = 3;
+const REPACK_ASKED: u8 = 4;
+const REPACK_ADMITTED: u8 = 5;
+const REPACK_LATER: u8 = 6;
 
 /// What a word about kept entries says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +34,20 @@ pub enum KeptSays<'a> {
     Sends(&'a [u8]),
     /// The member has all entries, and its machine has got back so many bytes of them.
     Rebuilds(u64),
+    /// About a rebuild that the member is free to begin or not. Older nodes ignore it.
+    Repack(Repack),
+}
+
+/// A member wants to drop its machine and build it again, and its leader answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Repack {
+    /// The member asks at this time of its own clock.
+    Asks(u64),
+    /// The leader agrees to the question of that time.
+    Admitted(u64),
+    /// Another member goes first.
+    Later,
 }
 
 /// The bytes before the list, as drawn above.
@@ -57,6 +74,9 @@ pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
             KeptSays::Wants(_) => WANTS,
             KeptSays::Sends(_) => SENDS,
             KeptSays::Rebuilds(_) => REBUILDS,
+            KeptSays::Repack(Repack::Asks(_)) => REPACK_ASKED,
+            KeptSays::Repack(Repack::Admitted(_)) => REPACK_ADMITTED,
+            KeptSays::Repack(Repack::Later) => REPACK_LATER,
         },
         zero: [0; 7],
     };
@@ -71,7 +91,11 @@ pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
             }
         }
         KeptSays::Sends(records) => frame.body().extend_from_slice(records),
-        KeptSays::Rebuilds(bytes) => frame.body().extend_from_slice(&bytes.to_le_bytes()),
+        KeptSays::Rebuilds(number)
+        | KeptSays::Repack(Repack::Asks(number) | Repack::Admitted(number)) => {
+            frame.body().extend_from_slice(&number.to_le_bytes());
+        }
+        KeptSays::Repack(Repack::Later) => {}
     }
     frame.finish();
 }
@@ -82,15 +106,19 @@ pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
 /// When it is cut off, or says what this version does not know.
 pub fn kept(body: &[u8]) -> Result<(Envelope, KeptSays<'_>), WireError> {
     let (head, behind) = layout::take::<Layout>(WHAT, body)?;
+    let number = U64::read_from_bytes(behind)
+        .map(U64::get)
+        .map_err(|_| WireError::BadBody { what: WHAT });
     let says = match (head.says, <[Wanted]>::ref_from_bytes(behind)) {
         (WANTS, Ok(wanted)) => {
             let id = |it: &Wanted| (Index::new(it.index.get()), it.checksum.get());
             KeptSays::Wants(wanted.iter().map(id).collect())
         }
         (SENDS, _) => KeptSays::Sends(behind),
-        (REBUILDS, _) if let Ok(bytes) = U64::read_from_bytes(behind) => {
-            KeptSays::Rebuilds(bytes.get())
-        }
+        (REBUILDS, _) => KeptSays::Rebuilds(number?),
+        (REPACK_ASKED, _) => KeptSays::Repack(Repack::Asks(number?)),
+        (REPACK_ADMITTED, _) => KeptSays::Repack(Repack::Admitted(number?)),
+        (REPACK_LATER, _) => KeptSays::Repack(Repack::Later),
         _ => return Err(WireError::BadBody { what: WHAT }),
     };
     Ok((head.envelope.into(), says))
@@ -112,6 +140,9 @@ mod tests {
         for says in [
             KeptSays::Sends(b"records"),
             KeptSays::Rebuilds(8),
+            KeptSays::Repack(Repack::Asks(4)),
+            KeptSays::Repack(Repack::Admitted(4)),
+            KeptSays::Repack(Repack::Later),
             KeptSays::Wants(vec![(Index::new(9), 5)]),
         ] {
             let mut frame = Vec::new();

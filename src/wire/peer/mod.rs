@@ -52,7 +52,7 @@ pub use decoded::PeerFrame;
 pub use envelope::Envelope;
 pub use histories::{HistoryWord, history, write_history};
 pub use invitation::{Invitation, invitation, write_invitation};
-pub use kept::{KeptSays, kept, write_kept};
+pub use kept::{KeptSays, Repack, kept, write_kept};
 pub use lineage::{lineage, write_lineage};
 pub use messages::{Messages, MessagesWriter, messages};
 pub use missing::{Missing, missing, write_missing};

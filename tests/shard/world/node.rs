@@ -41,6 +41,8 @@ pub(crate) struct Node {
     pub(crate) holds_writes: bool,
     /// Whether its work apart from the loop, such as reading a state back, is held back.
     pub(crate) holds_tasks: bool,
+    /// Whether it has only one turn in a step.
+    pub(crate) is_slow: bool,
     /// Whether it is paused, and has no turns.
     pub(crate) is_paused: bool,
     /// Whether the binary of its next start has the machine `counter`.
@@ -125,6 +127,7 @@ impl Node {
             shard: None,
             holds_writes: false,
             holds_tasks: false,
+            is_slow: false,
             is_paused: false,
             has_counter: true,
             has_next_shelf: false,
@@ -242,7 +245,7 @@ impl Node {
         self.disk
             .advance(Duration::from_nanos(now_ns).max(self.disk.now()));
         let mut is_first = true;
-        loop {
+        while is_first || !self.is_slow {
             if !self.holds_tasks {
                 self.disk.turn();
             }

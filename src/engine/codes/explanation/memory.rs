@@ -8,7 +8,7 @@ pub(super) const LITTLE_MEMORY: Explanation = Explanation {
               limits, the memory of the host, and `memory.limit`.",
     danger: "At 90 % commands that grow the state are refused. Replicas have the same state, so their nodes often \
              get there together.",
-    done: "Nothing yet.",
+    done: "If much of it is holes that deletions have left, the node repacks its states.",
     remedy: "`margay status` shows the largest keyspaces. Delete what is not needed, move groups to other nodes, or \
              restart the nodes one by one with more memory.",
     avoid: "Do not add swap: a node that swaps misses its heartbeats.",

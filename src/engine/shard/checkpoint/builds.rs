@@ -1,4 +1,5 @@
-//! Builds the machines of large states after a start, so that small groups need not wait for them.
+//! Builds the machines of large states after a start, so that small groups need not wait for them. `repacking` has
+//! machines built in the same way.
 //!
 //! ```text
 //!   start ──> votes and stores ──> its turn: a thread reads the checkpoint ─┬─> applies
@@ -28,6 +29,7 @@ pub(crate) struct Builds {
     /// its next report to the leader.
     waiting: BTreeMap<(u64, GroupId), u64>,
     is_reading: bool,
+    is_paused: bool,
     /// Those, and the ones that get their kept entries back, or replay.
     starting: Vec<GroupId>,
 }
@@ -35,6 +37,11 @@ pub(crate) struct Builds {
 impl Builds {
     pub(crate) fn add(&mut self, group: GroupId, state_bytes: u64) {
         self.waiting.insert((state_bytes, group), 0);
+    }
+
+    /// No checkpoint is read while the memory for it is being freed.
+    pub(crate) const fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
     }
 
     /// A replica has come from the disk.
@@ -66,6 +73,7 @@ impl Builds {
                 group.send_kept(context, leader, &KeptSays::Rebuilds(0));
             }
             if !*is_reading
+                && !self.is_paused
                 && !group.is_being_refilled()
                 && let Some(chunks) = context.log.read_newest_checkpoint(*id)
             {
@@ -102,10 +110,16 @@ impl Builds {
 }
 
 fn is_starting(groups: &Groups, id: GroupId) -> bool {
-    let group = groups
-        .get(&id)
-        .filter(|it| !it.machine.has_stopped() && !it.is_set_aside());
-    group.is_some_and(|it| it.is_being_built() || it.is_rebuilding() || it.is_replaying())
+    groups.get(&id).is_some_and(|it| it.is_starting())
+}
+
+impl Group {
+    /// Is its machine on the way to serving?
+    pub(crate) fn is_starting(&self) -> bool {
+        !self.machine.has_stopped()
+            && !self.is_set_aside()
+            && (self.is_being_built() || self.is_rebuilding() || self.is_replaying())
+    }
 }
 
 fn finish<S: Seams>(

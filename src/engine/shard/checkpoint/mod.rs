@@ -245,6 +245,12 @@ impl Group {
         self.checkpoints.incoming.is_some()
     }
 
+    /// The next visit proposes a checkpoint, or asks the leader for one.
+    pub(crate) fn want_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.checkpoints.holds_space = true;
+        context.upkeep.add(self.id());
+    }
+
     /// How much the state has, or may have by now.
     pub(crate) fn state_bytes(&self) -> u64 {
         self.state_bytes_at_checkpoint() + self.bytes_since_checkpoint()

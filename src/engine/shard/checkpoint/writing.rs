@@ -247,6 +247,7 @@ impl Group {
             }
         }
         self.checkpoints.writing = Some(Box::new(writing));
+        context.memory.on_checkpoint(self.id());
     }
 
     /// The machine's state cannot be written to a checkpoint. Its entries stay, so no answered command is lost. The
@@ -384,7 +385,9 @@ impl Group {
                 }
                 context.workers.written_bytes += chunk.len() as u64;
                 let is_ahead = self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
-                let is_short = context.log.room() > Room::Free || context.log.has_doubtful();
+                let is_short = context.log.room() > Room::Free
+                    || context.log.has_doubtful()
+                    || context.memory.hurries(group);
                 let is_hurried = is_ahead || is_short || context.workers.encoders.is_waited_for();
                 writing.flow.is_hurried.set(is_hurried);
                 context.fail_on_error(written);

@@ -10,7 +10,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::schedule::cold::Cleaned;
 use crate::storage::{EntryId, LoadedKept, Room};
 use margay_types::ReplicaNumber;
-use margay_wire::peer::{self, Envelope, KeptSays};
+use margay_wire::peer::{self, Envelope, KeptSays, Repack};
 use std::collections::VecDeque;
 
 /// What members have asked of a shard.
@@ -51,20 +51,17 @@ impl Group {
     }
 }
 
-/// A member wants kept entries, or sends some.
+/// A member wants kept entries, or sends some. Returns a word that is for `repacking`.
 pub(crate) fn on_kept_word<S: Seams>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
     body: &[u8],
-) {
-    let Ok((envelope, says)) = peer::kept(body) else {
-        return;
-    };
-    let Some(group) = groups.receiver_of(context, peer, &envelope) else {
-        return;
-    };
+) -> Option<(Envelope, Repack)> {
+    let (envelope, says) = peer::kept(body).ok()?;
+    let group = groups.receiver_of(context, peer, &envelope)?;
     match says {
+        KeptSays::Repack(word) => return Some((envelope, word)),
         KeptSays::Sends(records) => group.on_kept_entries(context, records),
         KeptSays::Rebuilds(bytes) if let Some(leader) = group.as_leader() => {
             leader
@@ -86,6 +83,7 @@ pub(crate) fn on_kept_word<S: Seams>(
         // The member asks again.
         KeptSays::Wants(_) | KeptSays::Rebuilds(_) | _ => {}
     }
+    None
 }
 
 /// Reads what members have asked for, at the pace of other catch-ups.

@@ -24,7 +24,7 @@ impl KeptProgress {
         self.0.entry(member).or_default().sent_bytes += bytes as u64;
     }
 
-    pub(super) fn on_rebuilding(&mut self, member: ReplicaNumber, bytes: u64, now_ns: u64) {
+    pub(crate) fn on_rebuilding(&mut self, member: ReplicaNumber, bytes: u64, now_ns: u64) {
         let known = self.0.entry(member).or_default();
         (known.rebuilt_bytes, known.rebuilds_until_ns) = (bytes, now_ns + REPORT_VALID_NS);
     }

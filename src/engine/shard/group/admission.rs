@@ -11,6 +11,7 @@
 //! often that the leader does nothing but refuse.
 
 use crate::limits::{NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_MS_MAX, PROPOSALS_MAX};
+use crate::shard::capacity::disk;
 use crate::shard::context::ShardContext;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
@@ -52,6 +53,13 @@ impl Leader<'_> {
                 });
             }
             self.state.freeing.on_deletion(context.log.segment_bytes());
+        } else if context.memory.slows(self.id())
+            && !self.may_pass_soft_mark(context, command)
+            && !context
+                .memory
+                .take_slowed(self.id(), payload_bytes, context.now_ns)
+        {
+            return Err(self.overloaded(context.now_ns));
         }
         let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
         let sizes = (payload_bytes, context.memory.under_way_bytes_max());
@@ -90,15 +98,13 @@ impl Leader<'_> {
         command: &CommandView<'_>,
     ) -> bool {
         let (log, segment_bytes) = (&context.log, context.log.segment_bytes());
-        // The old checkpoint stays beside the new one, and both must leave the last two segments alone.
-        let on_disk =
-            (log.upkeep_bytes_left().saturating_sub(2 * segment_bytes) / 2).max(segment_bytes / 4);
-        let shortage = Shortage::new(if context.memory.is_exhausted() {
-            segment_bytes / 4
+        let left_bytes = if context.memory.is_exhausted() {
+            0
         } else {
-            on_disk
-        })
-        .with_tight_memory(context.memory.is_tight());
+            log.upkeep_bytes_left()
+        };
+        let shortage = Shortage::new(disk::checkpoint_bytes_max(left_bytes, segment_bytes))
+            .with_tight_memory(context.memory.is_tight());
         // Members do not say whether it is their memory that is full, from which group 0 is exempt.
         let is_exempt = self.id() == GroupId::SYSTEM && log.room() == Room::Free;
         is_exempt

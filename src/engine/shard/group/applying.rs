@@ -47,9 +47,10 @@ impl Group {
 
     /// Applies committed entries, as far as this turn allows, and answers the queries that waited for them.
     pub(crate) fn apply_committed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        if context.memory.is_exhausted()
+        let memory = &context.memory;
+        if ((memory.is_exhausted() && self.must_wait_for_memory(memory))
+            || (memory.slows(self.id) && !self.is_leading()))
             && self.can_apply()
-            && self.must_wait_for_memory(&context.memory)
         {
             self.loading = Loading::Paused;
         }

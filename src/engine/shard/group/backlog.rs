@@ -13,9 +13,6 @@ use margay_raft::MemberProgress;
 use margay_types::{Index, Rules};
 use margay_wire::peer::KeptSays;
 
-/// A leader that replays waits so long before it hands over. By then it knows which members replay, too.
-const REPORTS_WAIT_TICKS: u64 = 100;
-
 /// Up to where a machine must apply, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Backlog {
@@ -77,11 +74,7 @@ impl Group {
         if let Some(leader) = self.replica.leader() {
             self.send_kept(context, leader, &KeptSays::Rebuilds(u64::MAX));
         }
-        if self.is_replaying()
-            && self
-                .tenure
-                .is_over(context.alarms.tick(), REPORTS_WAIT_TICKS)
-        {
+        if self.is_replaying() && !self.tenure.is_new(context.alarms.tick()) {
             let ready = self
                 .replica
                 .progress()

@@ -10,6 +10,7 @@
 //! cannot lose its leadership while one exists. After a step, ask again.
 
 use crate::limits::NOT_READY_RETRY_MS;
+use crate::shard::capacity::freeing::Freeing;
 use crate::shard::catch_up::CatchUps;
 use crate::shard::checkpoint::{Checkpoints, Hold, Streams};
 use crate::shard::cleaning::{KeptEntries, KeptProgress};
@@ -19,7 +20,6 @@ use crate::shard::group::agenda::OnAgenda;
 use crate::shard::group::applying::Loading;
 use crate::shard::group::committed::Committed;
 use crate::shard::group::events::listeners::{Listeners, Way};
-use crate::shard::group::freeing::Freeing;
 use crate::shard::group::lease::RoundStarts;
 use crate::shard::group::machine::MachineInstance;
 use crate::shard::group::members::{Members, Routing};

@@ -135,6 +135,7 @@ impl<S: Seams> Shard<S> {
             .chain(slow)
             .chain(forgot)
             .chain(self.context.memory.news(own))
+            .chain(self.repacking.advice(self.context.memory.usage()))
             .chain(self.context.news.passing(now_ns))
         {
             reasons.push(reason(own, news.code, news.group, news.text));

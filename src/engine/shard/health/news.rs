@@ -62,6 +62,14 @@ impl News {
         }
     }
 
+    pub(crate) fn of_repacking(group: GroupId) -> Self {
+        Self {
+            code: Code::MemberBehind,
+            group: Some(group),
+            text: "it repacks its state, because the node's memory is full of holes".to_owned(),
+        }
+    }
+
     /// A replica has dropped its state to take that of the leader.
     pub(crate) fn of_refill(group: GroupId) -> Self {
         Self {

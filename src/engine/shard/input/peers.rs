@@ -107,12 +107,7 @@ impl<S: Seams> Shard<S> {
         let Ok(frame) = PeerFrame::decode(&frame.any()) else {
             return;
         };
-        let Self {
-            groups,
-            context,
-            repairs,
-            ..
-        } = self;
+        let (groups, context, repairs) = (&mut self.groups, &mut self.context, &mut self.repairs);
         match frame {
             PeerFrame::Append(envelope, append, records) => {
                 self.on_peer_append(peer, envelope, &append, records);
@@ -167,7 +162,11 @@ impl<S: Seams> Shard<S> {
             PeerFrame::Removals(body) => self.on_removal_word(peer, body),
             PeerFrame::Lineage(body) => forced_recovery::on_lineage(groups, context, peer, body),
             PeerFrame::Missing(body) => repairs.on_missing(groups, context, peer, body),
-            PeerFrame::Kept(body) => cleaning::on_kept_word(groups, context, peer, body),
+            PeerFrame::Kept(body) => {
+                if let Some(word) = cleaning::on_kept_word(groups, context, peer, body) {
+                    self.repacking.on_word(groups, context, word);
+                }
+            }
             PeerFrame::Audit(body) => {
                 audit::on_peer_records(&mut SystemGroup::of(groups, context), body)
             }

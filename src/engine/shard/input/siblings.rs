@@ -75,6 +75,7 @@ impl<S: Seams> Shard<S> {
             Word::Versions(versions) => {
                 versions::follow(groups, context, &self.space, &self.repairs, versions)
             }
+            Word::LargestStates(largest) => context.memory.on_largest_states(from, largest),
             Word::OlderDisk => context.older_disk.on_proof_of_sibling(),
             Word::CreationsDoubted(up_to) => context.older_disk.doubt_up_to(up_to),
             Word::Access(table) => self.access.follow(context, table),

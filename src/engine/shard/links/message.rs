@@ -1,6 +1,7 @@
 //! Messages between the shards of one node.
 
 use crate::limits::HOP_ANSWER_BYTES_TOLD;
+use crate::shard::capacity::dropping::Largest;
 use crate::shard::control::nodes::NodeStates;
 use crate::shard::links::address::ConnectionId;
 use crate::shard::links::principal::Origin;
@@ -67,6 +68,8 @@ pub(crate) enum Word {
         /// How many replicas it still holds.
         count: u32,
     },
+    /// Memory is exhausted, and these are the states of the sender.
+    LargestStates(Largest),
     /// A replica of the sender has forgotten its promises.
     OlderDisk,
     /// From shard 0: the node may have carried out the creations up to here before, and forgotten them.

@@ -3,45 +3,44 @@
 //! ```text
 //!   80 %  low         `health` has a reason
 //!   90 %  full        as on a full disk: leaders hand over, or refuse what grows the state (`space`, `admission`)
-//!   94 %  exhausted   followers apply nothing; if that lasts, the largest state is dropped (`unloading`)
+//!   94 %  exhausted   followers apply nothing; if that lasts, the node's largest state is dropped (`unloading`)
 //!   97 %  critical    so do leaders
 //! ```
 //!
 //! No mark changes what an entry comes to: it is refused before it is appended, or applied later. Group 0 is exempt,
 //! so keyspaces can always be deleted.
 
+mod copies;
 mod reserve;
 mod unloading;
 
 use crate::codes::Code;
 use crate::limits::{
-    COMMAND_BYTES_MAX, GROWTH_REMEMBERED_TICKS, GROWTH_UNSEEN_TICKS, MEMORY_CRITICAL_PERCENT,
-    MEMORY_EXHAUSTED_PERCENT, MEMORY_FULL_PERCENT, MEMORY_TIGHT_PERCENT, MemoryMark, MemoryUse,
-    PROPOSAL_BYTES_MAX, SHRINK_TICKS, UNLOAD_TICKS,
+    GROWTH_REMEMBERED_TICKS, GROWTH_UNSEEN_TICKS, HOUSE_TICKS, MEMORY_CRITICAL_PERCENT,
+    MEMORY_FULL_PERCENT, MEMORY_TIGHT_PERCENT, MemoryMark, MemoryUse, PROPOSAL_BYTES_MAX,
+    SHRINK_TICKS, UNLOAD_TICKS,
 };
+use crate::shard::capacity::copies::Pace;
+use crate::shard::capacity::dropping::{Candidates, Largest};
+use crate::shard::capacity::{holes, marks};
 use crate::shard::context::ShardContext;
 use crate::shard::group::leader::LeaderState;
 use crate::shard::group::{Group, Groups};
 use crate::shard::health::News;
+use crate::shard::links::message::Word;
 use crate::shard::links::seams::Seams;
 use crate::storage::Disk;
+use copies::Copies;
 use margay_raft::Replica;
 use margay_types::{GroupId, ReplicaNumber, ShardId};
 use reserve::Reserve;
 
 pub(crate) use unloading::Unloading;
 
-/// The commands under way in one group may take this share of the room. A state can be several times as large as the
-/// commands that make it.
-const UNDER_WAY_SHARE: u64 = 8;
-/// A mark is left only when this share of the limit is free below it, so that the log has no line for each byte.
-const CALM_SHARE: u64 = 200;
 /// A command is heavy if it takes this share of the limit.
 const HEAVY_SHARE: u64 = 1_000;
 /// A state that has lost this share of the node's limit is worth a checkpoint.
 const SHRUNK_SHARE: u64 = 20;
-/// To drop a state with less than this share of the largest one would not help.
-const NEGLIGIBLE_SHARE: u64 = 100;
 
 /// What a shard knows of the memory of its process.
 #[derive(Debug)]
@@ -56,6 +55,8 @@ pub(crate) struct Memory {
     /// What the last heavy command would take, and the ticks since it was admitted.
     heavy: Option<(u64, u64)>,
     reserve: Reserve,
+    copies: Copies,
+    candidates: Candidates,
 }
 
 impl Default for Memory {
@@ -68,6 +69,8 @@ impl Default for Memory {
             has_lone_holder: false,
             heavy: None,
             reserve: Reserve::default(),
+            copies: Copies::default(),
+            candidates: Candidates::default(),
         }
     }
 }
@@ -119,6 +122,41 @@ impl Memory {
             .is_none_or(|it| it.room_bytes(MEMORY_FULL_PERCENT) >= bytes)
     }
 
+    /// A group has frozen its state.
+    pub(crate) fn on_checkpoint(&mut self, group: GroupId) {
+        if let Some(usage) = self.usage.filter(|_| group != GroupId::SYSTEM) {
+            self.copies.begin(
+                group,
+                MemoryUse::new(usage.used_bytes + self.reserve.bytes(), usage.limit_bytes),
+            );
+        }
+    }
+
+    pub(crate) fn hurries(&self, group: GroupId) -> bool {
+        self.mark > MemoryMark::Free || self.copies.pace(group) > Pace::Usual
+    }
+
+    /// Has the checkpoint of this group taken all the memory that it may?
+    #[inline]
+    pub(crate) fn slows(&self, group: GroupId) -> bool {
+        self.copies.slows(group)
+    }
+
+    /// Returns whether such a group may take a command that grows its state.
+    #[cold]
+    pub(crate) fn take_slowed(
+        &mut self,
+        group: GroupId,
+        payload_bytes: usize,
+        now_ns: u64,
+    ) -> bool {
+        self.copies.take(group, payload_bytes, now_ns)
+    }
+
+    pub(crate) fn on_largest_states(&mut self, sibling: ShardId, largest: Largest) {
+        self.candidates.set(sibling, largest);
+    }
+
     fn is_above(&self, percent: u64) -> bool {
         self.usage.is_some_and(|it| it.room_bytes(percent) == 0)
     }
@@ -163,6 +201,7 @@ impl Memory {
         let MemoryUse {
             used_bytes,
             limit_bytes,
+            ..
         } = self.usage.unwrap_or(MemoryUse::new(0, 0));
         let percent = (used_bytes * 100).checked_div(limit_bytes).unwrap_or(0);
         let reserve = match self.reserve.bytes() >> 20 {
@@ -171,8 +210,12 @@ impl Memory {
                 ", and keeps {mib} MiB free for timers, such as the expiry of a large lease"
             ),
         };
+        let holes = self.usage.filter(|it| holes::are_many(*it));
+        let holes = holes.map_or_else(String::new, |it| {
+            format!(", of which {} MiB are holes", it.hole_bytes >> 20)
+        });
         format!(
-            "it uses {} of {} MiB of memory ({percent} %){reserve}",
+            "it uses {} of {} MiB of memory ({percent} %){holes}{reserve}",
             used_bytes >> 20,
             limit_bytes >> 20
         )
@@ -180,25 +223,12 @@ impl Memory {
 
     /// Returns whether the mark has changed.
     fn measure(&mut self, usage: MemoryUse) -> bool {
-        let mark_with = |more_bytes: u64| {
-            MemoryUse::new(usage.used_bytes + more_bytes, usage.limit_bytes).mark()
-        };
-        // The reserve only stops growth. It is there to be used.
-        let mark_at = |more_bytes: u64| {
-            mark_with(more_bytes + self.reserve.bytes())
-                .min(MemoryMark::Full)
-                .max(mark_with(more_bytes))
-        };
-        let mark = self
-            .mark
-            .clamp(mark_at(0), mark_at(usage.limit_bytes / CALM_SHARE));
+        let mark = marks::next_mark(self.mark, usage, self.reserve.bytes());
         self.heavy = self
             .heavy
             .map(|(bytes, ticks)| (bytes, ticks + 1))
             .filter(|(_, ticks)| *ticks < GROWTH_REMEMBERED_TICKS);
-        let share = usize::try_from(usage.room_bytes(MEMORY_EXHAUSTED_PERCENT) / UNDER_WAY_SHARE)
-            .unwrap_or(usize::MAX);
-        self.under_way_bytes_max = share.clamp(2 * COMMAND_BYTES_MAX, PROPOSAL_BYTES_MAX);
+        self.under_way_bytes_max = marks::under_way_bytes_max(usage);
         self.usage = Some(usage);
         std::mem::replace(&mut self.mark, mark) != mark
     }
@@ -266,17 +296,18 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
             context.news.tell(news);
         }
     }
-    if context.memory.is_exhausted()
-        && *context
-            .memory
-            .unload_tick
-            .get_or_insert(tick + UNLOAD_TICKS)
-            <= tick
-        && unload_largest(groups, context)
-    {
-        context.memory.unload_tick = Some(tick + UNLOAD_TICKS);
+    let used_bytes = usage.used_bytes + context.memory.reserve.bytes();
+    for id in context.memory.copies.on_tick(groups, used_bytes) {
+        if let Some(group) = groups.get_mut(&id) {
+            group.resume_applying(context);
+        }
     }
     let is_relieved = !context.memory.is_exhausted() && context.memory.unload_tick.take().is_some();
+    if is_relieved {
+        tell_largest(context, Largest::default());
+    } else if context.memory.is_exhausted() {
+        unload_largest(groups, context, usage);
+    }
     // Leaders go on below their own mark. Followers that must still wait pause again.
     if is_relieved || (was_critical && !context.memory.is_above(MEMORY_CRITICAL_PERCENT)) {
         groups
@@ -291,30 +322,49 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
     }
 }
 
-/// Returns false if the largest state cannot be dropped at this moment.
-fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) -> bool {
-    let is_loaded = |it: &Group| {
-        it.id() != GroupId::SYSTEM && it.machine.state.is_running() && !it.is_set_aside()
-    };
-    let sizes = groups
-        .values()
-        .filter(|it| is_loaded(it))
-        .map(|it| it.memory_bytes());
-    let least_bytes = sizes.max().unwrap_or(0) / NEGLIGIBLE_SHARE;
+/// Drops the largest state of this shard, when that has been the choice of the node for a while. So what another shard
+/// has just dropped shows first.
+fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, usage: MemoryUse) {
+    let tick = context.alarms.tick();
+    let is_due = *context
+        .memory
+        .unload_tick
+        .get_or_insert(tick + UNLOAD_TICKS)
+        <= tick;
+    if !is_due && !tick.is_multiple_of(HOUSE_TICKS) {
+        return;
+    }
+    let states = groups.values().filter(|it| it.id() != GroupId::SYSTEM);
+    let bytes = states.map(|it| it.memory_bytes()).max().unwrap_or(0);
+    let is_writing = groups.values().any(|it| it.is_writing_checkpoint());
     let waiting = groups.values_mut().filter(|it| {
-        is_loaded(it)
+        it.machine.state.is_running()
+            && !it.is_set_aside()
             && it.must_wait_for_memory(&context.memory)
-            && it.memory_bytes() >= least_bytes
     });
-    waiting
-        .max_by_key(|it| it.memory_bytes())
-        .is_none_or(|largest| {
-            let is_unloaded = largest.unload(context);
-            if is_unloaded {
-                context.news.tell(News::of_misfit(largest.id()));
-            }
-            is_unloaded
-        })
+    let largest = waiting.max_by_key(|it| it.memory_bytes());
+    tell_largest(
+        context,
+        Largest::new(
+            bytes,
+            largest.as_ref().map_or(0, |it| it.memory_bytes()),
+            is_writing,
+        ),
+    );
+    let is_chosen = context.memory.candidates.choose(usage) == Some(context.facts.shard);
+    if let Some(largest) = largest.filter(|_| is_chosen) {
+        if !is_due || !largest.unload(context) {
+            return;
+        }
+        context.news.tell(News::of_misfit(largest.id()));
+    }
+    context.memory.unload_tick = Some(tick + UNLOAD_TICKS);
+}
+
+fn tell_largest<S: Seams>(context: &mut ShardContext<S>, largest: Largest) {
+    if context.memory.candidates.set(context.facts.shard, largest) {
+        context.tell_siblings(|| Word::LargestStates(largest));
+    }
 }
 
 /// The checkpoint of a state that has shrunk is renewed. Otherwise a restart would need the memory of the old state,

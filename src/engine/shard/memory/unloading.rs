@@ -10,7 +10,8 @@
 //! up at the mark, and tries again only with clearly more room for each byte, or after a pause that grows.
 
 use crate::codes::Code;
-use crate::limits::{MISFIT_NS_MAX, MISFIT_NS_MIN, RELOAD_PAUSE_NS};
+use crate::limits::RELOAD_PAUSE_NS;
+use crate::shard::capacity::attempt::Attempt;
 use crate::shard::checkpoint::{DecodedState, NotRead};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
@@ -57,46 +58,6 @@ struct Attempts {
     is_reading: bool,
 }
 
-/// A state that was read in, with the room that there was for it.
-#[derive(Clone, Copy, Debug)]
-struct Attempt {
-    state_bytes: u64,
-    room_bytes: u64,
-    at_ns: u64,
-    /// How long its failure is believed.
-    pause_ns: u64,
-}
-
-impl Attempt {
-    fn new(state_bytes: u64, room_bytes: u64, at_ns: u64) -> Self {
-        Self {
-            state_bytes,
-            room_bytes,
-            at_ns,
-            pause_ns: MISFIT_NS_MIN,
-        }
-    }
-
-    /// Takes the place of the attempt before.
-    fn follow(self, before: &mut Option<Self>) {
-        let pause_ns = before.map_or(self.pause_ns, |it| MISFIT_NS_MAX.min(2 * it.pause_ns));
-        *before = Some(Self { pause_ns, ..self });
-    }
-
-    /// Is it worth making, after the one before has failed? It needs an eighth more room for each byte.
-    fn is_promising(self, before: Option<Self>) -> bool {
-        let is_better = |before: Self| {
-            let weigh = |room: u64, state: u64| u128::from(room) * u128::from(state.max(1));
-            let room_before = before.room_bytes.saturating_add(before.room_bytes / 8);
-            weigh(self.room_bytes, before.state_bytes) > weigh(room_before, self.state_bytes)
-                || self.at_ns - before.at_ns > before.pause_ns
-        };
-        // Without a limit, no attempt has failed for lack of memory.
-        self.room_bytes == u64::MAX
-            || (self.room_bytes > self.state_bytes && before.is_none_or(is_better))
-    }
-}
-
 /// An unloaded replica reads its checkpoint when that may fit. One that has caught up forgets its attempts.
 impl Task for Unloading {
     const PREVENTS_QUIESCENCE: bool = false;
@@ -140,13 +101,29 @@ impl Group {
             &self.identity.created().machine,
             self.machine.host.applied_index(),
         );
+        self.drop_machine(context, host);
+        true
+    }
+
+    /// Drops the machine, to be built from the newest checkpoint as after a start.
+    pub(crate) fn drop_for_build<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        assert!(
+            !self.is_leading() && !self.is_writing_checkpoint(),
+            "group {} needs its machine",
+            self.id()
+        );
+        let host = Host::being_built(&self.identity.created().machine, self.checkpoints.index());
+        self.drop_machine(context, host);
+        self.touch(context);
+    }
+
+    fn drop_machine<S: Seams>(&mut self, context: &mut ShardContext<S>, host: Host) {
         let stopped = host.stopped().cloned().expect("it has no machine");
         // The checkpoint has a share in the state.
         self.give_up_checkpoint(context);
         self.end_reads(context);
         self.replace_host(context, host, self.machine.applied_configuration.clone());
-        self.stop_serving(context, MachineState::Unloaded(Box::new(stopped)));
-        true
+        self.stop_serving(context, MachineState::of(stopped));
     }
 
     /// The replica has no machine for lack of memory.
@@ -298,34 +275,5 @@ impl Group {
             group: Some(self.id()),
             text,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_state_is_tried_again_with_more_room_for_each_byte_or_much_later() {
-        let attempt = Attempt::new;
-        let mut failed = Some(attempt(100, 400, 0));
-        assert!(
-            attempt(100, 400, 0).is_promising(None) && !attempt(100, 100, 0).is_promising(None)
-        );
-        assert!(
-            !attempt(100, 440, 1).is_promising(failed) && !attempt(95, 400, 1).is_promising(failed)
-        );
-        assert!(
-            attempt(100, 460, 1).is_promising(failed) && attempt(80, 400, 1).is_promising(failed)
-        );
-        let mut now_ns = 0;
-        for pause_s in [10, 20, 40, 80, 160, 320, 600, 600] {
-            now_ns += pause_s * 1_000_000_000 + 1;
-            assert!(
-                !attempt(100, 400, now_ns - 1).is_promising(failed)
-                    && attempt(100, 400, now_ns).is_promising(failed)
-            );
-            attempt(100, 400, now_ns).follow(&mut failed);
-        }
     }
 }

@@ -6,7 +6,7 @@
 use super::helper::{Job, JobAnswer};
 use super::io::{Finished, Io};
 use crate::runtime::clock::{BootClock, nanoseconds};
-use crate::runtime::host::memory;
+use crate::runtime::host::{allocator, memory};
 use crate::runtime::kernel::operation::{Descriptor, Operation};
 use crate::runtime::kernel::ring::Product;
 use margay_engine::limits::MemoryUse;
@@ -206,6 +206,10 @@ impl Disk for RingDisk {
 
     fn memory(&self) -> Option<MemoryUse> {
         memory::usage()
+    }
+
+    fn collect_memory(&self) {
+        allocator::collect();
     }
 
     fn reserve_memory(&self, before_bytes: u64, bytes: u64) -> u64 {

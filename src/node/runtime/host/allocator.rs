@@ -89,6 +89,12 @@ fn give_back() {
     }
 }
 
+/// Hands the empty pages of the calling thread to [`give_back`]. An idle thread would keep them.
+pub(crate) fn collect() {
+    // SAFETY: any thread may call it at any time.
+    unsafe { allocator::mi_collect(false) };
+}
+
 /// Starts that thread, and says whether it runs. Signals are for others: it is born with all of them blocked, because
 /// one that it took would end the process.
 fn begin_to_give_back() -> bool {

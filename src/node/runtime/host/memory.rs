@@ -31,6 +31,8 @@ static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
 /// What is in use besides the allocator's count.
 static UNCOUNTED_BYTES: AtomicI64 = AtomicI64::new(0);
 
+static HOLE_BYTES: AtomicU64 = AtomicU64::new(0);
+
 /// What the shards keep free for the timers of their machines.
 static RESERVED_BYTES: AtomicU64 = AtomicU64::new(0);
 
@@ -47,7 +49,8 @@ pub(crate) fn reserve(before_bytes: u64, bytes: u64) -> u64 {
 pub fn usage() -> Option<MemoryUse> {
     let used_bytes =
         allocator::allocated_bytes().saturating_add_signed(UNCOUNTED_BYTES.load(Relaxed));
-    Some(MemoryUse::new(used_bytes, LIMIT_BYTES.load(Relaxed))).filter(|it| it.limit_bytes > 0)
+    let usage = MemoryUse::new(used_bytes, LIMIT_BYTES.load(Relaxed));
+    Some(usage.with_holes(HOLE_BYTES.load(Relaxed))).filter(|it| it.limit_bytes > 0)
 }
 
 /// The least of the memory of the host, the limits of the control groups, and what the resource limits leave.
@@ -120,7 +123,12 @@ impl Gauge {
     /// Returns the time until the next look.
     fn look(&mut self) -> Duration {
         let (allocated, limit) = (allocator::allocated_bytes(), LIMIT_BYTES.load(Relaxed));
-        let used = self.used_bytes(allocated, resident_bytes().unwrap_or(allocated), limit);
+        let (resident, of_files) = resident_and_file_bytes().unwrap_or((allocated, 0));
+        let used = self.used_bytes(allocated, resident, limit);
+        HOLE_BYTES.store(
+            hole_bytes(allocated, resident.saturating_sub(of_files)),
+            Relaxed,
+        );
         UNCOUNTED_BYTES.store(used.cast_signed() - allocated.cast_signed(), Relaxed);
         let room = (limit - limit / 10).saturating_sub(used);
         Duration::from_millis((room / BYTES_PER_MILLISECOND).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX))
@@ -136,14 +144,24 @@ impl Gauge {
     }
 }
 
+/// Rounded sizes take about an eighth more, however densely they lie. Another allocator tells nothing.
+fn hole_bytes(allocated: u64, anonymous: u64) -> u64 {
+    match allocated {
+        0 => 0,
+        _ => anonymous.saturating_sub(allocated + allocated / 8),
+    }
+}
+
 pub(super) fn resident_bytes() -> Option<u64> {
-    let pages: u64 = fs::read_to_string("/proc/self/statm")
-        .ok()?
-        .split(' ')
-        .nth(1)?
-        .parse()
-        .ok()?;
-    Some(pages * rustix::param::page_size() as u64)
+    Some(resident_and_file_bytes()?.0)
+}
+
+fn resident_and_file_bytes() -> Option<(u64, u64)> {
+    let pages = fs::read_to_string("/proc/self/statm").ok()?;
+    let bytes = |column: usize| {
+        Some(pages.split(' ').nth(column)?.parse::<u64>().ok()? * rustix::param::page_size() as u64)
+    };
+    bytes(1).zip(bytes(2))
 }
 
 #[cfg(test)]
@@ -158,6 +176,11 @@ mod tests {
         assert_eq!(gauge.used_bytes(400, 905, 1_000), 865);
         assert_eq!(gauge.used_bytes(400, 480, 1_000), 480);
         assert_eq!(gauge.used_bytes(500, 960, 1_000), 920);
+    }
+
+    #[test]
+    fn holes_are_what_rounding_does_not_explain() {
+        assert_eq!([800, 80, 0].map(|it| hole_bytes(it, 900)), [0, 810, 0]);
     }
 
     #[test]

@@ -1,0 +1,87 @@
+//! Which state a node drops when its memory stays exhausted: the largest one of all its shards, if that helps.
+
+use crate::limits::{MEMORY_CRITICAL_PERCENT, MemoryUse};
+use margay_types::ShardId;
+use std::collections::BTreeMap;
+
+/// To drop a state with less than this share of the largest one would not help.
+const NEGLIGIBLE_SHARE: u64 = 100;
+/// A state below this share of the limit stays in memory, whatever happens.
+const TINY_SHARE: u64 = 10_000;
+
+pub(crate) const fn is_tiny(state_bytes: u64, limit_bytes: u64) -> bool {
+    state_bytes < limit_bytes / TINY_SHARE
+}
+
+/// The largest states of one shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Largest {
+    /// Of all, also of those on disk: an attempt to read one takes the memory for a moment.
+    bytes: u64,
+    droppable_bytes: u64,
+    /// A checkpoint holds memory that is about to come back.
+    is_writing: bool,
+}
+
+impl Largest {
+    pub(crate) const fn new(bytes: u64, droppable_bytes: u64, is_writing: bool) -> Self {
+        Self {
+            bytes,
+            droppable_bytes,
+            is_writing,
+        }
+    }
+}
+
+/// What each shard of a node has told last.
+#[derive(Debug, Default)]
+pub(crate) struct Candidates(BTreeMap<ShardId, Largest>);
+
+impl Candidates {
+    /// Returns whether that is new.
+    pub(crate) fn set(&mut self, shard: ShardId, largest: Largest) -> bool {
+        self.0.insert(shard, largest).unwrap_or_default() != largest
+    }
+
+    /// The shard that must drop its largest state.
+    pub(crate) fn choose(&self, usage: MemoryUse) -> Option<ShardId> {
+        if usage.room_bytes(MEMORY_CRITICAL_PERCENT) > 0 && self.0.values().any(|it| it.is_writing)
+        {
+            return None;
+        }
+        let limit_bytes = usage.limit_bytes;
+        let largest_bytes = self.0.values().map(|it| it.bytes).max()?.min(limit_bytes);
+        let (bytes, shard) = self
+            .0
+            .iter()
+            .map(|(shard, it)| (it.droppable_bytes, *shard))
+            .max()?;
+        (bytes >= largest_bytes / NEGLIGIBLE_SHARE && !is_tiny(bytes, limit_bytes)).then_some(shard)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_largest_state_of_a_node_is_dropped_and_only_if_that_helps() {
+        for (shards, chosen) in [
+            ([(500_000, 500_000), (90_000, 90_000)], Some(0)),
+            ([(500_000, 0), (90_000, 90_000)], Some(1)),
+            ([(500_000, 0), (4_000, 4_000)], None),
+            ([(90_000_000, 0), (90_000, 90_000)], Some(1)),
+            ([(99, 99), (0, 0)], None),
+        ] {
+            let mut candidates = Candidates::default();
+            for (shard, (bytes, droppable)) in (0..).zip(shards) {
+                candidates.set(ShardId::new(shard), Largest::new(bytes, droppable, false));
+            }
+            let [exhausted, critical] = [950_000, 980_000].map(|it| MemoryUse::new(it, 1_000_000));
+            assert_eq!(candidates.choose(exhausted), chosen.map(ShardId::new));
+            candidates.set(ShardId::new(2), Largest::new(0, 0, true));
+            assert_eq!(candidates.choose(exhausted), None);
+            assert_eq!(candidates.choose(critical), chosen.map(ShardId::new));
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! What still fits on the disk and into memory. Everything here takes numbers and returns decisions: `space`,
+//! `headroom`, `memory` and `repacking` gather the numbers, and act.
+
+pub(crate) mod attempt;
+pub(crate) mod copies;
+pub(crate) mod disk;
+pub(crate) mod dropping;
+pub(crate) mod freeing;
+pub(crate) mod holes;
+pub(crate) mod marks;

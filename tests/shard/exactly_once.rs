@@ -90,7 +90,7 @@ fn a_leader_whose_tail_is_on_disk_counts_it_before_it_takes_commands() {
     });
     assert_eq!(session.attached.next.number(), 6);
     for (sequence, counted) in [(5, 5), (6, 6)] {
-        let request = client.count(&mut world, session, (sequence, 1), 0);
+        let request = client.count_large(&mut world, session, sequence, 200 << 10);
         assert_eq!(
             client.wait(&mut world, request),
             Told::Done(vec![counted, 0])

@@ -2,13 +2,14 @@
 //!
 //! Worlds are deterministic, so the node of a second world with the same past is such a snapshot.
 
-use crate::client::{Client, GROUP, Session, formed, leader_of};
+use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::forgetting::{SECOND, count, health, standing};
 use crate::memory::{state, until_equal};
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_raft::Standing;
 use margay_types::{GroupId, Term};
+use margay_wire::Refusal;
 
 fn past() -> (World, Client, Session) {
     let mut world = formed(3, 1);
@@ -85,9 +86,9 @@ fn a_leader_that_goes_back_keeps_none_of_the_entries_that_it_appends_in_place_of
     }
 }
 
-/// Its new process cannot know which entries are of the second time. Their effects tell.
+/// Its new process cannot know which entries are of the second time. Their times or effects tell.
 #[test]
-fn a_leader_that_goes_back_appends_and_restarts_unseen_gets_the_state_of_the_others() {
+fn a_leader_that_goes_back_appends_and_restarts_unseen_serves_no_state_of_its_own() {
     for appended in [1, 9] {
         let (mut world, mut client, session) = past();
         let (leader, other) = (client.place, (client.place + 1) % 3);
@@ -102,13 +103,33 @@ fn a_leader_that_goes_back_appends_and_restarts_unseen_gets_the_state_of_the_oth
         world.cuts.clear();
         world.start(leader);
         world.steps(20 * SECOND);
-        until_equal(&mut world);
-        let news = world.shard(other).take_news();
-        assert!(
-            news.iter().all(|it| !it.text.contains("has stopped")),
-            "{news:?}"
-        );
+        let right = state(&mut world, other).unwrap();
+        assert_eq!(state(&mut world, 3 - leader - other), Some(right));
+        match state(&mut world, leader) {
+            Some(own) => assert_eq!(own, right),
+            None => assert_ne!(health(&mut world, leader), []),
+        }
     }
+}
+
+#[test]
+fn a_client_that_goes_back_does_not_get_the_output_of_a_forgotten_command() {
+    let (mut world, mut client, session) = past();
+    let told = [7, 7, 8].map(|argument| {
+        let request = client.count(&mut world, session, (1, 1), argument);
+        client.wait(&mut world, request)
+    });
+    assert!(
+        matches!(
+            told,
+            [
+                Told::Done(_),
+                Told::Done(_),
+                Told::Refused(Refusal::UnknownSession)
+            ]
+        ),
+        "{told:?}"
+    );
 }
 
 #[test]

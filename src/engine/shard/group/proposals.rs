@@ -17,7 +17,7 @@ use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Requester;
 use crate::shard::requests::sequencing::Place;
-use crate::storage::record;
+use crate::storage::{Lent, record};
 use margay_machine::{CommandView, Outcome, SKIP};
 use margay_raft::{EntryKind, ProposeError};
 use margay_types::mutant::{self, Mutant};
@@ -59,7 +59,7 @@ impl Group {
             Place::Next => leader.append_command(context, to, session, &header, payload),
             Place::Earlier => {
                 self.on_heard(context, session);
-                self.serving()?.on_duplicate(context, to, session, sequence)
+                self.serving()?.on_duplicate(context, to, session, &header)
             }
             Place::Gap { next } => Err(Refusal::NextIs { sequence: next }),
         }
@@ -226,15 +226,22 @@ impl Leader<'_> {
 
     /// A command whose sequence number was used before. The client gets the output, or waits together with the first
     /// request. Nothing is logged twice.
+    #[cold]
     fn on_duplicate<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
         session: SessionId,
-        sequence: SequenceNumber,
+        command: &CommandView<'_>,
     ) -> Result<(), Refusal> {
-        let has_applied_own_term = self.has_applied_own_term();
+        let (has_applied_own_term, sequence) = (self.has_applied_own_term(), command.sequence);
         match self.machine.host.outcome(session, sequence) {
+            Outcome::Decided { index, .. }
+                if !self.machine.host.is_keyed(session)
+                    && is_another(context.log.entries(self.id(), index, index, 1), command) =>
+            {
+                Err(Refusal::UnknownSession)
+            }
             Outcome::Decided { .. } => {
                 self.answer_when_received(context, to, (session, sequence));
                 Ok(())
@@ -256,6 +263,24 @@ impl Leader<'_> {
             }
         }
     }
+}
+
+/// A client that went back to a snapshot uses a number again, and would take the first output for its own. Only an
+/// entry that is still in memory can tell.
+fn is_another(first: Lent, command: &CommandView<'_>) -> bool {
+    let Lent::Memory(entries) = first else {
+        return false;
+    };
+    let record = entries
+        .pieces()
+        .flat_map(|it| record::lent_records(it))
+        .next();
+    record
+        .and_then(|it| CommandView::decode(it.payload()).ok())
+        .is_some_and(|first| {
+            ![first.operation, command.operation].contains(&SKIP)
+                && (first.operation, first.bytes) != (command.operation, command.bytes)
+        })
 }
 
 #[inline(always)]

@@ -8,11 +8,12 @@ from pathlib import Path
 
 from crowding import crowding
 from disks import disks
+from distant import distant
 from filling import expiring, filling, small_keys
 from growing import growing
 from rig import Rig
 
-SCENES = {it.__name__: it for it in (expiring, filling, small_keys, growing, crowding, disks)}
+SCENES = {it.__name__: it for it in (expiring, filling, small_keys, growing, crowding, disks, distant)}
 
 
 def main() -> None:

@@ -101,6 +101,12 @@ class Hosts:
             self.children.environment[f"MARGAY_TLS_{variable}"] = str(folder / name)
         self._certificates = folder
 
+    def security_settings(self) -> list[str]:
+        if not (folder := self._certificates):
+            return []
+        settings = ["security.mode=required", "security.admin=root", f"security.ca={folder}/ca.crt"]
+        return [*settings, f"security.cert={folder}/node.crt", f"security.key={folder}/node.key"]
+
     # Nodes
 
     def _new(self, binary: Path, shards: int, zone: str | None, port: int | None = None) -> Node:
@@ -133,10 +139,7 @@ class Hosts:
         """Starts the process, and does not wait for it."""
         node.starts += 1
         io = self.io_settings(node)
-        settings = [f"listen={HOST}:{node.own_port}", "log.segment_bytes=4MiB", *io]
-        if folder := self._certificates:
-            settings += ["security.mode=required", "security.admin=root", f"security.ca={folder}/ca.crt"]
-            settings += [f"security.cert={folder}/node.crt", f"security.key={folder}/node.key"]
+        settings = [f"listen={HOST}:{node.own_port}", "log.segment_bytes=4MiB", *io, *self.security_settings()]
         words = ["run", "--data", str(node.data), "--profile", "laptop", "--cores", f"anywhere:{node.shards}"]
         words += [word for setting in settings for word in ("--set", setting)]
         node.process = self.children.start(node.binary, words, node.log, CAP_BYTES)

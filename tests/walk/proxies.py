@@ -40,17 +40,20 @@ class Proxy:
         if self._process and self._process.poll() is not None:
             raise Wrong(f"{self.words[0]} has ended with {self._process.returncode}")
 
+    def process_id(self) -> int:
+        return self._process.pid if self._process else 0
+
     def connect(self) -> http.client.HTTPConnection:
         return http.client.HTTPConnection(HOST, self.port, timeout=PATIENCE)
 
-    def post(self, path: str, body: Json) -> tuple[int, Json]:
-        return self.request("POST", path, json.dumps(body))
+    def post(self, path: str, body: Json, headers: Json | None = None) -> tuple[int, Json]:
+        return self.request("POST", path, json.dumps(body), headers)
 
-    def request(self, method: str, path: str, body: str | None) -> tuple[int, Json]:
+    def request(self, method: str, path: str, body: str | None, headers: Json | None = None) -> tuple[int, Json]:
         """The status and the answer. The status is 0 if the connection broke."""
         connection = self.connect()
         try:
-            connection.request(method, path, body)
+            connection.request(method, path, body, headers or {})
             response = connection.getresponse()
             text = response.read().decode()
         except TimeoutError:

@@ -37,8 +37,8 @@ def restart_all(plant: Plant) -> None:
 
 
 def delete_in_mass(stocks: list[Stock], aisle: int) -> None:
-    for stock in stocks:
-        stock.empty(aisle)
+    with ThreadPoolExecutor(len(stocks)) as pool:
+        list(pool.map(lambda it: it.empty(aisle), stocks))
 
 
 def renew_certificates(plant: Plant) -> None:

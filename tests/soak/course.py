@@ -90,9 +90,7 @@ class Course:
         self._await(*self._threads)
         plant.tell("reading everything back")
         backlog.take_down_to(0)
-        for stock in stocks:
-            for prefix in stock.shelves:
-                stock.check(prefix)
+        self._await(*(self.journal.thread(it.check_all) for it in stocks))
         plant.must("health", "--wait")
         for node in plant.members:
             plant.demand_room_so_far(node)

@@ -81,6 +81,7 @@ class Plant(Hosts):
             status, answer = self.gateway.post(f"/v1/{path}", body, headers)
             if status not in (0, 503, 504):
                 break
+            self.gateway.demand_running()
             self.journal.count("repeated calls")
         output = answer.get("output")
         if status != 200 or isinstance(output, dict) and "Err" in output:

@@ -40,6 +40,12 @@ def parse() -> argparse.Namespace:
     return asked
 
 
+def interrupt(number: int, _: object) -> None:
+    # `timeout` sends its signal twice, and the second must not cut the last plot short.
+    signal.signal(number, signal.SIG_IGN)
+    raise KeyboardInterrupt
+
+
 def main() -> None:
     asked = parse()
     folder = Path(asked.out or tempfile.mkdtemp(prefix="margay-soak-")).resolve()
@@ -47,15 +53,17 @@ def main() -> None:
     print(f"seed {asked.seed}; soak.svg, soak.csv and the logs are in {folder}", flush=True)
     journal = Journal(folder / "soak.log")
     plant = Plant(asked.margay.resolve(), folder, journal, asked.cap_mib)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, interrupt)
     try:
         Course(plant, asked.minutes).run(asked.state_mib, asked.seed, asked.prometheus)
     except Wrong as wrong:
+        journal.say(f"wrong: {wrong}")
         sys.exit(f"wrong: {wrong}")
     except KeyboardInterrupt:
         print("interrupted, so there is no verdict", file=sys.stderr)
         sys.exit(130)
     finally:
+        journal.say("all processes are killed now, so later faults mean nothing")
         plant.children.end()
         counts = ", ".join(f"{count} {what}" for what, count in sorted(journal.counts.items()))
         plant.tell(f"{counts}; {sum(os.times()[:4]) / (time.monotonic() - journal.began):.2f} cores on average")

@@ -20,7 +20,7 @@ VALUE_BYTES_MIN, VALUE_BYTES_MAX = 16, 256 << 10
 # About what a key costs in a `kv`, beside its value.
 KEY_BYTES = 256
 # Each shelf is visited once in this time, and half of it is replaced.
-SWEEP_SECONDS = 200
+SWEEP_SECONDS = 240
 # A mass deletion empties one aisle of each keyspace.
 AISLES = 3
 NOISE = random.Random(0).randbytes(1 << 20).hex()
@@ -86,6 +86,10 @@ class Stock(abc.ABC):
                 raise Wrong(f"{where} has another value for {key} than the last that was acknowledged")
         if found:
             raise Wrong(f"{where} has {min(found)}, which was deleted or never written")
+
+    def check_all(self) -> None:
+        for prefix in self.shelves:
+            self.check(prefix)
 
     def visit(self) -> None:
         """The keys that stay are scattered among those that go, which leaves holes in the memory of the nodes."""

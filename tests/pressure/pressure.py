@@ -11,9 +11,11 @@ from disks import disks
 from distant import distant
 from filling import expiring, filling, small_keys
 from growing import growing
+from holes import checkpoints, holes
 from rig import Rig
 
-SCENES = {it.__name__: it for it in (expiring, filling, small_keys, growing, crowding, disks, distant)}
+ALL = (holes, checkpoints, expiring, filling, small_keys, growing, crowding, disks, distant)
+SCENES = {it.__name__: it for it in ALL}
 
 
 def main() -> None:

@@ -1,0 +1,49 @@
+"""Nodes that have room, and must not behave as if they had none."""
+
+import subprocess
+import time
+
+from filling import CAP_BYTES, fill
+from rig import MIB, Rig, b64, demand, within
+
+
+def logs_with(rig: Rig, words: str) -> list[str]:
+    return [it for it in rig.nodes if words in (rig.folder / f"{it}.log").read_text()]
+
+
+def holes(rig: Rig) -> None:
+    """Two keyspaces share all pages, and one key in ten stays."""
+    rig.form(CAP_BYTES)
+    rig.must("keyspace", "create", "map", "--machine", "map")
+
+    def put(number: int, prefix: bytes = b"old", size: int = 8_000) -> bool:
+        keys = (b"%s/%d/%d" % (prefix, it % 10, 20 * number + it) for it in range(20))
+        puts = [{"request_put": {"key": b64(key), "value": b64(b"x" * size)}} for key in keys]
+        other = {"key": f"{prefix!r}{number}", "value": "x" * size}
+        return rig.door("kv/txn", {"success": puts})[0] == 200 and rig.gateway("map/commands/Put", other)[0] == 200
+
+    def count_kept() -> object:
+        return rig.door("kv/range", {"key": b64(b"old/0"), "range_end": b64(b"old/1"), "count_only": True})[1]["count"]
+
+    count = fill(rig, put)
+    kept, most = count_kept(), {"key": b64(b"old/1"), "range_end": b64(b"old/:")}
+    within(60, "the deletion is taken", lambda: rig.door("kv/deleterange", most)[0] == 200)
+    seconds = within(120, "all is well", lambda: rig.run("health")[0] == 0)
+    demand(logs_with(rig, "repacks"), "no node has repacked")
+    demand(all(put(it, b"new", 24_000) for it in range(count // 9)), f"larger values are refused: {rig.last_refusal}")
+    demand(count_kept() == kept, "keys are lost")
+    print(f"full after {count * 168_000 // MIB} MiB; well {seconds:.0f} s after the deletion, and a third fits again")
+
+
+def checkpoints(rig: Rig) -> None:
+    """A state takes three quarters of the memory and is overwritten, while backups are taken."""
+    rig.form(3 * CAP_BYTES // 2)
+    load = "--machine map --groups 1 --keys 70000 --size 4000 --clients 32 --rate 5000 --warmup 0s --duration 60s"
+    where = ["-e", ",".join(map(rig.address, rig.nodes))]
+    with subprocess.Popen([rig.margay.with_name("loadgen"), "run", *where, *load.split()], cwd=rig.folder,
+                          stdout=subprocess.DEVNULL) as loadgen:
+        time.sleep(20)
+        while loadgen.poll() is None:
+            subprocess.run([rig.margay, *where, "backup", "create", "--to", "-"], stdout=subprocess.DEVNULL, check=True)
+    demand(not logs_with(rig, "M255"), "a checkpoint has filled a node")
+    print(f"no node was full; peaks {[rig.peak_mib(it) for it in rig.nodes]} MiB")

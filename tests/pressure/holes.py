@@ -47,3 +47,19 @@ def checkpoints(rig: Rig) -> None:
             subprocess.run([rig.margay, *where, "backup", "create", "--to", "-"], stdout=subprocess.DEVNULL, check=True)
     demand(not logs_with(rig, "M255"), "a checkpoint has filled a node")
     print(f"no node was full; peaks {[rig.peak_mib(it) for it in rig.nodes]} MiB")
+
+
+def shared_pages(rig: Rig) -> None:
+    """A state that can be repacked shares all its pages with one that cannot, so dropping it frees nothing."""
+    rig.form(CAP_BYTES)
+    for name, replicas in ("three", 3), ("two", 2):
+        rig.must("keyspace", "create", name, "--machine", "map", "--replicas", replicas)
+
+    def in_both(command: str, key: int, **rest: str) -> bool:
+        body = {"key": str(key), **rest}
+        return all(rig.gateway(f"{it}/commands/{command}", body)[0] == 200 for it in ("three", "two"))
+
+    count = fill(rig, lambda key: in_both("Put", key, value="x" * 30_000))
+    demand(all(in_both("Delete", key) for key in range(count) if key % 5 < 2), "a deletion is refused")
+    within(120, "both full nodes repack", lambda: len(logs_with(rig, "repacks")) > 1)
+    within(30, "all have their machines", lambda: not {"M217", "M256"} & set(rig.run("health")[1].split()))

@@ -11,10 +11,10 @@ from disks import disks
 from distant import distant
 from filling import expiring, filling, small_keys
 from growing import growing
-from holes import checkpoints, holes
+from holes import checkpoints, holes, shared_pages
 from rig import Rig
 
-ALL = (holes, checkpoints, expiring, filling, small_keys, growing, crowding, disks, distant)
+ALL = (holes, shared_pages, checkpoints, expiring, filling, small_keys, growing, crowding, disks, distant)
 SCENES = {it.__name__: it for it in ALL}
 
 

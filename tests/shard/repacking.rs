@@ -19,6 +19,8 @@ fn set_percent(world: &mut World, place: usize, used: u64, holes: u64) {
 fn large(nodes: usize, groups: u32) -> (World, usize) {
     let mut world = formed(nodes, groups);
     enlarge(&mut world);
+    // Otherwise a checkpoint is written, or a machine built, within one step.
+    world.nodes.iter_mut().for_each(|it| it.is_slow = true);
     let leader = leader_of(&mut world, GROUP).unwrap();
     (world, leader)
 }
@@ -89,15 +91,16 @@ fn nobody_repacks_until_a_member_that_is_down_has_returned() {
 fn no_machine_is_dropped_for_a_checkpoint_that_cannot_be_read() {
     let (mut world, leader) = large(3, 1);
     let (follower, down) = ((leader + 1) % 3, (leader + 2) % 3);
-    world.crash(down);
+    // The first pass takes the checkpoint, and is refused.
+    world.nodes[down].is_paused = true;
     set_percent(&mut world, follower, 85, 50);
     world.steps(10 * SECOND);
-    world.start(down);
+    world.nodes[down].is_paused = false;
     world.steps(SECOND);
     world.shard(follower).take_news();
     world.nodes[follower].damage_all(GROUP, |it| ChunkHeader::parse(it).is_some());
     // The damage brings another checkpoint about, which will do.
-    assert_eq!(repacked(&mut world, &[follower], 70), [follower]);
+    assert_eq!(repacked(&mut world, &[follower], 100), [follower]);
     let news = world.shard(follower).take_news();
     let first = |code| news.iter().position(|it| it.code == code).unwrap();
     assert!(
@@ -117,21 +120,23 @@ fn a_tiny_state_is_never_dropped() {
 
 #[test]
 fn a_checkpoint_that_takes_much_memory_slows_only_its_own_group() {
-    let (mut world, _) = large(1, 2);
-    let mut clients = [(1, GROUP), (2, GroupId::new(2))].map(|(number, group)| {
-        let mut client = Client::connect(&mut world, 0, number);
+    let (mut world, leader) = large(3, 6);
+    let other = (2..=6)
+        .map(GroupId::new)
+        .find(|it| leader_of(&mut world, *it) == Some(leader));
+    let mut clients = [(1, GROUP), (2, other.unwrap())].map(|(number, group)| {
+        let mut client = Client::connect(&mut world, leader, number);
         client.group = group;
         let sessions = client.open_many(&mut world, 8);
         (client, sessions)
     });
-    world.nodes[0].is_slow = true;
     // The holes bring a checkpoint about.
-    set_percent(&mut world, 0, 76, 50);
-    let before = world.nodes[0].disk.written_bytes();
+    set_percent(&mut world, leader, 76, 50);
+    let before = world.nodes[leader].disk.written_bytes();
     world.until("the checkpoint is begun", |world| {
-        (world.nodes[0].disk.written_bytes() > before + (200 << 10)).then_some(())
+        (world.nodes[leader].disk.written_bytes() > before + (200 << 10)).then_some(())
     });
-    set_percent(&mut world, 0, 85, 0);
+    set_percent(&mut world, leader, 85, 0);
     world.step();
     let mut refusals = |world: &mut World| {
         let sent = clients.each_mut().map(|(client, sessions)| {

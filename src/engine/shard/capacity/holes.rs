@@ -9,6 +9,8 @@ use crate::limits::{
 const STEADY_NS: u64 = 1_500_000_000;
 /// They may waver by this share of the limit meanwhile.
 const STEADY_SHARE: u64 = 25;
+/// States that a pass had to leave out are tried at least this often.
+const RETRY_NS_MAX: u64 = 300_000_000_000;
 
 const fn worth_bytes(usage: MemoryUse) -> u64 {
     usage.limit_bytes / 100 * HOLES_PERCENT
@@ -17,6 +19,11 @@ const fn worth_bytes(usage: MemoryUse) -> u64 {
 /// Is the node short of memory, and would it gain much by repacking?
 pub(crate) const fn are_many(usage: MemoryUse) -> bool {
     usage.room_bytes(MEMORY_REPACK_PERCENT) == 0 && usage.hole_bytes >= worth_bytes(usage)
+}
+
+/// Is the rest of a pass not worth its checkpoints?
+pub(crate) const fn are_gone(usage: MemoryUse) -> bool {
+    usage.hole_bytes < worth_bytes(usage) / 2
 }
 
 /// What a shard remembers of the holes of its node.
@@ -50,12 +57,15 @@ impl Holes {
     }
 
     /// A pass has ended. The holes that it has left are tried less and less often.
-    pub(crate) fn on_pass(&mut self, usage: MemoryUse, has_repacked: bool, now_ns: u64) {
-        let factor = if has_repacked { 8 } else { 1 };
+    pub(crate) fn on_pass(&mut self, usage: MemoryUse, is_complete: bool, now_ns: u64) {
+        let (factor, pause_ns_max) = match is_complete {
+            true => (8, REPACK_PAUSE_NS_MAX),
+            false => (2, RETRY_NS_MAX),
+        };
         *self = Self {
             steady: None,
             left_bytes: usage.hole_bytes,
-            pause_ns: (factor * self.pause_ns).clamp(REPACK_PAUSE_NS_MIN, REPACK_PAUSE_NS_MAX),
+            pause_ns: (factor * self.pause_ns).clamp(REPACK_PAUSE_NS_MIN, pause_ns_max),
             ended_ns: now_ns,
         };
     }

@@ -29,7 +29,6 @@ pub(crate) struct Builds {
     /// its next report to the leader.
     waiting: BTreeMap<(u64, GroupId), u64>,
     is_reading: bool,
-    is_paused: bool,
     /// Those, and the ones that get their kept entries back, or replay.
     starting: Vec<GroupId>,
 }
@@ -37,11 +36,6 @@ pub(crate) struct Builds {
 impl Builds {
     pub(crate) fn add(&mut self, group: GroupId, state_bytes: u64) {
         self.waiting.insert((state_bytes, group), 0);
-    }
-
-    /// No checkpoint is read while the memory for it is being freed.
-    pub(crate) const fn set_paused(&mut self, is_paused: bool) {
-        self.is_paused = is_paused;
     }
 
     /// A replica has come from the disk.
@@ -73,7 +67,6 @@ impl Builds {
                 group.send_kept(context, leader, &KeptSays::Rebuilds(0));
             }
             if !*is_reading
-                && !self.is_paused
                 && !group.is_being_refilled()
                 && let Some(chunks) = context.log.read_newest_checkpoint(*id)
             {

@@ -247,7 +247,7 @@ impl Group {
             }
         }
         self.checkpoints.writing = Some(Box::new(writing));
-        context.memory.on_checkpoint(self.id());
+        context.memory.on_checkpoint(self.id(), self.memory_bytes());
     }
 
     /// The machine's state cannot be written to a checkpoint. Its entries stay, so no answered command is lost. The

@@ -62,6 +62,14 @@ impl News {
         }
     }
 
+    pub(crate) fn of_slowing(group: GroupId) -> Self {
+        Self {
+            code: Code::LittleMemory,
+            group: Some(group),
+            text: "the group is slowed until its checkpoint is written, to save memory".to_owned(),
+        }
+    }
+
     pub(crate) fn of_repacking(group: GroupId) -> Self {
         Self {
             code: Code::MemberBehind,

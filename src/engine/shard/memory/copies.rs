@@ -37,20 +37,22 @@ impl Copies {
             .is_none_or(|it| it.0.take(payload_bytes as u64, now_ns))
     }
 
-    /// Returns the groups that are slowed no longer.
+    /// Returns the groups that are slowed now, or no longer.
     pub(super) fn on_tick(&mut self, groups: &Groups, used_bytes: u64) -> Vec<GroupId> {
-        let mut relieved = Vec::new();
+        let mut changed = Vec::new();
         self.writing.retain(|id, (allowance, pace)| {
             let group = groups.get(id).filter(|it| it.is_writing_checkpoint());
             let now = group.map_or(Pace::Usual, |it| {
                 allowance.pace(used_bytes, it.memory_bytes())
             });
-            if std::mem::replace(pace, now) == Pace::Slowed && now < Pace::Slowed {
-                relieved.push(*id);
+            // It stays slowed to the end, so that it does not waver at the bound.
+            let now = if group.is_some() { now.max(*pace) } else { now };
+            if (std::mem::replace(pace, now) == Pace::Slowed) != (now == Pace::Slowed) {
+                changed.push(*id);
             }
             group.is_some()
         });
         self.is_any_slowed = self.writing.values().any(|it| it.1 == Pace::Slowed);
-        relieved
+        changed
     }
 }

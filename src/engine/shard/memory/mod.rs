@@ -21,7 +21,7 @@ use crate::limits::{
     SHRINK_TICKS, UNLOAD_TICKS,
 };
 use crate::shard::capacity::copies::Pace;
-use crate::shard::capacity::dropping::{Candidates, Largest};
+use crate::shard::capacity::dropping::{Candidates, Largest, is_tiny};
 use crate::shard::capacity::{holes, marks};
 use crate::shard::context::ShardContext;
 use crate::shard::group::leader::LeaderState;
@@ -123,8 +123,11 @@ impl Memory {
     }
 
     /// A group has frozen its state.
-    pub(crate) fn on_checkpoint(&mut self, group: GroupId) {
-        if let Some(usage) = self.usage.filter(|_| group != GroupId::SYSTEM) {
+    pub(crate) fn on_checkpoint(&mut self, group: GroupId, state_bytes: u64) {
+        if let Some(usage) = self
+            .usage
+            .filter(|it| group != GroupId::SYSTEM && !is_tiny(state_bytes, it.limit_bytes))
+        {
             self.copies.begin(
                 group,
                 MemoryUse::new(usage.used_bytes + self.reserve.bytes(), usage.limit_bytes),
@@ -298,7 +301,9 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
     }
     let used_bytes = usage.used_bytes + context.memory.reserve.bytes();
     for id in context.memory.copies.on_tick(groups, used_bytes) {
-        if let Some(group) = groups.get_mut(&id) {
+        if context.memory.slows(id) {
+            context.news.tell(News::of_slowing(id));
+        } else if let Some(group) = groups.get_mut(&id) {
             group.resume_applying(context);
         }
     }

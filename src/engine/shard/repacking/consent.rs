@@ -73,3 +73,11 @@ pub(super) fn serves<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool
         && group.news_of_lost_entries(context.now_ns).is_none()
         && !context.log.has_doubtful()
 }
+
+/// What a member can see for itself, before it takes a checkpoint in vain.
+pub(super) fn is_possible<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
+    group.replica.is_true_of_quorum(|number| {
+        let node = group.routing().node_of(number);
+        node.is_some_and(|it| it != context.node && context.peers.is_up(it, group.id()))
+    })
+}

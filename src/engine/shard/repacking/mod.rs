@@ -7,14 +7,14 @@
 //! The replica votes and stores all the time. Replicas have the same holes, so a leader admits one at a time, and hands
 //! over before its own turn.
 //!
-//! The states of a shard share pages, so dropping one may free nothing. Then the next one is dropped before the first
-//! is built. All nodes go by ascending groups, so no two wait for each other.
+//! States share pages, so dropping one may free none. The thread that builds it again therefore gets the holes of the
+//! shard, among them those that the state has just left.
 
 mod consent;
 mod turn;
 
 use crate::codes::Code;
-use crate::limits::{MEMORY_FULL_PERCENT, MemoryMark, MemoryUse, REPACK_PATIENCE_NS};
+use crate::limits::{MemoryMark, MemoryUse};
 use crate::shard::capacity::dropping::is_tiny;
 use crate::shard::capacity::holes::{self, Holes};
 use crate::shard::checkpoint::Builds;
@@ -28,9 +28,6 @@ use margay_types::{GroupId, Index, Rules};
 use margay_wire::peer::{Envelope, KeptSays, Repack};
 use std::collections::BTreeMap;
 use turn::{Step, Turn};
-
-/// What a dropped state has freed shows after this time.
-const FREED_NS: u64 = 2_500_000_000;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -48,11 +45,9 @@ struct Pass {
     waiting: BTreeMap<GroupId, Index>,
     turn: Option<Turn>,
     skipped: BTreeMap<GroupId, Index>,
-    /// The replicas that do not serve again yet.
-    dropped: Vec<GroupId>,
-    /// While they wait for room: how much they need, and when the last one was dropped.
-    unbuilt: Option<(u64, u64)>,
-    has_repacked: bool,
+    /// The replica that does not serve again yet.
+    dropped: Option<GroupId>,
+    state_count: usize,
 }
 
 impl Repacking {
@@ -67,9 +62,7 @@ impl Repacking {
         let Some(usage) = context.memory.usage() else {
             return;
         };
-        if holes::are_many(usage) || self.pass.is_some() {
-            context.log.disk().collect_memory();
-        } else {
+        if !holes::are_many(usage) {
             self.skipped.clear();
         }
         let Some(pass) = &mut self.pass else {
@@ -78,18 +71,20 @@ impl Repacking {
             }
             return;
         };
-        let may_begin = may_begin && context.versions.rules() >= Rules::KEEPING;
-        if pass.follow_dropped(groups, usage, context.now_ns) {
-            pass.take_turn(groups, context, builds, may_begin);
+        context.log.disk().share_holes();
+        pass.dropped
+            .take_if(|id| groups.get(id).is_none_or(|it| !it.is_starting()));
+        if pass.dropped.is_some() {
+            return;
         }
-        builds.set_paused(pass.unbuilt.is_some());
-        if !pass.has_more() && pass.dropped.is_empty() {
-            // What was left out is tried again soon.
-            self.holes.on_pass(
-                usage,
-                pass.has_repacked && pass.skipped.is_empty(),
-                context.now_ns,
-            );
+        if (pass.turn.is_some() || !pass.waiting.is_empty()) && !holes::are_gone(usage) {
+            // Reading takes a little, and only a state that shares no pages is sure to free that much.
+            let has_room = !context.memory.is_tight() || pass.state_count == 1;
+            let may_begin = may_begin && has_room && context.versions.rules() >= Rules::KEEPING;
+            pass.take_turn(groups, context, builds, may_begin);
+        } else {
+            self.holes
+                .on_pass(usage, pass.skipped.is_empty(), context.now_ns);
             self.skipped = std::mem::take(&mut pass.skipped);
             self.pass = None;
         }
@@ -108,6 +103,7 @@ impl Repacking {
         };
         self.pass = Some(Pass {
             waiting,
+            state_count: groups.values().filter(|it| is_meant(it)).count(),
             ..Pass::default()
         });
     }
@@ -156,7 +152,8 @@ impl Repacking {
             group: Some(*self.skipped.keys().next()?),
             text: format!(
                 "{} MiB of the node's memory are holes, and this state cannot be repacked: that needs a quorum of \
-                 other members that serve, and disk space for a checkpoint. A restart frees them, too",
+                 other members that serve, and some room on disk and in memory. A restart frees them, too; ask \
+                 `margay node stop-check` first",
                 usage.hole_bytes >> 20
             ),
         })
@@ -164,36 +161,6 @@ impl Repacking {
 }
 
 impl Pass {
-    fn has_more(&self) -> bool {
-        self.turn.is_some() || !self.waiting.is_empty()
-    }
-
-    /// Returns whether it is time for the next state.
-    fn follow_dropped(&mut self, groups: &Groups, usage: MemoryUse, now_ns: u64) -> bool {
-        self.dropped
-            .retain(|id| groups.get(id).is_some_and(|it| it.is_starting()));
-        let Some((bytes, dropped_ns)) = self.unbuilt else {
-            return self.dropped.is_empty();
-        };
-        let is_needed = |id: &GroupId| groups.get(id).is_some_and(|it| it.is_leading());
-        let patience_ns = if self.has_more() {
-            2 * REPACK_PATIENCE_NS
-        } else {
-            FREED_NS
-        };
-        if usage.room_bytes(MEMORY_FULL_PERCENT) > 2 * bytes
-            || now_ns - dropped_ns > patience_ns
-            || self.dropped.is_empty()
-            || self.dropped.iter().any(is_needed)
-        {
-            self.unbuilt = None;
-            // Its patience would run out while the others are built.
-            self.waiting
-                .extend(self.turn.take().map(|it| (it.group(), it.checkpoint_min())));
-        }
-        self.unbuilt.is_some() && now_ns - dropped_ns > FREED_NS
-    }
-
     fn take_turn<S: Seams>(
         &mut self,
         groups: &mut Groups,
@@ -222,12 +189,9 @@ impl Pass {
             Step::Wait => self.turn = Some(turn),
             Step::Skip => self.skipped.extend([(id, turn.checkpoint_min())]),
             Step::Drop => {
-                let bytes = group.memory_bytes();
+                builds.add(id, group.memory_bytes());
                 group.drop_for_build(context);
-                builds.add(id, bytes);
-                self.dropped.push(id);
-                self.unbuilt = Some((self.unbuilt.map_or(0, |it| it.0) + bytes, now_ns));
-                self.has_repacked = true;
+                self.dropped = Some(id);
                 context.news.tell(News::of_repacking(id));
             }
         }

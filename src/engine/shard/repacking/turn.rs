@@ -75,7 +75,10 @@ impl Turn {
         context: &mut ShardContext<S>,
     ) -> Step {
         let now_ns = context.now_ns;
-        if now_ns - self.progress_ns > REPACK_PATIENCE_NS || !consent::serves(group, context) {
+        if now_ns - self.progress_ns > REPACK_PATIENCE_NS
+            || !consent::serves(group, context)
+            || !consent::is_possible(group, context)
+        {
             return Step::Skip;
         }
         if group.is_writing_checkpoint() {

@@ -121,8 +121,8 @@ pub trait Disk: Clone + 'static {
         None
     }
 
-    /// Lets the allocator take back the pages of this shard that other threads have emptied.
-    fn collect_memory(&self) {}
+    /// Lets other threads use the holes in the memory of this shard.
+    fn share_holes(&self) {}
 
     /// Changes this shard's part of the memory that the process keeps free. Returns the sum of all shards.
     fn reserve_memory(&self, _before_bytes: u64, bytes: u64) -> u64 {

@@ -208,8 +208,8 @@ impl Disk for RingDisk {
         memory::usage()
     }
 
-    fn collect_memory(&self) {
-        allocator::collect();
+    fn share_holes(&self) {
+        allocator::share_pages();
     }
 
     fn reserve_memory(&self, before_bytes: u64, bytes: u64) -> u64 {

@@ -89,10 +89,17 @@ fn give_back() {
     }
 }
 
-/// Hands the empty pages of the calling thread to [`give_back`]. An idle thread would keep them.
-pub(crate) fn collect() {
-    // SAFETY: any thread may call it at any time.
-    unsafe { allocator::mi_collect(false) };
+/// Gives up the pages of the calling thread, as if it had ended. Only then can another thread fill their holes, or
+/// empty them for [`give_back`].
+pub(crate) fn share_pages() {
+    // The heap of the main thread cannot be made a second time. No shard runs there.
+    if rustix::thread::gettid() != rustix::process::getpid() {
+        // SAFETY: what the thread has allocated stays valid, and it has a new heap before it allocates again.
+        unsafe {
+            allocator::mi_thread_done();
+            allocator::mi_thread_init();
+        }
+    }
 }
 
 /// Starts that thread, and says whether it runs. Signals are for others: it is born with all of them blocked, because

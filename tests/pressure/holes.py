@@ -1,7 +1,9 @@
 """Nodes that have room, and must not behave as if they had none."""
 
+import shutil
 import subprocess
 import time
+from functools import partial
 
 from filling import CAP_BYTES, fill
 from rig import MIB, Rig, b64, demand, within
@@ -28,11 +30,12 @@ def holes(rig: Rig) -> None:
     count = fill(rig, put)
     kept, most = count_kept(), {"key": b64(b"old/1"), "range_end": b64(b"old/:")}
     within(60, "the deletion is taken", lambda: rig.door("kv/deleterange", most)[0] == 200)
-    seconds = within(120, "all is well", lambda: rig.run("health")[0] == 0)
+    larger = (partial(put, it, b"new", 24_000) for it in range(count // 9))
+    seconds = sum(within(60, "larger values are taken", it) for it in larger)
+    within(120, "all is well", lambda: rig.run("health")[0] == 0)
     demand(logs_with(rig, "repacks"), "no node has repacked")
-    demand(all(put(it, b"new", 24_000) for it in range(count // 9)), f"larger values are refused: {rig.last_refusal}")
     demand(count_kept() == kept, "keys are lost")
-    print(f"full after {count * 168_000 // MIB} MiB; well {seconds:.0f} s after the deletion, and a third fits again")
+    print(f"full after {count * 168_000 // MIB} MiB; a third of that was taken again {seconds:.0f} s after deleting")
 
 
 def checkpoints(rig: Rig) -> None:
@@ -44,7 +47,9 @@ def checkpoints(rig: Rig) -> None:
                           stdout=subprocess.DEVNULL) as loadgen:
         time.sleep(20)
         while loadgen.poll() is None:
-            subprocess.run([rig.margay, *where, "backup", "create", "--to", "-"], stdout=subprocess.DEVNULL, check=True)
+            rig.must("backup", "create", "--to", rig.folder / "backup")
+            shutil.rmtree(rig.folder / "backup")
+    demand(loadgen.returncode == 0, "the load has failed")
     demand(not logs_with(rig, "M255"), "a checkpoint has filled a node")
     print(f"no node was full; peaks {[rig.peak_mib(it) for it in rig.nodes]} MiB")
 

@@ -172,7 +172,7 @@ class Journey:
     def upgrade_under_load(self) -> None:
         self.ops("""dpkg-deb --raw-extract margay_*.deb next; sed -i '/^Version/s/$/.1/' next/DEBIAN/control
             dpkg-deb -Znone --build next""")
-        load = "loadgen run -e n1,n2,n3 --rate 300 --clients 8 --warmup 0s --duration 60s --check --out load"
+        load = "loadgen run -e n1,n2,n3 --rate 300 --clients 8 --warmup 0s --duration 120s --check --out load"
         with subprocess.Popen(self.hosts["ops"].words(self.variables + load), stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True) as running:
             eventually(lambda: self.ops("test $(margay session list | wc -l) -gt 8"))

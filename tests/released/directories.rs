@@ -158,6 +158,11 @@ impl Kept {
     pub(crate) fn open(&self, version: Version, written: &Written) -> Cluster {
         let mut cluster = self.cluster();
         packed::unpack(&written.files, cluster.directory());
+        // As the manual says: the first release takes the marker that a crash has left for a foreign file.
+        let markers = cluster.nodes.iter().map(|it| it.data().join("lock.local"));
+        for marker in markers.filter(|it| version.is_first() && it.exists()) {
+            std::fs::remove_file(marker).expect("the folder is the test's own");
+        }
         verify(&cluster, version);
         cluster
             .nodes

@@ -38,10 +38,6 @@ const SEGMENT: &str = "segment";
 /// Most names in a message. The others are only counted.
 const NAMES_MAX: usize = 5;
 
-pub(crate) fn has_table_of_nodes(directory: &Path) -> bool {
-    NODES_FILES.iter().any(|it| directory.join(it).exists())
-}
-
 /// Creates the directory if it is missing, and checks that it is empty.
 ///
 /// # Errors

@@ -8,7 +8,7 @@
 //! itself. The shards are started by `margay::Server`, which knows the machines.
 
 use crate::local::capacity::Fitted;
-use crate::local::data_directory::{self, demand_formatted};
+use crate::local::data_directory::demand_formatted;
 use crate::local::identity::{self, made_for};
 use crate::local::late::Patience;
 use crate::local::placement::crowding;
@@ -140,16 +140,9 @@ impl Start {
         let foreign = demand_formatted(&config.data)?;
         let security = config.security.as_ref().map(secure).transpose();
         let security = security.map_err(|error| file_failure(&error))?;
-        let mut lock = DirectoryLock::acquire(&config.data).map_err(runtime_failure)?;
+        let lock = DirectoryLock::acquire(&config.data).map_err(runtime_failure)?;
         let node = identity::read(&config.data)?;
         identity::demand_member(&config.data, &node)?;
-        if !node.cluster.is_zero()
-            && node.genesis.is_empty()
-            && !data_directory::has_table_of_nodes(&config.data)
-        {
-            // The cluster may go back to the first release, which refuses the marker that a crash leaves.
-            lock.drop_local_marker();
-        }
         let fitted = Fitted::new(&config, cores, made_for(&node))
             .map_err(|misplaced| misplaced.failure(&config.cores))?;
         if let Some(shortage) = fitted.shortage {

@@ -80,11 +80,6 @@ impl DirectoryLock {
         }
     }
 
-    /// On a file system of the kernel, relies on the lock alone.
-    pub fn drop_local_marker(&mut self) {
-        self.marker.take_if(|it| it.is_local());
-    }
-
     /// The file that is locked, whatever has become of its name.
     pub fn file(&self) -> io::Result<OwnedFd> {
         self.file.try_clone()

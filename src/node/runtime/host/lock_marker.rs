@@ -54,10 +54,6 @@ impl LockMarker {
         }
         Ok(marker)
     }
-
-    pub(super) fn is_local(&self) -> bool {
-        self.0.ends_with(LOCAL)
-    }
 }
 
 impl Drop for LockMarker {

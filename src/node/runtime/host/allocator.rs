@@ -78,6 +78,10 @@ const ARENA_RESERVE: allocator::mi_option_t = 23;
 const ARENA_BYTES_MIN: u64 = 32 << 20;
 /// The largest such range. Beside a larger limit, the usual ones are small enough.
 const ARENA_BYTES_MAX: u64 = 8 << 30;
+/// The number of the option for how many pages with holes a thread keeps, for each size of block.
+const PAGE_MAX_RECLAIM: allocator::mi_option_t = 41;
+/// [`share_pages`] visits each hole of those pages. Without a bound it takes up to 0.5 s for a GiB.
+const OWN_PAGES_MAX: std::ffi::c_long = 256;
 
 /// Gives free memory back to the system on a thread of its own. The allocator would have it done by whoever asks for
 /// memory next. After a large checkpoint that is a shard, and all of its core would wait for tens of milliseconds.
@@ -164,6 +168,8 @@ pub fn tune() {
         return;
     }
     reserve_within_limits();
+    // SAFETY: it only sets a number, and no other thread runs yet.
+    unsafe { allocator::mi_option_set(PAGE_MAX_RECLAIM, OWN_PAGES_MAX) };
     if begin_to_give_back() {
         // SAFETY: options are set here alone, at the start of the program. The new thread sleeps meanwhile.
         unsafe { allocator::mi_option_set(PURGE_DELAY, PURGE_DELAY_MS) };

@@ -112,13 +112,10 @@ fn a_leader_that_goes_back_appends_and_restarts_unseen_serves_no_state_of_its_ow
     }
 }
 
-#[test]
-fn a_client_that_goes_back_does_not_get_the_output_of_a_forgotten_command() {
-    let (mut world, mut client, session) = past();
-    let told = [7, 7, 8].map(|argument| {
-        let request = client.count(&mut world, session, (1, 1), argument);
-        client.wait(&mut world, request)
-    });
+/// Sends the first command, the same again, and another one, without waiting in between.
+fn demand_only_the_same_command(world: &mut World, client: &mut Client, session: Session) {
+    let requests = [7, 7, 8].map(|argument| client.count(world, session, (1, 1), argument));
+    let told = requests.map(|it| client.wait(world, it));
     assert!(
         matches!(
             told,
@@ -130,6 +127,21 @@ fn a_client_that_goes_back_does_not_get_the_output_of_a_forgotten_command() {
         ),
         "{told:?}"
     );
+}
+
+#[test]
+fn a_client_that_goes_back_does_not_get_the_output_of_a_forgotten_command() {
+    let (mut world, mut client, session) = past();
+    // While the first is under way, and when it is applied.
+    demand_only_the_same_command(&mut world, &mut client, session);
+    demand_only_the_same_command(&mut world, &mut client, session);
+
+    // When its entry is no longer in memory.
+    for sequence in 2..250 {
+        let request = client.count(&mut world, session, (sequence, 1), 0);
+        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    }
+    demand_only_the_same_command(&mut world, &mut client, session);
 }
 
 #[test]

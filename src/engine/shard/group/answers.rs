@@ -85,6 +85,24 @@ fn opened(host: &Host, session: SessionId, incarnation: u32) -> Attached {
 }
 
 impl Leader<'_> {
+    /// Takes the requests that wait under the number of an applied command. Refuses those with another command.
+    #[inline(always)]
+    fn take_duplicates<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        name: (SessionId, SequenceNumber),
+        head: ResponseHead,
+    ) -> Vec<Requester> {
+        let mut duplicates = Vec::new();
+        for (to, digest) in self.state.waiters.take_attached(name) {
+            match self.machine.host.has_applied_another(name, digest) {
+                true => context.refuse(to, head, &Refusal::UnknownSession),
+                false => duplicates.push(to),
+            }
+        }
+        duplicates
+    }
+
     /// Sends the answers of the entry at `index` to the requests that wait for them here.
     pub(super) fn route_answers<S: Seams>(
         &mut self,
@@ -112,7 +130,7 @@ impl Leader<'_> {
                 Recipient::Command { session, sequence } => {
                     let may_wait = !answers.events().is_empty() || answer.index != index;
                     let waits = may_wait && self.machine.host.awaited(session, sequence).is_some();
-                    let attached = self.state.waiters.take_attached((session, sequence));
+                    let attached = self.take_duplicates(context, (session, sequence), head);
                     for to in requester.into_iter().chain(attached) {
                         match waits {
                             true => self.answer_when_received(context, to, (session, sequence)),

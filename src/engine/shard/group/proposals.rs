@@ -17,8 +17,8 @@ use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
 use crate::shard::requests::requester::Requester;
 use crate::shard::requests::sequencing::Place;
-use crate::storage::{Lent, record};
-use margay_machine::{CommandView, Outcome, SKIP};
+use crate::storage::record;
+use margay_machine::{CommandDigest, CommandView, Outcome, SKIP};
 use margay_raft::{EntryKind, ProposeError};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, Rules, SequenceNumber, SessionId};
@@ -235,13 +235,15 @@ impl Leader<'_> {
         command: &CommandView<'_>,
     ) -> Result<(), Refusal> {
         let (has_applied_own_term, sequence) = (self.has_applied_own_term(), command.sequence);
+        let digest = CommandDigest::of(command);
+        if self
+            .machine
+            .host
+            .has_applied_another((session, sequence), digest)
+        {
+            return Err(Refusal::UnknownSession);
+        }
         match self.machine.host.outcome(session, sequence) {
-            Outcome::Decided { index, .. }
-                if !self.machine.host.is_keyed(session)
-                    && is_another(context.log.entries(self.id(), index, index, 1), command) =>
-            {
-                Err(Refusal::UnknownSession)
-            }
             Outcome::Decided { .. } => {
                 self.answer_when_received(context, to, (session, sequence));
                 Ok(())
@@ -253,7 +255,7 @@ impl Leader<'_> {
                         retry_after_ms: OVERLOADED_RETRY_MS,
                     });
                 }
-                self.state.waiters.attach((session, sequence), to);
+                self.state.waiters.attach((session, sequence), to, digest);
                 Ok(())
             }
             Outcome::NoSession(_) if has_applied_own_term => Err(self.machine.why_missing(session)),
@@ -263,24 +265,6 @@ impl Leader<'_> {
             }
         }
     }
-}
-
-/// A client that went back to a snapshot uses a number again, and would take the first output for its own. Only an
-/// entry that is still in memory can tell.
-fn is_another(first: Lent, command: &CommandView<'_>) -> bool {
-    let Lent::Memory(entries) = first else {
-        return false;
-    };
-    let record = entries
-        .pieces()
-        .flat_map(|it| record::lent_records(it))
-        .next();
-    record
-        .and_then(|it| CommandView::decode(it.payload()).ok())
-        .is_some_and(|first| {
-            ![first.operation, command.operation].contains(&SKIP)
-                && (first.operation, first.bytes) != (command.operation, command.bytes)
-        })
 }
 
 #[inline(always)]

@@ -10,6 +10,7 @@
 //! ```
 
 use crate::shard::requests::requester::Requester;
+use margay_machine::CommandDigest;
 use margay_types::{Index, SequenceNumber, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -30,7 +31,7 @@ struct Appended {
 pub(crate) struct Waiters {
     appended: VecDeque<Appended>,
     appended_bytes: usize,
-    attached: BTreeMap<CommandName, Vec<Requester>>,
+    attached: BTreeMap<CommandName, Vec<(Requester, CommandDigest)>>,
     attached_count: usize,
 }
 
@@ -88,8 +89,16 @@ impl Waiters {
     }
 
     /// Adds a duplicate of a command under way.
-    pub(crate) fn attach(&mut self, name: CommandName, requester: Requester) {
-        self.attached.entry(name).or_default().push(requester);
+    pub(crate) fn attach(
+        &mut self,
+        name: CommandName,
+        requester: Requester,
+        digest: CommandDigest,
+    ) {
+        self.attached
+            .entry(name)
+            .or_default()
+            .push((requester, digest));
         self.attached_count += 1;
     }
 
@@ -115,7 +124,7 @@ impl Waiters {
     }
 
     /// Takes the duplicates that wait for this command.
-    pub(crate) fn take_attached(&mut self, name: CommandName) -> Vec<Requester> {
+    pub(crate) fn take_attached(&mut self, name: CommandName) -> Vec<(Requester, CommandDigest)> {
         if self.attached.is_empty() {
             return Vec::new();
         }
@@ -129,7 +138,10 @@ impl Waiters {
         let (first, last) = (SequenceNumber::new(0), SequenceNumber::new(u64::MAX));
         let of_session = (session, first)..=(session, last);
         let taken = self.attached.extract_if(of_session, |_, _| true);
-        let taken: Vec<Requester> = taken.flat_map(|(_, waiting)| waiting).collect();
+        let taken: Vec<Requester> = taken
+            .flat_map(|(_, waiting)| waiting)
+            .map(|(to, _)| to)
+            .collect();
         self.attached_count -= taken.len();
         taken
     }
@@ -143,7 +155,7 @@ impl Waiters {
             .collect();
         self.appended_bytes = 0;
         for (_, attached) in std::mem::take(&mut self.attached) {
-            all.extend(attached);
+            all.extend(attached.into_iter().map(|(to, _)| to));
         }
         self.attached_count = 0;
         all
@@ -204,10 +216,10 @@ mod tests {
     fn whoever_waits_for_a_session_is_taken_and_nobody_else() {
         let mut waiters = Waiters::default();
         let name = |session, sequence| (SessionId::new(session), SequenceNumber::new(sequence));
-        waiters.attach(name(8, 3), requester(1));
-        waiters.attach(name(9, 3), requester(2));
-        waiters.attach(name(9, 7), requester(3));
-        waiters.attach(name(10, 1), requester(4));
+        waiters.attach(name(8, 3), requester(1), CommandDigest::UNKNOWN);
+        waiters.attach(name(9, 3), requester(2), CommandDigest::UNKNOWN);
+        waiters.attach(name(9, 7), requester(3), CommandDigest::UNKNOWN);
+        waiters.attach(name(10, 1), requester(4), CommandDigest::UNKNOWN);
         let taken = waiters.take_attached_of(SessionId::new(9));
         assert_eq!(taken, [requester(2), requester(3)]);
         assert_eq!(waiters.count(), 2);
@@ -217,11 +229,11 @@ mod tests {
     fn everybody_attached_to_a_command_is_answered_with_it() {
         let mut waiters = Waiters::default();
         let name = (SessionId::new(9), SequenceNumber::new(3));
-        waiters.attach(name, requester(1));
-        waiters.attach(name, requester(2));
+        waiters.attach(name, requester(1), CommandDigest::UNKNOWN);
+        waiters.attach(name, requester(2), CommandDigest::UNKNOWN);
         assert_eq!(
             waiters.take_attached(name),
-            vec![requester(1), requester(2)]
+            [requester(1), requester(2)].map(|to| (to, CommandDigest::UNKNOWN))
         );
         assert_eq!(waiters.count(), 0);
     }

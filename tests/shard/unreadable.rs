@@ -5,6 +5,7 @@ use crate::forgetting::health;
 use crate::memory::until_equal;
 use crate::world::{World, log_options};
 use margay_engine::codes::Code;
+use margay_engine::shard::Rewrite;
 
 use margay_engine::storage::segment::segment_path;
 use std::path::Path;
@@ -110,8 +111,7 @@ fn a_deleted_segment_is_written_again_from_memory() {
     }
 }
 
-#[test]
-fn a_stop_waits_until_deleted_segments_are_written_again() {
+fn with_deleted_segments() -> World {
     let mut world = formed(3, 1);
     let leader = leader_of(&mut world, GROUP).unwrap();
     let mut client = Client::connect(&mut world, leader, 1);
@@ -129,6 +129,23 @@ fn a_stop_waits_until_deleted_segments_are_written_again() {
                 > 3
         );
     }
+    world
+}
+
+#[test]
+fn a_stop_that_cannot_write_deleted_segments_again_is_a_failure() {
+    let mut world = with_deleted_segments();
+    world.node(0).holds_writes = true;
+    world.shard(0).request_stop();
+    world.until("it gives up", |world| {
+        world.shard(0).is_ready_to_stop().then_some(())
+    });
+    assert_eq!(world.shard(0).unfinished_rewrite(), Some(Rewrite::GivenUp));
+}
+
+#[test]
+fn a_stop_waits_until_deleted_segments_are_written_again() {
+    let mut world = with_deleted_segments();
     (0..3).for_each(|place| world.shard(place).request_stop());
     world.until("all have stopped", |world| {
         for place in 0..3 {
@@ -136,6 +153,7 @@ fn a_stop_waits_until_deleted_segments_are_written_again() {
                 continue;
             };
             if shard.is_ready_to_stop() {
+                assert_eq!(shard.unfinished_rewrite(), None);
                 world.crash(place);
             }
         }
@@ -148,5 +166,5 @@ fn a_stop_waits_until_deleted_segments_are_written_again() {
     (0..3).for_each(|place| world.start(place));
     world.steps(200);
     until_equal(&mut world);
-    assert_eq!(health(&mut world, leader), []);
+    (0..3).for_each(|place| assert_eq!(health(&mut world, place), []));
 }

@@ -110,4 +110,5 @@ pub use links::seams::Seams;
 pub use links::{clock, message as siblings, outbox};
 pub use membership::trial_of;
 pub use shard::Shard;
+pub use stop::Rewrite;
 pub use timing::timeout_ticks;

@@ -37,7 +37,7 @@ use crate::shard::requests::askers::Operators;
 use crate::shard::schedule::cold::ColdDone;
 use crate::shard::space::Space;
 use crate::shard::stand_in::StandIn;
-use crate::shard::stop::Stop;
+use crate::shard::stop::{Rewrite, Stop};
 use crate::shard::twins::Twins;
 use crate::shard::{catch_up, checkpoint, cleaning, older_disk, versions};
 use crate::storage::WriteToken;
@@ -431,14 +431,14 @@ impl<S: Seams> Shard<S> {
         self.stop != Stop::Running
     }
 
-    /// Does its stop wait for lost segments to be written again?
-    pub fn is_stop_delayed(&self) -> bool {
-        matches!(self.stop, Stop::Rewriting { .. })
+    /// The rewrite of lost segments that its stop waits for, or has given up.
+    pub fn unfinished_rewrite(&self) -> Option<Rewrite> {
+        self.stop.rewrite()
     }
 
     /// Has the shard handed over all leaderships and its records of the audit, or has the time for that passed?
     pub fn is_ready_to_stop(&self) -> bool {
-        let Stop::HandingOver { until_tick } = self.stop else {
+        let Stop::HandingOver { until_tick, .. } = self.stop else {
             return false;
         };
         let is_shared_leader = |group: &Group| {

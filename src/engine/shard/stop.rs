@@ -27,10 +27,31 @@ pub(crate) enum Stop {
     },
     HandingOver {
         until_tick: u64,
+        has_given_up: bool,
     },
 }
 
+/// Why a shard that stops lacks segments of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Rewrite {
+    /// The stop waits until they are written again.
+    Awaited,
+    /// The stop has waited in vain.
+    GivenUp,
+}
+
 impl Stop {
+    pub(crate) const fn rewrite(self) -> Option<Rewrite> {
+        match self {
+            Self::Rewriting { .. } => Some(Rewrite::Awaited),
+            Self::HandingOver {
+                has_given_up: true, ..
+            } => Some(Rewrite::GivenUp),
+            Self::Running | Self::Looking { .. } | Self::HandingOver { .. } => None,
+        }
+    }
+
     pub(crate) fn begin(&mut self, tick: u64) {
         if *self == Self::Running {
             let until_tick = tick + STOP_TICKS;
@@ -71,7 +92,10 @@ impl Stop {
                 context.news.tell(unfinished());
             }
             let until_tick = tick + STOP_TICKS_MAX.min(STOP_TICKS + context.timing.extra_ticks());
-            *self = Self::HandingOver { until_tick };
+            *self = Self::HandingOver {
+                until_tick,
+                has_given_up: is_rewriting,
+            };
         }
         if *self != Self::Running {
             for group in groups.values_mut() {

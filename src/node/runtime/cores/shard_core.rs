@@ -10,7 +10,8 @@ use crate::runtime::sockets::outbox::RingOutbox;
 use margay_engine::codes::Code;
 use margay_engine::limits::{STOP_REWRITE_TICKS_MAX, TICK_NS};
 use margay_engine::shard::{
-    ConnectionId, News, NodeFacts, PeerId, Places, Principal, Shard, ShardError, SiblingMessage,
+    ConnectionId, News, NodeFacts, PeerId, Places, Principal, Rewrite, Shard, ShardError,
+    SiblingMessage,
 };
 use margay_engine::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
@@ -264,7 +265,9 @@ impl Core for ShardCore {
     }
 
     fn stop_delay_ns(&self) -> u64 {
-        u64::from(self.shard.is_stop_delayed()) * STOP_REWRITE_TICKS_MAX * TICK_NS
+        u64::from(self.shard.unfinished_rewrite() == Some(Rewrite::Awaited))
+            * STOP_REWRITE_TICKS_MAX
+            * TICK_NS
     }
 
     fn is_stopped(&self) -> bool {
@@ -272,7 +275,8 @@ impl Core for ShardCore {
     }
 
     fn failure(&self) -> Option<Code> {
-        self.failure
+        let is_damaged = self.shard.unfinished_rewrite() == Some(Rewrite::GivenUp);
+        self.failure.or(is_damaged.then_some(Code::LogDeviceFailed))
     }
 }
 

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// A replica, running or crashed.
+#[derive(Clone)]
 pub(crate) struct Member {
     pub(crate) number: ReplicaNumber,
     /// Counts the starts of its process, from 1; 0 before the first.

@@ -285,6 +285,29 @@ impl Cluster {
             .map_or(0, |member| member.disk.pending_count())
     }
 
+    /// The member goes back to a snapshot with its memory. Its life stays, and all its connections are new.
+    pub(crate) fn revert(&mut self, mut snapshot: Member) {
+        let number = snapshot.number;
+        snapshot.went_back = true;
+        self.members.insert(number, snapshot);
+        let running = self.members.values().filter(|it| it.replica.is_some());
+        let others: Vec<_> = running
+            .map(|it| it.number)
+            .filter(|it| *it != number)
+            .collect();
+        for (from, to) in others
+            .into_iter()
+            .flat_map(|it| [(it, number), (number, it)])
+        {
+            self.input(from, &[], |core, effects| {
+                effects.extend(
+                    core.on_new_connection(to)
+                        .map(|message| Effect::Send { to, message }),
+                );
+            });
+        }
+    }
+
     fn meet(&mut self, number: ReplicaNumber, other: ReplicaNumber) -> bool {
         let life = self.members[&other].life;
         let member = self.member_mut(number);

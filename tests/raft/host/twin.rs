@@ -14,6 +14,7 @@ use margay_raft::{Effect, Replica};
 const INPUTS_PER_COMPARISON: u32 = 32;
 
 /// A core that lags behind.
+#[derive(Clone)]
 pub(crate) struct Twin {
     core: Replica,
     behind: u32,

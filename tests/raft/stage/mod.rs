@@ -20,6 +20,7 @@
 //! | `written n1 [count]`, `written n1 last` | writes return, from the front; or the last one first |
 //! | `crash n1 [kept=1]`, `restart n1`, `add n4` | processes; `kept` writes under way survive |
 //! | `copy n1`, `back n1 [unnoticed]` | copies its disk; puts that back while it is down, and entries may be lost |
+//! | `snapshot n1`, `revert n1` | the same with its memory, while it runs; its connections are made again |
 //! | `reclaim n1 INDEX`, `refill n3 from n1` | the log up to there goes; n3 gets n1's checkpoint |
 //! | `inject n1 to n2 KIND key=..` | a forged message of n1 |
 //! | `status [n1 ..]`, `log n1`, `queue`, `progress n1`, `stable n1` | shows |
@@ -30,7 +31,7 @@ mod play;
 mod show;
 
 use crate::host::envelope::Envelope;
-use crate::host::member::Copy;
+use crate::host::member::{Copy, Member};
 use crate::host::{Cluster, Event};
 use arguments::{Answer, Arguments, Selector};
 use margay_raft::Role;
@@ -59,6 +60,7 @@ pub(crate) struct Stage {
     cuts: BTreeSet<(ReplicaNumber, ReplicaNumber)>,
     held_disks: BTreeSet<ReplicaNumber>,
     copies: BTreeMap<ReplicaNumber, Copy>,
+    snapshots: BTreeMap<ReplicaNumber, Member>,
     trace: Vec<String>,
 }
 

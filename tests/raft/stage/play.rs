@@ -33,9 +33,8 @@ impl Stage {
             "drop" | "duplicate" | "hold" | "release" => self.move_messages(name, arguments),
             "cut" | "isolate" | "heal" => self.rewire(name, arguments),
             "disk" | "written" => self.drive_disk(name, arguments),
-            "crash" | "restart" | "add" | "reclaim" | "refill" | "copy" | "back" => {
-                self.drive_process(name, arguments)
-            }
+            "crash" | "restart" | "add" | "reclaim" | "refill" | "copy" | "back" | "snapshot"
+            | "revert" => self.drive_process(name, arguments),
             "inject" => self.inject(arguments),
             "status" | "log" | "queue" | "progress" | "stable" => self.show_state(name, arguments),
             other => Err(format!("unknown command {other}").into()),
@@ -334,6 +333,14 @@ impl Stage {
                 let member = cluster.members.get_mut(&number);
                 member.ok_or("no such member")?.put_back(copy);
                 cluster.ledger.is_lost |= arguments.take_word("unnoticed");
+            }
+            "snapshot" => {
+                let snapshot = self.cluster()?.members[&number].clone();
+                self.snapshots.insert(number, snapshot);
+            }
+            "revert" => {
+                let snapshot = self.snapshots.remove(&number).ok_or("it has no snapshot")?;
+                self.cluster()?.revert(snapshot);
             }
             "refill" => {
                 arguments.take_word("from");

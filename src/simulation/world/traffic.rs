@@ -179,6 +179,9 @@ impl World {
         }
         let now_ns = self.now_ns;
         let known = self.dials.get(&(place, shard, wanted.peer)).copied();
+        if known.is_some_and(|(since_ns, _)| now_ns < since_ns + pause_ns) {
+            return;
+        }
         if self.nodes[place].sockets.is_dialing(shard, wanted.peer) {
             if let Some((since_ns, connection)) = known
                 && now_ns > since_ns + HANDSHAKE_NS
@@ -188,9 +191,6 @@ impl World {
                 self.network
                     .close(now_ns, connection, place, Keep::AllBytes);
             }
-            return;
-        }
-        if known.is_some_and(|(since_ns, _)| now_ns < since_ns + pause_ns) {
             return;
         }
         let found = self

@@ -8,17 +8,21 @@ from rig import MIB, Rig, b64, demand, within
 
 CAP_BYTES = 3072 * MIB
 VALUE = b64(b"x" * 500_000)
+# Grows the log, but not the state.
+PADDING = {"failure": [{"request_put": {"key": b64(b"never"), "value": VALUE}}]}
 
 
 def growing(rig: Rig) -> None:
     rig.form(CAP_BYTES)
     rig.must("keyspace", "alter", "etcd", "--options", "bytes_max=64MiB")
-    keys, is_over = itertools.count(), threading.Event()
+    keys, is_over, is_padded = itertools.count(), threading.Event(), threading.Event()
     written: list[int] = []
     refused: list[int] = []
 
     def write() -> None:
         while not is_over.is_set():
+            for _ in range(5 * is_padded.is_set()):
+                rig.door("kv/txn", PADDING)
             key = next(keys)
             status, answer = rig.door("kv/put", {"key": b64(b"%09d" % key), "value": VALUE})
             if status == 200:
@@ -36,10 +40,14 @@ def growing(rig: Rig) -> None:
             within(60, "the store is full", lambda: refused)
             print(f"full with {len(written) * 500_000 // MIB} MiB")
             rig.must("keyspace", "alter", "etcd", "--options", "bytes_max=1GiB")
-            reach(200)
+            reach(100)
             group = rig.ask("keyspace", "show", "etcd")["groups"][0]
             leader = next(it for it in rig.nodes if rig.address(it) == group["leader_address"])
             rig.kill(leader)
+            # A member gets the state only if the log that it lacks is more than twice as large.
+            is_padded.set()
+            reach(200)
+            is_padded.clear()
             reach(750)
             rig.start_node(leader, CAP_BYTES)
             refused.clear()

@@ -199,6 +199,7 @@ impl Response {
         assert_eq!(found, (status, &json!(code)), "{error}");
         let message = error["message"].as_str().expect("it says why");
         assert!(message.starts_with(words), "{error}");
+        assert_eq!(error["error"], message);
     }
 }
 

@@ -112,7 +112,10 @@ pub(in crate::etcd) fn plain(
 /// The response of a call that has failed before its first message.
 pub(in crate::etcd) fn refusal(dialect: Dialect, failure: &Failure) -> Response<Body> {
     if dialect == Dialect::Json {
-        return plain(failure.code.http_status(), JSON, error(failure).to_string());
+        let mut body = error(failure);
+        // Clients that were written for etcd 3.4 read only this field.
+        body["error"] = body["message"].clone();
+        return plain(failure.code.http_status(), JSON, body.to_string());
     }
     let mut response = response(StatusCode::OK, GRPC, Body::default());
     response.headers_mut().extend(trailers(Some(failure)));

@@ -29,6 +29,8 @@ const CONFINED: [Confined; 13] = [
         places: &[
             "src/node/runtime/",
             "src/command/",
+            // Only `restore` and `backup verify` call it.
+            "src/doors/etcd/snapshot/member_log.rs",
             "src/node/config/",
             "src/tls/files.rs",
             "src/tls/tests.rs",

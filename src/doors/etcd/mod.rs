@@ -37,5 +37,5 @@ mod validation;
 mod watch;
 
 pub use server::Door;
-pub use snapshot::{Imported, SnapshotError, SnapshotFile};
+pub use snapshot::{Applied, Imported, MemberLog, SnapshotError, SnapshotFile};
 pub use store::Settings;

@@ -2,12 +2,13 @@
 
 use super::source::{Content, Source};
 use crate::terminal::{Console, counted, rough_size};
-use margay_doors::etcd::{Imported, SnapshotError, SnapshotFile};
+use margay_doors::etcd::{Applied, Imported, MemberLog, SnapshotError, SnapshotFile};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::CHECKPOINT_CHUNK_BYTES;
 use margay_machine::{Outline, Sink, Stream, era_of};
 use serde::Serialize;
 use std::fs::{File, TryLockError};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -64,11 +65,15 @@ impl Summary {
 
 /// The file of etcd that a path means: the path itself, or the `db` in the directory of a member.
 pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
-    let inside = ["member/snap/db", "snap/db"].map(|it| path.join(it));
-    [path.to_owned()]
-        .into_iter()
-        .chain(inside)
-        .find(|it| it.is_file())
+    let inside = ["member", "", "default/member", "default.etcd/member"]
+        .map(|it| path.join(it).join("snap/db"));
+    // Only its own user may enter the directory of a member. Opening the file then names that cause.
+    [path.to_owned()].into_iter().chain(inside).find(|it| {
+        it.metadata().map_or_else(
+            |error| error.kind() == ErrorKind::PermissionDenied,
+            |it| it.is_file(),
+        )
+    })
 }
 
 /// Reads all of a file, and prints what it has.
@@ -127,14 +132,13 @@ fn import(
             .with("reason", "an etcd is using it")
             .remedy("stop that etcd, or take a snapshot: etcdctl snapshot save FILE"));
     }
-    let imported = SnapshotFile::open(file).and_then(|it| it.import(keeps_revision));
-    let it = imported.map_err(|error| failure(path, &error))?;
-    if !it.has_hash {
-        console.warn(
-            "warning: the file has no hash, as the db of a member. A changed byte in a value goes unnoticed,\n\
-             and if the member was killed, the file lacks its last writes. Compare the revision",
-        );
+    let file = SnapshotFile::open(file).map_err(|error| failure(path, &error))?;
+    if let Some(applied) = file.applied() {
+        check_member(console, path, applied)?;
     }
+    let it = file
+        .import(keeps_revision)
+        .map_err(|error| failure(path, &error))?;
     if it.was_corrupt {
         console.warn("warning: this etcd had the alarm CORRUPT: its members differ, and this one may be the wrong one");
     }
@@ -155,14 +159,45 @@ fn import(
     Ok((it, summary))
 }
 
+/// Refuses the `db` of a member whose log has later writes.
+fn check_member(console: &Console, path: &Path, applied: Applied) -> Result<(), Failure> {
+    console.warn("warning: the file has no hash, as the db of a member. A changed byte in a value goes unnoticed");
+    let log = MemberLog::beside(path, applied);
+    let Some(log) = log.map_err(|error| failure(&path.with_file_name("../wal"), &error.into()))?
+    else {
+        console.warn("warning: member/wal is not beside it. If the member was killed, the file lacks its last writes");
+        return Ok(());
+    };
+    if log.has_v2_keys {
+        console.warn(
+            "warning: clients of this etcd have used API version 2, whose keys are not imported",
+        );
+    }
+    if log.missing_writes == 0 {
+        return Ok(());
+    }
+    let writes = counted(log.missing_writes, "write");
+    Err(Failure::new(Code::BackupUnfit)
+        .with("file", path.display())
+        .with(
+            "reason",
+            format!("the member's log is {writes} ahead of this file, as after a kill"),
+        )
+        .with("changed", "nothing")
+        .remedy(
+            "start the members of etcd, wait until they are healthy, and stop them with SIGTERM;",
+        )
+        .remedy("or take a snapshot while they run: etcdctl snapshot save FILE"))
+}
+
 fn failure(path: &Path, error: &SnapshotError) -> Failure {
     let (code, remedy) = match error {
         SnapshotError::Unfit(_) => (Code::BackupUnfit, "see \"Coming from etcd\" in the manual"),
         SnapshotError::NoSnapshot => (
             Code::BackupDamaged,
-            "name the directory of a backup, or the uncompressed file of `etcdctl snapshot save`",
+            "name the directory of a backup, or the file of `etcdctl snapshot save`",
         ),
-        SnapshotError::Unreadable(_) => (Code::BackupDamaged, "check the file and its rights"),
+        SnapshotError::Unreadable(_) => (Code::FileUnreadable, "check the file and its rights"),
         SnapshotError::CutShort(..) | SnapshotError::Damaged(_) | _ => (
             Code::BackupDamaged,
             "use another copy of the file, or take a new snapshot",

@@ -1,5 +1,6 @@
 //! Makes the state of a keyspace from a snapshot of etcd 3.4 to 3.7, or from the `db` of a stopped member.
 
+use super::member_log::Applied;
 use super::reader::{Reader, Result, SnapshotError, damaged};
 use super::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
@@ -31,6 +32,7 @@ const LIMIT_STEP_BYTES: u64 = 1 << 30;
 pub struct SnapshotFile<F> {
     reader: Reader<F>,
     buckets: BTreeMap<Vec<u8>, Vec<u8>>,
+    meta: BTreeMap<Vec<u8>, Vec<u8>>,
     hash: [u8; HASH_BYTES],
     has_hash: bool,
 }
@@ -128,11 +130,27 @@ impl<F: Read + Seek> SnapshotFile<F> {
         {
             return Err(SnapshotError::NoSnapshot);
         }
-        Ok(Self {
+        let mut opened = Self {
             reader,
             buckets,
+            meta: BTreeMap::new(),
             hash,
             has_hash,
+        };
+        opened.meta = opened.small(META)?;
+        Ok(opened)
+    }
+
+    /// How far the `db` of a member has followed its log. `None` for a snapshot, which has no log.
+    #[must_use]
+    pub fn applied(&self) -> Option<Applied> {
+        let index = self
+            .meta
+            .get(&b"consistent_index"[..])
+            .and_then(|it| it.first_chunk());
+        (!self.has_hash).then(|| Applied {
+            index: index.map_or(0, |it| u64::from_be_bytes(*it)),
+            is_exact: self.meta.contains_key(&b"term"[..]),
         })
     }
 
@@ -212,8 +230,8 @@ impl<F: Read + Seek> SnapshotFile<F> {
     }
 
     /// The compacted revision, if the layout is one that is known.
-    fn compacted(&mut self) -> Result<u64> {
-        let meta = self.small(META)?;
+    fn compacted(&self) -> Result<u64> {
+        let meta = &self.meta;
         if let Some(version) = meta
             .get(&b"storageVersion"[..])
             .map(|it| String::from_utf8_lossy(it))

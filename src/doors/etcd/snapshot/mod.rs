@@ -17,6 +17,7 @@
 
 mod export;
 mod import;
+mod member_log;
 mod pages;
 mod reader;
 #[cfg(test)]
@@ -27,6 +28,7 @@ use margay_resources::kv::Position;
 
 pub(super) use export::send;
 pub use import::{Imported, SnapshotFile};
+pub use member_log::{Applied, MemberLog};
 pub use reader::SnapshotError;
 
 const KEYS: &str = "key";

@@ -161,3 +161,88 @@ fn a_door_never_serves_a_store_that_has_given_its_revisions_to_other_changes() {
     std::thread::sleep(std::time::Duration::from_secs(2));
     door.http.says("/health", 503, "false");
 }
+
+/// Whether a script succeeds, and what it prints. `VERIFY` in it is `backup verify`, and `$1` a snapshot.
+fn verify(folder: &std::path::Path, script: &str) -> (bool, String) {
+    let script = script.replace("VERIFY", r#""$0" backup verify 2>&1"#);
+    let mut shell = std::process::Command::new("bash");
+    shell.args(["-c", &script, env!("CARGO_BIN_EXE_margay"), &real("3.7")]);
+    let output = shell
+        .current_dir(folder)
+        .output()
+        .expect("there is a shell");
+    (
+        output.status.success(),
+        String::from_utf8_lossy(&output.stdout).into_owned(),
+    )
+}
+
+#[test]
+fn a_snapshot_is_read_compressed_or_piped_or_its_packing_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let packed = zstd::encode_all(std::fs::File::open(real("3.7")).unwrap(), 1).unwrap();
+    std::fs::write(folder.path().join("zst"), packed).unwrap();
+    for (script, is_read, words) in [
+        (r#"gzip <"$1" >gz; VERIFY gz"#, true, "revision 208"),
+        ("VERIFY zst", true, "revision 208"),
+        ("cat gz | VERIFY -", true, "revision 208"),
+        (r#"VERIFY <(cat "$1")"#, true, "revision 208"),
+        ("head -c -4 gz | VERIFY -", false, "damaged"),
+        (r"printf 'PK\3\4' >zip; VERIFY zip", false, "unzip -p"),
+        (r#"cp "$1" a.db; tar cz a.db | VERIFY -"#, false, "tar -x"),
+    ] {
+        let told = verify(folder.path(), script);
+        assert!(
+            told.0 == is_read && told.1.contains(words),
+            "{script}: {told:?}"
+        );
+    }
+}
+
+#[test]
+fn a_member_whose_log_is_ahead_of_its_file_is_refused() {
+    let record = |kind, index, request: &Message| {
+        let entry = Message::default().with_number(3, index).with(4, request);
+        let mut bytes = Message::default().with_number(1, kind).with(3, entry).0;
+        let (length, padding) = (bytes.len() as u64, 3);
+        bytes.extend([0; 3]);
+        [
+            (length | (0x80 | padding) << 56).to_le_bytes().to_vec(),
+            bytes,
+        ]
+        .concat()
+    };
+    let (nothing, put) = (
+        Message::default(),
+        Message::default().with(4, "").with(100, ""),
+    );
+    let (old, new, commit) = (
+        record(2, 5, &put),
+        record(2, 900, &put),
+        record(3, 900, &nothing),
+    );
+    let (overwritten, v2) = (
+        record(2, 900, &nothing),
+        record(2, 901, &Message::default().with(3, "/1/key")),
+    );
+    for (records, stop, is_read, words) in [
+        ([old.clone(), vec![0; 64]], "touch", true, "revision 208"),
+        ([old.clone(), new.clone()], "touch", false, "1 write ahead"),
+        ([old.clone(), new.clone()], "true", true, "revision 208"),
+        ([new.clone(), commit], "true", false, "1 write ahead"),
+        ([new, overwritten], "touch", true, "revision 208"),
+        ([old, v2], "touch", true, "API version 2"),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("0.wal"), records.concat()).unwrap();
+        let lay_out = r#"m=default/member; mkdir -p $m/{snap,wal}; head -c -32 "$1" >$m/snap/db; mv 0.wal $m/wal"#;
+        let told = verify(
+            folder.path(),
+            &format!("{lay_out}; {stop} $m/wal/0.tmp; VERIFY ."),
+        );
+        assert!(
+            told.0 == is_read && told.1.contains(words),
+            "{words}: {told:?}"
+        );
+    }
+}

@@ -27,6 +27,7 @@ mod manifest;
 mod moment;
 mod nodes;
 mod pace;
+mod packing;
 mod plan;
 mod report;
 mod restore;

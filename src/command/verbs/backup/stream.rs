@@ -6,6 +6,7 @@
 
 use super::manifest::MANIFEST_HASH;
 use super::pace::Pace;
+use super::packing::{self, Packing};
 use margay_client::operator::PAUSE;
 use margay_engine::codes::{Code, Failure};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -14,13 +15,12 @@ use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufReader, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tempfile::TempDir;
 
-const TAR_MAGIC_OFFSET: u64 = 257;
 const PIECE_BYTES: usize = 64 << 10;
 
 /// Does this argument stand for standard input or output?
@@ -183,19 +183,16 @@ pub(super) struct Found {
     _unpacked: Option<TempDir>,
 }
 
-/// Unpacks `-`, or a file with a stream, into a private folder that goes with the result. Other paths stay as they are.
+/// Unpacks `-`, a pipe, or a packed file into a private folder that goes with the result. Other paths stay as they are.
 pub(super) fn find(path: &Path, pace: &mut Pace<'_>) -> Result<Found, Failure> {
-    let is_archive = |file: &File| {
-        let mut magic = [0; 5];
-        file.read_exact_at(&mut magic, TAR_MAGIC_OFFSET).is_ok() && magic == *b"ustar"
+    let unreadable = |error: io::Error| {
+        let failure = Failure::new(Code::FileUnreadable).with("file", path.display());
+        failure
+            .with("reason", error)
+            .remedy("check the file and its rights")
     };
     let input = if !is_dash(path) {
-        let Some(file) = path
-            .is_file()
-            .then(|| File::open(path).ok())
-            .flatten()
-            .filter(is_archive)
-        else {
+        let Some(file) = open_if_packed(path).map_err(unreadable)? else {
             super::folder::demand_no_folder(path)?;
             return Ok(Found {
                 path: path.to_owned(),
@@ -210,25 +207,72 @@ pub(super) fn find(path: &Path, pace: &mut Pace<'_>) -> Result<Found, Failure> {
     } else {
         Patient::new(io::stdin(), pace)
     };
-    let unpacked = unpack(input.map_err(unread)?, pace);
+    pace.catch_signals();
+    let folder = private_folder().map_err(no_room)?;
+    let unpacked = match input.and_then(packing::decompress) {
+        Ok((Packing::Bolt, bytes)) => spool(bytes, folder.path().join("unpacked.db"), pace),
+        Ok((Packing::Foreign(command), _)) => Err(Failure::new(Code::BackupUnfit)
+            .with("file", path.display())
+            .with("reason", "it is compressed, and not with gzip or zstd")
+            .remedy(format!(
+                "pipe it in, with `-` as the path: {command} FILE | ..."
+            ))),
+        Ok((_, bytes)) => unpack(bytes, folder.path(), pace).map(|()| folder.path().to_owned()),
+        Err(error) => Err(unread(error)),
+    };
     // An interruption is no damage.
     pace.count(0)?;
-    unpacked.map(|it| Found {
-        path: it.path().to_owned(),
-        _unpacked: Some(it),
+    Ok(Found {
+        path: unpacked?,
+        _unpacked: Some(folder),
     })
 }
 
-fn unpack(input: Patient, pace: &mut Pace<'_>) -> Result<TempDir, Failure> {
-    let no_room = |error: io::Error| {
-        Failure::new(Code::BackupNotWritten)
-            .with("path", std::env::temp_dir().display())
-            .with("reason", error)
-            .remedy("set TMPDIR to a folder with room for the whole backup")
+fn open_if_packed(path: &Path) -> io::Result<Option<File>> {
+    let file = match File::open(path) {
+        Err(error) if error.kind() != io::ErrorKind::PermissionDenied => return Ok(None),
+        opened => opened?,
     };
-    pace.catch_signals();
-    let folder = private_folder().map_err(no_room)?;
-    let (mut archive, mut piece) = (tar::Archive::new(input), vec![0; PIECE_BYTES]);
+    let kind = file.metadata()?.file_type();
+    if !kind.is_file() {
+        return Ok(kind.is_fifo().then_some(file));
+    }
+    match packing::detect(file)? {
+        (Packing::Bolt | Packing::Unknown, _) => Ok(None),
+        _ => File::open(path).map(Some),
+    }
+}
+
+fn no_room(error: io::Error) -> Failure {
+    Failure::new(Code::BackupNotWritten)
+        .with("path", std::env::temp_dir().display())
+        .with("reason", error)
+        .remedy("set TMPDIR to a folder with room for the whole backup")
+}
+
+/// A file of etcd cannot be read from its front to its end, so it is stored first.
+fn spool(input: impl Read, path: PathBuf, pace: &mut Pace<'_>) -> Result<PathBuf, Failure> {
+    pace.begin("receiving the file of etcd".to_owned(), 0);
+    store(input, &path, pace).map(|_| path)
+}
+
+/// Returns the size of the new file.
+fn store(mut input: impl Read, path: &Path, pace: &mut Pace<'_>) -> Result<u64, Failure> {
+    let (mut file, mut piece, mut bytes) = (
+        File::create(path).map_err(no_room)?,
+        vec![0; PIECE_BYTES],
+        0,
+    );
+    while let count @ 1.. = input.read(&mut piece).map_err(unread)? {
+        file.write_all(&piece[..count]).map_err(no_room)?;
+        bytes += count as u64;
+        pace.count(count)?;
+    }
+    Ok(bytes)
+}
+
+fn unpack(input: impl Read, folder: &Path, pace: &mut Pace<'_>) -> Result<(), Failure> {
+    let mut archive = tar::Archive::new(input);
     let mut first_parent: Option<PathBuf> = None;
     for entry in archive.entries().map_err(unread)? {
         // The library would quote the bytes, which may be anything.
@@ -242,6 +286,14 @@ fn unpack(input: Patient, pace: &mut Pace<'_>) -> Result<TempDir, Failure> {
             .unwrap_or_default();
         if entry.header().entry_type().is_dir() {
             continue;
+        } else if !is_own_name(name)
+            && (name.ends_with("db") || path.iter().any(|it| it == "member"))
+        {
+            return Err(Failure::new(Code::BackupUnfit)
+                .with("reason", format!("it is an archive with {path:?}"))
+                .remedy(
+                    "unpack it with `tar -x`, and name the snapshot or the directory of the member",
+                ));
         } else if !is_own_name(name) || !entry.header().entry_type().is_file() {
             return Err(unread(format!("it has {path:?}, which no backup has")));
         }
@@ -249,30 +301,20 @@ fn unpack(input: Patient, pace: &mut Pace<'_>) -> Result<TempDir, Failure> {
         if *first_parent.get_or_insert_with(|| parent.clone()) != parent {
             return Err(several("it has files of several folders"));
         }
-        let (mut file, mut left) = (
-            File::create(folder.path().join(name)).map_err(no_room)?,
-            entry.size(),
-        );
-        pace.begin(format!("receiving {name}"), left);
-        while left > 0 {
-            let count = entry.read(&mut piece).map_err(unread)?;
-            if count == 0 {
-                return Err(unread(format!("it is cut short in {name}")));
-            }
-            file.write_all(&piece[..count]).map_err(no_room)?;
-            left -= count as u64;
-            pace.count(count)?;
+        pace.begin(format!("receiving {name}"), entry.size());
+        if store(&mut entry, &folder.join(name), pace)? < entry.size() {
+            return Err(unread(format!("it is cut short in {name}")));
         }
     }
     demand_end(archive.into_inner())?;
-    match folder.path().join(MANIFEST_HASH).exists() {
-        true => Ok(folder),
+    match folder.join(MANIFEST_HASH).exists() {
+        true => Ok(()),
         false => Err(unread("it is cut short: it ends before its manifest")),
     }
 }
 
 /// Reads the padding after an archive. Otherwise the writer would lose its pipe, and fail.
-fn demand_end(rest: Patient) -> Result<(), Failure> {
+fn demand_end(rest: impl Read) -> Result<(), Failure> {
     for byte in BufReader::new(rest).bytes() {
         if byte.map_err(unread)? != 0 {
             return Err(several(

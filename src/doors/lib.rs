@@ -2,6 +2,7 @@
 
 mod budget;
 mod decoding;
+mod endings;
 #[cfg(feature = "etcd")]
 pub mod etcd;
 mod full_nodes;

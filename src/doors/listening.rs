@@ -1,7 +1,8 @@
 //! The threads of a door, and the loop that accepts its connections.
 
+use crate::endings::Endings;
 use margay_client::clock::now_ns;
-use std::fmt::Display;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -83,6 +84,7 @@ pub(crate) struct Places {
     /// Wakes all connections, so that the idle ones end.
     search: Notify,
     searched_ns: AtomicU64,
+    endings: Endings,
 }
 
 impl Places {
@@ -94,6 +96,7 @@ impl Places {
             crowded: Notify::new(),
             search: Notify::new(),
             searched_ns: AtomicU64::new(0),
+            endings: Endings::default(),
         })
     }
 
@@ -111,6 +114,11 @@ impl Places {
                 self.count,
             ),
         ]
+    }
+
+    #[cfg(feature = "etcd")]
+    pub(crate) const fn endings(&self) -> &Endings {
+        &self.endings
     }
 
     /// Closes the silent connections, and waits for the end of the others.
@@ -151,12 +159,19 @@ impl Places {
     }
 
     /// Waits for the first byte of a connection. No protocol times a connection before that.
-    async fn hear(&self, socket: &TcpStream, patience: Duration) -> bool {
+    async fn hear(&self, socket: &TcpStream, client: SocketAddr, patience: Duration) -> bool {
         let (mut silent, mut first) = (self.silent.subscribe(), [0]);
-        tokio::select! { biased;
-        heard = timeout(patience, socket.peek(&mut first)) => matches!(heard, Ok(Ok(1))),
-        () = self.crowded.notified() => false,
-        _ = silent.changed() => false, }
+        let (cause, reason) = tokio::select! {
+            biased;
+            heard = timeout(patience, socket.peek(&mut first)) => match heard {
+                Ok(heard) => return matches!(heard, Ok(1)),
+                Err(_) => ("timeout", "it has sent nothing"),
+            },
+            () = self.crowded.notified() => ("displaced", "it has sent nothing, and another needs its place"),
+            _ = silent.changed() => return false,
+        };
+        self.endings.note(client, cause, reason);
+        false
     }
 }
 
@@ -169,32 +184,30 @@ pub(crate) async fn accept<F: Future<Output: Send> + Send + 'static>(
     greet: impl Fn(TcpStream) -> F + Send + Sync + 'static,
 ) {
     let (greet, mut told_ns) = (Arc::new(greet), None::<u64>);
-    let mut tell = |text: &dyn Display| {
-        if told_ns.is_none_or(|it| now_ns() - it > WARNING_PAUSE_NS) {
-            told_ns = Some(now_ns());
-            tracing::warn!("cannot take a connection: {text}");
-        }
-    };
     loop {
-        let socket = match listener.accept().await {
-            Ok((socket, _)) => socket,
+        let (socket, client) = match listener.accept().await {
+            Ok(accepted) => accepted,
             Err(error) => {
-                tell(&error);
+                if told_ns.is_none_or(|it| now_ns() - it > WARNING_PAUSE_NS) {
+                    told_ns = Some(now_ns());
+                    tracing::warn!("cannot take a connection: {error}");
+                }
                 sleep(PAUSE).await;
                 continue;
             }
         };
         let Some(place) = places.take().await else {
-            tell(&format_args!(
+            let reason = format!(
                 "all {} places are taken; see --memory-budget and ulimit -n",
                 places.count
-            ));
+            );
+            places.endings.note(client, "full", reason);
             continue;
         };
         let _ = socket.set_nodelay(true);
         let (places, greet) = (Arc::clone(&places), Arc::clone(&greet));
         tokio::spawn(async move {
-            if places.hear(&socket, patience).await {
+            if places.hear(&socket, client, patience).await {
                 Box::pin(greet(socket)).await;
             }
             drop(place);

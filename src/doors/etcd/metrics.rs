@@ -3,6 +3,7 @@
 use super::failure::Code;
 use super::maintenance::VERSION;
 use super::store::Store;
+use crate::endings::Endings;
 use margay_resources::kv::Situation;
 use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, LabelSetEncoder};
@@ -93,7 +94,12 @@ impl Metrics {
     }
 
     /// `counts` has the name, the description and the value of what the door holds now.
-    pub(super) fn text(&self, store: &Store, counts: &[(&str, &str, usize)]) -> String {
+    pub(super) fn text(
+        &self,
+        store: &Store,
+        endings: &Endings,
+        counts: &[(&str, &str, usize)],
+    ) -> String {
         let (mut all, situation) = (Registry::default(), store.situation());
         all.register(
             "grpc_server_handled",
@@ -102,6 +108,7 @@ impl Metrics {
         );
         register_like_etcd(&mut all, situation);
         let registry = all.sub_registry_with_prefix("margay_etcd");
+        endings.register(registry);
         let help = "Time until the answer to a single request";
         registry.register("request_duration_seconds", help, self.durations.clone());
         registry.register(

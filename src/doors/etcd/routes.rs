@@ -7,7 +7,7 @@ use super::lease::{self, Renewal};
 use super::limits::{CALLS_MAX, CONNECTIONS_MAX};
 use super::metrics::{self, Method, Metrics};
 use super::protocol::messages::{CampaignResponse, LockResponse};
-use super::protocol::{self, Body, Dialect, Unread};
+use super::protocol::{self, Body, Brake, Dialect, Unread};
 use super::store::Store;
 use super::watch::Hub;
 use super::{auth, election, maintenance, probes, range, txn};
@@ -49,6 +49,7 @@ pub(super) struct Connection {
     /// Closes it.
     pub(super) hang_up: Arc<Notify>,
     pub(super) unread: Unread,
+    pub(super) brake: Brake,
     /// Its logins take turns, so that many of them hold up no other connection.
     pub(super) login: Arc<Mutex<()>>,
     /// The name in its certificate.
@@ -69,6 +70,7 @@ impl Connection {
             credential,
             principal,
             hang_up: Arc::default(),
+            brake: Brake::default(),
             login: Arc::default(),
             unread: routes.unread.sibling(),
         }
@@ -206,6 +208,7 @@ impl Routes {
         );
         self.metrics.text(
             &self.store,
+            self.places.endings(),
             &[
                 &counts[..],
                 &self.places.counts(),

@@ -18,6 +18,7 @@ use hyper_util::server::conn::auto::Builder;
 use margay_client::ClientError;
 use margay_resources::kv::{NAME_BYTES_MAX, RENEWALS_MAX};
 use std::convert::Infallible;
+use std::error::Error;
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -60,6 +61,16 @@ impl Door {
             runtime,
             _running: running,
         })
+    }
+
+    /// The size of the store and its limit, when the door connected.
+    #[must_use]
+    pub fn size_and_limit_bytes(&self) -> (u64, u64) {
+        let situation = self
+            .store
+            .situation()
+            .expect("only a door that serves looks again");
+        (situation.standing.bytes, situation.standing.bytes_max)
     }
 
     /// Serves, also on this thread, until `should_stop` says so. Streams then end, and single calls get a few seconds.
@@ -145,30 +156,41 @@ async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, rout
             (builder.clone(), handshakes.clone(), Arc::clone(&routes));
         async move {
             let there = Arc::clone(&routes);
-            let greet = move |socket| Box::pin(greet(builder, socket, handshakes, there));
+            let greet = move |socket: TcpStream| {
+                Box::pin(async move {
+                    let (client, places) = (socket.peer_addr().ok()?, Arc::clone(&there.places));
+                    let (cause, reason) =
+                        Box::pin(greet(builder, socket, handshakes, there)).await?;
+                    places.endings().note(client, cause, reason);
+                    Some(())
+                })
+            };
             routes.store.threads.serve(socket, greet).await
         }
     };
     listening::accept(listener, places, patience, greet).await;
 }
 
+/// Why the door has ended a connection: a word for the metric, and the reason for the log.
+type Ending = (&'static str, String);
+
+/// Serves a connection. Returns nothing if its client has ended it, or if the door stops.
 async fn greet(
     builder: Builder<TokioExecutor>,
     socket: TcpStream,
     handshakes: Option<Arc<Handshakes>>,
     routes: Arc<Routes>,
-) -> Option<()> {
+) -> Option<Ending> {
     let own_address = margay_tls::unmapped(socket.local_addr().ok()?);
 
     let Some(handshakes) = handshakes else {
-        converse(
+        return converse(
             &builder,
             socket,
             Connection::new(own_address, Credential::Nothing, None, &routes),
             routes,
         )
         .await;
-        return Some(());
     };
     let settings = &routes.store.settings;
     let socket = match settings.has_open_probes {
@@ -177,7 +199,9 @@ async fn greet(
         }
         false => socket,
     };
-    let (mut stream, client) = handshakes.accept(socket).await?;
+    let Some((mut stream, client)) = handshakes.accept(socket).await else {
+        return Some(("handshake", "its handshake of TLS has failed".to_owned()));
+    };
     let principal = settings.roles.as_ref().map(|it| it.of(client.chain.name()));
     let certificate = stream
         .get_ref()
@@ -190,7 +214,10 @@ async fn greet(
     let credential = name.map_or(Credential::Nothing, |it| Credential::Name(it.into()));
     // Neither protocol times a connection before it is known which one it speaks.
     let first = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
-    timeout(IDLE, first).await.ok()?.ok()?;
+    match timeout(IDLE, first).await {
+        Ok(read) => read.ok()?,
+        Err(_) => return Some(("timeout", "it has sent no request".to_owned())),
+    }
     let connection = Connection::new(own_address, credential, principal.clone(), &routes);
     let revoked = async {
         match &principal {
@@ -201,9 +228,11 @@ async fn greet(
     // Its streams end with the connection. The role is noted before the first call.
     tokio::select! {
         biased;
-        () = revoked => None,
-        () = converse(&builder, stream, connection, Arc::clone(&routes)) => Some(()),
-        () = handshakes.distrust(client) => None,
+        () = revoked => Some(("revoked", "its role was revoked".to_owned())),
+        ending = converse(&builder, stream, connection, Arc::clone(&routes)) => ending,
+        () = handshakes.distrust(client) => {
+            Some(("revoked", "its authority is trusted no more".to_owned()))
+        }
     }
 }
 
@@ -212,10 +241,10 @@ async fn converse(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     connection: Connection,
     routes: Arc<Routes>,
-) {
+) -> Option<Ending> {
     let mut stopping = routes.stopping.subscribe();
 
-    let hang_up = Arc::clone(&connection.hang_up);
+    let (hang_up, brake) = (Arc::clone(&connection.hang_up), connection.brake.clone());
     let (places, activity) = (Arc::clone(&routes.places), Arc::new(Activity::default()));
     let calls = Arc::clone(&activity);
     let service = service_fn(move |request| {
@@ -229,18 +258,33 @@ async fn converse(
     });
     let serve = |socket| async move {
         let mut served =
-            pin!(builder.serve_connection(TokioIo::new(Lenient::new(socket)), service));
+            pin!(builder.serve_connection(TokioIo::new(Lenient::new(socket, brake)), service));
         tokio::select! {
             biased;
-            _ = &mut served => return,
+            ended = &mut served => return ending_of(&*ended.err()?),
             _ = stopping.wait_for(|it| *it) => served.as_mut().graceful_shutdown(),
         }
         // The connection ends either way.
         let _ = served.await;
+        None
     };
     tokio::select! {
-        () = places.displace(&activity) => {}
-        () = gather(socket, serve) => {}
-        () = hang_up.notified() => {}
+        () = places.displace(&activity) => {
+            Some(("displaced", "it is idle, and another needs its place".to_owned()))
+        }
+        ending = gather(socket, serve) => ending.flatten(),
+        () = hang_up.notified() => Some(("unread", "an answer was given up in its middle".to_owned())),
     }
+}
+
+/// `None` for an error that only says that the client has gone.
+fn ending_of(error: &(dyn Error + 'static)) -> Option<Ending> {
+    let error = error.downcast_ref::<hyper::Error>()?;
+    let cause = match error.source() {
+        _ if error.is_timeout() => "timeout",
+        _ if error.is_parse() => "protocol",
+        Some(source) if source.downcast_ref().is_some_and(h2::Error::is_library) => "protocol",
+        _ => return None,
+    };
+    Some((cause, error.source().unwrap_or(error).to_string()))
 }

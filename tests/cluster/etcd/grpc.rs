@@ -109,6 +109,7 @@ impl Grpc {
             socket.set_nodelay(true).expect("it is open");
             // A stream that nobody reads fills its own window of 64 KiB, and not that of the connection.
             let mut builder = Builder::new();
+            builder.data_frame_budget(usize::MAX);
             let greeting = builder.initial_connection_window_size(1 << 20);
             let (requests, connection) = greeting.handshake(socket).await.expect("it is HTTP/2");
             tokio::spawn(connection);

@@ -3,6 +3,7 @@
 //! * `door` — the process, and a client of its JSON.
 //! * `grpc` — a client of its gRPC, which shares no code with the door.
 //! * `bounds` — callers that take too much, or go away, and nodes that are full.
+//! * `bursts` — thousands of small messages at once, and connections that the door ends.
 //! * `calls` — keys, leases and refusals, and the door of `dev`.
 //! * `elections` — the services for locks and elections.
 //! * `watches` — watchers that are behind, idle, or do not read.
@@ -16,6 +17,7 @@ pub(crate) mod door;
 mod grpc;
 
 mod bounds;
+mod bursts;
 mod calls;
 mod elections;
 mod large;

@@ -4,14 +4,18 @@
 //! door has no use for the value, so each of its bytes becomes an `X`, and no length changes. Its entry in the table of
 //! headers can only get smaller, so the server keeps all entries that the client refers to.
 
+use super::pacing::{Brake, Pacing};
+use crate::etcd::limits::READ_BYTES_MAX;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
+const END_STREAM: u8 = 0x01;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 
@@ -24,20 +28,22 @@ const HUFFMAN_X: u8 = 0xfc;
 /// A value up to this length is no URL, and may have more bytes than characters, as `[::1]` has.
 const KEPT_BYTES_MAX: usize = 8;
 
-/// A connection whose requests have a valid authority.
+/// A connection whose requests have a valid authority. It counts the frames for `pacing`, since it sees them anyway.
 pub(in crate::etcd) struct Lenient<S> {
     socket: S,
     frames: Frames,
+    pacing: Pacing,
     /// The first bytes, until they tell the protocol. The library takes a preface that comes in pieces for HTTP/1.
     start: Vec<u8>,
 }
 
 impl<S> Lenient<S> {
-    pub(in crate::etcd) fn new(socket: S) -> Self {
+    pub(in crate::etcd) fn new(socket: S, brake: Brake) -> Self {
         let frames = Frames::default();
         Self {
             socket,
             frames,
+            pacing: Pacing::new(brake),
             start: Vec::new(),
         }
     }
@@ -64,9 +70,21 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
             buffer.put_slice(self.start.drain(..count).as_slice());
             return Poll::Ready(Ok(()));
         }
+        let Self {
+            socket,
+            frames,
+            pacing,
+            ..
+        } = &mut *self;
+        ready!(pacing.poll_ready(&mut frames.open_count, context));
         let known = buffer.filled().len();
-        ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
-        self.frames.pass(&mut buffer.filled_mut()[known..]);
+        let bytes_max = if frames.is_other_protocol {
+            u64::MAX
+        } else {
+            READ_BYTES_MAX as u64
+        };
+        ready!(Pin::new(&mut socket.take(bytes_max)).poll_read(context, buffer))?;
+        frames.pass(&mut buffer.filled_mut()[known..]);
         Poll::Ready(Ok(()))
     }
 }
@@ -94,6 +112,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
 struct Frames {
     greeted: usize,
     is_other_protocol: bool,
+    /// Frames of data that have not ended their stream.
+    open_count: usize,
     head: [u8; 9],
     head_bytes: usize,
     /// What is left of the frame: the length of its padding, then bytes before, in and after its header block.
@@ -138,6 +158,7 @@ impl Frames {
         }
         let [a, b, c, kind, flags, ..] = self.head;
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
+        self.open_count += usize::from(kind == DATA && flags & END_STREAM == 0);
         match kind {
             HEADERS => {
                 self.is_padded = flags & PADDED != 0;

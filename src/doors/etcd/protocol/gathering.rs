@@ -14,26 +14,25 @@ use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 /// A socket whose flushes wait. Only one task uses it, so its lock is always free.
 pub(in crate::etcd) struct Gathering<S>(Arc<Mutex<BufWriter<S>>>);
 
-/// Runs a conversation on a socket, and flushes whenever that waits or ends.
+/// Runs a conversation on a socket, and flushes whenever that waits or ends. `None` if the socket fails first.
 pub(in crate::etcd) async fn gather<S: AsyncWrite + Unpin, F: Future>(
     socket: S,
     converse: impl FnOnce(Gathering<S>) -> F,
-) {
+) -> Option<F::Output> {
     let own = Gathering(Arc::new(Mutex::new(BufWriter::with_capacity(
         GATHERED_BYTES_MAX,
         socket,
     ))));
     let mut conversation = pin!(converse(Gathering(Arc::clone(&own.0))));
     poll_fn(|context| {
-        let is_over = conversation.as_mut().poll(context).is_ready();
+        let ended = conversation.as_mut().poll(context).map(Some);
         match Pin::new(&mut *own.socket()).poll_flush(context) {
-            Poll::Ready(Err(_)) => Poll::Ready(()),
+            Poll::Ready(Err(_)) if ended.is_pending() => Poll::Ready(None),
             // A client that reads nothing must not keep a connection whose conversation is over.
-            Poll::Ready(Ok(())) | Poll::Pending if is_over => Poll::Ready(()),
-            Poll::Ready(Ok(())) | Poll::Pending => Poll::Pending,
+            Poll::Ready(_) | Poll::Pending => ended,
         }
     })
-    .await;
+    .await
 }
 
 impl<S> Gathering<S> {

@@ -1,6 +1,8 @@
 //! Reads the messages of a call.
 
+use super::backlog::Backlog;
 use super::messages::TxnRequest;
+use super::pacing::Brake;
 use super::{Dialect, Message, PREFIX_BYTES, transaction};
 use crate::decoding::Decoder;
 use crate::etcd::failure::{Code, Failure, GONE, Result, TOO_MANY_OPERATIONS};
@@ -13,9 +15,27 @@ use serde_json::Value;
 use std::any::Any;
 use std::fmt::Display;
 
+/// Where the bytes of a request come from.
+enum Source {
+    Direct(Incoming),
+    Queued(Backlog),
+}
+
+impl Source {
+    async fn next(&mut self) -> Result<Option<Bytes>> {
+        match self {
+            Self::Queued(backlog) => backlog.next().await,
+            Self::Direct(body) => {
+                let frame = body.frame().await.transpose().map_err(|_| GONE)?;
+                Ok(frame.map(|it| it.into_data().unwrap_or_default()))
+            }
+        }
+    }
+}
+
 /// The body of a request.
 pub(in crate::etcd) struct Inlet {
-    body: Option<Incoming>,
+    body: Option<Source>,
     dialect: Dialect,
     limits: RequestLimits,
     buffer: BytesMut,
@@ -33,7 +53,7 @@ impl Inlet {
         share: Share,
     ) -> Self {
         Self {
-            body: Some(body),
+            body: Some(Source::Direct(body)),
             dialect,
             limits,
             buffer: BytesMut::new(),
@@ -66,15 +86,25 @@ impl Inlet {
         self.buffer_bytes_max = bytes_max;
     }
 
+    /// From now on, takes the frames of this stream even while nobody asks for a message.
+    pub(in crate::etcd) fn read_ahead(&mut self, brake: Brake) {
+        if let Some(Source::Direct(body)) = self.body.take_if(|it| matches!(it, Source::Direct(_)))
+        {
+            self.body = Some(Source::Queued(Backlog::start(
+                body,
+                self.share.room().share(),
+                brake,
+            )));
+        }
+    }
+
     async fn receive(&mut self) -> Result<()> {
         let Some(body) = &mut self.body else {
             return Ok(());
         };
-        match body.frame().await {
+        match body.next().await? {
             None => self.body = None,
-            Some(Err(_)) => return Err(GONE),
-            Some(Ok(frame)) => {
-                let data = frame.into_data().unwrap_or_default();
+            Some(data) => {
                 self.share.grow(data.len())?;
                 self.buffer.extend_from_slice(&data);
             }
@@ -89,9 +119,9 @@ impl Inlet {
         while self.dialect == Dialect::Json
             && read_bytes <= self.limits.json_bytes()
             && let Some(body) = &mut self.body
-            && let Some(Ok(frame)) = body.frame().await
+            && let Ok(Some(data)) = body.next().await
         {
-            read_bytes += frame.data_ref().map_or(0, Bytes::len);
+            read_bytes += data.len();
         }
     }
 

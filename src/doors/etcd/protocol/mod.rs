@@ -2,11 +2,13 @@
 
 pub(super) mod accounts;
 mod authority;
+mod backlog;
 mod gathering;
 mod incoming;
 mod json;
 pub(super) mod messages;
 mod outgoing;
+mod pacing;
 mod transaction;
 mod unread;
 
@@ -15,6 +17,7 @@ pub(super) use gathering::gather;
 pub(super) use incoming::Inlet;
 pub(super) use json::Json;
 pub(super) use outgoing::{Body, Outlet, answer, plain, refusal, stream};
+pub(super) use pacing::Brake;
 pub(super) use unread::Unread;
 
 /// A request or a response.

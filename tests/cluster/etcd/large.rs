@@ -112,6 +112,9 @@ fn a_full_store_has_an_alarm_until_its_quota_is_raised() {
     door_with(&cluster, &["--quota-backend-bytes", "1MiB"]).stop();
     door.http.says("/health", 200, "true");
     assert_eq!(revision(&door.call("kv/put", &put("b"))), 3);
+
+    let lowering = door_with(&cluster, &["--quota-backend-bytes", "100000"]);
+    assert_eq!(revision(&lowering.call("kv/put", &put("c"))), 4);
 }
 
 /// Without a reserve, the expiry took the node past its limit at each replay, and the keyspace never served again.

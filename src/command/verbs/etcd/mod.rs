@@ -68,7 +68,11 @@ impl Etcd {
         }
         let (door, keyspace) = (door?, self.options.keyspace());
         // As for etcd, 0 asks for nothing.
-        if let Some(bytes) = self.options.quota_backend_bytes.filter(|it| *it > 0) {
+        if let Some(bytes) = self
+            .options
+            .quota_backend_bytes
+            .filter(|it| *it > 0 && leaves_room(&door, *it))
+        {
             match alter_options(
                 console,
                 &globals,
@@ -95,6 +99,21 @@ impl Etcd {
         tracing::info!("stopped");
         Ok(Exit::Done)
     }
+}
+
+/// Small keys count several times as much here as in etcd's file, so the quota that etcd had may stop all puts.
+fn leaves_room(door: &Door, quota_bytes: u64) -> bool {
+    let (store_bytes, limit_bytes) = door.size_and_limit_bytes();
+    let leaves_room = quota_bytes >= limit_bytes.min(store_bytes + store_bytes / 4);
+    if !leaves_room {
+        tracing::warn!(
+            quota_bytes,
+            store_bytes,
+            limit_bytes,
+            "--quota-backend-bytes would leave no room for puts, so the limit stays: raise or drop the flag"
+        );
+    }
+    leaves_room
 }
 
 /// Connects a door to its keyspace, which is created if it is missing.

@@ -338,20 +338,20 @@ fn workers_run_in_parallel_and_stop_as_they_are_told() {
 
 /// The bad job ends all workers, as the kernel does when memory is gone.
 #[test]
-fn a_job_that_kills_parallel_workers_takes_its_neighbours_along_only_once() {
+fn a_job_that_kills_parallel_workers_runs_alone_from_its_third_try_on() {
     let cluster = start(&["tries_max=3"]);
     let (queue, folder) = (jobs(&cluster), text(cluster.directory()));
     shell(&cluster, "push jobs a bad b", 0);
     let script = format!(
         "cd {folder}; job=$(cat); \
          if [ $job = bad ]; then touch strikes; sleep 600; fi; \
-         if [ $MARGAY_TRIES = 1 ]; then sleep 600; fi; sleep 0.3; [ ! -e strikes ] || sleep 600"
+         if [ $MARGAY_TRIES -lt 3 ]; then sleep 600; fi; sleep 0.3; [ ! -e strikes ] || sleep 600"
     );
     let strikes = cluster.directory().join("strikes");
     for round in 0..3 {
         let crew = work(&cluster, &["--parallel", "3", "--lease", "2s"], &script);
         eventually("the bad job runs", || {
-            let is_ready = strikes.exists() && (round > 0 || counts(&queue)[1] == 3);
+            let is_ready = strikes.exists() && (round > 1 || counts(&queue)[1] == 3);
             is_ready.then_some(()).ok_or(counts(&queue))
         });
         crew.signal(Signal::KILL);
@@ -364,4 +364,35 @@ fn a_job_that_kills_parallel_workers_takes_its_neighbours_along_only_once() {
     work(&cluster, &["--parallel", "3", "--wait", "1s"], &script).demand_exit(0);
     assert_eq!(counts(&queue), [0, 0, 1]);
     assert_eq!(queue.dead(9).unwrap().unwrap()[0].bytes, b"bad");
+}
+
+#[test]
+fn the_item_of_a_dead_worker_does_not_wait_for_a_long_job() {
+    let cluster = start(&["tries_max=3"]);
+    let queue = jobs(&cluster);
+    shell(&cluster, "push jobs twice once long", 0);
+    let take = || {
+        let mut taker = queue.taker();
+        taker
+            .take(1, Duration::from_secs(600), crate::harness::PATIENCE)
+            .unwrap()
+            .unwrap();
+        taker
+    };
+    let [twice, once, long] = [(); 3].map(|()| take());
+    drop(twice);
+    let twice = take();
+    drop(long);
+    let crew = work(
+        &cluster,
+        &["--parallel", "2"],
+        "job=$(cat); echo ran $job; [ $job != long ] || sleep 600",
+    );
+    crew.says("ran long");
+    drop(once);
+    crew.says("ran once");
+    assert!(!crew.printed().contains("alone"));
+    drop(twice);
+    crew.says("it runs beside the others");
+    crew.says("ran twice");
 }

@@ -38,6 +38,12 @@ const TAKE_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a worker waits before it tries again to run an item alone.
 const POSTPONED: Duration = Duration::from_millis(200);
 
+/// How long an item that should run alone may hold up the queue. Then it runs beside the others.
+const ISOLATION_PATIENCE: Duration = Duration::from_secs(10);
+
+/// The first try at which a suspect runs alone. One death says little about an item.
+const ISOLATED_TRY: u32 = 3;
+
 /// Run a command for each item, which it gets on standard input
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -122,6 +128,8 @@ struct Worker<'a> {
     queue: Queue,
     signals: Signals,
     floor: Option<Floor>,
+    /// The item that this worker has postponed, with the end of its wait.
+    postponed: Option<(u64, Deadline)>,
     /// A signal has asked for the end.
     is_ending: bool,
 }
@@ -160,6 +168,7 @@ impl Work {
                 .map(Floor::open)
                 .transpose()
                 .map_err(super::crew::not_started)?,
+            postponed: None,
             is_ending: false,
         };
         let Some(error) = worker.run()? else {
@@ -272,14 +281,31 @@ impl Worker<'_> {
 
     /// Whether the other workers of `--parallel` leave room for this item.
     fn try_admit(&mut self, taken: &Taken) -> bool {
-        let is_suspect = || {
-            taken
-                .receipts()
-                .any(|it| self.queue.is_suspect(it) == Ok(true))
+        let (Some(floor), item) = (&mut self.floor, &taken.items[0]) else {
+            return true;
         };
-        self.floor
-            .as_mut()
-            .is_none_or(|floor| floor.admit(is_suspect()))
+        let is_suspect = item.tries >= ISOLATED_TRY
+            && taken
+                .receipts()
+                .any(|it| self.queue.is_suspect(it) == Ok(true));
+        let before = self.postponed.take().filter(|it| it.0 == item.id);
+        let is_admitted = floor.admit(is_suspect);
+        if is_admitted || !is_suspect {
+            return is_admitted;
+        }
+        let note = |text: &str| {
+            self.console
+                .note_in_passing(format!("item {}, try {}: {text}", item.id, item.tries))
+        };
+        let (_, until) = self.postponed.insert(before.unwrap_or_else(|| {
+            note("its last worker has died, so it waits to run alone");
+            (item.id, Deadline::after(ISOLATION_PATIENCE))
+        }));
+        if until.left().is_some() {
+            return false;
+        }
+        note("it runs beside the others, because they stay busy");
+        floor.admit(false)
     }
 
     /// The key of the item; `Some(None)` while the machine has none. `None` if the item must go back.

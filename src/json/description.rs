@@ -3,6 +3,7 @@
 use crate::conversion::Conversion;
 use crate::mistake::Mistake;
 use crate::schema::{self, Definitions};
+use crate::tree::Tree;
 use crate::{outline, reading};
 use margay_machine::{Encode, Machine, OperationId, Operations};
 use schemars::transform::{RecursiveTransform, Transform};
@@ -204,6 +205,20 @@ impl Description {
             _ => input,
         };
         self.encode_as(&operation.input, input)
+    }
+
+    /// The key that chooses the group for this input, if the author has marked a field of text or bytes with
+    /// `#[schemars(extend("x-routing-key" = true))]`.
+    #[must_use]
+    pub fn routing_key(&self, operation: &Operation, input: &Value) -> Option<Vec<u8>> {
+        let fields = self.resolve(operation.input())["properties"].as_object()?;
+        let (name, field) = fields
+            .iter()
+            .find(|(_, it)| it[schema::ROUTING_KEY] == true)?;
+        let Ok(Tree::Bytes(key)) = reading::bytes(field, &input[name]) else {
+            return None;
+        };
+        Some(key.into_owned())
     }
 
     /// The JSON of an operation's output.

@@ -163,7 +163,7 @@ fn float<'a>(schema: &Value, value: &Value) -> Read<'a> {
         .ok_or_else(|| Mistake::new(reason()))
 }
 
-fn bytes<'a>(schema: &Value, value: &'a Value) -> Read<'a> {
+pub(crate) fn bytes<'a>(schema: &Value, value: &'a Value) -> Read<'a> {
     let only = value.as_object().filter(|fields| fields.len() == 1);
     let encoded = only.and_then(|fields| fields.get(BASE64)?.as_str());
     let bytes: std::borrow::Cow<'a, [u8]> = match (value.as_str(), encoded) {

@@ -13,6 +13,9 @@ pub(crate) const BYTES: &str = "bytes";
 /// The only field of bytes that are not text.
 pub(crate) const BASE64: &str = "base64";
 
+/// Marks the field of an input that chooses the group.
+pub(crate) const ROUTING_KEY: &str = "x-routing-key";
+
 /// What a reference has before the name of its type.
 pub(crate) const DEFINITIONS: &str = "#/$defs/";
 
@@ -71,6 +74,7 @@ fn bytes(list: &Value) -> Value {
     });
     for (key, new_key) in [
         ("description", "description"),
+        (ROUTING_KEY, ROUTING_KEY),
         ("minItems", "x-minBytes"),
         ("maxItems", "x-maxBytes"),
     ] {

@@ -61,6 +61,7 @@ const COUNTED_MAX: usize = 16;
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Acquire<'a> {
     /// The name of the lock.
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub name: &'a str,
     /// How long to wait if it is taken; `None` for as long as the session lives.
     pub wait: Option<Duration>,
@@ -120,6 +121,7 @@ pub struct Confirm {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Holder<'a> {
     /// The name of the lock.
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub name: &'a str,
 }
 

@@ -90,6 +90,7 @@ impl Error for Full {}
 pub struct Put<'a> {
     /// The key, which may be any bytes.
     #[serde(serialize_with = "whole")]
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub key: &'a [u8],
     /// Its new value.
     #[serde(serialize_with = "whole")]
@@ -112,6 +113,7 @@ pub struct Written {
 pub struct Delete<'a> {
     /// The key to remove.
     #[serde(serialize_with = "whole")]
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub key: &'a [u8],
 }
 
@@ -121,6 +123,7 @@ pub struct Delete<'a> {
 pub struct CompareAndSet<'a> {
     /// The key, which may be any bytes.
     #[serde(serialize_with = "whole")]
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub key: &'a [u8],
     /// The expected version; `None` if the key must have no value.
     pub expected: Option<u64>,
@@ -153,6 +156,7 @@ pub enum Compared {
 pub struct CompareAndDelete<'a> {
     /// The key to remove.
     #[serde(serialize_with = "whole")]
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub key: &'a [u8],
     /// The expected version.
     pub expected: u64,
@@ -177,6 +181,7 @@ pub enum ComparedDelete {
 pub struct Get<'a> {
     /// The key to look up.
     #[serde(serialize_with = "whole")]
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub key: &'a [u8],
 }
 

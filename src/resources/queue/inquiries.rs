@@ -64,6 +64,7 @@ impl Answer<IsSuspect> for Queues {
 #[non_exhaustive]
 pub struct ListDead<'a> {
     /// The name of the queue.
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
     /// The most items. An answer has no more than 1,024, or about 512 KiB.
     pub count: u32,

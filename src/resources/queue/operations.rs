@@ -115,8 +115,10 @@ impl core::error::Error for Refused {}
 #[non_exhaustive]
 pub struct Push<'a> {
     /// The name of the queue.
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
     /// They cannot be taken before this much log time has passed.
+    #[cfg_attr(feature = "json", serde(default))]
     pub delay: Duration,
     /// The items.
     #[serde(borrow, serialize_with = "each_whole")]
@@ -141,14 +143,17 @@ impl<'a> Push<'a> {
 #[non_exhaustive]
 pub struct Take<'a> {
     /// The name of the queue.
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
     /// The most items.
     pub count: u32,
     /// They return after this much log time.
     pub lease: Duration,
     /// If it gets nothing, the session is sent one [`Ready`] when it is worth asking again.
+    #[cfg_attr(feature = "json", serde(default))]
     pub waits: bool,
     /// It takes dead items instead. If they return, they are dead again.
+    #[cfg_attr(feature = "json", serde(default))]
     pub dead: bool,
 }
 
@@ -245,6 +250,7 @@ pub struct GiveBack {
     /// The items, of any leases.
     pub receipts: Vec<Receipt>,
     /// They cannot be taken again before this much log time has passed.
+    #[cfg_attr(feature = "json", serde(default))]
     pub delay: Duration,
     /// Whether the take counts as a try.
     pub was_tried: bool,
@@ -287,6 +293,7 @@ impl Extend {
 #[non_exhaustive]
 pub struct Retry<'a> {
     /// The name of the queue.
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
     /// The most items. One command moves no more than [`BATCH_ITEMS_MAX`].
     pub count: u64,
@@ -318,6 +325,7 @@ pub struct Retried {
 #[non_exhaustive]
 pub struct Purge<'a> {
     /// The name of the queue.
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
     /// Whether it removes the dead items.
     pub dead: bool,
@@ -343,6 +351,7 @@ impl<'a> Purge<'a> {
 #[non_exhaustive]
 pub struct Delete<'a> {
     /// The name of the queue.
+    #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
 }
 
@@ -387,6 +396,7 @@ pub struct Content<'a> {
 #[non_exhaustive]
 pub struct List<'a> {
     /// The least name.
+    #[cfg_attr(feature = "json", serde(default))]
     pub from: &'a str,
     /// The most queues. An answer has no more than [`BATCH_ITEMS_MAX`].
     pub count: u32,

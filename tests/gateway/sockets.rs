@@ -125,6 +125,29 @@ fn each_end_of_a_socket_releases_what_it_held() {
 }
 
 #[test]
+fn a_confirmed_lock_outlasts_a_broken_socket_and_a_stop_of_the_gateway() {
+    let cluster = cluster(1, &["lock"]);
+    let held = || cluster.margay(&["query", "lock", "Holder", r#"{"name": "a"}"#]);
+    // The timeout of requests is shorter than the promise.
+    for signal in [None, Some(Signal::TERM)] {
+        let gateway = Gateway::start(&cluster, &["--timeout", "2s"]);
+        let mut socket = holder(&gateway);
+        let fence: Value = held().parse().unwrap();
+        let sent_ns = margay_client::clock::now_ns();
+        assert_eq!(socket.call("Confirm", &json!({"fence": fence})), true);
+        match signal {
+            Some(signal) => gateway.program.signal(signal),
+            None => drop(socket),
+        }
+        until("the lock is free", || held() == "null\n");
+        assert!(
+            margay_client::clock::now_ns() - sent_ns >= 5_000_000_000,
+            "{signal:?}"
+        );
+    }
+}
+
+#[test]
 fn a_socket_ends_with_its_keyspace() {
     let cluster = cluster(1, &["lock"]);
     let gateway = Gateway::start(&cluster, &["--silence-max", "5m"]);

@@ -17,6 +17,7 @@ use margay_tls::HostRule;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 use std::{fmt, io};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -118,7 +119,9 @@ impl Gateway {
             }
             accepting.abort();
             stop.send_replace(true);
-            let patience = routes.settings.timeout + 2 * LINGER;
+            // A WebSocket may have promised a lock for the timeout of its session.
+            let promised = Duration::from_millis(Options::default().session_timeout_ms.into());
+            let patience = routes.settings.timeout.max(promised) + 2 * LINGER;
             let _ = timeout(patience, places.drain()).await;
             // Sessions whose end is not confirmed end by their timeout.
             let _ = routes.keyspaces.client.within(LINGER).close().await;

@@ -2,7 +2,8 @@
 //!
 //! Its commands get their places in the order of their messages, and have no deadline: one that timed out would leave a
 //! gap in that order. Answers and events leave in the order of the log. The session is closed when the socket ends,
-//! and the socket when the session does.
+//! and the socket when the session does. But unless the client has closed the socket, it may still rely on its locks
+//! for one timeout after its last command.
 
 use super::allowance::Allowance;
 use super::caller::Caller;
@@ -30,7 +31,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, watch};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{self, CloseFrame, WebSocketConfig};
@@ -72,6 +73,8 @@ struct Conversation {
     sent: Share,
     is_flushed: bool,
     sent_count: u64,
+    /// Until when the client may rely on what the session holds, once it has asked for such a thing.
+    promised_until: Option<Instant>,
 }
 
 impl Socket {
@@ -134,6 +137,7 @@ impl Socket {
             metrics,
             is_flushed: true,
             sent_count: 0,
+            promised_until: None,
         };
         let Err(end) = conversation.run(stopping, shut_out).await;
         conversation.end(end).await;
@@ -191,6 +195,9 @@ impl Conversation {
         self.stream
             .get_mut()
             .on_message(message.as_ref().map_or(0, Message::len));
+        if matches!(message, Some(Message::Close(_))) {
+            self.promised_until = None;
+        }
         let bytes = match message {
             None | Some(Message::Close(_)) => return Err((CloseCode::Normal, "closed".to_owned())),
             Some(Message::Ping(_) | Message::Pong(_) | Message::Frame(_)) => return Ok(()),
@@ -269,6 +276,9 @@ impl Conversation {
             self.socket
                 .caller
                 .demand(Role::Write, &self.socket.keyspace)?;
+        }
+        if operation.holds_for_session() || self.promised_until.is_some() {
+            self.promised_until = Some(Instant::now() + self.socket.session.timeout());
         }
         let session = self.socket.session.within(FOR_EVER);
         let fate = session.submit_encoded(operation_id, bytes, until).await;
@@ -404,12 +414,19 @@ impl Conversation {
             stream.flush().await
         };
         let _ = timeout(LINGER, farewell).await;
+        let held = self
+            .promised_until
+            .map(|until| (until, self.socket.session.clone()));
         drop((self.socket, self.unanswered));
         let rest = async {
             tokio::io::AsyncWriteExt::shutdown(stream.get_mut()).await?;
             tokio::io::copy(stream.get_mut(), &mut tokio::io::sink()).await
         };
         let _ = timeout(LINGER, rest).await;
+        drop((stream, self.requests, self.sent));
+        if let Some((until, session)) = held {
+            let _ = timeout_at(until, session.ended()).await;
+        }
     }
 }
 

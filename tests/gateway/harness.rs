@@ -174,7 +174,12 @@ impl Gateway {
     }
 
     pub(crate) fn open(&self, keyspace: &str) -> Socket {
-        let url = format!("ws://{}/v1/{keyspace}/session", self.address);
+        self.open_at(&format!("{keyspace}/session"))
+    }
+
+    /// The same for a path below `/v1/`, which may have parameters.
+    pub(crate) fn open_at(&self, path: &str) -> Socket {
+        let url = format!("ws://{}/v1/{path}", self.address);
         let mut socket = Socket(tungstenite::client(url, self.connect()).unwrap().0);
         assert_eq!(socket.next()["type"], "opened");
         socket

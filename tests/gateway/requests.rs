@@ -105,7 +105,10 @@ fn a_key_chooses_the_group_as_it_does_for_other_clients() {
     let gateway = Gateway::start(&cluster, &[]);
     for key in ["a", "b", "c", "d", "e", "f"] {
         let put = json!({"key": key, "value": key});
-        let without = gateway.post("wide/commands/Put", &put.to_string());
+        let without = gateway.post(
+            "wide/commands/Watch",
+            &json!({"key": key, "reach": "Key"}).to_string(),
+        );
         without.is_refusal(400, "needs ?key=");
         gateway.output(&format!("wide/commands/Put?key={key}"), &put);
         assert_eq!(cluster.margay(&["kv", "get", "wide", key]).trim(), key);
@@ -129,6 +132,116 @@ fn a_key_chooses_the_group_as_it_does_for_other_clients() {
     gateway
         .post("wide/queries/Get?group=5", r#"{"key": "a"}"#)
         .is_refusal(400, "are 1, 2, 3, 4");
+}
+
+#[test]
+fn the_input_chooses_its_group_and_a_url_that_disagrees_is_warned_of_or_refused() {
+    let cluster = cluster(1, &[]);
+    for machine in ["map", "lock", "queue"] {
+        cluster.create_keyspace_with(machine, machine, &["--groups", "3", "--spread"]);
+    }
+    let (lenient, strict) = (
+        Gateway::start(&cluster, &[]),
+        Gateway::start(&cluster, &["--refuse-wrong-groups"]),
+    );
+    let mut sockets = [&lenient, &strict].map(|it| it.open_at("lock/session?key=a"));
+    let mut strays = 0;
+    for key in ["a", "b", "c+d", "e", "f", "g"] {
+        let put = json!({"key": key, "value": key});
+        strict.output("map/commands/Put", &put);
+        assert_eq!(cluster.margay(&["kv", "get", "map", key]).trim(), key);
+        cluster.margay(&[
+            "call",
+            "queue",
+            "Push",
+            &json!({"queue": key, "items": [key]}).to_string(),
+        ]);
+        assert_eq!(
+            cluster
+                .margay(&["queue", "take", key, "--keyspace", "queue"])
+                .trim(),
+            key
+        );
+
+        let get = json!({"key": key}).to_string();
+        let [warned, refused] =
+            [&lenient, &strict].map(|it| it.post("map/queries/Get?key=a", &get).json);
+        let is_stray = warned["output"].is_null();
+        let at_sockets = sockets.each_mut().map(|socket| {
+            socket.send(&json!({"query": "Holder", "input": {"name": key}}));
+            socket.next()
+        });
+        for [warned, refused] in [[warned, refused], at_sockets] {
+            assert_eq!(
+                (
+                    warned["warning"].is_string(),
+                    refused["status"] == "refused"
+                ),
+                (is_stray, is_stray),
+                "{key}"
+            );
+        }
+        strays += usize::from(is_stray);
+    }
+    assert!(strays > 0);
+}
+
+#[test]
+fn large_items_and_long_values_arrive_whole() {
+    let cluster = cluster(1, &["queue", "kv"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    let long = |count: u32| (0..count).map(|it| format!("{it:7},")).collect::<String>();
+    let (item, value) = (long(30_000), long(100_000));
+    gateway.output(
+        "queue/commands/Push",
+        &json!({"queue": "q", "items": [item, item, item]}),
+    );
+    let take = json!({"queue": "q", "count": 1, "lease": {"secs": 600, "nanos": 0}});
+    let mut socket = gateway.open("queue");
+    for taken in [
+        gateway.output("queue/commands/Take", &take),
+        socket.call("Take", &take),
+        cluster
+            .margay(&["call", "queue", "Take", &take.to_string()])
+            .parse()
+            .unwrap(),
+    ] {
+        assert!(taken["Ok"]["items"][0]["bytes"] == item);
+    }
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, &value).unwrap();
+    cluster.margay(&[
+        "kv",
+        "put",
+        "kv",
+        "k",
+        "--file",
+        file.path().to_str().unwrap(),
+    ]);
+    let range =
+        json!({"keys": {"One": "k"}, "at": "Now", "from": "", "pairs_max": 9, "has_values": true});
+    for page in [
+        gateway.output("kv/queries/Range", &range),
+        gateway.output("kv/queries/RangeAs", &json!(["Anonymous", range])),
+        cluster
+            .margay(&["query", "kv", "Range", &range.to_string()])
+            .parse()
+            .unwrap(),
+    ] {
+        assert!(page["Ok"]["pairs"][0]["value"] == value);
+    }
+    for wanted in [10, value.len()] {
+        let from = json!({"revision": 2, "change": 0});
+        let asked = json!({
+            "keys": {"One": "k"}, "from": from, "through": 9,
+            "has_previous": true, "value_bytes_max": wanted,
+        });
+        assert!(
+            gateway.output("kv/queries/Changes", &asked)["Ok"]["changes"][0]["pair"]["value"]
+                == value[..wanted]
+        );
+    }
 }
 
 #[test]

@@ -55,11 +55,7 @@ fn a_spread_keyspace_needs_a_key_and_a_token_is_passed_on() {
     cluster.create_keyspace_with("wide", "map", &["--groups", "4", "--spread"]);
     for key in ["a", "b", "c", "d"] {
         let put = json!({"key": key, "value": key}).to_string();
-        fails(
-            command(&cluster, &["call", "wide", "Put", &put]),
-            5,
-            &["--key"],
-        );
+        fails(command(&cluster, &["query", "wide", "List"]), 5, &["--key"]);
         let report = cluster.margay(&["call", "wide", "Put", &put, "--key", key, "-o", "json"]);
         assert_eq!(cluster.margay(&["kv", "get", "wide", key]).trim(), key);
         let report: Value = serde_json::from_str(&report).unwrap();

@@ -53,6 +53,10 @@ pub(super) struct GatewayOptions {
     #[arg(long)]
     refuse_holding_posts: bool,
 
+    /// Refuse an input whose key is not in the group of its URL
+    #[arg(long)]
+    refuse_wrong_groups: bool,
+
     /// Remember an Idempotency-Key this long, 1s to 10m [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = idempotency_time)]
     idempotency_time: Option<Duration>,
@@ -70,6 +74,8 @@ impl GatewayOptions {
                 .then(|| "--refuse-other-hosts".to_owned()),
             self.refuse_holding_posts
                 .then(|| "--refuse-holding-posts".to_owned()),
+            self.refuse_wrong_groups
+                .then(|| "--refuse-wrong-groups".to_owned()),
         ];
         let origins = self
             .allow_origin
@@ -112,6 +118,7 @@ impl Gateway {
             settings.refuses_other_hosts = self.options.refuse_other_hosts;
             settings.budget = budget;
             settings.refuses_holding_posts = self.options.refuse_holding_posts;
+            settings.refuses_wrong_groups = self.options.refuse_wrong_groups;
             settings.idempotency_time = self
                 .options
                 .idempotency_time

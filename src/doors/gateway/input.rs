@@ -12,20 +12,25 @@ pub(super) struct Asked {
     pub(super) kind: Kind,
     pub(super) name: String,
     pub(super) bytes: Vec<u8>,
+    pub(super) routing_key: Option<Vec<u8>>,
     pub(super) parameters: Parameters,
 }
 
-/// Encodes the body of a POST.
+/// Encodes the body of a POST. Returns its routing key, too.
 pub(super) fn of_body(
     description: &Description,
     kind: Kind,
     name: &str,
     body: &[u8],
-) -> Result<Vec<u8>, Failure> {
+) -> Result<(Vec<u8>, Option<Vec<u8>>), Failure> {
     let operation = description
         .operation(kind, name)
         .map_err(|it| Cause::NotFound.of(it))?;
-    Ok(description.encode(operation, &parse(body)?)?)
+    let input = parse(body)?;
+    Ok((
+        description.encode(operation, &input)?,
+        description.routing_key(operation, &input),
+    ))
 }
 
 /// Reads a message. Returns its id as JSON, too.
@@ -55,6 +60,7 @@ pub(super) fn of_message(
                 kind,
                 name,
                 bytes,
+                routing_key: description.routing_key(operation, &input),
                 parameters,
             })
         });

@@ -2,6 +2,7 @@
 
 use super::outcome::{Cause, Failure};
 use super::request::Parameters;
+use super::settings::Settings;
 use margay_client::encoded::{AnyMachine, MachineNames};
 use margay_client::{Client, ClientError, Keyspace, Refusal, Session};
 use margay_json::{Catalog, Description, Mistake};
@@ -11,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub(super) struct Keyspaces {
     pub(super) client: Client,
     catalog: Catalog,
+    refuses_wrong_groups: bool,
     known: Mutex<BTreeMap<String, Arc<Found>>>,
     /// Making one takes longer than a request.
     descriptions: Mutex<BTreeMap<MachineNames, Arc<Description>>>,
@@ -22,6 +24,7 @@ pub(super) struct Found {
     pub(super) description: Arc<Description>,
     pub(super) is_spread: bool,
     keyspace: Keyspace<AnyMachine>,
+    refuses_wrong_groups: bool,
 }
 
 fn look<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -29,10 +32,11 @@ fn look<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Keyspaces {
-    pub(super) fn new(client: Client, catalog: Catalog) -> Self {
+    pub(super) fn new(client: Client, settings: &Settings) -> Self {
         Self {
             client,
-            catalog,
+            catalog: settings.catalog.clone(),
+            refuses_wrong_groups: settings.refuses_wrong_groups,
             known: Mutex::default(),
             descriptions: Mutex::default(),
         }
@@ -94,23 +98,28 @@ impl Keyspaces {
             description,
             is_spread,
             keyspace,
+            refuses_wrong_groups: self.refuses_wrong_groups,
         }))
     }
 }
 
 impl Found {
-    /// The shared session of the group that the request names, or that has its key.
-    pub(super) fn session(&self, request: &Parameters) -> Result<Session<AnyMachine>, Mistake> {
+    /// The shared session of the group that the URL chooses, or else of the one with the key of the input.
+    pub(super) fn session(
+        &self,
+        request: &Parameters,
+        routing_key: Option<&[u8]>,
+    ) -> Result<Session<AnyMachine>, Mistake> {
         let groups = || self.groups().join(", ");
         match (request.key.as_deref(), &request.group) {
-            (None, None) if self.is_spread => {
+            (None, None) if self.is_spread && routing_key.is_none() => {
                 let reason = format!(
                     "the keyspace is spread, so the URL needs ?key=, or ?group= with one of {}",
                     groups()
                 );
                 Err(Mistake::new(reason).in_field("key"))
             }
-            (key, None) => Ok(self.keyspace.of(key.unwrap_or_default())),
+            (key, None) => Ok(self.keyspace.of(key.or(routing_key).unwrap_or_default())),
             (None, Some(group)) => {
                 let found = self
                     .keyspace
@@ -120,6 +129,28 @@ impl Found {
                 found.ok_or_else(|| Mistake::new(reason()).in_field("group"))
             }
             (Some(_), Some(_)) => Err(Mistake::new("give either this or `key`").in_field("group")),
+        }
+    }
+
+    /// A warning or a refusal, if all other clients take the key of the input to another group than this session's.
+    pub(super) fn check_group(
+        &self,
+        session: &Session<AnyMachine>,
+        routing_key: Option<&[u8]>,
+    ) -> Result<Option<String>, Mistake> {
+        let (chosen, right) = (
+            session.group(),
+            routing_key.map(|it| self.keyspace.of(it).group()),
+        );
+        let Some(right) = right.filter(|it| *it != chosen) else {
+            return Ok(None);
+        };
+        let text = format!(
+            "the URL has chosen group {chosen}, but other clients have this key in group {right}"
+        );
+        match self.refuses_wrong_groups {
+            true => Err(Mistake::new(text).in_field("key")),
+            false => Ok(Some(text)),
         }
     }
 

@@ -19,6 +19,7 @@ mod metered;
 mod metrics;
 mod openapi;
 mod outcome;
+mod paging;
 mod request;
 mod routes;
 mod server;
@@ -26,5 +27,6 @@ mod settings;
 mod socket;
 mod unanswered;
 
+pub use paging::Paging;
 pub use server::Gateway;
 pub use settings::Settings;

@@ -110,6 +110,7 @@ fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
             "status": {"const": status_of(kind)},
             "output": moved(operation.output(), found),
             "token": {"type": "string"},
+            "warning": {"type": "string", "description": "The input went to another group than its key has."},
             "received": {"type": "boolean", "description": "Whether all sessions have its events."},
         },
     });
@@ -143,7 +144,9 @@ fn session(keyspace: &str, found: &Found) -> Value {
         json!({"type": "object", "properties": fields, "required": ["type"]})
     };
     let reason = || json!({"reason": {"type": "string"}});
-    let answer = json!({"id": true, "status": true, "output": true, "error": true, "token": true});
+    let answer = json!({
+        "id": true, "status": true, "output": true, "error": true, "token": true, "warning": true,
+    });
     json!({
         "operationId": format!("{keyspace}.session"),
         "tags": [keyspace],
@@ -177,7 +180,7 @@ fn places(found: &Found) -> Vec<Value> {
     let groups = json!({"type": "string", "enum": found.groups()});
     let key = place(
         "key",
-        "Chooses the group that has this key. It or `group` is needed.",
+        "Chooses the group that has this key. It or `group` is needed, unless the input has an `x-routing-key`.",
         json!({"type": "string"}),
     );
     match found.is_spread {

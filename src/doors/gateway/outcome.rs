@@ -1,13 +1,16 @@
 //! What the gateway says about a request. Its status is what is known: applied or answered, refused, or unknown.
 
 use super::limits::SMALL_BYTES_MAX;
+use super::paging::Paging;
 use crate::decoding::Decoder;
 use crate::full_nodes::FullNodes;
 use crate::room::{Lack, Share};
+use futures_util::TryFutureExt;
 use hyper::StatusCode;
+use margay_client::encoded::AnyMachine;
 use margay_client::{
-    Client, ClientError, Conclusion, Delivered, Fate, Refusal, Reply, SubmitError, Token,
-    TokenError,
+    Client, ClientError, Conclusion, Delivered, Fate, QueryLevel, Refusal, Reply, Session,
+    SubmitError, Token, TokenError,
 };
 use margay_json::{Description, Kind, Mistake, Operation};
 use serde_json::json;
@@ -15,20 +18,19 @@ use std::fmt::{Display, Write};
 use std::sync::Arc;
 
 pub(super) type Outcome = Result<Done, Failure>;
+/// The same before the output is JSON.
+pub(super) type Received = Result<Output, Failure>;
 
 /// A request with its output.
 pub(super) struct Done {
     pub(super) kind: Kind,
-    /// Of its entry, or of the state on which it ran.
-    pub(super) index: u64,
     json: String,
     /// Only for commands of the level `linearizable`.
     is_received: Option<bool>,
-    pub(super) token: Option<Token>,
+    token: Option<Token>,
+    warning: Option<String>,
     /// Pays for a large output.
-    pub(super) share: Option<Share>,
-    /// A large output that has yet to become `json`.
-    unwritten: Option<Box<(Arc<Description>, String, Reply)>>,
+    pub(super) share: Share,
 }
 
 /// A request without an output.
@@ -171,114 +173,149 @@ impl From<TokenError> for Failure {
     }
 }
 
-pub(super) fn of_command(
-    description: &Description,
-    operation: &Operation,
-    fate: Fate<Delivered<Reply>>,
-    wants_receipt: bool,
-) -> Outcome {
-    let delivered = match fate {
-        Fate::Done(delivered) => delivered,
-        Fate::NotSent(error) | Fate::Refused(error) => return Err(error.into()),
-        Fate::OutputGone(error) => return Err(Cause::NoOutput.because(error)),
-        Fate::UnderWay(error) | Fate::Unknown(error) => return Err(Cause::Unknown.because(error)),
-    };
-    let json = description.output_json(operation, &delivered.output.bytes);
-    Ok(Done {
-        unwritten: None,
-        kind: Kind::Command,
-        index: delivered.output.index.number(),
-        json: json.map_err(|it| Cause::NoOutput.of(it))?,
-        is_received: wants_receipt.then_some(delivered.is_received_by_all),
-        token: None,
-        share: None,
-    })
-}
-
-/// `share` pays for the answer.
-fn of_query(
-    description: &Description,
-    operation: &Operation,
-    reply: &Reply,
-    mut share: Share,
-) -> Outcome {
-    share.resize(reply.bytes.len())?;
-    let json = description
-        .output_json(operation, &reply.bytes)
-        .map_err(|it| Cause::Refused.of(it))?;
-    share.resize(json.len())?;
-    Ok(Done {
-        unwritten: None,
-        kind: Kind::Query,
-        index: reply.index.number(),
-        json,
-        is_received: None,
-        token: None,
-        share: Some(share),
-    })
-}
-
-/// The same, but a large output becomes JSON only in [`written`]. So its answer has its place among the others at once.
-pub(super) fn of_query_later(
+/// A request on its way to the cluster, with what its output needs to become JSON.
+pub(super) struct Sent {
     description: Arc<Description>,
+    kind: Kind,
     name: String,
-    reply: Reply,
-    mut share: Share,
-) -> Outcome {
-    if reply.bytes.len() <= SMALL_BYTES_MAX {
-        return of_named_query(&description, &name, &reply, share);
+    paging: Option<Paging>,
+    warning: Option<String>,
+}
+
+impl Sent {
+    pub(super) fn new(
+        description: &Arc<Description>,
+        operation: &Operation,
+        input: &[u8],
+        warning: Option<String>,
+    ) -> Self {
+        Self {
+            description: Arc::clone(description),
+            kind: operation.kind(),
+            name: operation.name().to_owned(),
+            paging: Paging::of(description, operation, input),
+            warning,
+        }
     }
-    share.resize(reply.bytes.len())?;
-    Ok(Done {
-        kind: Kind::Query,
-        index: reply.index.number(),
-        json: String::new(),
-        is_received: None,
-        token: None,
-        share: Some(share),
-        unwritten: Some(Box::new((description, name, reply))),
-    })
+
+    pub(super) fn on_fate(
+        self,
+        fate: Fate<Delivered<Reply>>,
+        wants_receipt: bool,
+        share: Share,
+    ) -> Received {
+        let delivered = match fate {
+            Fate::Done(delivered) => delivered,
+            Fate::NotSent(error) | Fate::Refused(error) => return Err(error.into()),
+            Fate::OutputGone(error) => return Err(Cause::NoOutput.because(error)),
+            Fate::UnderWay(error) | Fate::Unknown(error) => {
+                return Err(Cause::Unknown.because(error));
+            }
+        };
+        let is_received = wants_receipt.then_some(delivered.is_received_by_all);
+        Ok(Output {
+            sent: self,
+            reply: delivered.output,
+            is_received,
+            share,
+        })
+    }
+
+    /// `share` pays for the answer.
+    pub(super) fn on_reply(self, reply: Reply, mut share: Share) -> Received {
+        share.resize(reply.bytes.len())?;
+        Ok(Output {
+            sent: self,
+            reply,
+            is_received: None,
+            share,
+        })
+    }
 }
 
-pub(super) fn of_named_query(
-    description: &Description,
-    name: &str,
-    reply: &Reply,
+/// An output as the machine has encoded it. It has its place among the other answers before it becomes JSON.
+pub(super) struct Output {
+    sent: Sent,
+    reply: Reply,
+    is_received: Option<bool>,
     share: Share,
-) -> Outcome {
-    of_query(
-        description,
-        description
-            .operation(Kind::Query, name)
-            .expect("it was found"),
-        reply,
-        share,
-    )
 }
 
-/// Has another thread write an output that is not JSON yet.
-pub(super) async fn written(mut done: Done, decoder: &Decoder) -> Outcome {
-    let Some((unwritten, share)) = done
-        .unwritten
-        .take()
-        .and_then(|it| Some((it, done.share.take()?)))
-    else {
-        return Ok(done);
-    };
-    let write = move || of_named_query(&unwritten.0, &unwritten.1, &unwritten.2, share);
-    let outcome = decoder
-        .run(true, write)
-        .await
-        .ok_or_else(|| Cause::Refused.because("the output cannot be written"))?;
-    Ok(Done {
-        token: done.token,
-        ..outcome?
-    })
+impl Output {
+    pub(super) const fn kind(&self) -> Kind {
+        self.sent.kind
+    }
+
+    /// Of its entry, or of the state on which it ran.
+    pub(super) const fn index(&self) -> u64 {
+        self.reply.index.number()
+    }
+
+    /// Fetches what it lacks, through the shared session of its group. Another thread writes a large one.
+    pub(super) async fn write(
+        self,
+        shared: &Session<AnyMachine>,
+        decoder: &Decoder,
+        token: Option<Token>,
+    ) -> Outcome {
+        let Self {
+            sent:
+                Sent {
+                    description,
+                    kind,
+                    name,
+                    paging,
+                    warning,
+                },
+            reply,
+            is_received,
+            mut share,
+        } = self;
+        let failed = |failure: Failure| match kind == Kind::Command {
+            true => Cause::NoOutput.of(failure.mistake),
+            false => failure,
+        };
+        let mut bytes = reply.bytes;
+        if let Some(paging) = paging {
+            let ask = |query, input| {
+                shared
+                    .read_encoded(query, input, QueryLevel::Linearizable)
+                    .err_into()
+            };
+            let whole = paging.complete(
+                bytes,
+                ask,
+                |more| Ok(share.grow(more)?),
+                |why| Cause::Unavailable.because(why),
+            );
+            bytes = Box::pin(whole).await.map_err(failed)?;
+        }
+        let is_large = bytes.len() > SMALL_BYTES_MAX;
+        let write = move || description.output_json(description.operation(kind, &name)?, &bytes);
+        let json = decoder
+            .run(is_large, write)
+            .await
+            .unwrap_or_else(|| Err(Mistake::new("the output cannot be written")));
+        let json = json.map_err(|it| failed(Cause::Refused.of(it)))?;
+        match kind == Kind::Command {
+            // It cannot be asked for again.
+            true => share.force(json.len()),
+            false => share.resize(json.len())?,
+        }
+        Ok(Done {
+            kind,
+            json,
+            is_received,
+            token,
+            warning,
+            share,
+        })
+    }
 }
 
 /// Puts the full nodes into a refusal for lack of space.
 pub(super) async fn name_full_nodes(
-    outcome: &mut Outcome,
+    outcome: &mut Received,
     full_nodes: &FullNodes,
     client: &Client,
 ) {
@@ -325,6 +362,9 @@ pub(super) fn text(before: &str, outcome: &Outcome) -> String {
     }
     if let Some(token) = &done.token {
         let _ = write!(text, r#","token":"{token}""#);
+    }
+    if let Some(warning) = &done.warning {
+        let _ = write!(text, r#","warning":{}"#, json!(warning));
     }
     text + "}"
 }

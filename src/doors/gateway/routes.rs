@@ -8,7 +8,7 @@ use super::limits::{
     BODY_BYTES_MAX, DOCUMENT_AGE_MAX_NS, DRAINED_BYTES_MAX, SMALL_BYTES_MAX, STALL,
 };
 use super::metrics::{self, Metrics};
-use super::outcome::{self, Cause, Failure, Outcome};
+use super::outcome::{self, Cause, Failure, Outcome, Sent};
 use super::request::{COMMAND_LEVELS, Parameters, QUERY_LEVELS};
 use super::settings::Settings;
 use super::socket::Socket;
@@ -82,7 +82,7 @@ enum Route<'a> {
 impl Routes {
     pub(super) fn new(client: Client, settings: Settings, allowance: Allowance) -> Self {
         Self {
-            keyspaces: Keyspaces::new(client, settings.catalog.clone()),
+            keyspaces: Keyspaces::new(client, &settings),
             keyed: KeyedPosts::new(settings.idempotency_time),
             settings,
             allowance: Arc::new(allowance),
@@ -257,27 +257,27 @@ impl Routes {
         parameters: &Parameters,
         body: &Bytes,
     ) -> Outcome {
-        let description = &*found.description;
+        let description = &found.description;
         let operation = description.operation(kind, name);
         let operation = operation.map_err(|it| Cause::NotFound.of(it))?;
         if operation.holds_for_session() && self.settings.refuses_holding_posts {
             return Err(Cause::Refused.because(format!("`{name}` {}", openapi::HOLDS)));
         }
-        let (decoder, own) = (
-            &self.allowance.decoder,
-            (Arc::clone(&found.description), name.to_owned()),
-        );
+        let decoder = &self.allowance.decoder;
         let encode = {
-            let ((description, name), body) = (own.clone(), body.clone());
+            let (description, name, body) =
+                (Arc::clone(description), name.to_owned(), body.clone());
             move || input::of_body(&description, kind, &name, &body)
         };
-        let bytes = decoder
+        let (bytes, key) = decoder
             .run(body.len() > SMALL_BYTES_MAX, encode)
             .await
             .ok_or_else(unread)??;
-        let session = found.session(parameters)?;
+        let session = found.session(parameters, key.as_deref())?;
+        let warning = found.check_group(&session, key.as_deref())?;
+        let sent = Sent::new(description, operation, &bytes, warning);
         let client = &self.keyspaces.client;
-        let mut done = if kind == Kind::Query {
+        let output = if kind == Kind::Query {
             if parameters.level(&QUERY_LEVELS)? < QueryLevel::BoundedLinearizable {
                 // It is asked outside any session, and could otherwise go back behind an answer of this gateway.
                 Box::pin(async { client.at_least(&session.token().await?).await }).await?;
@@ -290,9 +290,7 @@ impl Routes {
             let _leave =
                 leave.map_err(|_| Cause::Unavailable.because("too many queries are under way"))?;
             let reply = Box::pin(parameters.ask(client, &session, operation.id(), bytes)).await?;
-            let (is_large, share) = (reply.bytes.len() > SMALL_BYTES_MAX, self.allowance.share());
-            let convert = move || outcome::of_named_query(&own.0, &own.1, &reply, share);
-            decoder.run(is_large, convert).await.ok_or_else(unread)??
+            sent.on_reply(reply, self.allowance.share())?
         } else {
             let until = parameters.level(&COMMAND_LEVELS)?;
             let fate = match parameters.idempotency {
@@ -301,13 +299,11 @@ impl Routes {
                 }
                 None => self.command(&session, operation, &bytes, until).await?,
             };
-            let mut outcome =
-                outcome::of_command(description, operation, fate, until == Until::Received);
+            let mut outcome = sent.on_fate(fate, until == Until::Received, self.allowance.share());
             outcome::name_full_nodes(&mut outcome, &self.allowance.full_nodes, client).await;
             outcome?
         };
-        done.token = session.token().await.ok();
-        Ok(done)
+        Box::pin(output.write(&session, decoder, session.token().await.ok())).await
     }
 
     async fn command(
@@ -462,7 +458,7 @@ fn told(outcome: Outcome) -> Response {
         JSON,
         Bytes::from_owner(Paid {
             text,
-            _share: outcome.ok().and_then(|it| it.share),
+            _share: outcome.ok().map(|it| it.share),
         }),
     )
 }

@@ -35,6 +35,8 @@ pub struct Settings {
     pub budget: Budget,
     /// Whether a command that holds something for its session is refused by POST, whose callers share one session.
     pub refuses_holding_posts: bool,
+    /// Whether an input is refused, and not only warned of, if the URL has chosen another group than that of its key.
+    pub refuses_wrong_groups: bool,
     /// How long a group remembers an `Idempotency-Key` after its last use: from a second to ten minutes.
     pub idempotency_time: Duration,
 }
@@ -56,6 +58,7 @@ impl Settings {
             refuses_other_hosts: false,
             budget: Budget::default(),
             refuses_holding_posts: false,
+            refuses_wrong_groups: false,
             idempotency_time: IdempotencyKey::LIFETIME_MAX,
         }
     }

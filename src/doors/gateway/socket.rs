@@ -14,7 +14,7 @@ use super::limits::{
 };
 use super::metered::Metered;
 use super::metrics::Metrics;
-use super::outcome::{self, Failure};
+use super::outcome::{self, Failure, Sent};
 use super::request::{COMMAND_LEVELS, Parameters};
 use super::unanswered::{Answer, Place, Unanswered};
 use crate::room::Share;
@@ -22,16 +22,17 @@ use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
 use margay_wire::admin::access::Role;
 
+use margay_client::clock::now_ns;
 use margay_client::encoded::{AnyMachine, Event, Until};
-use margay_client::{Client, EventError, Events, OwnSession};
-use margay_json::Kind;
+use margay_client::{Client, EventError, Events, OwnSession, Session, Token};
+use margay_json::{Kind, Operation};
 use serde_json::{Value, json};
 use std::future::ready;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, watch};
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
+use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{self, CloseFrame, WebSocketConfig};
@@ -52,6 +53,8 @@ pub(super) struct Socket {
     keyspace: String,
     found: Arc<Found>,
     session: OwnSession<AnyMachine>,
+    /// Its reads wait for no command and no event of the socket.
+    shared: Session<AnyMachine>,
     events: Events<Event>,
     _place: Arc<OwnedSemaphorePermit>,
 }
@@ -74,7 +77,7 @@ struct Conversation {
     is_flushed: bool,
     sent_count: u64,
     /// Until when the client may rely on what the session holds, once it has asked for such a thing.
-    promised_until: Option<Instant>,
+    promised_until_ns: Option<u64>,
 }
 
 impl Socket {
@@ -84,7 +87,8 @@ impl Socket {
         parameters: &Parameters,
         place: Arc<OwnedSemaphorePermit>,
     ) -> Result<Self, Failure> {
-        let session = found.session(parameters)?.open().await?;
+        let shared = found.session(parameters, None)?;
+        let session = shared.open().await?;
         let events = session.events().await?;
         // Only the first token asks a replica. Later it would hold up answers and events.
         let _ = session.token().await;
@@ -93,9 +97,17 @@ impl Socket {
             caller,
             keyspace,
             session,
+            shared,
             events,
             _place: place,
         })
+    }
+
+    fn operation(&self, asked: &Asked) -> &Operation {
+        self.found
+            .description
+            .operation(asked.kind, &asked.name)
+            .expect("it was found")
     }
 
     pub(super) async fn serve(
@@ -137,7 +149,7 @@ impl Socket {
             metrics,
             is_flushed: true,
             sent_count: 0,
-            promised_until: None,
+            promised_until_ns: None,
         };
         let Err(end) = conversation.run(stopping, shut_out).await;
         conversation.end(end).await;
@@ -196,7 +208,7 @@ impl Conversation {
             .get_mut()
             .on_message(message.as_ref().map_or(0, Message::len));
         if matches!(message, Some(Message::Close(_))) {
-            self.promised_until = None;
+            self.promised_until_ns = None;
         }
         let bytes = match message {
             None | Some(Message::Close(_)) => return Err((CloseCode::Normal, "closed".to_owned())),
@@ -210,19 +222,38 @@ impl Conversation {
         let (id, asked) = read
             .await
             .ok_or((CloseCode::Error, "the message cannot be read".to_owned()))?;
-        let paid = asked.and_then(|asked| Ok(self.requests.grow(size).map(|()| asked)?));
-        match paid {
-            Ok(asked) if asked.kind == Kind::Query => self.begin_query(id, size, asked).await,
-            Ok(asked) => match self.begin_command(id.clone(), size, asked).await {
+        match asked.and_then(|asked| Ok((self.admit(&asked, size)?, asked))) {
+            Ok((sent, asked)) if asked.kind == Kind::Query => {
+                self.begin_query((id, size), asked, sent).await
+            }
+            Ok((sent, asked)) => match self.begin_command((id.clone(), size), asked, sent).await {
                 Ok(()) => Ok(()),
-                Err(failure) => self.answer((id, size, Err(failure))).await,
+                Err(failure) => self.answer((id, size, Err(failure)), None).await,
             },
-            Err(failure) => self.answer((id, 0, Err(failure))).await,
+            Err(failure) => self.answer((id, 0, Err(failure)), None).await,
         }
     }
 
+    /// Checks the group of a request, and pays for its message.
+    fn admit(&mut self, asked: &Asked, size: usize) -> Result<Sent, Failure> {
+        let Socket { found, shared, .. } = &self.socket;
+        let warning = found.check_group(shared, asked.routing_key.as_deref())?;
+        self.requests.grow(size)?;
+        Ok(Sent::new(
+            &found.description,
+            self.socket.operation(asked),
+            &asked.bytes,
+            warning,
+        ))
+    }
+
     /// One query is always allowed. Without leave for another, it waits for those before it.
-    async fn begin_query(&mut self, id: String, size: usize, asked: Asked) -> Result<(), End> {
+    async fn begin_query(
+        &mut self,
+        (id, size): (String, usize),
+        asked: Asked,
+        sent: Sent,
+    ) -> Result<(), End> {
         let mut leave = None;
         while self.unanswered.has_queries() && leave.is_none() {
             leave = Arc::clone(&self.allowance.socket_queries)
@@ -234,62 +265,46 @@ impl Conversation {
             }
         }
         let (client, session) = (self.client.clone(), self.socket.session.clone());
-        let (description, share) = (
-            Arc::clone(&self.socket.found.description),
-            self.allowance.share(),
-        );
+        let (query, share) = (self.socket.operation(&asked).id(), self.allowance.share());
         self.unanswered.add_query(Box::pin(async move {
-            let operation = description
-                .operation(asked.kind, &asked.name)
-                .expect("it was found");
             let reply = asked
                 .parameters
-                .ask(&client, &session, operation.id(), asked.bytes)
+                .ask(&client, &session, query, asked.bytes)
                 .await;
             drop(leave);
-            (
-                id,
-                size,
-                reply.and_then(|it| outcome::of_query_later(description, asked.name, it, share)),
-            )
+            (id, size, reply.and_then(|it| sent.on_reply(it, share)))
         }));
         Ok(())
     }
 
     async fn begin_command(
         &mut self,
-        id: String,
-        size: usize,
+        (id, size): (String, usize),
         asked: Asked,
+        sent: Sent,
     ) -> Result<(), Failure> {
-        let Asked {
-            kind,
-            name,
-            bytes,
-            parameters,
-        } = asked;
-        let description = Arc::clone(&self.socket.found.description);
-        let operation = description.operation(kind, &name).expect("it was found");
-        let operation_id = operation.id();
-        let until = parameters.level(&COMMAND_LEVELS)?;
+        let operation = self.socket.operation(&asked);
+        let until = asked.parameters.level(&COMMAND_LEVELS)?;
         if !operation.is_for_readers() {
             self.socket
                 .caller
                 .demand(Role::Write, &self.socket.keyspace)?;
         }
-        if operation.holds_for_session() || self.promised_until.is_some() {
-            self.promised_until = Some(Instant::now() + self.socket.session.timeout());
+        if operation.holds_for_session() || self.promised_until_ns.is_some() {
+            let timeout_ns =
+                u64::try_from(self.socket.session.timeout().as_nanos()).expect("it is short");
+            self.promised_until_ns = Some(now_ns() + timeout_ns);
         }
         let session = self.socket.session.within(FOR_EVER);
-        let fate = session.submit_encoded(operation_id, bytes, until).await;
+        let fate = session
+            .submit_encoded(operation.id(), asked.bytes, until)
+            .await;
+        let share = self.allowance.share();
         self.unanswered.add_command(Box::pin(async move {
-            let fate = fate.await;
-            let operation = description.operation(kind, &name).expect("it was found");
-            let wants_receipt = until == Until::Received;
             (
                 id,
                 size,
-                outcome::of_command(&description, operation, fate, wants_receipt),
+                sent.on_fate(fate.await, until == Until::Received, share),
             )
         }));
         Ok(())
@@ -353,18 +368,21 @@ impl Conversation {
             {
                 self.tell_event(event).await?;
             }
-            if let Ok(done) = &mut outcome {
-                done.token.clone_from(&token);
-            }
-            self.answer((id, size, outcome)).await?;
+            self.answer((id, size, outcome), token.clone()).await?;
         }
         Ok(())
     }
 
-    async fn answer(&mut self, (id, size, outcome): Answer) -> Result<(), End> {
+    async fn answer(
+        &mut self,
+        (id, size, outcome): Answer,
+        token: Option<Token>,
+    ) -> Result<(), End> {
         let outcome = match outcome {
-            Ok(done) => outcome::written(done, &self.allowance.decoder).await,
-            failed => failed,
+            Ok(output) => {
+                Box::pin(output.write(&self.socket.shared, &self.allowance.decoder, token)).await
+            }
+            Err(failure) => Err(failure),
         };
         self.requests.force(self.requests.bytes() - size);
         self.metrics.note(&outcome);
@@ -415,8 +433,8 @@ impl Conversation {
         };
         let _ = timeout(LINGER, farewell).await;
         let held = self
-            .promised_until
-            .map(|until| (until, self.socket.session.clone()));
+            .promised_until_ns
+            .map(|it| (it, self.socket.session.clone()));
         drop((self.socket, self.unanswered));
         let rest = async {
             tokio::io::AsyncWriteExt::shutdown(stream.get_mut()).await?;
@@ -424,8 +442,9 @@ impl Conversation {
         };
         let _ = timeout(LINGER, rest).await;
         drop((stream, self.requests, self.sent));
-        if let Some((until, session)) = held {
-            let _ = timeout_at(until, session.ended()).await;
+        if let Some((until_ns, session)) = held {
+            let left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
+            let _ = timeout(left, session.ended()).await;
         }
     }
 }

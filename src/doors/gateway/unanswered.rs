@@ -1,6 +1,6 @@
 //! The requests of a WebSocket that are under way, and the order in which their answers leave.
 
-use super::outcome::Outcome;
+use super::outcome::Received;
 use futures_util::future::BoxFuture;
 use margay_json::Kind;
 
@@ -9,7 +9,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 /// The id of a request as JSON, the size of its message, and what became of it.
-pub(super) type Answer = (String, usize, Outcome);
+pub(super) type Answer = (String, usize, Received);
 
 /// Where an answer stands in the log. At one index, the command comes first, then its events, and then queries.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,8 +28,8 @@ impl Place {
     /// A request that has failed stands before all.
     fn of((_, _, outcome): &Answer) -> Self {
         outcome.as_ref().map_or(Self::default(), |done| Self {
-            index: done.index,
-            is_query: done.kind == Kind::Query,
+            index: done.index(),
+            is_query: done.kind() == Kind::Query,
         })
     }
 

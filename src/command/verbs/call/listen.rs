@@ -7,7 +7,7 @@ use clap::Args;
 use margay_client::EventError;
 use margay_client::encoded::Until;
 use margay_engine::codes::{Code, Exit, Failure, program};
-use margay_json::Catalog;
+use margay_json::{Catalog, Kind};
 use serde::Serialize;
 use serde_json::Value;
 use std::sync::Arc;
@@ -55,7 +55,12 @@ impl Listen {
         catalog: &Catalog,
     ) -> Outcome {
         let input = read_input(self.input.as_deref())?;
-        let connected = self.target.connect(console, globals, catalog)?;
+        let first = (
+            Kind::Command,
+            self.command.as_deref().unwrap_or_default(),
+            &input,
+        );
+        let connected = self.target.connect(console, globals, catalog, first)?;
         if *connected.description.event() == false {
             return Err(refused::because(format!(
                 "the machine `{}` has no events",

@@ -93,7 +93,12 @@ impl Call {
         catalog: &Catalog,
     ) -> Outcome {
         let input = read_input(self.input.as_deref())?;
-        let connected = self.target.connect(console, globals, catalog)?;
+        let connected = self.target.connect(
+            console,
+            globals,
+            catalog,
+            (Kind::Command, &self.command, &input),
+        )?;
         let until = match self.level.as_deref() {
             Some("linearizable") => Until::Received,
             _ => Until::Applied,
@@ -117,7 +122,12 @@ impl Query {
         catalog: &Catalog,
     ) -> Outcome {
         let input = read_input(self.input.as_deref())?;
-        let connected = self.target.connect(console, globals, catalog)?;
+        let connected = self.target.connect(
+            console,
+            globals,
+            catalog,
+            (Kind::Query, &self.query, &input),
+        )?;
         let (operation, bytes) = connected.encode(Kind::Query, &self.query, &input)?;
         match self
             .at_least
@@ -138,7 +148,10 @@ impl Query {
             .session
             .read_encoded(operation.id(), &bytes, level);
         let reply = reply.map_err(|error| connected.failure(error))?;
-        let output = connected.description.output_json(operation, &reply.bytes);
+        let output = connected
+            .complete(operation, &bytes, reply.bytes)
+            .map_err(refused::because)?;
+        let output = connected.description.output_json(operation, &output);
         let output = output.map_err(refused::because)?;
         print(console, &connected, output, None);
         Ok(Exit::Done)

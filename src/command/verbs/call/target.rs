@@ -3,14 +3,17 @@
 use crate::cluster::{call_failure, flaws_of, keyspaces, machine_trouble, with_stop};
 use crate::terminal::{Console, Globals, Writing, argument_value, refused, text_of};
 use clap::Args;
+use futures_util::FutureExt;
 use margay_client::encoded::{AnyMachine, Until};
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Session};
-use margay_client::{ClientError, Fate, Options, Refusal};
+use margay_client::{ClientError, Fate, Options, QueryLevel, Refusal};
+use margay_doors::gateway::Paging;
 use margay_engine::codes::{Code, Failure};
 use margay_json::{Catalog, Description, Kind, Mistake, Operation};
 use serde_json::Value;
 use std::ffi::OsString;
+use std::future::ready;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
@@ -48,6 +51,7 @@ impl Target {
         console: &Console,
         globals: &Globals,
         catalog: &Catalog,
+        (kind, operation, input): (Kind, &str, &Value),
     ) -> Result<Connected, Failure> {
         let (name, deadline) = (self.keyspace.as_str(), Deadline::after(globals.timeout()));
         let found = keyspaces::reach(console, globals, name, Options::default(), deadline);
@@ -57,18 +61,37 @@ impl Target {
         let refused = |reason: &str| refused::keyspace(name).because(reason);
         let description = catalog.find(&names.registered, names.own.as_deref());
         let description = description.map_err(|reason| refused(&reason))?;
-        if self.key.is_none() && self.group.is_none() && keyspace.sessions().count() > 1 {
+        let key = description
+            .operation(kind, operation)
+            .ok()
+            .and_then(|it| description.routing_key(it, input));
+        let chosen = self
+            .key
+            .as_deref()
+            .map(OsStrExt::as_bytes)
+            .or(key.as_deref());
+        if chosen.is_none() && self.group.is_none() && keyspace.sessions().count() > 1 {
             let remedy = "name the key that the call is about with --key, or a --group";
             return Err(refused("it is spread over several groups").remedy(remedy));
         }
         let session = match self.group {
             Some(group) => keyspace.sessions().find(|it| it.group().number() == group),
-            None => Some(keyspace.of(self.key.as_deref().unwrap_or_default().as_bytes())),
+            None => Some(keyspace.of(chosen.unwrap_or_default())),
         };
         let show = format!("margay keyspace show {name}   lists its groups");
+        let session =
+            session.ok_or_else(|| refused("this --group has none of its keys").remedy(show))?;
+        if let Some(right) = key
+            .map(|it| keyspace.of(it).group())
+            .filter(|it| *it != session.group())
+        {
+            let chosen = session.group();
+            console.warn(&format!(
+                "warning: this goes to group {chosen}, but its key belongs to group {right}"
+            ));
+        }
         Ok(Connected {
-            session: session
-                .ok_or_else(|| refused("this --group has none of its keys").remedy(show))?,
+            session,
             client,
             description,
             machine: names.registered,
@@ -115,9 +138,32 @@ impl Connected {
             | Fate::UnderWay(_)
             | Fate::Unknown(_)) => fate.into_result().map_err(|error| self.failure(error))?,
         };
-        let output = self.description.output_json(operation, &done.output.bytes);
+        let output = self.complete(operation, &bytes, done.output.bytes);
+        let output = output.map_err(|it| no_output(format!("applied, but {it}")))?;
+        let output = self.description.output_json(operation, &output);
         let output = output.map_err(|it| no_output(format!("applied, but {it}")))?;
         Ok((output, done.is_received_by_all))
+    }
+
+    /// Fetches the large items and the long values that an output lacks.
+    pub(super) fn complete(
+        &self,
+        operation: &Operation,
+        input: &[u8],
+        output: Vec<u8>,
+    ) -> Result<Vec<u8>, String> {
+        let Some(paging) = Paging::of(&self.description, operation, input) else {
+            return Ok(output);
+        };
+        let read = |query, input: &[u8]| {
+            self.session
+                .read_encoded(query, input, QueryLevel::Linearizable)
+        };
+        let ask = |query, input: Vec<u8>| ready(read(query, &input).map_err(|it| it.to_string()));
+        paging
+            .complete(output, ask, |_| Ok(()), str::to_owned)
+            .now_or_never()
+            .expect("its queries block")
     }
 
     pub(super) fn failure(&self, error: ClientError) -> Failure {

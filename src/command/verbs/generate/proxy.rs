@@ -94,7 +94,9 @@ impl ProxyUnit {
             .map(|it| admission.allow(it))
             .transpose()?
             .map(|it| it.port());
-        let words = [vec![verb.to_owned()], shared, for_door, for_gateway].concat();
+        let mut words = [vec![verb.to_owned()], shared, for_door, for_gateway].concat();
+        let strict = "--refuse-wrong-groups".to_owned();
+        words.extend((self.gateway && !words.contains(&strict)).then_some(strict));
         let command = ClientCommand::new(Verb { noun, words, files }, account, console, globals)?;
         let unit = format!(
             include_str!("proxy.service"),

@@ -1,0 +1,167 @@
+//! Makes the outputs of the ready machines whole. A queue leaves a large item out, and `kv` gives only the beginning of
+//! a long value. The Rust client fetches the rest by itself, and so do the callers of this.
+
+use margay_client::Reply;
+use margay_json::{Description, Kind, Operation};
+use margay_machine::{Decode, Encode};
+use margay_resources::kv::{self, As, Caller, ChangePage, Changes, Page, Pair, Range, Value};
+use margay_resources::queue::{self, Content, Read, Receipt, Taken};
+use margay_types::OperationId;
+
+type TakeOutput = Result<Taken, queue::Refused>;
+type KvOutput<T> = Result<T, kv::Refused>;
+
+/// A call whose output may lack bytes.
+#[derive(Debug)]
+pub struct Paging {
+    form: Form,
+    /// The query for the rest.
+    rest: OperationId,
+    input: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Form {
+    Take,
+    Range,
+    RangeAs,
+    Changes,
+    ChangesAs,
+}
+
+impl Paging {
+    /// `None` for an operation whose output is always whole.
+    #[must_use]
+    pub fn of(description: &Description, operation: &Operation, input: &[u8]) -> Option<Self> {
+        let (form, rest) = match (description.name()?, operation.name()) {
+            ("queue", "Take") => (Form::Take, "Read"),
+            ("kv", "Range") => (Form::Range, "Value"),
+            ("kv", "RangeAs") => (Form::RangeAs, "ValueAs"),
+            ("kv", "Changes") => (Form::Changes, "Value"),
+            ("kv", "ChangesAs") => (Form::ChangesAs, "ValueAs"),
+            _ => return None,
+        };
+        let rest = description.operation(Kind::Query, rest).ok()?.id();
+        Some(Self {
+            form,
+            rest,
+            input: input.to_vec(),
+        })
+    }
+
+    /// Fetches what the output lacks. `ask` sends a linearizable query to the same group. `pay` hears of the bytes
+    /// that the output grows by, and may refuse them.
+    ///
+    /// # Errors
+    /// Those of the two, or `gone` with the reason why the bytes cannot be had.
+    pub async fn complete<E, F: Future<Output = Result<Reply, E>>>(
+        &self,
+        output: Vec<u8>,
+        ask: impl Fn(OperationId, Vec<u8>) -> F,
+        mut pay: impl FnMut(usize) -> Result<(), E>,
+        gone: fn(&str) -> E,
+    ) -> Result<Vec<u8>, E> {
+        let ask = |query| ask(self.rest, query);
+        if self.form == Form::Take {
+            let Ok(Ok(mut taken)) = TakeOutput::decode(&output) else {
+                return Ok(output);
+            };
+            for item in taken.items.iter_mut().filter(|it| it.is_left_out) {
+                let reply = ask(encoded(&Read::new(Receipt::new(taken.fence, item.id)))).await?;
+                let content = Option::<Content<'_>>::decode(&reply.bytes).ok().flatten();
+                let content = content
+                    .ok_or_else(|| gone("the lease has ended before a large item was fetched"))?;
+                pay(content.bytes.len())?;
+                (item.bytes, item.is_left_out) = (content.bytes.to_vec(), false);
+            }
+            return Ok(encoded(&TakeOutput::Ok(taken)));
+        }
+        let mut values = Vec::new();
+        let Some((mut page, caller, bytes_max)) = self.page_of(&output) else {
+            return Ok(output);
+        };
+        let mut pairs = page.pairs_mut();
+        pairs.retain(|it| (it.value.len() as u64 + 1..=bytes_max).contains(&it.value_bytes));
+        for pair in &pairs {
+            pay(usize::try_from(pair.value_bytes).unwrap_or(usize::MAX))?;
+            values.push(whole_value(pair, caller, &ask, gone).await?);
+        }
+        pairs
+            .into_iter()
+            .zip(&values)
+            .for_each(|(pair, value)| pair.value = value);
+        Ok(match page {
+            AnyPage::Keys(page) => encoded(&KvOutput::Ok(page)),
+            AnyPage::Changes(page) => encoded(&KvOutput::Ok(page)),
+        })
+    }
+
+    /// The page, who has asked for it, and the longest value that it wants whole.
+    fn page_of<'a>(&'a self, output: &'a [u8]) -> Option<(AnyPage<'a>, Option<Caller<'a>>, u64)> {
+        let (caller, changes) = match self.form {
+            Form::Take | Form::Range => (None, None),
+            Form::RangeAs => (Some(As::<Range<'_>>::decode(&self.input).ok()?.0), None),
+            Form::Changes => (None, Some(Changes::decode(&self.input).ok()?)),
+            Form::ChangesAs => As::decode(&self.input)
+                .ok()
+                .map(|As(caller, it)| (Some(caller), Some(it)))?,
+        };
+        Some(match changes {
+            Some(asked) => (
+                AnyPage::Changes(KvOutput::decode(output).ok()?.ok()?),
+                caller,
+                asked.value_bytes_max.into(),
+            ),
+            None => (
+                AnyPage::Keys(KvOutput::decode(output).ok()?.ok()?),
+                caller,
+                u64::MAX,
+            ),
+        })
+    }
+}
+
+enum AnyPage<'a> {
+    Keys(Page<'a>),
+    Changes(ChangePage<'a>),
+}
+
+impl<'a> AnyPage<'a> {
+    fn pairs_mut(&mut self) -> Vec<&mut Pair<'a>> {
+        match self {
+            Self::Keys(page) => page.pairs.iter_mut().collect(),
+            Self::Changes(page) => page
+                .changes
+                .iter_mut()
+                .flat_map(|it| it.previous.iter_mut().chain([&mut it.pair]))
+                .collect(),
+        }
+    }
+}
+
+async fn whole_value<E, F: Future<Output = Result<Reply, E>>>(
+    pair: &Pair<'_>,
+    caller: Option<Caller<'_>>,
+    ask: impl Fn(Vec<u8>) -> F,
+    gone: fn(&str) -> E,
+) -> Result<Vec<u8>, E> {
+    let mut value = pair.value.to_vec();
+    while (value.len() as u64) < pair.value_bytes {
+        let rest = Value::of(pair, value.len() as u64);
+        let reply = ask(caller.map_or_else(|| encoded(&rest), |it| encoded(&As(it, rest)))).await?;
+        match KvOutput::<&[u8]>::decode(&reply.bytes) {
+            Ok(Ok(piece @ [_, ..])) => value.extend_from_slice(piece),
+            Ok(Err(why)) => {
+                return Err(gone(&format!("the rest of a long value is refused: {why}")));
+            }
+            Ok(Ok([])) | Err(_) => return Err(gone("the rest of a long value is missing")),
+        }
+    }
+    Ok(value)
+}
+
+fn encoded(value: &impl Encode) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    value.encode(&mut bytes);
+    bytes
+}

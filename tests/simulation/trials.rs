@@ -206,3 +206,8 @@ fn a_replica_is_replaced_although_all_machines_have_stopped() {
 fn a_replica_that_differs_is_found_under_a_trickle_of_entries() {
     demand_kept(&[], 2_000, [8_104_704, 8_105_437]);
 }
+
+#[test]
+fn a_replica_repacks_only_from_a_checkpoint_that_has_its_members() {
+    demand_kept(&[], 20_000, [9_501_044]);
+}

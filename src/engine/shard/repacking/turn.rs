@@ -81,6 +81,10 @@ impl Turn {
         {
             return Step::Skip;
         }
+        // The machine goes back to the checkpoint, and the members that it has applied stay.
+        self.checkpoint_min = self
+            .checkpoint_min
+            .max(group.machine.applied_configuration.0);
         if group.is_writing_checkpoint() {
             self.on_progress(now_ns);
         } else if group.checkpoints.index() < self.checkpoint_min {

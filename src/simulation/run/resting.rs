@@ -33,6 +33,11 @@ const STATES_UNDER_WAY: u64 = 2;
 /// How many more segments a shard with kept entries may have, beyond twice their size: the cleaner's allowance, and the
 /// reserve for its copies.
 const SEGMENTS_FOR_KEEPING: u64 = 3;
+/// The room that a log with `reserves_checkpoints` keeps on purpose, in multiples of the states: nine eighths, in
+/// segments of which it counts on less than half.
+const STATES_RESERVED: u64 = 3;
+/// The same in segments of each shard: one from rounding up, and one for deletions.
+const SEGMENTS_RESERVED: u64 = 2;
 
 /// What a node has written so far, and what it stores.
 #[derive(Clone, Copy, Debug)]
@@ -74,7 +79,10 @@ impl World {
                     "node {place} has written {written_bytes} bytes at rest, for {entries} entries"
                 ));
             }
+            let reserved_bytes = u64::from(node.log_options.reserves_checkpoints)
+                * (STATES_RESERVED * self.state_bytes() + SEGMENTS_RESERVED * segments_bytes);
             let kept_bytes = SEGMENTS_KEPT * segments_bytes
+                + reserved_bytes
                 + STATES_KEPT * self.state_bytes()
                 + after.keeping_bytes;
             if after.used_bytes > kept_bytes && !self.agreement.may_keep_entries() {

@@ -396,3 +396,29 @@ fn the_item_of_a_dead_worker_does_not_wait_for_a_long_job() {
     crew.says("it runs beside the others");
     crew.says("ran twice");
 }
+
+#[test]
+fn lines_are_pushed_in_batches_and_a_failure_says_how_far() {
+    let cluster = start(&["queue_items_max=4000"]);
+    let file = cluster.directory().join("lines");
+    std::fs::write(&file, format!("a\r\n\n{}last", "x\n".repeat(2_497))).unwrap();
+    let push = format!("push jobs --lines --file {}", text(&file));
+    assert!(shell(&cluster, &push, 0).contains("pushed 2500 items"));
+    assert!(shell(&cluster, &push, 5).contains("lines 1 to 1024 were pushed"));
+    assert_eq!(counts(&jobs(&cluster)), [3_524, 0, 0]);
+    assert_eq!(shell(&cluster, "take jobs --count 3", 0), "a\n\nx\n");
+}
+
+#[test]
+fn a_job_that_outlasts_its_time_is_killed_and_its_try_counts() {
+    let cluster = start(&["tries_max=1"]);
+    shell(&cluster, "push jobs a", 0);
+    let mut worker = work(
+        &cluster,
+        &["--job-timeout", "200ms", "--count", "1"],
+        "sleep 600",
+    );
+    worker.demand_exit(0);
+    worker.says("--job-timeout is over");
+    assert_eq!(counts(&jobs(&cluster)), [0, 0, 1]);
+}

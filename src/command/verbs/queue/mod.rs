@@ -4,6 +4,7 @@ mod crew;
 mod dead;
 mod floor;
 mod lease;
+mod lines;
 mod list;
 mod place;
 mod push;

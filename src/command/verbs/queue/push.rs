@@ -1,5 +1,6 @@
 //! `margay queue push`: adds items to a queue.
 
+use super::lines::Lines;
 use super::place::{Place, queue_name};
 use crate::terminal::{Outcome, Writing, argument_value, counted, refused};
 use clap::Args;
@@ -15,7 +16,8 @@ use std::time::Duration;
 Examples:
   margay queue push jobs one two three
   margay queue push jobs later --delay 10m
-  date | margay queue push jobs --file -       an item from a pipe"))]
+  date | margay queue push jobs --file -       an item from a pipe
+  ls | margay queue push jobs --lines          an item for each line"))]
 pub(super) struct Push {
     /// The queue; its first push creates it
     #[arg(value_parser = queue_name)]
@@ -23,12 +25,16 @@ pub(super) struct Push {
 
     /// The items
     #[arg(value_name = "ITEM", allow_negative_numbers = true)]
-    #[arg(required_unless_present = "file")]
+    #[arg(required_unless_present_any = ["file", "lines"])]
     items: Vec<OsString>,
 
     /// Read one item from a file; `-` reads standard input
     #[arg(long, value_name = "FILE", conflicts_with = "items")]
     file: Option<PathBuf>,
+
+    /// Each line of --file or standard input is an item; they go in batches
+    #[arg(long, conflicts_with = "items")]
+    lines: bool,
 
     /// No worker gets the items until this time has passed
     #[arg(long, value_name = "TIME", value_parser = argument_value::time_or_zero)]
@@ -53,19 +59,33 @@ impl Push {
                 "the item `-` is ambiguous: `--file -` reads standard input, `-- -` pushes a dash";
             return Ok(place.console.misused(why));
         }
-        let (items, connected) = (self.items()?, place.connect()?);
+        let mut lines = self
+            .lines
+            .then(|| Lines::open(self.file.as_deref(), self.writing))
+            .transpose()?;
+        let mut batch = lines
+            .as_mut()
+            .map_or_else(|| self.items(), Lines::next_batch)?;
+        let (connected, mut ids) = (place.connect()?, Vec::new());
         let queue = connected.queues.queue(&self.queue);
-        let first = queue.push_all(
-            items.iter().map(Vec::as_slice),
-            self.delay.unwrap_or_default(),
-        );
-        let first = first.map_err(|error| connected.failure(error))?;
+        while !batch.is_empty() {
+            let first = queue.push_all(
+                batch.iter().map(Vec::as_slice),
+                self.delay.unwrap_or_default(),
+            );
+            let first = first.map_err(|error| after(&ids, connected.failure(error)))?;
+            ids.extend((first..).take(batch.len()));
+            batch = lines
+                .as_mut()
+                .map_or(Ok(Vec::new()), Lines::next_batch)
+                .map_err(|it| after(&ids, it))?;
+        }
         let report = Report {
             keyspace: place.keyspace,
             queue: &self.queue,
-            ids: (first..).take(items.len()).collect(),
+            ids,
         };
-        let text = format!("pushed {}", counted(items.len(), "item"));
+        let text = format!("pushed {}", counted(report.ids.len(), "item"));
         place.console.result(&report, |_| text);
         Ok(Exit::Done)
     }
@@ -81,4 +101,23 @@ impl Push {
         })?;
         Ok(vec![item])
     }
+}
+
+/// A failure knows only of its own batch, and may say that nothing has changed.
+fn after(pushed: &[u64], failure: Failure) -> Failure {
+    if pushed.is_empty() {
+        return failure;
+    }
+    let facts = failure.facts().filter(|(key, _)| *key != "changed");
+    let told = facts.fold(Failure::new(failure.code()), |all, (key, it)| {
+        all.with(key, it)
+    });
+    let told = told.with(
+        "changed",
+        format!(
+            "lines 1 to {} were pushed: leave them out of a repetition",
+            pushed.len()
+        ),
+    );
+    failure.remedies().fold(told, |all, it| all.with("do", it))
 }

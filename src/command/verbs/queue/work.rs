@@ -69,6 +69,10 @@ pub(super) struct Work {
     #[arg(long, value_name = "TIME", value_parser = lease, default_value = "30s")]
     lease: Duration,
 
+    /// Kill a command after this time, and count its try [default: never]
+    #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
+    job_timeout: Option<Duration>,
+
     /// A failed item waits this long
     #[arg(long, value_name = "TIME", value_parser = argument_value::time_or_zero, default_value = "1s")]
     retry_delay: Duration,
@@ -339,6 +343,7 @@ impl Worker<'_> {
     /// Runs a job to its end. Its guard kills it when the lease is no longer sure, even if this process is stopped.
     fn watch(&mut self, mut job: Job, mut lease: Lease<'_>) -> End {
         let mut grace = None;
+        let until = Deadline::after(self.work.job_timeout.unwrap_or(Duration::MAX));
         loop {
             job.poll_guard();
             let is_held = lease.keep();
@@ -380,6 +385,9 @@ impl Worker<'_> {
                     return End::NotRunnable(io::Error::other(why));
                 }
                 (Stage::Running, Some(_)) => return kill(job, "its guard has ended"),
+                (Stage::Running, None) if until.left().is_none() => {
+                    return kill(job, "--job-timeout is over");
+                }
                 (Stage::Running, None) => {
                     let come = self.signals.take_all();
                     let is_first = !self.is_ending && come.iter().any(|it| ENDING.contains(it));

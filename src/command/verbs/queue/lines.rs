@@ -1,0 +1,73 @@
+//! The lines of a file or a pipe, in batches that fit into one push each.
+
+use crate::terminal::{Writing, refused};
+use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::COMMAND_BYTES_MAX;
+use margay_resources::queue::BATCH_ITEMS_MAX;
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+/// An escape takes four bytes for one.
+const LINE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
+
+/// A batch has at most this much beside its first line.
+const BUFFER_BYTES: usize = 64 << 10;
+
+pub(super) struct Lines {
+    input: BufReader<Box<dyn Read>>,
+    name: PathBuf,
+    writing: Writing,
+}
+
+impl Lines {
+    /// Without a file, or with `-`, it reads standard input.
+    pub(super) fn open(file: Option<&Path>, writing: Writing) -> Result<Self, Failure> {
+        let (input, name): (Box<dyn Read>, _) = match file.filter(|it| it.as_os_str() != "-") {
+            Some(path) => (
+                Box::new(File::open(path).map_err(|it| unreadable(path, it))?),
+                path,
+            ),
+            None => (Box::new(io::stdin()), Path::new("standard input")),
+        };
+        Ok(Self {
+            input: BufReader::with_capacity(BUFFER_BYTES, input),
+            name: name.to_owned(),
+            writing,
+        })
+    }
+
+    /// The next line, and those that have come with it, so that a slow pipe keeps none waiting. Empty at the end.
+    pub(super) fn next_batch(&mut self) -> Result<Vec<Vec<u8>>, Failure> {
+        let mut batch = Vec::from_iter(self.next()?);
+        while batch.len() < BATCH_ITEMS_MAX && self.input.buffer().contains(&b'\n') {
+            batch.extend(self.next()?);
+        }
+        Ok(batch)
+    }
+
+    fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+        let (mut line, mut input) = (Vec::new(), self.input.by_ref().take(LINE_BYTES_MAX as u64));
+        match input
+            .read_until(b'\n', &mut line)
+            .map_err(|it| unreadable(&self.name, it))?
+        {
+            0 => return Ok(None),
+            LINE_BYTES_MAX => return Err(refused::because("a line is larger than any command")),
+            _ => {}
+        }
+        let text = line
+            .strip_suffix(b"\r\n")
+            .or(line.strip_suffix(b"\n"))
+            .unwrap_or(&line);
+        self.writing.read("line", OsStr::from_bytes(text)).map(Some)
+    }
+}
+
+fn unreadable(name: &Path, error: io::Error) -> Failure {
+    Failure::new(Code::FileUnreadable)
+        .with("file", name.display())
+        .with("reason", error)
+}

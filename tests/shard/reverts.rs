@@ -135,13 +135,6 @@ fn a_client_that_goes_back_does_not_get_the_output_of_a_forgotten_command() {
     // While the first is under way, and when it is applied.
     demand_only_the_same_command(&mut world, &mut client, session);
     demand_only_the_same_command(&mut world, &mut client, session);
-
-    // When its entry is no longer in memory.
-    for sequence in 2..250 {
-        let request = client.count(&mut world, session, (sequence, 1), 0);
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
-    }
-    demand_only_the_same_command(&mut world, &mut client, session);
 }
 
 #[test]

@@ -13,7 +13,6 @@
 //! * Neither of the two ever goes back.
 //! * `cached_bytes` is the sum over `outputs`.
 
-use crate::entries::command_digest::CommandDigest;
 use crate::entries::limits::OUTPUT_OVERHEAD_BYTES;
 use crate::results::code::Code;
 use crate::results::event::Awaited;
@@ -53,8 +52,6 @@ pub(crate) struct CachedOutput {
     pub(crate) event_counter: u64,
     /// The result code.
     pub(crate) code: Code,
-    /// Unknown if the result was read from a checkpoint.
-    pub(crate) digest: CommandDigest,
     bytes: Bytes,
 }
 
@@ -72,7 +69,6 @@ impl CachedOutput {
             index,
             event_counter,
             code,
-            digest: CommandDigest::UNKNOWN,
             bytes,
         }
     }

@@ -5,6 +5,7 @@ use crate::shard::context::ShardContext;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
+use crate::shard::requests::digest::CommandDigest;
 use crate::shard::requests::requester::{Purpose, Requester};
 use margay_machine::{Answers, Code, Host, HostAnswer, Recipient};
 use margay_types::{Index, SequenceNumber, SessionId};
@@ -93,9 +94,22 @@ impl Leader<'_> {
         name: (SessionId, SequenceNumber),
         head: ResponseHead,
     ) -> Vec<Requester> {
+        match self.state.waiters.take_attached(name) {
+            attached if attached.is_empty() => Vec::new(),
+            attached => self.refuse_others(context, attached, head),
+        }
+    }
+
+    #[cold]
+    fn refuse_others<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        attached: Vec<(Requester, CommandDigest)>,
+        head: ResponseHead,
+    ) -> Vec<Requester> {
         let mut duplicates = Vec::new();
-        for (to, digest) in self.state.waiters.take_attached(name) {
-            match self.machine.host.has_applied_another(name, digest) {
+        for (to, digest) in attached {
+            match digest.contradicts(context.log.entries(self.id(), head.index, head.index, 1)) {
                 true => context.refuse(to, head, &Refusal::UnknownSession),
                 false => duplicates.push(to),
             }

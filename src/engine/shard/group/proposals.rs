@@ -15,10 +15,11 @@ use crate::shard::group::Group;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
+use crate::shard::requests::digest::CommandDigest;
 use crate::shard::requests::requester::Requester;
 use crate::shard::requests::sequencing::Place;
 use crate::storage::record;
-use margay_machine::{CommandDigest, CommandView, Outcome, SKIP};
+use margay_machine::{CommandView, Outcome, SKIP};
 use margay_raft::{EntryKind, ProposeError};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, Rules, SequenceNumber, SessionId};
@@ -235,15 +236,17 @@ impl Leader<'_> {
         command: &CommandView<'_>,
     ) -> Result<(), Refusal> {
         let (has_applied_own_term, sequence) = (self.has_applied_own_term(), command.sequence);
-        let digest = CommandDigest::of(command);
-        if self
-            .machine
-            .host
-            .has_applied_another((session, sequence), digest)
-        {
-            return Err(Refusal::UnknownSession);
-        }
+        // Under an idempotency key, the first output answers any command.
+        let digest = match self.machine.host.is_keyed(session) {
+            true => CommandDigest::ANY,
+            false => CommandDigest::of(command),
+        };
         match self.machine.host.outcome(session, sequence) {
+            Outcome::Decided { index, .. }
+                if digest.contradicts(context.log.entries(self.id(), index, index, 1)) =>
+            {
+                Err(Refusal::UnknownSession)
+            }
             Outcome::Decided { .. } => {
                 self.answer_when_received(context, to, (session, sequence));
                 Ok(())

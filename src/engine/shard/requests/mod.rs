@@ -2,6 +2,7 @@
 
 pub(crate) mod askers;
 pub(crate) mod attachments;
+pub(crate) mod digest;
 pub(crate) mod door;
 pub(crate) mod origins;
 pub(crate) mod requester;

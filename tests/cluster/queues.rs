@@ -370,7 +370,7 @@ fn a_job_that_kills_parallel_workers_runs_alone_from_its_third_try_on() {
 fn the_item_of_a_dead_worker_does_not_wait_for_a_long_job() {
     let cluster = start(&["tries_max=3"]);
     let queue = jobs(&cluster);
-    shell(&cluster, "push jobs twice once long", 0);
+    shell(&cluster, "push jobs twice also once long", 0);
     let take = || {
         let mut taker = queue.taker();
         taker
@@ -379,9 +379,9 @@ fn the_item_of_a_dead_worker_does_not_wait_for_a_long_job() {
             .unwrap();
         taker
     };
-    let [twice, once, long] = [(); 3].map(|()| take());
-    drop(twice);
-    let twice = take();
+    let [twice, also, once, long] = [(); 4].map(|()| take());
+    drop((twice, also));
+    let twice = [take(), take()];
     drop(long);
     let crew = work(
         &cluster,
@@ -395,6 +395,7 @@ fn the_item_of_a_dead_worker_does_not_wait_for_a_long_job() {
     drop(twice);
     crew.says("it runs beside the others");
     crew.says("ran twice");
+    crew.says("ran also");
 }
 
 #[test]

@@ -132,8 +132,8 @@ struct Worker<'a> {
     queue: Queue,
     signals: Signals,
     floor: Option<Floor>,
-    /// The item that this worker has postponed, with the end of its wait.
-    postponed: Option<(u64, Deadline)>,
+    /// Until when suspects are postponed. They take turns at the head of the queue, so they share one wait.
+    postponed: Option<Deadline>,
     /// A signal has asked for the end.
     is_ending: bool,
 }
@@ -292,7 +292,7 @@ impl Worker<'_> {
             && taken
                 .receipts()
                 .any(|it| self.queue.is_suspect(it) == Ok(true));
-        let before = self.postponed.take().filter(|it| it.0 == item.id);
+        let before = self.postponed.take();
         let is_admitted = floor.admit(is_suspect);
         if is_admitted || !is_suspect {
             return is_admitted;
@@ -301,9 +301,9 @@ impl Worker<'_> {
             self.console
                 .note_in_passing(format!("item {}, try {}: {text}", item.id, item.tries))
         };
-        let (_, until) = self.postponed.insert(before.unwrap_or_else(|| {
+        let until = self.postponed.insert(before.unwrap_or_else(|| {
             note("its last worker has died, so it waits to run alone");
-            (item.id, Deadline::after(ISOLATION_PATIENCE))
+            Deadline::after(ISOLATION_PATIENCE)
         }));
         if until.left().is_some() {
             return false;

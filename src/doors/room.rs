@@ -57,6 +57,10 @@ impl Room {
         }
     }
 
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        self.used_bytes() > self.0.bytes_max
+    }
+
     pub(crate) fn used_bytes(&self) -> usize {
         self.0.used_bytes.load(Relaxed)
     }

@@ -4,7 +4,7 @@ use super::limits::SMALL_BYTES_MAX;
 use super::paging::Paging;
 use crate::decoding::Decoder;
 use crate::full_nodes::FullNodes;
-use crate::room::{Lack, Share};
+use crate::room::{Lack, Room, Share};
 use futures_util::TryFutureExt;
 use hyper::StatusCode;
 use margay_client::encoded::AnyMachine;
@@ -198,6 +198,14 @@ impl Sent {
         }
     }
 
+    /// A take gets its items whatever room there is. So none is sent while earlier ones have overdrawn the room.
+    pub(super) fn admit(self, room: &Room) -> Result<Self, Failure> {
+        match self.kind == Kind::Command && self.paging.is_some() && room.is_overdrawn() {
+            true => Err(Lack::Taken.into()),
+            false => Ok(self),
+        }
+    }
+
     pub(super) fn on_fate(
         self,
         fate: Fate<Delivered<Reply>>,
@@ -282,12 +290,15 @@ impl Output {
                     .read_encoded(query, input, QueryLevel::Linearizable)
                     .err_into()
             };
-            let whole = paging.complete(
-                bytes,
-                ask,
-                |more| Ok(share.grow(more)?),
-                |why| Cause::Unavailable.because(why),
-            );
+            let pay = |more| {
+                match kind == Kind::Command {
+                    // Its items are leased, and a refusal would cost them a try.
+                    true => share.force(share.bytes() + more),
+                    false => share.grow(more)?,
+                }
+                Ok(())
+            };
+            let whole = paging.complete(bytes, ask, pay, |why| Cause::Unavailable.because(why));
             bytes = Box::pin(whole).await.map_err(failed)?;
         }
         let is_large = bytes.len() > SMALL_BYTES_MAX;

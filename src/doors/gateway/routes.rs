@@ -275,7 +275,8 @@ impl Routes {
             .ok_or_else(unread)??;
         let session = found.session(parameters, key.as_deref())?;
         let warning = found.check_group(&session, key.as_deref())?;
-        let sent = Sent::new(description, operation, &bytes, warning);
+        let sent =
+            Sent::new(description, operation, &bytes, warning).admit(&self.allowance.room)?;
         let client = &self.keyspaces.client;
         let output = if kind == Kind::Query {
             if parameters.level(&QUERY_LEVELS)? < QueryLevel::BoundedLinearizable {

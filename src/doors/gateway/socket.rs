@@ -238,13 +238,15 @@ impl Conversation {
     fn admit(&mut self, asked: &Asked, size: usize) -> Result<Sent, Failure> {
         let Socket { found, shared, .. } = &self.socket;
         let warning = found.check_group(shared, asked.routing_key.as_deref())?;
-        self.requests.grow(size)?;
-        Ok(Sent::new(
+        let sent = Sent::new(
             &found.description,
             self.socket.operation(asked),
             &asked.bytes,
             warning,
-        ))
+        );
+        let sent = sent.admit(&self.allowance.room)?;
+        self.requests.grow(size)?;
+        Ok(sent)
     }
 
     /// One query is always allowed. Without leave for another, it waits for those before it.

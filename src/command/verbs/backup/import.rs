@@ -168,6 +168,13 @@ fn check_member(console: &Console, path: &Path, applied: Applied) -> Result<(), 
         console.warn("warning: member/wal is not beside it. If the member was killed, the file lacks its last writes");
         return Ok(());
     };
+    if log.doubtful_writes > 0 {
+        let writes = counted(log.doubtful_writes, "write");
+        console.warn(&format!(
+            "warning: the member's log is {writes} ahead of this file. After a clean stop, those changed no key.\n\
+             If it was killed, start etcd, put any key, and stop it with SIGTERM"
+        ));
+    }
     if log.has_v2_keys {
         console.warn(
             "warning: clients of this etcd have used API version 2, whose keys are not imported",
@@ -184,9 +191,7 @@ fn check_member(console: &Console, path: &Path, applied: Applied) -> Result<(), 
             format!("the member's log is {writes} ahead of this file, as after a kill"),
         )
         .with("changed", "nothing")
-        .remedy(
-            "start the members of etcd, wait until they are healthy, and stop them with SIGTERM;",
-        )
+        .remedy("start the members of etcd, put any key, and stop them with SIGTERM;")
         .remedy("or take a snapshot while they run: etcdctl snapshot save FILE"))
 }
 

@@ -19,9 +19,11 @@ pub(super) enum Packing {
 const HEAD_BYTES: u64 = 512;
 
 /// Each kind has these bytes at this offset.
-const MAGIC: [(usize, &[u8], Packing); 7] = [
+const MAGIC: [(usize, &[u8], Packing); 8] = [
     (0, b"\x1f\x8b", Packing::Gzip),
     (0, b"\x28\xb5\x2f\xfd", Packing::Zstd),
+    // A skippable frame, with which `pzstd` begins.
+    (0, b"\x50\x2a\x4d\x18", Packing::Zstd),
     (0, b"PK\x03\x04", Packing::Foreign("unzip -p")),
     (0, b"\xfd7zXZ", Packing::Foreign("xz -dc")),
     (0, b"BZh", Packing::Foreign("bzip2 -dc")),
@@ -46,7 +48,12 @@ pub(super) fn detect(mut input: impl Read + 'static) -> io::Result<(Packing, Box
 pub(super) fn decompress(input: impl Read + 'static) -> io::Result<(Packing, Box<dyn Read>)> {
     match detect(input)? {
         (Packing::Gzip, bytes) => detect(MultiGzDecoder::new(bytes)),
-        (Packing::Zstd, bytes) => detect(zstd::Decoder::new(bytes)?),
+        (Packing::Zstd, bytes) => {
+            let mut decoder = zstd::Decoder::new(bytes)?;
+            // As `zstd --long` may ask for.
+            decoder.window_log_max(31)?;
+            detect(decoder)
+        }
         plain => Ok(plain),
     }
 }

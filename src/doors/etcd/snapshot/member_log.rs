@@ -56,6 +56,8 @@ pub struct Applied {
 pub struct MemberLog {
     /// Writes that may have been answered, and that the `db` lacks.
     pub missing_writes: usize,
+    /// Writes of etcd 3.4 that have changed no key, unless the member was killed and its sign of that is gone.
+    pub doubtful_writes: usize,
     /// Whether clients have used API version 2.
     pub has_v2_keys: bool,
 }
@@ -91,11 +93,11 @@ impl MemberLog {
             }
         }
         // A clean stop deletes the file that was prepared for the log. After a kill, the commit index may be old, too.
-        log.missing_writes = match files_in(&wal, "tmp")?.is_empty() {
-            false => writes.len(),
-            true if applied.is_exact => writes.range(..=commit).count(),
-            true => 0,
-        };
+        match files_in(&wal, "tmp")?.is_empty() {
+            false => log.missing_writes = writes.len(),
+            true if applied.is_exact => log.missing_writes = writes.range(..=commit).count(),
+            true => log.doubtful_writes = writes.range(..=commit).count(),
+        }
         if let Some(newest) = files_in(&snap, "snap")?.pop() {
             log.has_v2_keys |=
                 String::from_utf8_lossy(&fs::read(newest)?).contains(r#""Path":"/1/"#);

@@ -30,7 +30,13 @@ impl Endings {
             .is_none_or(|it| now_ns() - it > LINE_PAUSE_NS)
         {
             logged_ns.insert(cause, now_ns());
-            tracing::warn!(%client, cause, total, "a connection is ended: {reason}");
+            match cause {
+                // Pools of healthy clients leave their connections idle.
+                "timeout" => {
+                    tracing::info!(%client, cause, total, "a connection is ended: {reason}")
+                }
+                _ => tracing::warn!(%client, cause, total, "a connection is ended: {reason}"),
+            }
         }
     }
 

@@ -221,6 +221,9 @@ impl Call {
     }
 
     async fn open(mut self, method: Method, kind: Streamed) -> Result<Response<Body>> {
+        if self.dialect == Dialect::Grpc && matches!(kind, Streamed::Watch | Streamed::KeepAlive) {
+            self.inlet.read_ahead(self.connection.brake.clone());
+        }
         self.admit(method)?;
         let routes = Arc::clone(&self.routes);
         let (calls, room, thread) = match kind {
@@ -240,9 +243,6 @@ impl Call {
         let place = Arc::clone(calls)
             .try_acquire_owned()
             .map_err(|_| TOO_MANY)?;
-        if self.dialect == Dialect::Grpc && matches!(kind, Streamed::Watch | Streamed::KeepAlive) {
-            self.inlet.read_ahead(self.connection.brake.clone());
-        }
         let first = match (kind, self.dialect) {
             (Streamed::KeepAlive, Dialect::Json) => self.renew_first().await?,
             _ => None,

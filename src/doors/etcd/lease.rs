@@ -10,6 +10,7 @@ use super::protocol::{Inlet, Outlet};
 use super::store::Store;
 use crate::room::Share;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use margay_client::QueryLevel;
 use margay_resources::kv::Refused;
 use margay_resources::kv::{
@@ -169,8 +170,14 @@ pub(super) async fn keep_alive(
         tokio::select! {
             biased;
             Some(answer) = first => {
-                answers.pop_front();
-                outlet.send(answer.unwrap_or(Err(GONE))?).await?;
+                let (mut ready, mut next) = (Vec::new(), Some(answer));
+                while let Some(Ok(Ok(response))) = next {
+                    ready.push(response);
+                    answers.pop_front();
+                    next = answers.front_mut().and_then(FutureExt::now_or_never);
+                }
+                outlet.send_all(&ready).await?;
+                next.map(|it| it.unwrap_or(Err(GONE))).transpose()?;
             }
             request = inlet.next::<LeaseId>(), if has_room => match request? {
                 None => is_open = false,

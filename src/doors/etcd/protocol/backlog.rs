@@ -6,23 +6,27 @@
 
 use super::pacing::Brake;
 use crate::etcd::failure::{GONE, Result, TOO_MANY};
-use crate::etcd::limits::{BACKLOG_BYTES_MAX, BACKLOG_UNPACED_BYTES, SMALL_BYTES_MAX};
+use crate::etcd::limits::{BACKLOG_BYTES_MAX, BACKLOG_UNPACED_BYTES, SMALL_BYTES_MAX, STALL};
 use crate::room::Share;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::Notify;
-use tokio::task::AbortHandle;
+use std::time::Duration;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::timeout;
 
 /// Well below the largest message of any stream, because a piece is appended to an incomplete one.
 const PIECE_BYTES: usize = SMALL_BYTES_MAX / 2;
 
-/// The end at which the bytes are taken. The task ends with it.
+/// A client that has sent nothing for this long knows that its stream has ended.
+const LINGER: Duration = Duration::from_secs(2);
+
+/// The end at which the bytes are taken.
 pub(super) struct Backlog {
     shared: Arc<Shared>,
-    task: AbortHandle,
+    _wanted: oneshot::Sender<()>,
 }
 
 struct Shared {
@@ -39,7 +43,7 @@ struct Queue {
 
 impl Backlog {
     /// Must be called on the thread of the connection, whose turns the task shares.
-    pub(super) fn start(body: Incoming, share: Share, brake: Brake) -> Self {
+    pub(super) fn start(mut body: Incoming, share: Share, brake: Brake) -> Self {
         let queue = Mutex::new(Queue {
             pieces: VecDeque::new(),
             share,
@@ -50,14 +54,23 @@ impl Backlog {
             changed: Notify::new(),
         });
         let filled = Arc::clone(&shared);
-        let task = tokio::spawn(async move {
-            let end = filled.fill(body, &brake).await;
+        let (wanted, dropped) = oneshot::channel();
+        tokio::spawn(async move {
+            let end = tokio::select! {
+                biased;
+                _ = dropped => Err(GONE),
+                end = filled.fill(&mut body, &brake) => end,
+            };
             filled.queue().finish(end);
             filled.changed.notify_one();
+            // Frames that are on their way to a dropped body would count as unread for ever.
+            let discard =
+                async { while let Ok(Some(Ok(_))) = timeout(LINGER, body.frame()).await {} };
+            let _ = timeout(STALL, discard).await;
         });
         Self {
             shared,
-            task: task.abort_handle(),
+            _wanted: wanted,
         }
     }
 
@@ -72,18 +85,12 @@ impl Backlog {
     }
 }
 
-impl Drop for Backlog {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
 impl Shared {
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn fill(&self, mut body: Incoming, brake: &Brake) -> Result<()> {
+    async fn fill(&self, body: &mut Incoming, brake: &Brake) -> Result<()> {
         while let Some(frame) = body.frame().await {
             let data = frame.map_err(|_| GONE)?.into_data().unwrap_or_default();
             if self.queue().push(&data)? > BACKLOG_UNPACED_BYTES {

@@ -229,6 +229,20 @@ impl Outlet {
         Ok(())
     }
 
+    /// Sends small messages, in gRPC as one frame. Each frame costs a turn of the connection and a write.
+    pub(in crate::etcd) async fn send_all<M: Message>(&mut self, messages: &[M]) -> Result<()> {
+        let per_frame = if self.dialect == Dialect::Grpc {
+            messages.len().max(1)
+        } else {
+            1
+        };
+        for some in messages.chunks(per_frame) {
+            let encoded = Vec::from_iter(some.iter().map(|it| encode(self.dialect, it, true)));
+            self.put(Frame::data(encoded.concat().into())).await?;
+        }
+        Ok(())
+    }
+
     /// A range may have most of the store, so it is not encoded as a whole. Its fields may come in any order.
     async fn send_pair_by_pair(&mut self, mut range: RangeResponse, bytes: usize) -> Result<()> {
         const KVS_TAG: u32 = 2;

@@ -1,6 +1,7 @@
 """A store whose limit is raised while it is written."""
 
 import itertools
+import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -44,12 +45,16 @@ def growing(rig: Rig) -> None:
             group = rig.ask("keyspace", "show", "etcd")["groups"][0]
             leader = next(it for it in rig.nodes if rig.address(it) == group["leader_address"])
             rig.kill(leader)
+            rig.start_node(leader, CAP_BYTES)
+            reach(200)
+            # Unlike one that starts, a paused node is sure to have a state to drop.
+            rig.processes[leader].send_signal(signal.SIGSTOP)
             # A member gets the state only if the log that it lacks is more than twice as large.
             is_padded.set()
-            reach(200)
+            reach(400)
             is_padded.clear()
             reach(750)
-            rig.start_node(leader, CAP_BYTES)
+            rig.processes[leader].send_signal(signal.SIGCONT)
             refused.clear()
             rig.must("backup", "create", "--to", rig.folder / "backup")
             within(300, "the store is full again", lambda: refused)

@@ -261,7 +261,7 @@ fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
         0,
         "2 keyspaces",
     );
-    says("tar -c unpacked | margay backup verify -", 0, "2 keyspaces");
+    says("tar cz unpacked | margay backup verify -", 0, "2 keyspaces");
     says("margay backup verify saved.tar", 0, "2 keyspaces");
     for (line, words) in [
         ("cp -r unpacked two; tar -c two unpacked", "several folders"),
@@ -290,7 +290,7 @@ fn a_backup_goes_through_a_pipe_and_a_broken_one_is_told() {
         );
     }
     says(
-        "margay backup verify - < <(gzip < saved.tar)",
+        "margay backup verify - < <(base64 < saved.tar)",
         10,
         "no tar archive",
     );

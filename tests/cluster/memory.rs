@@ -191,7 +191,8 @@ fn a_node_whose_state_does_not_fit_refuses_a_restore_starts_and_deletes() {
     for name in ["large", "small"] {
         cluster.succeeds(&["keyspace", "create", name, "--machine", "map"]);
     }
-    cap(&mut cluster, 420);
+    // The node is full at 311 MiB. It takes about 250 with this state, and would take 375 with a second one.
+    cap(&mut cluster, 500);
     let mut filler = Filler::open(&cluster, "large");
     (0..260).for_each(|key| assert!(filler.put(key, PATIENCE), "{key}"));
     let backup = cluster.directory().join("backup");

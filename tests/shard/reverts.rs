@@ -138,6 +138,21 @@ fn a_client_that_goes_back_does_not_get_the_output_of_a_forgotten_command() {
 }
 
 #[test]
+fn the_log_on_disk_tells_a_forgotten_command_from_a_repeated_one() {
+    let (mut world, mut client, session) = past();
+    demand_only_the_same_command(&mut world, &mut client, session);
+    count(&mut world, &mut client, session, 2..250);
+    demand_only_the_same_command(&mut world, &mut client, session);
+    let repeated: Vec<u64> = (2..250)
+        .rev()
+        .map(|it| client.count(&mut world, session, (it, 1), 0))
+        .collect();
+    for request in repeated {
+        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+    }
+}
+
+#[test]
 fn a_mere_reconnection_fences_nobody_and_causes_no_election() {
     let (mut world, mut client, session) = past();
     let (before, applied) = (terms(&mut world, 0), state(&mut world, 0).unwrap().0);

@@ -2,13 +2,13 @@
 
 use crate::limits::OVERLOADED_RETRY_MS;
 use crate::shard::context::ShardContext;
+use crate::shard::group::duplicates::Duplicate;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
-use crate::shard::requests::digest::CommandDigest;
 use crate::shard::requests::requester::{Purpose, Requester};
-use margay_machine::{Answers, Code, Host, HostAnswer, Recipient};
-use margay_types::{Index, SequenceNumber, SessionId};
+use margay_machine::{Answers, Code, Host, HostAnswer, Outcome, Recipient};
+use margay_types::{ClientId, Index, SequenceNumber, SessionId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::refusal::Refusal;
 
@@ -86,37 +86,6 @@ fn opened(host: &Host, session: SessionId, incarnation: u32) -> Attached {
 }
 
 impl Leader<'_> {
-    /// Takes the requests that wait under the number of an applied command. Refuses those with another command.
-    #[inline(always)]
-    fn take_duplicates<S: Seams>(
-        &mut self,
-        context: &mut ShardContext<S>,
-        name: (SessionId, SequenceNumber),
-        head: ResponseHead,
-    ) -> Vec<Requester> {
-        match self.state.waiters.take_attached(name) {
-            attached if attached.is_empty() => Vec::new(),
-            attached => self.refuse_others(context, attached, head),
-        }
-    }
-
-    #[cold]
-    fn refuse_others<S: Seams>(
-        &self,
-        context: &mut ShardContext<S>,
-        attached: Vec<(Requester, CommandDigest)>,
-        head: ResponseHead,
-    ) -> Vec<Requester> {
-        let mut duplicates = Vec::new();
-        for (to, digest) in attached {
-            match digest.contradicts(context.log.entries(self.id(), head.index, head.index, 1)) {
-                true => context.refuse(to, head, &Refusal::UnknownSession),
-                false => duplicates.push(to),
-            }
-        }
-        duplicates
-    }
-
     /// Sends the answers of the entry at `index` to the requests that wait for them here.
     pub(super) fn route_answers<S: Seams>(
         &mut self,
@@ -144,12 +113,15 @@ impl Leader<'_> {
                 Recipient::Command { session, sequence } => {
                     let may_wait = !answers.events().is_empty() || answer.index != index;
                     let waits = may_wait && self.machine.host.awaited(session, sequence).is_some();
-                    let attached = self.take_duplicates(context, (session, sequence), head);
-                    for to in requester.into_iter().chain(attached) {
-                        match waits {
-                            true => self.answer_when_received(context, to, (session, sequence)),
-                            false => respond(context, to, head, &answer),
-                        }
+                    let name = (session, sequence);
+                    match requester {
+                        Some(to) if waits => self.answer_when_received(context, to, name),
+                        Some(to) => respond(context, to, head, &answer),
+                        None => {}
+                    }
+                    for (to, digest) in self.state.waiters.take_attached(name) {
+                        let duplicate = Duplicate { to, name, digest };
+                        self.answer_attached(context, duplicate, head, &answer);
                     }
                     if leaves_number_free(answer.code) {
                         self.forget_numbers(context, session, head);
@@ -172,14 +144,7 @@ impl Leader<'_> {
                         context.refuse(to, head, &Refusal::DENIED);
                         continue;
                     }
-                    let attachment = Attachment {
-                        group: self.id(),
-                        session,
-                        client,
-                    };
-                    let incarnation = self.identity.created().recovery_number;
-                    let attached = opened(&self.machine.host, session, incarnation);
-                    context.attach(to, head, attachment, attached);
+                    self.attach_opened(context, to, head, (client, session));
                 }
                 Recipient::Ended { session } => {
                     self.state.sequencing.forget(session);
@@ -191,6 +156,39 @@ impl Leader<'_> {
                     }
                 }
             }
+        }
+    }
+
+    fn attach_opened<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        head: ResponseHead,
+        (client, session): (ClientId, SessionId),
+    ) {
+        let attachment = Attachment {
+            group: self.id(),
+            session,
+            client,
+        };
+        let incarnation = self.identity.created().recovery_number;
+        let attached = opened(&self.machine.host, session, incarnation);
+        context.attach(to, head, attachment, attached);
+    }
+
+    #[cold]
+    fn answer_attached<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        duplicate: Duplicate,
+        head: ResponseHead,
+        answer: &HostAnswer<'_>,
+    ) {
+        let (session, sequence) = duplicate.name;
+        if let Outcome::Decided { index, .. } = self.machine.host.outcome(session, sequence) {
+            self.check_duplicate(context, index, duplicate);
+        } else {
+            respond(context, duplicate.to, head, answer);
         }
     }
 

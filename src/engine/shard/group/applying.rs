@@ -20,8 +20,8 @@ use margay_machine::{
     Answers, CommandView, Host, Input, InputError, KeepingEntry, Recipient, Stopped,
 };
 use margay_raft::{Configuration, EntryKind, Position};
-use margay_types::Index;
 use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, ReplicaNumber};
 use std::cell::Cell;
 
 /// Whether a read of committed entries from disk is under way.
@@ -35,6 +35,29 @@ pub(super) enum Loading {
     Paused,
     /// No, but the machine must get its kept entries first.
     Rebuilding,
+}
+
+impl<S: Seams> ShardContext<S> {
+    /// Reads some of these entries from disk. The caller has taken a place among the loads.
+    pub(crate) fn load(
+        &mut self,
+        (group, replica): (GroupId, ReplicaNumber),
+        first: Index,
+        last: Index,
+        purpose: LoadFor,
+    ) {
+        let load = self.log.load(group, first, last, APPLY_BYTES_PER_TURN);
+        let inbox = self.cold.clone();
+        self.log.disk().spawn(Box::pin(async move {
+            let result = load.await;
+            inbox.push(ColdDone::Loaded {
+                group,
+                replica,
+                purpose,
+                result,
+            });
+        }));
+    }
 }
 
 impl Group {
@@ -111,7 +134,12 @@ impl Group {
             context.loads.wait(self.id());
             return;
         }
-        self.load(context, first, last, LoadFor::Apply);
+        context.load(
+            (self.id(), self.replica.number()),
+            first,
+            last,
+            LoadFor::Apply,
+        );
     }
 
     /// A place for a read may be free now, so the machine tries again.
@@ -127,30 +155,6 @@ impl Group {
         }
     }
 
-    /// Reads some of these entries from disk. The caller has taken a place among the loads.
-    pub(crate) fn load<S: Seams>(
-        &self,
-        context: &mut ShardContext<S>,
-        first: Index,
-        last: Index,
-        purpose: LoadFor,
-    ) {
-        let load = context
-            .log
-            .load(self.id(), first, last, APPLY_BYTES_PER_TURN);
-        let (group, inbox) = (self.id(), context.cold.clone());
-        let replica = self.replica.number();
-        context.log.disk().spawn(Box::pin(async move {
-            let result = load.await;
-            inbox.push(ColdDone::Loaded {
-                group,
-                replica,
-                purpose,
-                result,
-            });
-        }));
-    }
-
     /// Something was read from the log for this replica.
     pub(crate) fn on_loaded<S: Seams>(
         &mut self,
@@ -160,6 +164,10 @@ impl Group {
     ) {
         match (purpose, result) {
             (LoadFor::Skips, result) => self.on_skips_loaded(context, result),
+            (LoadFor::Duplicates(first), result) => {
+                let records = result.map(|it| it.bytes).unwrap_or_default();
+                self.on_duplicates_loaded(context, first, &records);
+            }
             (LoadFor::Apply, Ok(records)) => {
                 self.on_committed_loaded(context, records.bytes);
             }

@@ -19,6 +19,7 @@ use crate::shard::divergence::ChainReports;
 use crate::shard::group::agenda::OnAgenda;
 use crate::shard::group::applying::Loading;
 use crate::shard::group::committed::Committed;
+use crate::shard::group::duplicates::Duplicates;
 use crate::shard::group::events::listeners::{Listeners, Way};
 use crate::shard::group::lease::RoundStarts;
 use crate::shard::group::machine::MachineInstance;
@@ -124,6 +125,7 @@ pub(crate) struct LeaderState {
     pub(crate) reconfiguration: Reconfiguration,
     pub(super) round_starts: RoundStarts,
     pub(super) freeing: Freeing,
+    pub(super) duplicates: Duplicates,
 }
 
 impl Group {
@@ -394,6 +396,7 @@ impl Leader<'_> {
         refusal: &Refusal,
     ) {
         self.refuse_waits(context);
+        self.refuse_duplicates(context);
         for requester in self.state.renewals.take_all() {
             context.refuse(requester, self.head(), refusal);
         }
@@ -424,6 +427,7 @@ impl LeaderState {
             housekeeping: Index::ZERO,
             tick: Index::ZERO,
             freeing: Freeing::default(),
+            duplicates: Duplicates::default(),
             refresh: Index::ZERO,
             hears_since: None,
             expires_from: inherited,

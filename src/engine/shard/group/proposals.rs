@@ -12,6 +12,7 @@ use crate::limits::GROWTH_UNCHECKED_BYTES_MAX;
 use crate::limits::{COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX, WAITERS_MAX};
 use crate::shard::context::ShardContext;
 use crate::shard::group::Group;
+use crate::shard::group::duplicates::Duplicate;
 use crate::shard::group::leader::Leader;
 use crate::shard::links::seams::Seams;
 use crate::shard::requests::attachments::Attachment;
@@ -242,13 +243,9 @@ impl Leader<'_> {
             false => CommandDigest::of(command),
         };
         match self.machine.host.outcome(session, sequence) {
-            Outcome::Decided { index, .. }
-                if digest.contradicts(context.log.entries(self.id(), index, index, 1)) =>
-            {
-                Err(Refusal::UnknownSession)
-            }
-            Outcome::Decided { .. } => {
-                self.answer_when_received(context, to, (session, sequence));
+            Outcome::Decided { index, .. } => {
+                let name = (session, sequence);
+                self.check_duplicate(context, index, Duplicate { to, name, digest });
                 Ok(())
             }
             Outcome::Gone if has_applied_own_term => Err(Refusal::OutputGone),

@@ -139,7 +139,7 @@ impl Group {
             Lent::Memory(lent) => lent.pieces().for_each(|piece| self.note_skips(piece)),
             Lent::OnDisk if context.loads.try_begin() => {
                 self.skips.is_reading = true;
-                self.load(context, first, last, LoadFor::Skips);
+                context.load((group, self.replica.number()), first, last, LoadFor::Skips);
             }
             Lent::OnDisk | Lent::Absent => {}
         }

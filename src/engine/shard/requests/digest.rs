@@ -1,9 +1,8 @@
 //! Tells a repeated command from another one under the same number.
 //!
 //! A client that goes back to a snapshot of its memory uses numbers again, and would take the first outputs for its
-//! own. Only an entry that is still in memory can tell: a digest beside each output would cost every command 5 %.
+//! own. Only an entry that is still in the log can tell: a digest beside each output would cost every command 5 %.
 
-use crate::storage::{Lent, record};
 use margay_machine::{CommandView, SKIP};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -21,17 +20,13 @@ impl CommandDigest {
         Self((command.operation != SKIP).then(hash))
     }
 
-    /// Is it proven that this entry has another command?
-    #[cold]
-    pub(crate) fn contradicts(self, entry: Lent) -> bool {
-        let Lent::Memory(entries) = entry else {
-            return false;
-        };
-        let record = entries
-            .pieces()
-            .flat_map(|it| record::lent_records(it))
-            .next();
-        let first = record.and_then(|it| Self::of(&CommandView::decode(it.payload()).ok()?).0);
-        first.zip(self.0).is_some_and(|(first, own)| first != own)
+    /// That of the command with this payload.
+    pub(crate) fn of_entry(payload: &[u8]) -> Self {
+        CommandView::decode(payload).map_or(Self::ANY, |it| Self::of(&it))
+    }
+
+    /// Is it proven that the commands differ?
+    pub(crate) fn contradicts(self, other: Self) -> bool {
+        self.0.zip(other.0).is_some_and(|(own, other)| own != other)
     }
 }

@@ -47,7 +47,11 @@ const ROOMS: [Room; 65] = [
     room("command", "local", &["terminal"]),
     room("command", "terminal", &[]),
     // A cluster on one machine is made of what operators do by hand for a real one.
-    room("command/verbs", "dev", &["bootstrap", "etcd", "format"]),
+    room(
+        "command/verbs",
+        "dev",
+        &["bootstrap", "etcd", "format", "gateway"],
+    ),
     // The unit of a door or a gateway has its options.
     room("command/verbs", "generate", &["etcd", "gateway"]),
     // A bundle has what `status` prints.

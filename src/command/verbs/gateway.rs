@@ -10,8 +10,13 @@ use margay_doors::gateway::{self, Settings};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
 use margay_node::runtime::host::service_manager;
-use std::net::SocketAddr;
+use margay_tls::Store;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
+
+pub(super) const LISTEN_DEFAULT: SocketAddr =
+    SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7580);
 
 /// Serve machines as JSON over HTTP and WebSockets, until told to stop
 #[derive(Args, Debug)]
@@ -24,7 +29,7 @@ Examples:
   curl 127.0.0.1:7580/v1/kv/commands/Put -d '{\"key\": \"greeting\", \"value\": \"hello\"}'"))]
 pub(crate) struct Gateway {
     /// Address for its clients
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7580", value_parser = address)]
+    #[arg(long, value_name = "IP:PORT", default_value_t = LISTEN_DEFAULT, value_parser = address)]
     listen: SocketAddr,
 
     #[command(flatten)]
@@ -35,7 +40,7 @@ pub(crate) struct Gateway {
 }
 
 /// The options that only a gateway has. `generate systemd --gateway` shares them.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub(super) struct GatewayOptions {
     /// Let pages of this origin call from a browser; can be repeated
     #[arg(long, value_name = "ORIGIN", value_parser = origin)]
@@ -63,6 +68,41 @@ pub(super) struct GatewayOptions {
 }
 
 impl GatewayOptions {
+    /// Those for new programs, which should learn of their mistakes at once.
+    pub(super) fn strict() -> Self {
+        Self {
+            refuse_wrong_groups: true,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn connect(
+        &self,
+        admission: &Admission,
+        tls: Option<Arc<Store>>,
+        globals: &Globals,
+        catalog: &Catalog,
+    ) -> Result<gateway::Gateway, Failure> {
+        let (cluster, endpoints) = globals.addresses_for_client();
+        let mut settings = Settings::new(&endpoints.join(","), catalog.clone());
+        settings.cluster = cluster.map(str::to_owned);
+        settings.timeout = globals.timeout();
+        settings.silence_max = self.silence_max.unwrap_or(settings.silence_max);
+        settings.origins.clone_from(&self.allow_origin);
+        settings.tls = tls;
+        settings.roles = admission
+            .caller_roles
+            .then(|| caller_roles(globals))
+            .transpose()?;
+        settings.has_open_probes = admission.open_probes;
+        settings.refuses_other_hosts = self.refuse_other_hosts;
+        settings.budget = admission.take_resources();
+        settings.refuses_holding_posts = self.refuse_holding_posts;
+        settings.refuses_wrong_groups = self.refuse_wrong_groups;
+        settings.idempotency_time = self.idempotency_time.unwrap_or(settings.idempotency_time);
+        gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))
+    }
+
     /// Those that the user has given, as arguments.
     pub(super) fn words(&self) -> Vec<String> {
         let time =
@@ -96,34 +136,13 @@ impl Gateway {
         let address = self.admission.allow(self.listen)?;
         let (listener, address) = door::bind(address, "--listen", "another gateway")?;
         let _lines = logging::start(globals);
-        let budget = self.admission.take_resources();
         let tls = self
             .admission
             .followed_certificates(vec![address.to_string()])?;
         let mut globals = globals.clone();
         let gateway = choose(console, &mut globals).and_then(|()| {
-            let (cluster, endpoints) = globals.addresses_for_client();
-            let mut settings = Settings::new(&endpoints.join(","), catalog.clone());
-            settings.cluster = cluster.map(str::to_owned);
-            settings.timeout = globals.timeout();
-            settings.silence_max = self.options.silence_max.unwrap_or(settings.silence_max);
-            settings.origins.clone_from(&self.options.allow_origin);
-            settings.tls = tls;
-            settings.roles = self
-                .admission
-                .caller_roles
-                .then(|| caller_roles(&globals))
-                .transpose()?;
-            settings.has_open_probes = self.admission.open_probes;
-            settings.refuses_other_hosts = self.options.refuse_other_hosts;
-            settings.budget = budget;
-            settings.refuses_holding_posts = self.options.refuse_holding_posts;
-            settings.refuses_wrong_groups = self.options.refuse_wrong_groups;
-            settings.idempotency_time = self
-                .options
-                .idempotency_time
-                .unwrap_or(settings.idempotency_time);
-            gateway::Gateway::connect(settings).map_err(|error| client_failure(&endpoints, error))
+            self.options
+                .connect(&self.admission, tls, &globals, catalog)
         });
         if should_stop() {
             return Ok(Exit::Done);
@@ -131,14 +150,19 @@ impl Gateway {
         let gateway = gateway?;
         tracing::info!(%address, version = %version(), "serving machines as JSON");
         service_manager::tell_ready(&format!("serving at {address}"));
-        gateway.serve(listener, should_stop).map_err(|error| {
-            Failure::new(Code::KernelRefused)
-                .with("call", "serve the clients of the gateway")
-                .with("reason", error)
-        })?;
+        gateway
+            .serve(listener, should_stop)
+            .map_err(serve_failure)?;
         tracing::info!("stopped");
         Ok(Exit::Done)
     }
+}
+
+/// Why a gateway has ended by itself.
+pub(super) fn serve_failure(error: std::io::Error) -> Failure {
+    Failure::new(Code::KernelRefused)
+        .with("call", "serve the clients of the gateway")
+        .with("reason", error)
 }
 
 fn address(text: &str) -> Result<SocketAddr, String> {

@@ -161,13 +161,33 @@ fn what_is_wrong_or_not_offered_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn the_line_for_curl_that_dev_prints_works_when_pasted() {
+fn the_lines_for_curl_that_dev_prints_work_when_pasted() {
     if Command::new("curl").arg("--version").output().is_err() {
         return skip("curl", "it is not installed");
     }
     let (mut dev, http) = (Dev::place(1), Http::draw());
-    let port = dev.port();
-    dev.start_for_people(&["-n", "1", "--port", &port, "--etcd", &http.address]);
+    let (port, other) = (dev.port(), Http::draw());
+    let gateway = other.address.clone();
+    dev.start_for_people(&[
+        "-n",
+        "1",
+        "--port",
+        &port,
+        "--etcd",
+        &http.address,
+        "--gateway",
+        &gateway,
+    ]);
+    let mut shell = Command::new("sh");
+    let pasted = shell
+        .args(["-c", &dev.line(&format!("curl 'http://{gateway}/"))])
+        .env("no_proxy", "*")
+        .output()
+        .unwrap();
+    assert!(
+        pasted.stdout.starts_with(br#"{"status":"applied""#),
+        "{pasted:?}"
+    );
     let line = dev.line("curl ");
     let put = json!({"key": base64("greeting"), "value": base64("hello")}).to_string();
     let head = format!("POST /v3/kv/put HTTP/1.0\r\nContent-Length: {}", put.len());

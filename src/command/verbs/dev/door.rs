@@ -1,17 +1,48 @@
-//! The etcd door of `dev`. It runs on a thread, because it has nothing that could outlive `dev`.
+//! The etcd door and the gateway of `dev`. Each runs on a thread, because it has nothing that could outlive `dev`.
 
+use crate::local::door::{Admission, bind};
 use crate::terminal::Globals;
-use crate::verbs::etcd::options::DoorOptions;
-use crate::verbs::etcd::{open, serve_failure};
+#[cfg(feature = "etcd")]
+use crate::verbs::etcd;
+use crate::verbs::gateway;
 use margay_engine::codes::{Code, Failure};
+use margay_json::Catalog;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
+/// What a door speaks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Api {
+    #[cfg(feature = "etcd")]
+    Etcd,
+    Gateway,
+}
+
+impl Api {
+    /// Its option, its usual address, and who else may have that.
+    pub(super) const fn facts(self) -> (&'static str, SocketAddr, &'static str) {
+        match self {
+            #[cfg(feature = "etcd")]
+            Self::Etcd => ("--etcd", etcd::options::LISTEN_DEFAULT, "an etcd"),
+            Self::Gateway => ("--gateway", gateway::LISTEN_DEFAULT, "another gateway"),
+        }
+    }
+
+    fn failure(self, error: io::Error) -> Failure {
+        match self {
+            #[cfg(feature = "etcd")]
+            Self::Etcd => etcd::serve_failure(error),
+            Self::Gateway => gateway::serve_failure(error),
+        }
+    }
+}
+
 /// A door that has its address, and serves once it is opened.
 pub(super) struct DevDoor {
+    api: Api,
     listener: TcpListener,
     address: SocketAddr,
     globals: Globals,
@@ -22,25 +53,26 @@ pub(super) struct DevDoor {
 impl DevDoor {
     /// Takes the address. `listen` is the user's consent to open ports.
     pub(super) fn bind(
-        address: SocketAddr,
+        (api, address): (Api, SocketAddr),
         listen: Option<IpAddr>,
         globals: &Globals,
     ) -> Result<Self, Failure> {
-        let mut options = DoorOptions::at(address);
+        let ((option, usual, rival), mut admission) = (api.facts(), Admission::default());
         // This door has no TLS and is the administrator, so it would be a way around --tls.
-        options.admission.insecure = listen.is_some() && !super::tls::is_wanted(globals)?;
-        options.address().map_err(|_| {
+        admission.insecure = listen.is_some() && !super::tls::is_wanted(globals)?;
+        admission.allow(address).map_err(|_| {
             Failure::new(Code::DoorExposed)
                 .with("address", address)
                 .with("reason", "the door of `dev` asks nobody for a certificate")
-                .remedy("keep it on this host with --etcd 127.0.0.1:2379,")
+                .remedy(format!("keep it on this host with {option} {usual},"))
                 .remedy("or open it with --listen 0.0.0.0 and without --tls")
         })?;
-        let (listener, mut address) = options.bind("--etcd=IP:PORT")?;
+        let (listener, mut address) = bind(address, &format!("{option}=IP:PORT"), rival)?;
         if address.ip().is_unspecified() {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         Ok(Self {
+            api,
             listener,
             address,
             globals: globals.clone(),
@@ -49,15 +81,34 @@ impl DevDoor {
         })
     }
 
+    pub(super) const fn api(&self) -> Api {
+        self.api
+    }
+
     /// Begins to serve from these nodes, and returns the URL.
-    pub(super) fn open(&mut self, endpoints: &[String]) -> Result<String, Failure> {
-        let globals = self.globals.for_own_nodes(endpoints);
-        let door = open(&DoorOptions::at(self.address), None, &globals)?;
-        let listener = self.listener.try_clone().map_err(serve_failure)?;
+    pub(super) fn open(
+        &mut self,
+        endpoints: &[String],
+        catalog: &Catalog,
+    ) -> Result<String, Failure> {
+        let (api, globals) = (self.api, self.globals.for_own_nodes(endpoints));
+        let listener = self.listener.try_clone().map_err(|it| api.failure(it))?;
         let should_stop = Arc::clone(&self.should_stop);
-        let serve = move || door.serve(listener, || should_stop.load(Ordering::Relaxed));
-        let thread = thread::Builder::new().name("door".to_owned()).spawn(serve);
-        self.thread = Some(thread.map_err(serve_failure)?);
+        let should_stop = move || should_stop.load(Ordering::Relaxed);
+        let thread = thread::Builder::new().name("door".to_owned());
+        let thread = match api {
+            #[cfg(feature = "etcd")]
+            Api::Etcd => {
+                let door = etcd::open(&etcd::options::DoorOptions::default(), None, &globals)?;
+                thread.spawn(move || door.serve(listener, should_stop))
+            }
+            Api::Gateway => {
+                let options = gateway::GatewayOptions::strict();
+                let gateway = options.connect(&Admission::default(), None, &globals, catalog)?;
+                thread.spawn(move || gateway.serve(listener, should_stop))
+            }
+        };
+        self.thread = Some(thread.map_err(|it| api.failure(it))?);
         Ok(format!("http://{}", self.address))
     }
 
@@ -66,6 +117,6 @@ impl DevDoor {
         self.should_stop.store(true, Ordering::Relaxed);
         let ended = self.thread.map_or(Ok(Ok(())), JoinHandle::join);
         let ended = ended.unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")));
-        ended.map_err(serve_failure)
+        ended.map_err(|it| self.api.failure(it))
     }
 }

@@ -10,7 +10,6 @@
 //! cluster is healthy, `dev` stops. If one ends later, `dev` only reports it and the others keep running, because
 //! people use `dev` to see what a cluster does without one of its nodes.
 
-#[cfg(feature = "etcd")]
 mod door;
 mod folder;
 mod http_ports;
@@ -24,6 +23,7 @@ use crate::cluster::{Named, Overview, Survey, operator_failure};
 use crate::local::runtime_failure;
 use crate::terminal::{Console, Globals, Outcome, counted, refused, shell_word, version};
 use clap::Args;
+use door::{Api, DevDoor};
 use folder::{DevFolder, DevPlace, Temporary, Wish};
 use margay_client::operator::{Deadline, PAUSE, ask, keyspace_create, try_version_of_all};
 use margay_engine::codes::{Code, Exit, Failure, program};
@@ -100,6 +100,10 @@ pub(crate) struct Dev {
     #[cfg(feature = "etcd")]
     #[arg(long, value_name = "IP:PORT", value_parser = crate::local::door::address)]
     etcd: Option<Option<std::net::SocketAddr>>,
+
+    /// Serve JSON over HTTP, too [default: 127.0.0.1:7580, or at --listen]
+    #[arg(long, value_name = "IP:PORT", value_parser = crate::local::door::address)]
+    gateway: Option<Option<std::net::SocketAddr>>,
 }
 
 /// A keyspace that `dev` makes.
@@ -123,8 +127,7 @@ struct Start<'a> {
     console: &'a Console,
     signals: &'a Signals,
     nodes: &'a mut DevNodes,
-    #[cfg(feature = "etcd")]
-    door: Option<&'a mut door::DevDoor>,
+    doors: &'a mut [DevDoor],
     tls: Option<DevTls>,
     endpoints: Vec<String>,
     deadline: Deadline,
@@ -137,20 +140,24 @@ impl Dev {
             .listen
             .map(|ip| format!(" --listen {ip}"))
             .unwrap_or_default();
-        #[cfg(feature = "etcd")]
-        if let Some(address) = self.door_address() {
-            return format!(
-                "{listen} --etcd {}",
-                shell_word::quoted(&address.to_string())
-            );
-        }
-        listen
+        self.doors().fold(listen, |all, (api, address)| {
+            let address = shell_word::quoted(&address.to_string());
+            format!("{all} {} {address}", api.facts().0)
+        })
     }
 
-    #[cfg(feature = "etcd")]
-    fn door_address(&self) -> Option<std::net::SocketAddr> {
-        let usual = super::etcd::options::LISTEN_DEFAULT;
-        Some(self.etcd?.unwrap_or(folder::opened(usual, self.listen)))
+    fn doors(&self) -> impl Iterator<Item = (Api, std::net::SocketAddr)> {
+        let wanted = [
+            #[cfg(feature = "etcd")]
+            (Api::Etcd, self.etcd),
+            (Api::Gateway, self.gateway),
+        ];
+        wanted.into_iter().filter_map(|(api, address)| {
+            Some((
+                api,
+                address?.unwrap_or(folder::opened(api.facts().1, self.listen)),
+            ))
+        })
     }
 
     pub(super) fn execute(
@@ -161,11 +168,10 @@ impl Dev {
     ) -> Outcome {
         let has_tls = tls::is_wanted(globals)?;
         let signals = Signals::block_with_hangup().map_err(runtime_failure)?;
-        #[cfg(feature = "etcd")]
-        let mut door = self
-            .door_address()
-            .map(|it| door::DevDoor::bind(it, self.listen, globals))
-            .transpose()?;
+        let doors = self
+            .doors()
+            .map(|it| DevDoor::bind(it, self.listen, globals));
+        let mut doors = doors.collect::<Result<Vec<DevDoor>, Failure>>()?;
         let folder = DevFolder::open(Wish {
             data: self.data.as_deref(),
             nodes: self.nodes,
@@ -192,8 +198,7 @@ impl Dev {
             console,
             signals: &signals,
             nodes: &mut nodes,
-            #[cfg(feature = "etcd")]
-            door: door.as_mut(),
+            doors: &mut doors,
             tls,
             endpoints,
             deadline: Deadline::after(START_TIME.max(globals.timeout())),
@@ -209,8 +214,9 @@ impl Dev {
                     .remedy("margay dev --keep   keeps the folder with the logs of all nodes")),
                 Err(Halt::Failed(failure)) => Err(failure),
             };
-        #[cfg(feature = "etcd")]
-        let watched = door.map_or(Ok(()), door::DevDoor::stop).and(watched);
+        let watched = doors
+            .into_iter()
+            .fold(watched, |all, it| it.stop().and(all));
         let stopped = nodes.stop(&signals);
         let exit = watched?;
         stopped?;
@@ -259,7 +265,7 @@ impl Start<'_> {
         self.stage(&format!("cluster {CLUSTER_NAME} {cluster}"));
         let (keyspace, locks) = (self.create(KEYS)?, self.create(LOCKS)?);
         let queues = self.create(QUEUES)?;
-        let etcd = self.open_door()?;
+        let [etcd, gateway] = self.open_doors(catalog)?;
         let mut own = Vec::new();
         for name in own::machines(catalog) {
             own.extend(self.create(Keyspace::new(name, name))?);
@@ -280,6 +286,7 @@ impl Start<'_> {
             queues,
             own,
             etcd,
+            gateway,
             tls: self.tls,
             nodes: self.nodes.iter().map(ReportNode::new).collect(),
             endpoints: self.endpoints,
@@ -288,20 +295,19 @@ impl Start<'_> {
         })
     }
 
-    /// Opens the door, if one was asked for, and returns its URL.
-    #[cfg(feature = "etcd")]
-    fn open_door(&mut self) -> Result<Option<String>, Halt> {
-        let Some(door) = self.door.take() else {
-            return Ok(None);
-        };
-        let url = self.insist(|start, _| door.open(&start.endpoints))?;
-        self.stage(&format!("keyspace etcd: machine kv, at {url}"));
-        Ok(Some(url))
-    }
-
-    #[cfg(not(feature = "etcd"))]
-    fn open_door(&self) -> Result<Option<String>, Halt> {
-        Ok(None)
+    /// Returns the URLs of the etcd door and of the gateway, if they were asked for.
+    fn open_doors(&mut self, catalog: &Catalog) -> Result<[Option<String>; 2], Halt> {
+        let [mut etcd, mut gateway] = [None, None];
+        for door in std::mem::take(&mut self.doors) {
+            let url = self.insist(|start, _| door.open(&start.endpoints, catalog))?;
+            let (what, place) = match door.api() == Api::Gateway {
+                true => ("gateway", &mut gateway),
+                false => ("keyspace etcd: machine kv,", &mut etcd),
+            };
+            self.stage(&format!("{what} at {url}"));
+            *place = Some(url);
+        }
+        Ok([etcd, gateway])
     }
 
     fn create(&mut self, wanted: Keyspace) -> Result<Option<&'static str>, Halt> {

@@ -29,6 +29,8 @@ pub(super) struct Report {
     pub(super) nodes: Vec<ReportNode>,
     pub(super) elapsed_ms: u128,
     pub(super) demo: Option<&'static str>,
+    /// The URL of the gateway.
+    pub(super) gateway: Option<String>,
 }
 
 /// A node of the running cluster.
@@ -105,6 +107,12 @@ pub(super) fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> St
         // The key is `greeting` in base64.
         let body = r#"{"key":"Z3JlZXRpbmc="}"#;
         lines.push(format!("  curl '{url}/v3/kv/range' -d '{body}'"));
+    }
+    if let Some((url, keyspace)) = report.gateway.as_ref().zip(report.keyspace) {
+        let body = r#"{"key":"greeting","value":"hello"}"#;
+        lines.push(format!(
+            "  curl '{url}/v1/{keyspace}/commands/Put' -d '{body}'"
+        ));
     }
     for verb in ["status", "health", "keyspace list", "group list"] {
         lines.push(format!("  margay {verb}"));

@@ -212,9 +212,13 @@ impl Description {
     #[must_use]
     pub fn routing_key(&self, operation: &Operation, input: &Value) -> Option<Vec<u8>> {
         let fields = self.resolve(operation.input())["properties"].as_object()?;
+        let is_routing = |mark: &Value| match mark["unless"][0].as_str() {
+            Some(other) => input[other] != mark["unless"][1],
+            None => *mark == true,
+        };
         let (name, field) = fields
             .iter()
-            .find(|(_, it)| it[schema::ROUTING_KEY] == true)?;
+            .find(|(_, it)| is_routing(&it[schema::ROUTING_KEY]))?;
         let Ok(Tree::Bytes(key)) = reading::bytes(field, &input[name]) else {
             return None;
         };

@@ -49,6 +49,9 @@ fn adapt_integer(schema: &mut Value) {
     if least == -SAFE_MAX || most == SAFE_MAX {
         let types: Vec<&str> = types(schema).chain(["string"]).collect();
         schema["type"] = json!(types);
+        if schema["default"].as_u64() > Some(SAFE_MAX.cast_unsigned()) {
+            schema["default"] = schema["default"].to_string().into();
+        }
         schema["pattern"] = json!(if least < 0 { "^-?[0-9]+$" } else { "^[0-9]+$" });
     }
 }

@@ -15,6 +15,8 @@
 extern crate alloc;
 
 pub mod bench;
+#[cfg(feature = "json")]
+mod defaults;
 mod key;
 pub mod kv;
 pub mod lock;

@@ -107,9 +107,10 @@ fn a_key_chooses_the_group_as_it_does_for_other_clients() {
         let put = json!({"key": key, "value": key});
         let without = gateway.post(
             "wide/commands/Watch",
-            &json!({"key": key, "reach": "Key"}).to_string(),
+            &json!({"key": key, "reach": "Prefix"}).to_string(),
         );
         without.is_refusal(400, "needs ?key=");
+        gateway.output("wide/commands/Watch", &json!({"key": key}));
         gateway.output(&format!("wide/commands/Put?key={key}"), &put);
         assert_eq!(cluster.margay(&["kv", "get", "wide", key]).trim(), key);
     }
@@ -325,4 +326,22 @@ fn a_command_that_waits_for_a_receiver_holds_up_no_other() {
     assert!(waiting.peek(&mut [0]).is_err(), "it was answered first");
     waiting.set_nonblocking(false).unwrap();
     assert_eq!(Answer::of(waiting).json["status"], "applied");
+}
+
+#[test]
+fn fields_that_are_left_out_have_the_defaults_of_the_manual() {
+    let cluster = cluster(1, &["map", "kv"]);
+    let gateway = Gateway::start(&cluster, &[]);
+    gateway.output("map/commands/Put", &json!({"key": "a", "value": "b"}));
+    assert_eq!(
+        gateway.output("map/queries/List", &json!({}))["entries"][0]["value"],
+        "b"
+    );
+    cluster.margay(&["kv", "put", "kv", "a", "b"]);
+    let page = gateway.output("kv/queries/Range", &json!({"keys": {"One": "a"}}));
+    assert_eq!(page["Ok"]["pairs"][0]["value"], "b");
+    assert_eq!(
+        gateway.output("kv/commands/Grant", &json!({"ttl_seconds": 9}))["Ok"]["ttl_seconds"],
+        9
+    );
 }

@@ -129,6 +129,7 @@ pub struct Transaction<'a> {
     pub txn: Txn<'a>,
     /// The keys that the sender will read for the caller afterwards, in either branch.
     #[serde(borrow)]
+    #[cfg_attr(feature = "json", serde(default))]
     pub reads: Vec<Keys<'a>>,
 }
 
@@ -294,6 +295,7 @@ pub struct Staged<'a>(
 #[non_exhaustive]
 pub struct Grant {
     /// Its id; 0 lets the machine draw one.
+    #[cfg_attr(feature = "json", serde(default))]
     pub id: i64,
     /// Its time to live, in log time.
     pub ttl_seconds: u64,

@@ -28,13 +28,18 @@ pub struct Range<'a> {
     #[serde(borrow)]
     pub keys: Keys<'a>,
     /// The state.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::now"))]
     pub at: At,
     /// Keys before this one are passed over.
-    #[serde(serialize_with = "whole")]
+    // A schema cannot have both. The bytes are the same either way.
+    #[cfg_attr(not(feature = "json"), serde(serialize_with = "whole"))]
+    #[cfg_attr(feature = "json", serde(default))]
     pub from: &'a [u8],
     /// Keys beyond this many are only counted.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::all"))]
     pub pairs_max: u64,
     /// Whether the pairs have their values.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::yes"))]
     pub has_values: bool,
 }
 
@@ -121,6 +126,7 @@ pub struct Value<'a> {
     /// The change that put the value.
     pub position: Position,
     /// The bytes that the caller has.
+    #[cfg_attr(feature = "json", serde(default))]
     pub offset: u64,
 }
 
@@ -148,10 +154,13 @@ pub struct Changes<'a> {
     /// The first change.
     pub from: Position,
     /// The last revision.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::all"))]
     pub through: u64,
     /// Whether each change has what it replaced.
+    #[cfg_attr(feature = "json", serde(default))]
     pub has_previous: bool,
     /// Longer values come only in part, so that a page has more changes.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub value_bytes_max: u32,
 }
 

@@ -26,14 +26,18 @@ pub(super) const LISTED_OVERHEAD_BYTES: usize = 24;
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct List<'a> {
     /// The prefix. If it is empty, all keys match.
-    #[serde(serialize_with = "whole")]
+    // A schema cannot have both. The bytes are the same either way.
+    #[cfg_attr(not(feature = "json"), serde(serialize_with = "whole"))]
+    #[cfg_attr(feature = "json", serde(default))]
     pub prefix: &'a [u8],
     /// The last key of the previous page. Only keys after it are listed.
     #[serde(borrow, serialize_with = "whole_or_none")]
     pub after: Option<&'a [u8]>,
     /// Most keys in the page. A page with fewer keys need not be the last one.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub keys_max: u32,
     /// Most bytes of each value. Longer values are cut.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub value_bytes_max: u32,
 }
 

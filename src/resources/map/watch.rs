@@ -36,8 +36,13 @@ pub const KEY_WATCHES_MAX: usize = 16_384;
 pub struct Watch<'a> {
     /// The key, or the prefix.
     #[serde(serialize_with = "whole")]
+    #[cfg_attr(
+        feature = "json",
+        schemars(extend("x-routing-key" = {"unless": ["reach", "Prefix"]}))
+    )]
     pub key: &'a [u8],
     /// Which of the two it is.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::key"))]
     pub reach: Reach,
 }
 
@@ -50,7 +55,7 @@ pub struct Unwatch<'a>(#[serde(borrow)] pub Watch<'a>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub enum NotWatched {
-    /// The key has more than [`WATCHED_BYTES_MAX`] bytes.
+    /// The key has more than 1,024 bytes.
     TooLong,
     /// The session, the group or one of the keys has too many watches.
     TooMany,

@@ -67,6 +67,7 @@ pub struct ListDead<'a> {
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
     /// The most items. An answer has no more than 1,024, or about 512 KiB.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub count: u32,
     /// The `next` of the page before.
     pub after: Option<[u64; 4]>,

@@ -60,9 +60,9 @@ impl Default for Limits {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Refused {
-    /// The name is empty, or has more than [`NAME_BYTES_MAX`] bytes.
+    /// The name is empty, or has more than 255 bytes.
     BadName,
-    /// The command has more than [`BATCH_ITEMS_MAX`] items.
+    /// The command has more than 1,024 items.
     BatchTooLarge,
     /// An item is larger than [`Limits::item_bytes_max`].
     ItemTooLarge {
@@ -76,11 +76,11 @@ pub enum Refused {
         /// [`Limits::queue_bytes_max`].
         bytes_max: u64,
     },
-    /// The group has [`QUEUES_MAX`] queues.
+    /// The group has 65,536 queues.
     TooManyQueues,
-    /// The group has [`TAKERS_MAX`] takers that wait.
+    /// The group has 200,000 takers that wait.
     TooManyTakers,
-    /// The group has leased [`LEASED_MAX`] items.
+    /// The group has leased 250,000 items.
     TooManyLeased,
 }
 
@@ -146,6 +146,7 @@ pub struct Take<'a> {
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
     /// The most items.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::one"))]
     pub count: u32,
     /// They return after this much log time.
     pub lease: Duration,
@@ -253,6 +254,7 @@ pub struct GiveBack {
     #[cfg_attr(feature = "json", serde(default))]
     pub delay: Duration,
     /// Whether the take counts as a try.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::yes"))]
     pub was_tried: bool,
 }
 
@@ -295,7 +297,7 @@ pub struct Retry<'a> {
     /// The name of the queue.
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
-    /// The most items. One command moves no more than [`BATCH_ITEMS_MAX`].
+    /// The most items. One command moves no more than 1,024.
     pub count: u64,
 }
 
@@ -398,7 +400,8 @@ pub struct List<'a> {
     /// The least name.
     #[cfg_attr(feature = "json", serde(default))]
     pub from: &'a str,
-    /// The most queues. An answer has no more than [`BATCH_ITEMS_MAX`].
+    /// The most queues. An answer has no more than 1,024.
+    #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub count: u32,
 }
 

@@ -30,10 +30,12 @@
 //! **Users and roles** are those of etcd. While they are enabled, an operation must name its caller with [`As`].
 
 mod accounts;
+mod attending;
 mod auth;
 mod bounds;
 mod commands;
 mod committing;
+mod grace;
 mod guarded;
 mod history;
 mod import;
@@ -57,9 +59,10 @@ mod uploading;
 mod uploads;
 mod versions;
 
+pub use attending::{Attend, Attendance, Attended, GrantWithGrace};
 pub use auth::{
-    Access, As, Authorize, Caller, Denial, KeepTokens, Login, Manage, Names, PasswordOf,
-    Permission, Permissions, Salt, TokenHash,
+    Access, As, Authorize, Caller, Denial, KeepTokens, KeepTokensFor, Login, Manage, Names,
+    PasswordOf, Permission, Permissions, Salt, TokenHash,
 };
 pub use bounds::{
     DIRECT_STEPS_MAX, FIRST_REVISION_MAX, KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, LONG_KEY_BYTES_MAX,
@@ -83,6 +86,8 @@ pub use uploads::{LaterSteps, Upload, Uploaded};
 
 #[cfg(test)]
 mod auth_tests;
+#[cfg(test)]
+mod grace_tests;
 #[cfg(test)]
 mod kv_tests;
 #[cfg(test)]

@@ -186,6 +186,11 @@ pub struct Login<'a>(
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct KeepTokens(pub Vec<TokenHash>);
 
+/// Like [`KeepTokens`], but the tokens may now be idle for this many seconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct KeepTokensFor(pub u32, pub Vec<TokenHash>);
+
 /// Returns the hash of a user's password, for a snapshot. Send it with [`As`]. It is a command, so that the right to
 /// read a keyspace reveals no hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

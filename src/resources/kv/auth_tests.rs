@@ -263,6 +263,27 @@ fn tokens_end_when_idle_or_too_many() {
 }
 
 #[test]
+fn a_token_lives_for_the_time_that_its_last_use_has_named() {
+    let mut store = Store::new().guarded();
+    for (token, seconds) in [(1, 9), (2, 900), (3, 9_000)] {
+        store.call(&Login("app", HASH, [token; 16])).unwrap();
+        store.call(&KeepTokensFor(seconds, vec![[token; 16]]));
+    }
+    for (seconds, count) in [(8, 3), (1, 2), (890, 2), (1, 1)] {
+        store.host.pass(Duration::from_secs(seconds));
+        assert_eq!(
+            (1..=3)
+                .filter(|it| store.user_of([*it; 16]).is_ok())
+                .count(),
+            count
+        );
+    }
+    store.call(&KeepTokens(vec![[3; 16]]));
+    store.host.pass(Duration::from_nanos(IDLE_NS));
+    assert!(store.user_of([3; 16]).is_err());
+}
+
+#[test]
 fn accounts_have_limits() {
     let (mut store, long) = (Store::new().guarded(), "n".repeat(NAME_BYTES_MAX + 1));
     let hash = [0; HASH_BYTES_MAX + 1];

@@ -159,7 +159,10 @@ impl Apply<As<'_, Grant>> for Kv {
         context: &mut Context<Self>,
     ) -> Self::Output {
         let As(caller, grant) = commit.command;
-        self.around(context, |kv, context| kv.grant(caller, grant, context))
+        self.around(context, |kv, context| {
+            kv.note_door(caller, context);
+            kv.grant(caller, grant, context)
+        })
     }
 }
 
@@ -193,14 +196,15 @@ impl Apply<RenewAs<'_>> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<RenewAs<'_>>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, _| {
+        self.around(context, |kv, context| {
             let RenewAs(leases) = &commit.command;
             demand(leases.len() <= RENEWALS_MAX, Refused::TooLarge)?;
+            kv.note_door(leases.first().map_or(Caller::Owner, |it| it.0), context);
             let revision = kv.state.history.revision();
             let renew = |&(caller, id): &(Caller<'_>, i64)| {
                 kv.rights(caller)?
                     .demand_lease(Access::Write, &kv.state.leases, id)?;
-                Ok(kv.state.leases.renew(id, commit.time.number()).unwrap_or(0))
+                Ok(kv.renew(id, context))
             };
             Ok((revision, leases.iter().map(renew).collect()))
         })

@@ -32,6 +32,7 @@ impl Import {
             ..State::default()
         };
         state.added.is_in_force = true;
+        state.grace.is_in_force = true;
         state.added.arrival.keeps_revision = keeps_revision;
         Self {
             state,
@@ -54,6 +55,7 @@ impl Import {
         let [ttl, remaining] =
             [ttl_seconds, remaining_seconds].map(|it| it.clamp(TTL_SECONDS_MIN, TTL_SECONDS_MAX));
         self.state.leases.grant(id, ttl, u64::MAX)?;
+        self.state.grace.entitle(id);
         self.state.added.arrival.waiting.insert(id, remaining);
         Ok(())
     }

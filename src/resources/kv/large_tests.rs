@@ -270,8 +270,11 @@ fn an_older_store_has_its_bytes_until_it_is_raised() {
     store.put(b"a", b"kept");
     assert!(!store.situation().takes_callers);
     let (mut old, state) = (Vec::new(), &store.host.machine().state);
-    state.write_old(&mut old);
-    assert_eq!([old, encoded(&state.added)].concat(), encoded(state));
+    state.write_old(2, &mut old);
+    assert_eq!(
+        [old, encoded(&(&state.added, &state.grace))].concat(),
+        encoded(state)
+    );
     store.host.raise();
     assert!(store.situation().takes_callers);
     assert_eq!(store.wide(Txn::delete(ALL)).unwrap().changes, 1);

@@ -12,7 +12,7 @@ pub(super) const LEASE_BYTES: u64 = 128;
 /// A lease with this many keys is large: its expiry takes noticeable memory.
 const LARGE_KEY_COUNT: usize = 4_096;
 
-const SECOND_NS: u64 = 1_000_000_000;
+pub(super) const SECOND_NS: u64 = 1_000_000_000;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Lease {
@@ -86,6 +86,12 @@ impl LeaseTable {
     pub(super) fn remaining(&self, id: i64, now_ns: u64) -> Option<(u64, u64)> {
         let lease = self.leases.get(&id).filter(|it| now_ns < it.deadline_ns)?;
         Some((lease.ttl_seconds, (lease.deadline_ns - now_ns) / SECOND_NS))
+    }
+
+    /// The time to live and the deadline of a lease that has run out.
+    pub(super) fn overdue(&self, id: i64, now_ns: u64) -> Option<(u64, u64)> {
+        let lease = self.leases.get(&id).filter(|it| it.deadline_ns <= now_ns)?;
+        Some((lease.ttl_seconds, lease.deadline_ns))
     }
 
     pub(super) fn grant(&mut self, id: i64, ttl_seconds: u64, now_ns: u64) -> Result<(), Refused> {

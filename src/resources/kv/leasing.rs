@@ -51,6 +51,11 @@ impl Kv {
             && let Some((deadline_ns, id)) = self.state.leases.first()
             && deadline_ns <= context.time().number()
         {
+            let State { grace, leases, .. } = &mut self.state;
+            if grace.spare(leases, id, context.time().number()) {
+                ended += 1;
+                continue;
+            }
             let Some(key_count) = self.end_lease(id, ended, || may_pause && context.pause()) else {
                 return;
             };
@@ -89,6 +94,7 @@ impl Kv {
             }
         }
         self.state.leases.remove(id);
+        self.state.grace.forget(id);
         if next.change > 0 {
             self.state.history.advance();
         }
@@ -116,6 +122,37 @@ impl Kv {
         }
     }
 
+    /// Deadlines only move ahead, but for those of leases that wait for a door. Then the timer is set again.
+    pub(super) fn move_deadlines<T>(
+        &mut self,
+        context: &mut Context<Self>,
+        change: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let had_waiting = self.state.grace.has_waiting();
+        let output = change(self);
+        if had_waiting {
+            self.time_first_lease(context);
+        }
+        output
+    }
+
+    /// Doors of older versions never attend. But only a door names other callers than the owner.
+    pub(super) fn note_door(&mut self, caller: Caller<'_>, context: &mut Context<Self>) {
+        let State { grace, leases, .. } = &mut self.state;
+        if grace.has_waiting() && caller != Caller::Owner {
+            grace.attend(leases, None, context.time().number());
+            self.time_first_lease(context);
+        }
+    }
+
+    /// Returns the time to live, or 0 if the lease has ended.
+    pub(super) fn renew(&mut self, id: i64, context: &mut Context<Self>) -> u64 {
+        let now_ns = context.time().number();
+        self.move_deadlines(context, |kv| {
+            kv.state.grace.renew(&mut kv.state.leases, id, now_ns)
+        })
+    }
+
     pub(super) fn grant(
         &mut self,
         caller: Caller<'_>,
@@ -139,13 +176,20 @@ impl Kv {
         Ok(self.lease(id, context))
     }
 
-    fn lease(&self, id: i64, context: &Context<Self>) -> Lease {
-        let remaining = self.state.leases.remaining(id, context.time().number());
+    fn lease(&mut self, id: i64, context: &Context<Self>) -> Lease {
+        let State {
+            grace,
+            leases,
+            history,
+            ..
+        } = &mut self.state;
+        grace.spare(leases, id, context.time().number());
+        let remaining = leases.remaining(id, context.time().number());
         Lease {
-            revision: self.state.history.revision(),
+            revision: history.revision(),
             id,
             ttl_seconds: remaining.map_or(0, |(ttl_seconds, _)| ttl_seconds),
-            remaining_seconds: remaining.map(|(_, seconds)| seconds),
+            remaining_seconds: remaining.map(|(_, seconds)| grace.certain_seconds(id, seconds)),
         }
     }
 }
@@ -187,18 +231,13 @@ impl Apply<Renew> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Renew>, context: &mut Context<Self>) -> Self::Output {
-        self.around(context, |kv, _| {
+        self.around(context, |kv, context| {
             let Renew(ids) = &commit.command;
             kv.admit_anonymous()?;
             if ids.len() > RENEWALS_MAX {
                 return Err(Refused::TooLarge);
             }
-            let renew = |id: &i64| {
-                kv.state
-                    .leases
-                    .renew(*id, commit.time.number())
-                    .unwrap_or(0)
-            };
+            let renew = |id: &i64| kv.renew(*id, context);
             Ok(Renewed {
                 ttl_seconds: ids.iter().map(renew).collect(),
                 revision: kv.state.history.revision(),

@@ -138,6 +138,7 @@ impl Kv {
     ) -> T {
         let before = self.state.history.revision();
         self.state.added.is_in_force = context.version() >= 3;
+        self.state.grace.is_in_force = context.version() >= 4;
         self.notice_era(context);
         if !self.state.has_timers {
             self.state.has_timers = context.has_events();
@@ -243,8 +244,9 @@ impl Machine for Kv {
     type Event = Moved;
     const NAME: Option<&'static str> = Some("kv");
     /// Version 2 compacts when the store or its nodes are nearly full, and frees a large deletion without a later
-    /// revision. Version 3 has users and roles, and transactions without limits.
-    const VERSION: u32 = 3;
+    /// revision. Version 3 has users and roles, and transactions without limits. Version 4 has leases that wait for
+    /// doors, and tokens of any lifetime.
+    const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
 
     /// `Remaining` and `Listen`.
@@ -427,12 +429,12 @@ impl Residual for Kv {
         }
     }
 
-    fn read_old(_: u32, bytes: &mut Stream) -> Option<Result<State, DecodeError>> {
-        Some(State::read_old(bytes))
+    fn read_old(version: u32, bytes: &mut Stream) -> Option<Result<State, DecodeError>> {
+        Some(State::read_old(version, bytes))
     }
 
-    fn write_old(_: u32, state: &State, sink: &mut dyn Sink) {
-        state.write_old(sink);
+    fn write_old(version: u32, state: &State, sink: &mut dyn Sink) {
+        state.write_old(version, sink);
     }
 
     fn raise(mut self, limits: Limits) -> Self {

@@ -2,17 +2,19 @@
 
 use super::accounts::demand;
 use super::auth::{
-    Access, As, Authorize, Denial, KeepTokens, Login, Manage, Names, PasswordOf, Permission,
-    Permissions, Salt,
+    Access, As, Authorize, Denial, KeepTokens, KeepTokensFor, Login, Manage, Names, PasswordOf,
+    Permission, Permissions, Salt,
 };
 use super::bounds::{HASH_BYTES_MAX, TOKENS_AT_ONCE_MAX};
 use super::commands::Refused;
+use super::leases::SECOND_NS;
 use super::machine::{Kv, OUTPUT_BYTES, TOKEN_END, set_timer};
+use super::tokens::IDLE_NS;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound::{Excluded, Unbounded};
 use core::time::Duration;
-use margay_machine::{Answer, Apply, Commit, Context, Shortage, View, shared};
+use margay_machine::{Answer, Apply, Commit, Context, Shortage, TIMER_NS_MAX, View, shared};
 
 /// The length of `$2a$10$` and the salt, in a hash of bcrypt.
 const SALTED_BYTES: usize = 29;
@@ -90,11 +92,11 @@ impl Apply<Login<'_>> for Kv {
         self.around(context, |kv, context| {
             let Login(user, hash, token) = commit.command;
             demand(kv.hash_of(user)? == hash, Denial::WrongPassword)?;
-            kv.state
-                .added
-                .accounts
-                .tokens
-                .add(token, user.into(), commit.time.number());
+            kv.state.added.accounts.tokens.add(
+                token,
+                user.into(),
+                commit.time.number().saturating_add(IDLE_NS),
+            );
             kv.expire_tokens(context);
             Ok(kv.state.history.revision())
         })
@@ -108,14 +110,34 @@ impl Apply<KeepTokens> for Kv {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<KeepTokens>, context: &mut Context<Self>) {
-        self.around(context, |kv, _| {
-            for token in commit.command.0.iter().take(TOKENS_AT_ONCE_MAX) {
-                kv.state
-                    .added
-                    .accounts
-                    .tokens
-                    .keep(*token, commit.time.number());
+        self.around(context, |kv, context| {
+            let deadline_ns = commit.time.number().saturating_add(IDLE_NS);
+            kv.state
+                .added
+                .accounts
+                .tokens
+                .keep(&commit.command.0, deadline_ns);
+            // The timer may be set for a token that had a longer time.
+            if context.version() >= 4 {
+                kv.expire_tokens(context);
             }
+        });
+    }
+}
+
+impl Apply<KeepTokensFor> for Kv {
+    type Output = ();
+    const OUTPUT_BYTES_MAX: usize = 0;
+    const SINCE: u32 = 4;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<KeepTokensFor>, context: &mut Context<Self>) {
+        self.around(context, |kv, context| {
+            let KeepTokensFor(seconds, tokens) = &commit.command;
+            let idle_ns = (u64::from(*seconds) * SECOND_NS).min(TIMER_NS_MAX);
+            let deadline_ns = commit.time.number().saturating_add(idle_ns);
+            kv.state.added.accounts.tokens.keep(tokens, deadline_ns);
+            kv.expire_tokens(context);
         });
     }
 }

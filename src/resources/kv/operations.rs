@@ -1,6 +1,9 @@
 //! The ids of all operations.
 
-use super::auth::{As, Authorize, KeepTokens, Login, Manage, Names, PasswordOf, Permissions, Salt};
+use super::attending::{Attend, Attendance, GrantWithGrace};
+use super::auth::{
+    As, Authorize, KeepTokens, KeepTokensFor, Login, Manage, Names, PasswordOf, Permissions, Salt,
+};
 use super::commands::{
     Compact, FreeRoom, Grant, Listen, Remaining, Renew, Revoke, Stage, Staged, Transaction, Txn,
 };
@@ -34,6 +37,9 @@ operations! { Kv {
     command 20 Login<'_>;
     command 21 KeepTokens;
     command 22 As<'_, PasswordOf<'_>>;
+    command 23 As<'_, GrantWithGrace>;
+    command 24 Attend;
+    command 25 KeepTokensFor;
     query 1 Range<'_>;
     query 2 Changes<'_>;
     query 3 Value<'_>;
@@ -54,5 +60,6 @@ operations! { Kv {
     query 18 As<'_, Authorize<'_>>;
     query 19 As<'_, Names<'_>>;
     query 20 As<'_, Permissions<'_>>;
+    query 21 Attendance;
     residual
 } }

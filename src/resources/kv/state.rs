@@ -1,6 +1,7 @@
-//! The state of a store, and how versions 1 and 2 of the machine wrote it: without its last field.
+//! The state of a store, and how older versions of the machine wrote it: without its last fields.
 
 use super::accounts::Accounts;
+use super::grace::Grace;
 use super::history::History;
 use super::leases::LeaseTable;
 use super::uploads::Uploads;
@@ -24,6 +25,7 @@ pub struct State {
     /// The ticket and the piece of each session.
     pub(super) staged: shared::Map<u64, (u64, SharedBytes)>,
     pub(super) added: Added,
+    pub(super) grace: Grace,
 }
 
 /// What version 3 has added. Under older versions it stays empty.
@@ -61,7 +63,7 @@ impl Arrival {
 }
 
 impl State {
-    pub(super) fn write_old(&self, sink: &mut dyn Sink) {
+    pub(super) fn write_old(&self, version: u32, sink: &mut dyn Sink) {
         let Self {
             history,
             versions,
@@ -71,18 +73,25 @@ impl State {
             has_timers,
             listeners,
             staged,
-            added: _,
+            added,
+            grace: _,
         } = self;
         (
             history, versions, leases, id, era, has_timers, listeners, staged,
         )
             .encode_to(sink);
+        if version >= 3 {
+            added.encode_to(sink);
+        }
     }
 
-    pub(super) fn read_old(bytes: &mut Stream) -> Result<Self, DecodeError> {
-        let (history, versions, leases, id, era, has_timers, listeners, staged) =
-            Decode::decode_from(bytes, &Arena::default())?;
-        let added = Added::default();
+    pub(super) fn read_old(version: u32, bytes: &mut Stream) -> Result<Self, DecodeError> {
+        let arena = Arena::default();
+        let (first, added) = match version {
+            ..3 => (Decode::decode_from(bytes, &arena)?, Added::default()),
+            3.. => Decode::decode_from(bytes, &arena)?,
+        };
+        let (history, versions, leases, id, era, has_timers, listeners, staged) = first;
         Ok(Self {
             history,
             versions,
@@ -93,6 +102,7 @@ impl State {
             listeners,
             staged,
             added,
+            grace: Grace::default(),
         })
     }
 }

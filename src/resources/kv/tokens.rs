@@ -1,7 +1,7 @@
 //! The tokens of users who have logged in. Times are log times.
 
 use super::auth::TokenHash;
-use super::bounds::TOKENS_MAX;
+use super::bounds::{TOKENS_AT_ONCE_MAX, TOKENS_MAX};
 use alloc::string::String;
 use alloc::vec::Vec;
 use margay_machine::shared;
@@ -28,19 +28,20 @@ impl Tokens {
             .map(|((deadline_ns, _), ())| *deadline_ns)
     }
 
-    pub(super) fn add(&mut self, token: TokenHash, user: String, now_ns: u64) {
+    pub(super) fn add(&mut self, token: TokenHash, user: String, deadline_ns: u64) {
         self.remove(&token);
         if self.tokens.len() >= TOKENS_MAX {
             self.expire(u64::MAX, 1);
         }
-        let deadline_ns = now_ns.saturating_add(IDLE_NS);
         self.tokens.insert(token, (user, deadline_ns));
         self.deadlines.insert((deadline_ns, token), ());
     }
 
-    pub(super) fn keep(&mut self, token: TokenHash, now_ns: u64) {
-        if let Some(user) = self.remove(&token) {
-            self.add(token, user, now_ns);
+    pub(super) fn keep(&mut self, tokens: &[TokenHash], deadline_ns: u64) {
+        for token in tokens.iter().take(TOKENS_AT_ONCE_MAX) {
+            if let Some(user) = self.remove(token) {
+                self.add(*token, user, deadline_ns);
+            }
         }
     }
 

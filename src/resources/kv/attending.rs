@@ -1,0 +1,84 @@
+//! The operations with which doors get a [grace](super::grace) for their leases. They need version 4 of the machine.
+
+use super::auth::As;
+use super::commands::{Grant, Lease, Refused};
+use super::machine::{Kv, OUTPUT_BYTES};
+use margay_machine::{Answer, Apply, Commit, Context, View};
+use serde::{Deserialize, Serialize};
+
+/// Grants a lease that waits while no door serves. Only a program that sends [`Attend`] should use it, with [`As`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct GrantWithGrace(pub Grant);
+
+/// Says that a door serves, and since which log time doors have served without a break. A door that has just come back
+/// does not know. Returns the log time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct Attend(pub Option<u64>);
+
+/// Asks when a door must attend. `None` before version 4.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct Attendance;
+
+/// The answer to [`Attendance`], in log times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Attended {
+    /// Since when doors are known to have served without a break.
+    pub since_ns: u64,
+    /// When a lease needs a door next.
+    pub due_ns: Option<u64>,
+}
+
+impl Apply<As<'_, GrantWithGrace>> for Kv {
+    type Output = Result<Lease, Refused>;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 4;
+
+    fn apply(
+        &mut self,
+        commit: Commit<As<'_, GrantWithGrace>>,
+        context: &mut Context<Self>,
+    ) -> Self::Output {
+        let As(caller, GrantWithGrace(grant)) = commit.command;
+        self.around(context, |kv, context| {
+            let granted = kv.grant(caller, grant, context);
+            granted.inspect(|it| kv.state.grace.entitle(it.id))
+        })
+    }
+}
+
+impl Apply<Attend> for Kv {
+    type Output = u64;
+    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const SINCE: u32 = 4;
+    const GROWS_STATE: bool = false;
+
+    fn apply(&mut self, commit: Commit<Attend>, context: &mut Context<Self>) -> u64 {
+        let now_ns = context.time().number();
+        self.around(context, |kv, context| {
+            kv.move_deadlines(context, |kv| {
+                let state = &mut kv.state;
+                state
+                    .grace
+                    .attend(&mut state.leases, commit.command.0, now_ns);
+            });
+        });
+        now_ns
+    }
+}
+
+impl Answer<Attendance> for Kv {
+    type Output<'a> = Option<Attended>;
+
+    fn answer(&self, _: Attendance, _: &View) -> Option<Attended> {
+        let grace = &self.state.grace;
+        grace.is_in_force.then(|| Attended {
+            since_ns: grace.served_since_ns(),
+            due_ns: grace.due_ns(&self.state.leases),
+        })
+    }
+}

@@ -10,16 +10,20 @@
 //! grant has a fence, which is greater than that of all earlier grants of the lock. Pass it to whatever the lock
 //! protects, and let that refuse a smaller one than it has seen. The fence is the serial number of the request.
 
+mod list;
+
+pub use list::{HeldLock, ListLocks};
+
 use crate::shared_bytes::SharedBytes;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::time::Duration;
-use margay_machine::Gauges;
 use margay_machine::{
     Answer, Apply, Commit, Context, Machine, Residual, Rules, SessionChange, SessionId, TimerKey,
     View, operations, shared,
 };
+use margay_machine::{Arena, Decode, DecodeError, Encode, Gauges, Sink, Stream};
 use serde::{Deserialize, Serialize};
 
 /// The longest name. Test: `requests_beyond_the_limits_are_refused`.
@@ -91,7 +95,7 @@ pub enum Acquired {
 pub enum Refused {
     /// It is held, perhaps by this session, and the request does not wait.
     Taken,
-    /// The name has more than [`NAME_BYTES_MAX`] bytes. There is no event.
+    /// The name has more than 1,024 bytes. There is no event.
     NameTooLong,
     /// The session or the group has too many holders and waiters.
     TooMany,
@@ -146,6 +150,8 @@ pub struct Locks {
     names: shared::Map<u64, SharedBytes>,
     /// Session and fence of each request, and the marks [`ENDED`].
     owned: shared::Map<(u64, u64), ()>,
+    /// The log time of each grant, by fence. Version 1 has none.
+    granted_ns: shared::Map<u64, u64>,
     /// The number of requests of some sessions that have many. It only saves counting, so no checkpoint has it.
     #[serde(skip)]
     counts: shared::Map<u64, usize>,
@@ -157,6 +163,7 @@ operations! { Locks {
     command 2 Release;
     command 3 Confirm;
     query 1 Holder<'_>;
+    query 2 ListLocks<'_>;
     residual
 } }
 
@@ -227,18 +234,31 @@ impl Locks {
         let _ = context.schedule((CLEAR, session), Duration::ZERO, None);
     }
 
+    fn grant(
+        &mut self,
+        context: &mut Context<Self>,
+        name: &SharedBytes,
+        (fence, session): (u64, u64),
+    ) {
+        if context.version() >= 2 {
+            self.granted_ns.insert(fence, context.time().number());
+        }
+        tell(context, name, (fence, session), true);
+    }
+
     /// Removes a request. If it held the lock, the next one does. Returns its name and its session.
     fn leave(&mut self, fence: u64, context: &mut Context<Self>) -> Option<(SharedBytes, u64)> {
         let place = (self.names.take(&fence)?, fence);
         let session = self.queues.take(&place)?;
         self.owned.remove(&(session, fence));
+        self.granted_ns.remove(&fence);
         if let Some(&count) = self.counts.get(&session) {
             self.note_count(session, count - 1);
         }
         context.cancel((GIVE_UP, fence));
         if let Some(next) = self.holder(&place.0).filter(|(next, _)| *next > fence) {
             context.cancel((GIVE_UP, next.0));
-            tell(context, &place.0, next, true);
+            self.grant(context, &place.0, next);
         }
         Some((place.0, session))
     }
@@ -273,6 +293,9 @@ impl Machine for Locks {
     type Options = ();
     type Event = Outcome;
     const NAME: Option<&'static str> = Some("lock");
+    /// Version 2 notes when each lock was granted.
+    const VERSION: u32 = 2;
+    const VERSION_OLDEST: u32 = 1;
     /// `Acquire`.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[1];
 
@@ -330,7 +353,7 @@ impl Apply<Acquire<'_>> for Locks {
         self.owned.insert((session, fence), ());
         self.note_count(session, count + 1);
         if !is_taken {
-            tell(context, &name, (fence, session), true);
+            self.grant(context, &name, (fence, session));
             return Acquired::Granted { fence };
         }
         if let Some(wait) = wait {
@@ -376,6 +399,39 @@ impl Answer<Holder<'_>> for Locks {
     }
 }
 
+impl Answer<ListLocks<'_>> for Locks {
+    type Output<'a> = Vec<HeldLock>;
+
+    fn answer(&self, query: ListLocks<'_>, view: &View) -> Vec<HeldLock> {
+        let after = SharedBytes::from(query.after.unwrap_or_default().as_bytes());
+        let requests = self
+            .queues
+            .range((after, query.after.map_or(0, |_| u64::MAX))..);
+        let mut page: Vec<HeldLock> = Vec::new();
+        for ((name, fence), session) in requests.filter(|(_, it)| !self.has_ended(**it)) {
+            let name: &[u8] = name.borrow();
+            if let Some(held) = page.last_mut().filter(|it| it.name.as_bytes() == name) {
+                held.waiters += 1;
+            } else if page.len() == list::PAGE_LOCKS_MAX {
+                break;
+            } else {
+                let age_ns = self
+                    .granted_ns
+                    .get(fence)
+                    .map(|it| view.time.number().saturating_sub(*it));
+                page.push(HeldLock {
+                    name: String::from_utf8_lossy(name).into_owned(),
+                    fence: *fence,
+                    session: *session,
+                    age: age_ns.map(Duration::from_nanos),
+                    waiters: 0,
+                });
+            }
+        }
+        page
+    }
+}
+
 impl Residual for Locks {
     type Frozen = Self;
 
@@ -385,6 +441,20 @@ impl Residual for Locks {
 
     fn restore((): (), frozen: Self) -> Self {
         frozen
+    }
+
+    fn read_old(_: u32, bytes: &mut Stream) -> Option<Result<Self, DecodeError>> {
+        let read = Decode::decode_from(bytes, &Arena::default());
+        Some(read.map(|(queues, names, owned)| Self {
+            queues,
+            names,
+            owned,
+            ..Self::default()
+        }))
+    }
+
+    fn write_old(_: u32, locks: &Self, sink: &mut dyn Sink) {
+        (&locks.queues, &locks.names, &locks.owned).encode_to(sink);
     }
 }
 

@@ -197,3 +197,31 @@ margay_machine::wire_snapshot! { published_bytes_stay for Locks {
     value Acquired::Queued { fence: 7 } => "01 07";
     value Outcome { name: "a".into(), fence: 7, is_granted: true } => "01 61 07 01";
 } }
+
+#[test]
+fn the_list_has_holder_waiters_and_the_age_since_version_2() {
+    let mut host = Host::<Locks>::of_version(1, &[]).rebuilding();
+    let sessions = [(); 3].map(|()| host.open());
+    let fences = sessions.map(|it| acquire(&mut host, it, None));
+    let listed = |host: &Host<Locks>, after| {
+        let page = host.query(sessions[2], &ListLocks { after }, |it| it);
+        Vec::from_iter(
+            page.iter()
+                .map(|it| (it.fence, it.session, it.age, it.waiters)),
+        )
+    };
+    host.raise();
+    assert_eq!(
+        listed(&host, None),
+        [(fences[0], sessions[0].number(), None, 2)]
+    );
+    host.pass(SECOND * 5);
+    host.close(sessions[0]);
+    host.pass(SECOND);
+    host.tick();
+    assert_eq!(
+        listed(&host, None),
+        [(fences[1], sessions[1].number(), Some(SECOND), 1)]
+    );
+    assert_eq!(listed(&host, Some("job")), []);
+}

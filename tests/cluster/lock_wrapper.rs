@@ -221,3 +221,29 @@ fn a_command_of_another_user_that_cannot_be_ended_is_named() {
     kill_process(job, Signal::KILL).expect("it runs");
     assert!(said.contains(&format!("process {job}")), "{said}");
 }
+
+#[test]
+fn the_list_names_the_session_whose_expiry_frees_a_lock() {
+    let cluster = Cluster::one_with_locks();
+    let holder = lock(&cluster, "nightly --ttl 5s", "echo held; sleep 99");
+    holder.says("held");
+    let mut waiter = lock(&cluster, "nightly", "true");
+    let row = eventually("the waiter is listed", || {
+        let text = cluster.succeeds(&["lock", "--list", "night", "-o", "json"]);
+        let row = serde_json::from_str::<serde_json::Value>(&text).unwrap()["locks"][0].take();
+        (row["waiters"] == 1 && row["age_ms"].as_u64() > Some(0))
+            .then_some(row)
+            .ok_or(text)
+    });
+    assert_eq!(
+        cluster.succeeds(&["lock", "--list", "other"]),
+        "no lock is held\n"
+    );
+    cluster.succeeds(&[
+        "session",
+        "expire",
+        row["session"].as_str().unwrap(),
+        "--yes",
+    ]);
+    waiter.demand_exit(0);
+}

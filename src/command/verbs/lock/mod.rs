@@ -9,6 +9,7 @@ mod guard;
 mod helper;
 mod holding;
 pub(super) mod job;
+mod list;
 pub(super) mod signals;
 mod witness;
 
@@ -20,7 +21,7 @@ use holding::{End, Holding, NOT_STARTED};
 use job::{Job, LOOK, not_started};
 use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace, LockGuard};
-use margay_client::{LockError, Options};
+use margay_client::{ClientError, LockError, Options, Refusal};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_machine::{SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
 use margay_resources::lock::Locks;
@@ -41,7 +42,7 @@ const WITHDRAWAL_TIME: Duration = Duration::from_millis(500);
 /// Shells report the end by a signal as this number plus that of the signal.
 const BY_SIGNAL: i32 = 128;
 
-/// Run a command while holding a lock
+/// Run a command while holding a lock, or list the holders
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The command gets MARGAY_LOCK, and MARGAY_FENCE: a number that grows with each grant of the lock.
@@ -55,11 +56,16 @@ This line in the crontab of several hosts runs a job on one of them:
 pub(crate) struct Lock {
     /// The name of the lock
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    name: String,
+    #[arg(required_unless_present = "list")]
+    name: Option<String>,
 
     /// The command and its arguments
-    #[arg(last = true, required = true, value_name = "COMMAND")]
+    #[arg(last = true, required_unless_present = "list", value_name = "COMMAND")]
     command: Vec<OsString>,
+
+    /// List holder, age and waiters of the locks that begin with NAME, or all
+    #[arg(long, conflicts_with_all = ["command", "wait", "no_wait", "hold", "helper"])]
+    list: bool,
 
     /// A keyspace with the machine `lock`
     #[arg(long, default_value = "locks")]
@@ -113,6 +119,18 @@ impl Lock {
         }
         let deadline = Deadline::after(globals.timeout());
         let (client, locks) = self.connect(console, globals, deadline)?;
+        if self.list {
+            let listed = list::print(console, &locks, self.name());
+            let _ = client.within(WITHDRAWAL_TIME).close();
+            return listed.map(|()| Exit::Done).map_err(|error| {
+                match error == ClientError::Refused(Refusal::BadOperation) {
+                    true => {
+                        refused::because("--list needs nodes of this version: upgrade them first")
+                    }
+                    false => client_failure(&globals.addresses(), error),
+                }
+            });
+        }
         let run = Run {
             lock: self,
             console,
@@ -128,7 +146,7 @@ impl Lock {
             Continue(lock) => run.hold(lock),
             Break(Some(signal)) => (End::Interrupted(signal), Some(signal)),
             Break(None) => {
-                let name = self.name.escape_debug();
+                let name = self.name().escape_debug();
                 console.note(&format!(
                     "the lock {name} is taken; the command was not started"
                 ));
@@ -136,6 +154,10 @@ impl Lock {
             }
         };
         self.exit(console, end, interruption)
+    }
+
+    fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or_default()
     }
 
     fn help(&self, role: Role) -> Outcome {
@@ -193,7 +215,7 @@ impl Lock {
 
     fn lost(&self, why: &str, command: &str) -> Failure {
         Failure::new(Code::LockLost)
-            .with("lock", self.name.escape_debug())
+            .with("lock", self.name().escape_debug())
             .with("reason", why)
             .with("command", command)
     }
@@ -213,7 +235,7 @@ impl Run<'_> {
             .then_some(Duration::ZERO)
             .or(self.lock.wait);
         let wait = wait.map(|wait| wait.saturating_sub(deadline.elapsed()));
-        let (name, (sender, news)) = (self.lock.name.clone(), channel());
+        let (name, (sender, news)) = (self.lock.name().to_owned(), channel());
         // A call of the client does not end for a signal.
         std::thread::spawn(move || {
             let locks = locks.within(deadline.left().unwrap_or_default());
@@ -234,7 +256,7 @@ impl Run<'_> {
                 Ok(Some(Err(error))) => break error,
                 Ok(None) => {
                     let mut text =
-                        format!("waiting for the lock {}", self.lock.name.escape_debug());
+                        format!("waiting for the lock {}", self.lock.name().escape_debug());
                     if self.globals.timeout.is_some() && self.lock.wait.is_none() {
                         text += "\nnote: --timeout does not limit this wait; --wait does";
                     }
@@ -259,7 +281,7 @@ impl Run<'_> {
     fn hold(&self, lock: LockGuard) -> (End, Option<Signal>) {
         let held = Deadline::after(self.lock.hold.unwrap_or_default());
         let variables = [
-            ("MARGAY_LOCK", &*self.lock.name),
+            ("MARGAY_LOCK", self.lock.name()),
             ("MARGAY_FENCE", &lock.fence().to_string()),
         ];
         let (end, interruption) = match Job::prepare(&self.lock.command, &variables) {

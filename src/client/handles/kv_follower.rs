@@ -22,7 +22,7 @@ use core::task::Poll;
 use core::time::Duration;
 use margay_machine::{Decode, Query};
 use margay_resources::kv::{
-    At, Changes, Keys, Kv, Listen, Moved, Pair, Position, Range, Refused, Status, Value,
+    As, At, Caller, Changes, Keys, Kv, Listen, Moved, Pair, Position, Range, Refused, Status, Value,
 };
 use margay_types::Overflow;
 use margay_wire::Refusal;
@@ -214,13 +214,23 @@ impl Listener {
     }
 
     /// It ends before the session is suspended, so that the program hears of that in time.
-    async fn ask<Q: Query<Kv>>(
+    async fn ask<Q: Query<Kv> + Copy>(
         &self,
         query: &Q,
         level: QueryLevel,
-    ) -> Result<Answered<Kv, Q>, ClientError> {
+    ) -> Result<Answered<Kv, Q>, ClientError>
+    where
+        As<'static, Q>: Query<Kv>,
+    {
         let time = until_suspension(self.session.confirmed_ns(), self.session.timeout());
-        awaitable(self.session.within(time).ask(query, level)).await
+        let session = self.session.within(time);
+        // Both queries have the same answer. Nodes that do not know the first have no users.
+        match awaitable(session.ask(&As(Caller::Owner, *query), level)).await {
+            Err(ClientError::Refused(Refusal::BadOperation)) => {
+                awaitable(session.ask(query, level)).await
+            }
+            answer => answer.map(|it| Answered::new(it.into_reply())),
+        }
     }
 
     /// Fetches the rest of a long value.

@@ -12,7 +12,8 @@ use crate::error::ClientError;
 use crate::kv::{LeaseError, LeaseLoss, Tenure};
 use crate::strategy::ReadAt;
 use crate::watch::PAUSE;
-use margay_resources::kv::{Grant, Kv, Refused, Renew, Revoke};
+use margay_machine::Command;
+use margay_resources::kv::{As, Caller, Grant, Kv, Refused, Renew, RenewAs, Revoke};
 use margay_wire::Refusal;
 use std::time::Duration;
 
@@ -63,7 +64,7 @@ public_calls!(
             let seconds = ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into());
             let session = open(&shared, shared.client.driver().deadline_ns()).await?;
             let sent_ns = now_ns();
-            let lease = awaitable(session.call(&Grant::new(seconds))).await??;
+            let lease = call(&session, Grant::new(seconds)).await??;
             let holding = Holding {
                 shared,
                 id: lease.id,
@@ -181,11 +182,27 @@ impl Holding {
         }
         let (asking, renew) = (session.within(left(until_ns)), Renew(vec![self.id]));
         let renewed = awaitable(asking.call(&renew)).await?;
+        if let Err(Refused::Denied(_)) = renewed {
+            let renewed = awaitable(asking.call(&RenewAs(vec![(Caller::Owner, self.id)]))).await?;
+            return Ok(renewed.is_ok_and(|(_, ttls)| matches!(ttls[..], [Ok(1..)])));
+        }
         Ok(renewed.is_ok_and(|it| it.ttl_seconds.iter().any(|ttl| *ttl > 0)))
     }
 
     async fn revoke(&self) -> Result<Result<u64, Refused>, ClientError> {
-        awaitable(self.shared.call(&Revoke(self.id))).await
+        call(&self.shared, Revoke(self.id)).await
+    }
+}
+
+/// Names the caller only if the store has users: older stores do not know such commands.
+async fn call<C, T>(session: &Session<Kv>, command: C) -> Result<Result<T, Refused>, ClientError>
+where
+    C: Command<Kv, Output = Result<T, Refused>>,
+    As<'static, C>: Command<Kv, Output = Result<T, Refused>>,
+{
+    match awaitable(session.call(&command)).await? {
+        Err(Refused::Denied(_)) => awaitable(session.call(&As(Caller::Owner, command))).await,
+        output => Ok(output),
     }
 }
 

@@ -76,6 +76,7 @@ pub(crate) fn delivered(fate: Fate, receipt: Option<Awaited<bool>>) -> Fate<Deli
         Fate::Done(Delivered {
             output,
             is_received_by_all: receipt.is_some() && Wish::granted(receipt),
+            is_repeated: false,
         })
     })
 }

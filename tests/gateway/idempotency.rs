@@ -211,3 +211,12 @@ fn a_key_belongs_to_one_group_and_its_answer_has_a_token() {
         post(&other, &path("commands/Delete"), "k", r#"{"key": "a"}"#).is_refusal(422, "another");
     }
 }
+
+#[test]
+fn a_repeated_answer_says_so() {
+    let cluster = cluster(1, &["queue"]);
+    let [one, other] = [(); 2].map(|()| Gateway::start(&cluster, &[]));
+    let repeated = [(&one, "a"), (&other, "a"), (&one, "a"), (&one, "b")]
+        .map(|(at, key)| post(at, PUSH, key, &push("x")).json["repeated"].as_bool());
+    assert_eq!(repeated, [None, Some(true), Some(true), None]);
+}

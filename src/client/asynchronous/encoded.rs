@@ -63,7 +63,11 @@ impl Session<AnyMachine> {
             Err(error) => return Fate::NotSent(error),
         };
         let fate = session.fate_in_turn(operation, bytes, Wish::Nothing);
-        delivered(fate.await, None)
+        let mut fate = delivered(fate.await, None);
+        if let Fate::Done(done) = &mut fate {
+            done.is_repeated = session.was_used();
+        }
+        fate
     }
 }
 

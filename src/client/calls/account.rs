@@ -138,7 +138,9 @@ impl Account {
             Stage::Opening {
                 release, answer, ..
             } => {
-                answer.send(Ok(Hold::new(key, self.status.clone(), release)));
+                let mut hold = Hold::new(key, self.status.clone(), release);
+                hold.was_used = protocol.was_used(key);
+                answer.send(Ok(hold));
             }
             // It opened too late, and is already being closed.
             Stage::Open | Stage::Closing(_) => self.stage = stage,

@@ -128,6 +128,8 @@ pub struct Delivered<T> {
     /// that has expired was suspended before. Otherwise a session has lost them, or the command stopped waiting and
     /// they may still arrive.
     pub is_received_by_all: bool,
+    /// Whether its idempotency key had this output before the call began.
+    pub is_repeated: bool,
 }
 
 /// The output of a command of level `None`. Unlike a query, it may have had an effect although it was not answered.

@@ -179,6 +179,8 @@ impl core::fmt::Debug for Release {
 pub(crate) struct Hold {
     pub(crate) key: SessionKey,
     pub(crate) status: Option<SessionStatus>,
+    /// Whether the command of its idempotency key was applied before.
+    pub(crate) was_used: bool,
     release: Release,
 }
 
@@ -191,6 +193,7 @@ impl Hold {
         Self {
             key,
             status,
+            was_used: false,
             release,
         }
     }

@@ -54,6 +54,7 @@ public_calls!(
                 .await
                 .into_result()?;
             Ok(Delivered {
+                is_repeated: false,
                 output,
                 is_received_by_all: Wish::granted(receipt),
             })

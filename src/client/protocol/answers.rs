@@ -325,6 +325,7 @@ impl Protocol {
         session.window = attached.window.min(u32::from(u16::MAX));
         session.seen = session.seen.max(response.head.index);
         let is_new = session.identity.is_none();
+        session.was_used |= is_new && attached.next > session.sequencer.next();
         session.identity = Some(crate::protocol::state::session::Identity {
             session: attached.session,
             incarnation: attached.incarnation,

@@ -26,6 +26,11 @@ impl Protocol {
         key
     }
 
+    /// Was the command of this key applied before the client opened its session?
+    pub(crate) fn was_used(&self, key: SessionKey) -> bool {
+        self.sessions.get(key).is_some_and(|it| it.was_used)
+    }
+
     /// Forgets the session of a key at once. Its command completes with `why`, unless a leader may have it.
     pub(super) fn leave_keyed(&mut self, key: SessionKey, why: Refusal) {
         if let Some(session) = self.sessions.get(key)

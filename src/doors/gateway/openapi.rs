@@ -110,6 +110,7 @@ fn call(keyspace: &str, found: &Found, operation: &Operation) -> Value {
             "status": {"const": status_of(kind)},
             "output": moved(operation.output(), found),
             "token": {"type": "string"},
+            "repeated": {"const": true},
             "warning": {"type": "string", "description": "The input went to another group than its key has."},
             "received": {"type": "boolean", "description": "Whether all sessions have its events."},
         },

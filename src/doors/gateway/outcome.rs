@@ -27,6 +27,8 @@ pub(super) struct Done {
     json: String,
     /// Only for commands of the level `linearizable`.
     is_received: Option<bool>,
+    /// Whether an earlier POST with the same idempotency key has caused the output.
+    is_repeated: bool,
     token: Option<Token>,
     warning: Option<String>,
     /// Pays for a large output.
@@ -225,6 +227,7 @@ impl Sent {
             sent: self,
             reply: delivered.output,
             is_received,
+            is_repeated: delivered.is_repeated,
             share,
         })
     }
@@ -236,6 +239,7 @@ impl Sent {
             sent: self,
             reply,
             is_received: None,
+            is_repeated: false,
             share,
         })
     }
@@ -246,6 +250,7 @@ pub(super) struct Output {
     sent: Sent,
     reply: Reply,
     is_received: Option<bool>,
+    is_repeated: bool,
     share: Share,
 }
 
@@ -277,6 +282,7 @@ impl Output {
                 },
             reply,
             is_received,
+            is_repeated,
             mut share,
         } = self;
         let failed = |failure: Failure| match kind == Kind::Command {
@@ -317,6 +323,7 @@ impl Output {
             kind,
             json,
             is_received,
+            is_repeated,
             token,
             warning,
             share,
@@ -370,6 +377,9 @@ pub(super) fn text(before: &str, outcome: &Outcome) -> String {
     let _ = write!(text, r#"{{{before}"status":"{status}","output":{output}"#);
     if let Some(is_received) = done.is_received {
         let _ = write!(text, r#","received":{is_received}"#);
+    }
+    if done.is_repeated {
+        text += r#","repeated":true"#;
     }
     if let Some(token) = &done.token {
         let _ = write!(text, r#","token":"{token}""#);

@@ -40,6 +40,10 @@ impl Session {
         }
     }
 
+    pub(crate) fn was_used(&self) -> bool {
+        self.hold.was_used
+    }
+
     /// A handle to the same session whose calls wait for at most `timeout`.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {

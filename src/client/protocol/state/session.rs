@@ -65,6 +65,8 @@ pub(crate) struct Session {
     /// Number of this attempt to open the session. It grows when the session of the last attempt ended before the
     /// client saw it.
     pub(crate) attempt: u64,
+    /// Whether its first command was applied before this client opened it, as under an idempotency key.
+    pub(crate) was_used: bool,
     /// When the session was bound.
     pub(crate) bound_ns: u64,
     pub(crate) binding: Binding,
@@ -113,6 +115,7 @@ impl Session {
             timeout_ms,
             identity: None,
             attempt: 1,
+            was_used: false,
             bound_ns: 0,
             binding: Binding::Unbound,
             closing: Closing::No,

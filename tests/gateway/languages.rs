@@ -1,6 +1,6 @@
 //! Programs with the stock libraries of other languages.
 
-use crate::harness::{Gateway, Program, cluster, until};
+use crate::harness::{Gateway, Program, cluster, command, until};
 use crate::tools;
 use serde_json::{Value, json};
 use std::process::Command;
@@ -68,6 +68,42 @@ fn python_and_node_share_a_lock_a_queue_and_events_while_leaders_are_killed() {
     assert!(turns.iter().map(|(count, _, _)| *count).eq(1..=total));
     assert!(turns.is_sorted_by(|(_, fence, _), (_, next, _)| fence < next));
     assert!(turns.iter().map(|(_, _, item)| *item).eq(0..total));
+}
+
+#[test]
+fn the_worker_of_the_manual_gets_each_item_whole_through_a_killed_gateway() {
+    let Some(python) = tools::python_with_websockets() else {
+        return;
+    };
+    let manual = include_str!("../../src/manual/gateway.md");
+    let code = manual
+        .split("```")
+        .find_map(|it| it.strip_prefix("python"))
+        .unwrap();
+    let cluster = cluster(1, &[]);
+    let create = "keyspace create queues --machine queue --groups 3 --spread --options tries_max=3";
+    cluster.margay(&Vec::from_iter(create.split(' ')));
+    let (first, other) = (Gateway::start(&cluster, &[]), Gateway::start(&cluster, &[]));
+    let (address, mut python) = (first.address.clone(), Command::new(python.join("python")));
+    let mut worker = Program::start(python.env("no_proxy", "*").args(["-c", code, &address]));
+    let mut work_off = |items: Value| {
+        other.output(
+            "queues/commands/Push",
+            &json!({"queue": "jobs", "items": items}),
+        );
+        until("only the bad item is left", || {
+            worker.demand_running();
+            let queue = &other.output("queues/queries/List?key=jobs", &json!({}))[0];
+            ["waiting", "leased", "dead"].map(|it| &queue[it]) == [0, 0, 1]
+        });
+    };
+    let large = "x".repeat(200_000);
+    work_off(json!(["test", {"base64": "/w=="}, large]));
+    work_off(json!(["woken"]));
+    drop(first.program);
+    let _again = Program::start(&mut command(&cluster, &["gateway", "--listen", &address]));
+    work_off(json!(["later"]));
+    assert!(worker.printed() == format!("test\n{large}\nwoken\nlater\n"));
 }
 
 #[test]

@@ -66,7 +66,8 @@ pub(crate) fn fault_of(fault: &CertificateError) -> String {
     } else if let Fault::NotValidForNameContext { expected, .. } = fault {
         format!("does not name the host {}", expected.to_str())
     } else if matches!(fault, Fault::UnknownIssuer | Fault::BadSignature) {
-        "is not signed by an authority that this side trusts".to_owned()
+        "is not signed by an authority that this side trusts, or its file lacks an intermediate one"
+            .to_owned()
     } else if let Fault::InvalidPurposeContext { required, .. } = fault {
         format!("lacks the extended key usage for {required}")
     } else {
@@ -93,7 +94,7 @@ fn objection(alert: AlertDescription, own: &Certificate) -> String {
             }
         }
     } else if alert == Alert::UnknownCA || alert == Alert::DecryptError {
-        format!("{refuses}: it does not trust its authority")
+        format!("{refuses}: it does not trust its authority, or the file lacks an intermediate one")
     } else if alert == Alert::BadCertificate {
         let hosts = own.hosts().join(", ");
         format!("{refuses}; perhaps it expects another name than [{hosts}]")

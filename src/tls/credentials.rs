@@ -4,6 +4,7 @@ use crate::causes::fault_of;
 use crate::certificate::{Certificate, NODE_UNIT, unix_seconds};
 use crate::chain::Chain;
 use crate::files::{self, Contents, FileError, Files};
+use crate::keys;
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -79,7 +80,7 @@ impl Credentials {
             Some(path) => read_certificates(path, &contents.authorities)?,
             None => Vec::new(),
         };
-        let trust = Trust::new(files, &authorities, &provider)?;
+        let trust = Trust::new(files.authorities.as_deref(), &authorities, &provider)?;
         let (chain, key) = read_chain(files, contents, &provider)?;
         check(&chain, &trust, usage).map_err(|fault| {
             FileError::new(&files.certificate, format!("the certificate {fault}"))
@@ -234,11 +235,18 @@ fn read_chain(
     provider: &CryptoProvider,
 ) -> Result<(Vec<Certificate>, CertifiedKey), FileError> {
     let mut chain = read_certificates(&files.certificate, &contents.certificate)?;
-    let key = provider
-        .key_provider
-        .load_private_key(files::key(&files.key, &contents.key)?);
+    let der = files::key(&files.key, &contents.key)?;
+    let (secret, load) = (keys::curve_secret(&der), |it| {
+        provider.key_provider.load_private_key(it).ok()
+    });
+    let key = load(der.clone_key()).or_else(|| {
+        chain
+            .iter()
+            .find_map(|it| load(keys::completed(secret?, it)?))
+    });
     let kinds = "the key must be RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519";
-    let key = key.map_err(|_| FileError::new(&files.key, kinds))?;
+    let also = secret.map_or("", |_| ", and match its certificate");
+    let key = key.ok_or_else(|| FileError::new(&files.key, format!("{kinds}{also}")))?;
     let certified = |chain: &[Certificate]| CertifiedKey::new(ders(chain), Arc::clone(&key));
     let Some(own) = (0..chain.len()).find(|at| certified(&chain[*at..]).keys_match().is_ok())
     else {
@@ -279,23 +287,49 @@ fn check(chain: &[Certificate], trust: &Trust, usage: Usage) -> Result<(), Strin
     if own.hosts().is_empty() {
         return Err("names no host: it needs subject alternative names".to_owned());
     }
-    trust.verify(own, &ders(&chain[1..])).map_err(|error| {
-        if let Error::InvalidCertificate(fault) = &error {
-            fault_of(fault)
-        } else {
-            format!("is not valid: {error}")
-        }
+    trust
+        .verify(own, &ders(&chain[1..]))
+        .map_err(|error| fault_in(&error))
+}
+
+fn fault_in(error: &Error) -> String {
+    if let Error::InvalidCertificate(fault) = error {
+        fault_of(fault)
+    } else {
+        format!("is not valid: {error}")
+    }
+}
+
+/// Why a server with these authorities would refuse a client with this certificate, as the rest of a sentence about the
+/// certificate. `None` if it would let the client in.
+///
+/// # Errors
+/// A file cannot be read, or has no certificate.
+pub fn client_fault(authorities: &Path, certificate: &Path) -> Result<Option<String>, FileError> {
+    let (provider, read) = (Arc::new(provider()), |path| {
+        read_certificates(path, &files::read(path)?)
+    });
+    let trust = Trust::new(Some(authorities), &read(authorities)?, &provider)?;
+    let chain = read(certificate)?;
+    let verified =
+        trust
+            .verifier
+            .verify_client_cert(chain[0].der(), &ders(&chain[1..]), UnixTime::now());
+    let kinds = "needs a key that is RSA of 2048 to 8192 bits, P-256, P-384 or Ed25519";
+    Ok(match verified {
+        Ok(_) => (!keys::is_checkable(&chain[0], &provider)).then(|| kinds.to_owned()),
+        Err(error) => Some(fault_in(&error)),
     })
 }
 
 impl Trust {
     fn new(
-        files: &Files,
+        path: Option<&Path>,
         authorities: &[Certificate],
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self, FileError> {
         let mut roots = RootCertStore::empty();
-        let Some(path) = &files.authorities else {
+        let Some(path) = path else {
             let (roots, verifier) = (Arc::new(roots), WebPkiClientVerifier::no_client_auth());
             return Ok(Self { roots, verifier });
         };

@@ -12,6 +12,20 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The first byte of a certificate or key in binary form.
 const DER_SEQUENCE: u8 = 0x30;
 
+/// Where PEM needs a line end, and what may stand for one.
+const LINE_ENDS: [(&str, &str); 6] = [
+    ("\\r", "\n"),
+    ("\\n", "\n"),
+    ("-----BEGIN", "\n-----BEGIN"),
+    ("-----END", "\n-----END"),
+    ("CERTIFICATE-----", "CERTIFICATE-----\n"),
+    ("KEY-----", "KEY-----\n"),
+];
+
+/// How `-----BEGIN` begins in base64, as in a secret of Kubernetes.
+const ENCODED_BEGIN: &str = "LS0tLS1CRUdJ";
+const ENCODED: &str = "it is PEM in base64: convert it with `base64 -d`";
+
 /// Why a file cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {reason}", path.display())]
@@ -85,11 +99,13 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
 }
 
 /// The lines of a file, without indentation. PEM is ASCII, so dropping all else also reads UTF-16 and a byte order
-/// mark. Files that were joined may lack the line end between them.
+/// mark. Files that were joined may lack the line end between them, and one from a variable may lack all of them.
 fn lines(bytes: &[u8]) -> String {
     let ascii = bytes.iter().filter(|byte| (1..0x80).contains(*byte));
     let text: String = ascii.map(|byte| char::from(*byte)).collect();
-    let text = text.replace("-----BEGIN", "\n-----BEGIN");
+    let text = LINE_ENDS
+        .iter()
+        .fold(text, |text, (from, to)| text.replace(from, to));
     let lines = text.split(['\r', '\n']).map(str::trim);
     let lines = lines.filter(|line| !line.is_empty());
     lines.flat_map(|line| [line, "\n"]).collect()
@@ -118,6 +134,13 @@ pub(crate) fn certificates(
         Ok(_) if text.contains("CERTIFICATE REQUEST") => {
             refused("it has a request for a certificate, which an authority must sign first")
         }
+        Ok(_) if text.contains("BEGIN PKCS7") => {
+            refused("it is PKCS#7: convert it with `openssl pkcs7 -print_certs`")
+        }
+        Ok(_) if text.contains("TRUSTED CERTIFICATE") => {
+            refused("it has OpenSSL's settings of trust: convert it with `openssl x509`")
+        }
+        Ok(_) if text.starts_with(ENCODED_BEGIN) => refused(ENCODED),
         Ok(_) => refused("it has no line `-----BEGIN CERTIFICATE-----`"),
         Err(_) => refused("its PEM is damaged or cut off"),
     }
@@ -136,6 +159,8 @@ pub(crate) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, F
         "its PEM is damaged or cut off, or the key is not for TLS"
     } else if text.contains("CERTIFICATE") {
         "it has a certificate, and no key"
+    } else if text.starts_with(ENCODED_BEGIN) {
+        ENCODED
     } else {
         "it has no line `-----BEGIN PRIVATE KEY-----`"
     };

@@ -16,13 +16,14 @@ mod files;
 mod hosts;
 #[cfg(feature = "issue")]
 pub mod issue;
+mod keys;
 mod store;
 mod stream;
 
 pub use causes::{Failure, PREFIX};
 pub use certificate::{Certificate, NODE_UNIT, common_name, unix_seconds};
 pub use chain::Chain;
-pub use credentials::{ClientCertificates, Credentials, Usage};
+pub use credentials::{ClientCertificates, Credentials, Usage, client_fault};
 pub use files::{FileError, Files};
 pub use hosts::{HostRule, HostVerdict, unmapped};
 pub use store::{Reload, Store};

@@ -1,12 +1,12 @@
-//! `margay certs`: makes an authority, and the certificates of nodes and clients.
+//! `margay certs`: makes an authority and the certificates of nodes and clients, and checks those of others.
 
 use crate::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
 use crate::terminal::shell_word::quoted;
-use crate::terminal::{Console, Globals, Outcome};
+use crate::terminal::{Console, Globals, Outcome, file_failure};
 use clap::{Args, Subcommand, value_parser};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_tls::issue::Issued;
-use margay_tls::{Credentials, Files, Usage};
+use margay_tls::{Credentials, Files, Usage, client_fault};
 use serde::Serialize;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf, absolute};
@@ -44,6 +44,17 @@ enum Action {
     Node(Wanted),
     /// Make the certificate of a program, a person or a door; NAME is its principal
     Client(Wanted),
+    /// Tell whether a door or gateway would let in clients with these certificates
+    #[command(after_help = "Exit code: 0 if it takes all, 10 if it refuses one.")]
+    Check {
+        /// The certificate of each client, followed by its intermediate ones
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+
+        /// The authorities of the door
+        #[arg(long, value_name = "FILE")]
+        trusted_ca_file: PathBuf,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -87,8 +98,49 @@ impl Certs {
             Action::Init { folder, days } => init(console, folder, *days, cluster),
             Action::Node(wanted) => wanted.make(console, Holder::Node(cluster)),
             Action::Client(wanted) => wanted.make(console, Holder::Client),
+            Action::Check {
+                files,
+                trusted_ca_file,
+            } => check(console, trusted_ca_file, files),
         }
     }
+}
+
+/// What was checked, for programs.
+#[derive(Serialize)]
+struct Checked {
+    good: bool,
+    certificates: Vec<Verdict>,
+}
+
+#[derive(Serialize)]
+struct Verdict {
+    file: String,
+    /// Null if it is taken.
+    fault: Option<String>,
+}
+
+fn check(console: &Console, authorities: &Path, files: &[PathBuf]) -> Outcome {
+    let mut certificates: Vec<Verdict> = Vec::new();
+    for file in files {
+        certificates.push(Verdict {
+            file: file.display().to_string(),
+            fault: client_fault(authorities, file).map_err(|error| file_failure(&error))?,
+        });
+    }
+    let good = certificates.iter().all(|it| it.fault.is_none());
+    let line = |Verdict { file, fault }: &Verdict| match fault {
+        Some(fault) => format!("{file}: refused: it {fault}"),
+        None => format!("{file}: taken"),
+    };
+    console.result(&Checked { good, certificates }, |it| {
+        Vec::from_iter(it.certificates.iter().map(line)).join("\n")
+    });
+    Ok(if good {
+        Exit::Done
+    } else {
+        Exit::ConditionFalse
+    })
 }
 
 fn init(console: &Console, path: &Path, count: u16, cluster: Option<&str>) -> Outcome {

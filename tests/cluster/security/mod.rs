@@ -4,6 +4,7 @@ mod backups;
 mod changes;
 mod connections;
 mod edge;
+mod kinds;
 mod outsiders;
 mod roles;
 

@@ -81,7 +81,9 @@ pub(super) fn words(mut block: &[u8]) -> Option<String> {
             values.push(take_text(&mut block)?);
         }
     }
-    values.retain(|it| !it.starts_with("application/") && it.parse::<u64>().is_err());
+    values.retain(|it| {
+        !it.starts_with("application/") && it != "identity" && it.parse::<u64>().is_err()
+    });
     (!values.is_empty()).then(|| values.join("; ").replace("%20", " "))
 }
 

@@ -163,7 +163,11 @@ fn address(text: &str) -> Result<String, &'static str> {
 }
 
 fn user(text: &str) -> Result<(String, String), &'static str> {
-    let (name, password) = text.split_once(':').ok_or("write NAME:PASSWORD")?;
+    let apart = std::env::var("ETCDCTL_PASSWORD").ok();
+    let both = text
+        .split_once(':')
+        .or(apart.as_deref().map(|it| (text, it)));
+    let (name, password) = both.ok_or("write NAME:PASSWORD, or set ETCDCTL_PASSWORD")?;
     Ok((name.to_owned(), password.to_owned()))
 }
 

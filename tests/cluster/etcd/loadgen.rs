@@ -117,7 +117,10 @@ fn a_user_logs_in_where_the_users_are_on() {
     let door = Door::start(&cluster);
     let run = |user: &str| {
         let words = format!("--rate 200 --duration 100ms --connections 1 --user {user}");
-        let output = loadgen(&door, &words).output().unwrap();
+        let output = loadgen(&door, &words)
+            .env("ETCDCTL_PASSWORD", "root")
+            .output()
+            .unwrap();
         (
             output.status.code(),
             String::from_utf8(output.stderr).unwrap(),
@@ -125,10 +128,12 @@ fn a_user_logs_in_where_the_users_are_on() {
     };
     assert!(matches!(run("root:root"), (Some(0 | 11), _)));
     enable_users(&door);
-    assert!(matches!(run("root:root"), (Some(0 | 11), _)));
+    assert!(matches!(run("root"), (Some(0 | 11), _)));
     let (code, told) = run("root:wrong");
     assert!(
-        code == Some(4) && told.contains("invalid user ID or password"),
+        code == Some(4)
+            && told.contains("invalid user ID or password")
+            && !told.contains("identity"),
         "{told}"
     );
 }

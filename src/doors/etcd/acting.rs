@@ -57,6 +57,14 @@ pub(super) enum Source<'a> {
 }
 
 impl Source<'_> {
+    /// Asks for the newest state that it has.
+    pub(super) async fn ask<Q: Query<Kv>>(self, query: &Q) -> Result<Answered<Q>> {
+        Ok(Answered(
+            self.reply(query, QueryLevel::Linearizable).await?,
+            PhantomData,
+        ))
+    }
+
     async fn reply<Q: Query<Kv>>(self, query: &Q, level: QueryLevel) -> Result<Reply> {
         let answer = match self {
             Self::Session(session) => session.ask(query, level).await,
@@ -115,6 +123,22 @@ impl<'a> Acting<'a> {
             .await?
             .value()??;
         Ok(name.map(|it| Credential::Name(it.into())))
+    }
+
+    /// Under `--require-login`, fails unless the caller is a user. Operators need these calls most without a leader.
+    pub(super) async fn demand_login(self) -> Result<()> {
+        if self.store.settings.requires_login && self.store.takes_callers() {
+            let sessions = self.store.sessions();
+            let source = match self.store.situation() {
+                Some(_) => Source::Session(&sessions.reads),
+                None => Source::Replica(&sessions.replica),
+            };
+            source
+                .ask(&As(self.caller, Authorize::Any))
+                .await?
+                .value()??;
+        }
+        Ok(())
     }
 
     /// Fails unless version 3 is in force. The last look may be from before `upgrade finalize`.

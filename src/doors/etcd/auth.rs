@@ -1,6 +1,6 @@
 //! etcd's service for users and roles.
 
-use super::acting::Acting;
+use super::acting::{Acting, Source};
 use super::failure::{
     Code, Failure, NO_AUTHENTICATION, NO_PERMISSION, NO_ROLE, NO_USER, NOT_FINALIZED, Result,
 };
@@ -75,6 +75,9 @@ pub(super) async fn authenticate(
         .writes
         .call(&Login(name, &hash, tokens::hash(token.as_bytes())))
         .await??;
+    if store.settings.token_ttl_seconds.is_some() {
+        tokens::keep(store, vec![tokens::hash(token.as_bytes())]).await?;
+    }
     Ok(AuthenticateResponse {
         header: store.header(revision),
         token,
@@ -225,25 +228,25 @@ async fn look(acting: Acting<'_>) -> Result<(Option<ResponseHeader>, bool)> {
     ))
 }
 
-pub(super) async fn names(acting: Acting<'_>, names: Names<'_>) -> Result<Vec<String>> {
-    let answer = acting
-        .store
-        .sessions()
-        .reads
-        .ask(&As(acting.caller, names), Linearizable)
-        .await?;
+pub(super) async fn names(
+    acting: Acting<'_>,
+    source: Source<'_>,
+    names: Names<'_>,
+) -> Result<Vec<String>> {
+    let answer = source.ask(&As(acting.caller, names)).await?;
     Ok(answer.value()??.into_iter().map(str::to_owned).collect())
 }
 
 /// All pages of users or roles.
 pub(super) async fn all_names(
     acting: Acting<'_>,
+    source: Source<'_>,
     after: fn(&str) -> Names<'_>,
     share: &mut Share,
 ) -> Result<Vec<String>> {
     let mut all = Vec::<String>::new();
     loop {
-        let page = names(acting, after(all.last().map_or("", String::as_str))).await?;
+        let page = names(acting, source, after(all.last().map_or("", String::as_str))).await?;
         if page.is_empty() {
             return Ok(all);
         }
@@ -254,14 +257,10 @@ pub(super) async fn all_names(
 
 pub(super) async fn permissions(
     acting: Acting<'_>,
+    source: Source<'_>,
     role: &str,
 ) -> Result<Vec<accounts::Permission>> {
-    let answer = acting
-        .store
-        .sessions()
-        .reads
-        .ask(&As(acting.caller, Permissions(role)), Linearizable)
-        .await?;
+    let answer = source.ask(&As(acting.caller, Permissions(role))).await?;
     Ok(answer
         .value()??
         .into_iter()
@@ -276,7 +275,13 @@ pub(super) async fn users(
 ) -> Result<UsersResponse> {
     let (header, may_have) = look(acting).await?;
     let users = if may_have {
-        all_names(acting, |it| Names::UsersAfter(it), share).await?
+        all_names(
+            acting,
+            Source::Session(&acting.store.sessions().reads),
+            |it| Names::UsersAfter(it),
+            share,
+        )
+        .await?
     } else {
         Vec::new()
     };
@@ -290,7 +295,13 @@ pub(super) async fn roles(
 ) -> Result<RolesResponse> {
     let (header, may_have) = look(acting).await?;
     let roles = if may_have {
-        all_names(acting, |it| Names::RolesAfter(it), share).await?
+        all_names(
+            acting,
+            Source::Session(&acting.store.sessions().reads),
+            |it| Names::RolesAfter(it),
+            share,
+        )
+        .await?
     } else {
         Vec::new()
     };
@@ -307,7 +318,12 @@ pub(super) async fn user(
     };
     Ok(RolesResponse {
         header,
-        roles: names(acting, Names::RolesOf(&request.name)).await?,
+        roles: names(
+            acting,
+            Source::Session(&acting.store.sessions().reads),
+            Names::RolesOf(&request.name),
+        )
+        .await?,
     })
 }
 
@@ -319,7 +335,12 @@ pub(super) async fn role(
     let (header, true) = look(acting).await? else {
         return Err(NO_ROLE);
     };
-    let mut perm = permissions(acting, &request.role).await?;
+    let mut perm = permissions(
+        acting,
+        Source::Session(&acting.store.sessions().reads),
+        &request.role,
+    )
+    .await?;
     if request.role == "root" {
         perm = vec![accounts::Permission::of(Permission::new(
             Access::ReadWrite,

@@ -145,6 +145,7 @@ impl Call {
     pub(super) async fn members(self, method: Method) -> Result<Response<Body>> {
         let own_address = self.connection.own_address;
         let serve = async move |acting: Acting<'_>, _: Empty, _: &mut Share| {
+            acting.demand_login().await?;
             Ok(maintenance::members(acting.store, own_address))
         };
         self.single(method, serve).await

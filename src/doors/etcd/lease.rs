@@ -1,6 +1,6 @@
 //! Leases. The renewals of all clients share commands.
 
-use super::acting::{Acting, Credential};
+use super::acting::{Acting, Credential, Source};
 use super::failure::{Failure, GONE, Result};
 use super::protocol::messages::{
     Empty, HeaderResponse, LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse,
@@ -14,7 +14,8 @@ use futures_util::FutureExt;
 use margay_client::QueryLevel;
 use margay_resources::kv::Refused;
 use margay_resources::kv::{
-    As, Attached, Authorize, Grant, Leases, RENEWALS_MAX, Remaining, Renew, RenewAs, Revoke,
+    As, Attached, Authorize, Grant, GrantWithGrace, Leases, RENEWALS_MAX, Remaining, Renew,
+    RenewAs, Revoke,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -54,7 +55,16 @@ pub(super) async fn grant(
 ) -> Result<LeaseResponse> {
     let mut grant = Grant::new(u64::try_from(request.ttl).unwrap_or(0));
     grant.id = request.id;
-    let lease = acting.call(grant).await??;
+    let lease = match acting.store.has_version_4().await? {
+        true => {
+            let sessions = acting.store.sessions();
+            sessions
+                .writes
+                .call(&As(acting.caller, GrantWithGrace(grant)))
+                .await??
+        }
+        false => acting.call(grant).await??,
+    };
     Ok(LeaseResponse {
         header: acting.store.header(lease.revision),
         id: lease.id,
@@ -118,28 +128,30 @@ pub(super) async fn leases(
     let header = acting
         .store
         .header(acting.store.look().await?.standing.revision);
-    let leases = all(acting, share)
-        .await?
-        .into_iter()
-        .map(|(id, _)| LeaseId { id })
-        .collect();
+    let leases = all(
+        acting,
+        Source::Session(&acting.store.sessions().reads),
+        share,
+    )
+    .await?
+    .into_iter()
+    .map(|(id, _)| LeaseId { id })
+    .collect();
     Ok(LeaseLeasesResponse { header, leases })
 }
 
 /// The id of each lease, in ascending order. Its time to live is 0 if the store is too old to tell.
-pub(super) async fn all(acting: Acting<'_>, share: &mut Share) -> Result<Vec<(i64, u64)>> {
-    let (sessions, level) = (acting.store.sessions(), QueryLevel::Linearizable);
+pub(super) async fn all(
+    acting: Acting<'_>,
+    source: Source<'_>,
+    share: &mut Share,
+) -> Result<Vec<(i64, u64)>> {
     let (mut leases, mut next) = (Vec::new(), Some(i64::MIN));
     while let Some(query) = next.map(Leases) {
         let page = match acting.store.takes_callers() {
-            true => sessions
-                .reads
-                .ask(&As(acting.caller, query), level)
-                .await?
-                .value()??,
-            false => sessions
-                .reads
-                .ask(&query, level)
+            true => source.ask(&As(acting.caller, query)).await?.value()??,
+            false => source
+                .ask(&query)
                 .await?
                 .value()?
                 .into_iter()

@@ -19,10 +19,11 @@ pub(super) const VERSION: &str = "3.7.0";
 const NOSPACE: i32 = 1;
 
 pub(super) async fn status(
-    Acting { store, .. }: Acting<'_>,
+    acting @ Acting { store, .. }: Acting<'_>,
     _: Empty,
     _: &mut Share,
 ) -> Result<StatusResponse> {
+    acting.demand_login().await?;
     let mut response = StatusResponse {
         header: store.header(0),
         version: VERSION.to_owned(),
@@ -83,6 +84,7 @@ pub(super) async fn alarm(
 ) -> Result<AlarmResponse> {
     const ACTIVATE: i32 = 1;
     const DEACTIVATE: i32 = 2;
+    acting.demand_login().await?;
     if request.action == ACTIVATE {
         return Err(not_offered("Alarm"));
     }

@@ -11,6 +11,7 @@
 //! any of them may be killed.
 
 mod acting;
+mod attendance;
 mod auth;
 mod call;
 mod election;

@@ -6,7 +6,7 @@ use super::protocol::{Lenient, gather};
 use super::routes::{Connection, Routes};
 use super::store::{Settings, Store};
 use super::threads::Threads;
-use super::{lease, probes};
+use super::{attendance, lease, probes};
 use crate::decoding::Decoder;
 use crate::listening::Activity;
 use crate::listening::{self, PAUSE, new_runtime, new_thread};
@@ -63,14 +63,11 @@ impl Door {
         })
     }
 
-    /// The size of the store and its limit, when the door connected.
+    /// The size of the store and its limit, when the door connected. `None` if the store had no leader.
     #[must_use]
-    pub fn size_and_limit_bytes(&self) -> (u64, u64) {
-        let situation = self
-            .store
-            .situation()
-            .expect("only a door that serves looks again");
-        (situation.standing.bytes, situation.standing.bytes_max)
+    pub fn size_and_limit_bytes(&self) -> Option<(u64, u64)> {
+        let standing = self.store.situation()?.standing;
+        Some((standing.bytes, standing.bytes_max))
     }
 
     /// Serves, also on this thread, until `should_stop` says so. Streams then end, and single calls get a few seconds.
@@ -100,13 +97,14 @@ impl Door {
         ));
         self.runtime.block_on(async {
             let listener = TcpListener::from_std(listener)?;
-            let [a, b, c, d, e] = [(); 5].map(|()| Arc::clone(&routes));
+            let [a, b, c, d, e, f] = [(); 6].map(|()| Arc::clone(&routes));
             let mut tasks = tokio::task::JoinSet::new();
             let accepting = tasks.spawn(accept(listener, handshakes, a));
             tasks.spawn(async move { b.store.observe().await });
             tasks.spawn_on(async move { c.hub.follow(&c.store).await }, &handle);
             tasks.spawn(async move { lease::renew(&d.store, waiting).await });
             tasks.spawn(async move { e.store.used_tokens.report(&e.store).await });
+            let attending = tasks.spawn(async move { attendance::attend(&f.store).await });
             while !should_stop() {
                 // Without one of them, watches or leases would stand still while the door seems well.
                 if let Ok(Some(ended)) = timeout(PAUSE, tasks.join_next()).await {
@@ -116,6 +114,7 @@ impl Door {
                 }
             }
             accepting.abort();
+            attending.abort();
             routes.stopping.send_replace(true);
             let _ = timeout(STOPPING, routes.places.drain()).await;
             tasks.abort_all();

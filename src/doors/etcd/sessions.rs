@@ -32,28 +32,40 @@ pub(super) struct Contact {
     pub(super) cluster: ClusterId,
     /// How the store stood when it was opened.
     pub(super) first: Situation,
+    /// Who has said so.
+    read_at: ReadAt,
 }
 
 impl Contact {
     /// Opens the session for renewals, which also finds out whether the store answers.
-    pub(super) async fn open(settings: &Settings) -> Result<Self, ClientError> {
+    pub(super) async fn open(settings: &Settings, read_at: ReadAt) -> Result<Self, ClientError> {
         let hasty = Options {
             silence_ns: RENEWAL_SILENCE_NS,
             ..Options::default()
         };
-        let mut contact = Self::open_with(settings, hasty).await?;
+        let mut contact = Self::open_with(settings, hasty, read_at).await?;
         contact.session = contact.session.giving_up();
         Ok(contact)
     }
 
-    async fn open_with(settings: &Settings, options: Options) -> Result<Self, ClientError> {
+    async fn open_with(
+        settings: &Settings,
+        options: Options,
+        read_at: ReadAt,
+    ) -> Result<Self, ClientError> {
         let (addresses, limit) = (&settings.addresses, settings.timeout);
         let client = match &settings.cluster {
             Some(cluster) => Client::connect_to(cluster, addresses, options, limit).await?,
             None => Client::connect_with(addresses, options, limit).await?,
         };
-        let session = client.session::<Kv>(&settings.keyspace).await?;
-        let (first, _) = look(&session).await?;
+        let session = client
+            .read_at(read_at)
+            .session::<Kv>(&settings.keyspace)
+            .await?;
+        let first = match read_at == ReadAt::Leader {
+            true => look(&session).await?.0,
+            false => session.read(&Overview, QueryLevel::Causal).await?.value()?,
+        };
         if i64::try_from(first.standing.revision).is_err() {
             let why =
                 "the revision of the keyspace is above 2^63, which etcd's clients cannot read";
@@ -65,7 +77,13 @@ impl Contact {
             client,
             cluster,
             first,
+            read_at,
         })
+    }
+
+    /// Was it opened without a leader? Then it serves only until one answers.
+    pub(super) fn is_provisional(&self) -> bool {
+        self.read_at != ReadAt::Leader
     }
 
     pub(super) fn identity(&self) -> Identity {
@@ -92,8 +110,12 @@ impl Sessions {
         &self.clients[1]
     }
 
-    async fn open(settings: Settings, identity: Identity) -> Result<Arc<Self>, ClientError> {
-        let open = || Contact::open_with(&settings, Options::default());
+    async fn open(
+        settings: Settings,
+        identity: Identity,
+        read_at: ReadAt,
+    ) -> Result<Arc<Self>, ClientError> {
+        let open = || Contact::open_with(&settings, Options::default(), read_at);
         let (writes, reads) = tokio::try_join!(open(), open())?;
         if [writes.identity(), reads.identity()] != [identity; 2] {
             // As if it were not there yet, so that the caller tries again.
@@ -130,7 +152,7 @@ impl DoorSessions {
     ) -> Result<Self, ClientError> {
         let identity = renewals.identity();
         let opened = threads.handles().map(|thread| {
-            let task = thread.spawn(Sessions::open(settings.clone(), identity));
+            let task = thread.spawn(Sessions::open(settings.clone(), identity, renewals.read_at));
             async {
                 task.await
                     .unwrap_or_else(|error| Err(settings.not_reached(&error)))

@@ -10,8 +10,8 @@ use super::tokens::UsedTokens;
 use crate::Budget;
 use crate::full_nodes::FullNodes;
 use crate::room::Room;
-use margay_client::{ClientError, Conclusion, Session};
-use margay_resources::kv::{Kv, Situation};
+use margay_client::{ClientError, Conclusion, QueryLevel, ReadAt, Refusal, Session};
+use margay_resources::kv::{Attendance, Attended, Kv, Situation};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -61,6 +61,12 @@ pub struct Settings {
     pub takes_tls12: bool,
     /// Whether the common name in a client's certificate is a user, as with etcd's `--client-cert-auth`.
     pub takes_common_names: bool,
+    /// How long an idle token is valid, as etcd's `--auth-token-ttl`. By default, five minutes.
+    pub token_ttl_seconds: Option<u32>,
+    /// Whether the status, the members and the alarms need a user while users are enabled, as in etcd 3.7.
+    pub requires_login: bool,
+    /// Whether a snapshot comes from any replica while the store has no leader.
+    pub allows_stale_snapshot: bool,
 }
 
 impl Settings {
@@ -83,6 +89,9 @@ impl Settings {
             request_bytes_max: RequestLimits::DEFAULT.write_bytes,
             takes_tls12: false,
             takes_common_names: false,
+            token_ttl_seconds: None,
+            requires_login: false,
+            allows_stale_snapshot: false,
         }
     }
 
@@ -117,6 +126,8 @@ pub(super) struct Store {
     situation: watch::Sender<Option<Situation>>,
     /// Whether version 3 of the machine is known to be in force.
     takes_callers: AtomicBool,
+    /// The same for version 4.
+    has_version_4: AtomicBool,
     /// The highest revision that a client may have seen.
     seen: AtomicU64,
     pub(super) passwords: Passwords,
@@ -130,9 +141,17 @@ impl Store {
         settings: Settings,
         threads: Threads,
     ) -> std::result::Result<Self, ClientError> {
-        let sessions =
-            DoorSessions::open(Contact::open(&settings).await?, &settings, &threads).await?;
-        let first = sessions.renewals.first;
+        let contact = match Contact::open(&settings, ReadAt::Leader).await {
+            Err(error) if error.conclusion() != Conclusion::Refused => {
+                tracing::warn!(%error, "the keyspace has no leader: asking any replica");
+                Contact::open(&settings, ReadAt::Follower)
+                    .await
+                    .map_err(|_| error)?
+            }
+            opened => opened?,
+        };
+        let (first, has_leader) = (contact.first, !contact.is_provisional());
+        let sessions = DoorSessions::open(contact, &settings, &threads).await?;
         Ok(Self {
             member_id: member_id(settings.advertise.first().unwrap_or(&settings.keyspace)),
             room: Room::new(settings.budget.bytes() / ROOM_SHARE),
@@ -146,7 +165,8 @@ impl Store {
             rights_changes: AtomicU64::new(0),
             threads,
             sessions: watch::Sender::new(Arc::new(sessions)),
-            situation: watch::Sender::new(Some(first)),
+            situation: watch::Sender::new(has_leader.then_some(first)),
+            has_version_4: AtomicBool::new(false),
             takes_callers: first.takes_callers.into(),
             seen: first.standing.revision.into(),
         })
@@ -225,6 +245,24 @@ impl Store {
         self.takes_callers.load(Relaxed)
     }
 
+    /// Asks when leases need a door. `None` unless version 4 is in force.
+    pub(super) async fn attendance(&self) -> std::result::Result<Option<Attended>, ClientError> {
+        let attended = match self
+            .renewals()
+            .ask(&Attendance, QueryLevel::Linearizable)
+            .await
+        {
+            Err(ClientError::Refused(Refusal::BadOperation)) => None,
+            answer => answer?.value()?,
+        };
+        self.has_version_4.store(attended.is_some(), Relaxed);
+        Ok(attended)
+    }
+
+    pub(super) async fn has_version_4(&self) -> Result<bool> {
+        Ok(self.has_version_4.load(Relaxed) || Box::pin(self.attendance()).await?.is_some())
+    }
+
     pub(super) async fn leader_lost(&self) {
         let _ = self.situation.subscribe().wait_for(Option::is_none).await;
     }
@@ -254,7 +292,10 @@ impl Store {
         let (mut told, mut behind) = (None, None);
         loop {
             let session = self.renewals().within(LEADERLESS);
-            let now = self.look_through(&session).await;
+            let now = match self.all_sessions().renewals.is_provisional() {
+                true => Err(ClientError::TimedOut),
+                false => self.look_through(&session).await,
+            };
             let had_leader = self
                 .situation
                 .send_replace(now.as_ref().ok().copied())
@@ -301,7 +342,7 @@ impl Store {
                 .collect::<Vec<_>>()
                 .join(",");
         }
-        let found = timeout(LEADERLESS, Contact::open(&settings)).await;
+        let found = timeout(LEADERLESS, Contact::open(&settings, ReadAt::Leader)).await;
         let found = opened(found)?;
         if found.cluster != known.cluster && settings.cluster.is_none() {
             return Err(
@@ -316,7 +357,10 @@ impl Store {
                  that number, or restart all clients and then the door"
             ));
         }
-        if found.identity() != known.identity() || conclusion == Conclusion::Refused {
+        if found.identity() != known.identity()
+            || conclusion == Conclusion::Refused
+            || known.is_provisional()
+        {
             let found = opened(
                 timeout(
                     LEADERLESS,
@@ -327,7 +371,7 @@ impl Store {
             tracing::info!("the door has found its keyspace anew; all streams begin again");
             self.takes_callers
                 .store(found.renewals.first.takes_callers, Relaxed);
-
+            self.has_version_4.store(false, Relaxed);
             self.sessions.send_replace(Arc::new(found));
         }
         Ok(())

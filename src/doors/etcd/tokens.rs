@@ -4,16 +4,19 @@ use super::failure::{Code, Failure, Result};
 use super::store::Store;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use margay_resources::kv::{Caller, KeepTokens, TOKENS_AT_ONCE_MAX, TokenHash};
+use margay_resources::kv::{Caller, KeepTokens, KeepTokensFor, TOKENS_AT_ONCE_MAX, TokenHash};
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often the store is told which tokens were used. It adds this time to their five minutes.
+/// How often the store is told which tokens were used.
 const REPORT_PAUSE: Duration = Duration::from_secs(4);
+
+/// What a token gets beyond its time, because its last use may not be reported yet.
+const UNREPORTED_SECONDS: u32 = 5;
 
 /// Tokens that wait for a report. A store has no more valid ones.
 const USED_MAX: usize = 65_536;
@@ -35,6 +38,22 @@ pub(super) fn random_bytes<const N: usize>() -> Result<[u8; N]> {
     filled
         .map(|()| bytes)
         .map_err(|_| Failure::new(Code::Unknown, "the system gives no random bytes"))
+}
+
+/// Lets the idle time of these tokens begin now.
+pub(super) async fn keep(store: &Store, tokens: Vec<TokenHash>) -> Result<()> {
+    let sessions = store.sessions();
+    if let Some(seconds) = store.settings.token_ttl_seconds {
+        if store.has_version_4().await? {
+            let keep = KeepTokensFor(seconds.saturating_add(UNREPORTED_SECONDS), tokens);
+            return Ok(sessions.writes.call(&keep).await?);
+        }
+        static TOLD: Once = Once::new();
+        TOLD.call_once(|| {
+            tracing::warn!("--auth-token-ttl has no effect before `upgrade finalize`")
+        });
+    }
+    Ok(sessions.writes.call(&KeepTokens(tokens)).await?)
 }
 
 /// The tokens that were used since the last report. Queries change nothing, so the store cannot see that by itself.
@@ -61,13 +80,7 @@ impl UsedTokens {
                 .chunks(TOKENS_AT_ONCE_MAX)
                 .filter(|_| store.takes_callers())
             {
-                if store
-                    .sessions()
-                    .writes
-                    .call(&KeepTokens(tokens.to_vec()))
-                    .await
-                    .is_err()
-                {
+                if keep(store, tokens.to_vec()).await.is_err() {
                     tokens.iter().for_each(|it| self.note(Caller::Token(*it)));
                 }
             }

@@ -53,6 +53,13 @@ impl Door {
 
     /// The same, with these options.
     pub(super) fn start_with(cluster: &Cluster, endpoints: &[String], options: &[&str]) -> Self {
+        let door = Self::spawn(cluster, endpoints, options);
+        door.http.says("/health", 200, r#""health":"true""#);
+        door
+    }
+
+    /// Does not wait.
+    pub(super) fn spawn(cluster: &Cluster, endpoints: &[String], options: &[&str]) -> Self {
         let (http, parent) = (Http::draw(), std::process::id().to_string());
         let mut command = margay(&["--parent", &parent, "etcd", "--listen", &http.address]);
         command
@@ -60,9 +67,7 @@ impl Door {
             .args(options);
         command.args(["-e", &endpoints.join(",")]);
         let process = Verb::of(cluster, command);
-        let door = Self { process, http };
-        door.http.says("/health", 200, r#""health":"true""#);
-        door
+        Self { process, http }
     }
 
     /// Demands that it ends well on SIGTERM.

@@ -6,6 +6,7 @@
 //! * `bursts` — thousands of small messages at once, and connections that the door ends.
 //! * `calls` — keys, leases and refusals, and the door of `dev`.
 //! * `elections` — the services for locks and elections.
+//! * `grace` — leases while no door serves.
 //! * `watches` — watchers that are behind, idle, or do not read.
 //! * `large` — requests and answers at etcd's limits, and a full store.
 //! * `users` — logins and rights, at several doors.
@@ -20,6 +21,7 @@ mod bounds;
 mod bursts;
 mod calls;
 mod elections;
+mod grace;
 mod large;
 mod loadgen;
 mod outages;

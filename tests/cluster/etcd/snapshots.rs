@@ -39,10 +39,11 @@ fn contents(door: &Door) -> (Value, Vec<Value>, Value) {
 
 fn save(cluster: &Cluster, door: &Door) -> PathBuf {
     let (grpc, root) = (Grpc::connect(door), door.log_in("root", "root-secret"));
-    let mut stream = grpc.open_with(
-        "Maintenance/Snapshot",
-        &[("token", root["Authorization: ".len()..].trim())],
-    );
+    save_with(cluster, &grpc, root["Authorization: ".len()..].trim())
+}
+
+fn save_with(cluster: &Cluster, grpc: &Grpc, token: &str) -> PathBuf {
+    let mut stream = grpc.open_with("Maintenance/Snapshot", &[("token", token)]);
     stream.send_only(&Message::default());
     let (mut file, path) = (Vec::new(), cluster.directory().join("saved.db"));
     loop {
@@ -245,4 +246,49 @@ fn a_member_whose_log_is_ahead_of_its_file_is_refused() {
             "{words}: {told:?}"
         );
     }
+}
+
+#[test]
+fn a_door_starts_without_a_quorum_and_gives_a_snapshot_only_if_told_to() {
+    let mut cluster = cluster(3);
+    let careful = Door::start(&cluster);
+    let written = ["one".to_owned(), "long".repeat(99_000)].map(|it| careful.put("a", &it));
+    careful.call("kv/compaction", &json!({"revision": written[0]}));
+    careful.call("lease/grant", &json!({"TTL": 600}));
+    cluster.demand_agreement(margay_types::GroupId::new(1));
+    cluster.nodes[..2].iter_mut().for_each(|node| node.kill());
+    let options = ["--allow-stale-snapshot", "--quota-backend-bytes", "1GiB"];
+    let door = Door::spawn(&cluster, &cluster.endpoints(), &options);
+    door.process.says("serving");
+    for door in [&careful, &door] {
+        door.http.says("/readyz", 503, "no leader");
+    }
+    let refusal = careful
+        .post("maintenance/snapshot", "", "")
+        .message()
+        .to_string();
+    assert!(refusal.contains("--allow-stale-snapshot"), "{refusal}");
+    assert_eq!(
+        revision(&door.post("maintenance/snapshot", "", "").result()),
+        written[1]
+    );
+    let file = save_with(&cluster, &Grpc::connect(&door), "");
+
+    cluster.nodes[..2].iter_mut().for_each(|node| node.start());
+    door.http.says("/readyz", 200, "ok");
+    cluster.succeeds(&[
+        "restore",
+        "--from",
+        text(&file),
+        "--keyspace",
+        "copy",
+        "--keep-revision",
+        "3",
+    ]);
+    let copy = door_of(&cluster, "copy");
+    for revision in written {
+        let range = json!({"key": base64("a"), "revision": revision});
+        assert!(copy.call("kv/range", &range)["kvs"] == door.call("kv/range", &range)["kvs"]);
+    }
+    assert_eq!(door.put("a", "three"), 4);
 }

@@ -143,3 +143,77 @@ fn a_watch_ends_at_another_door_before_it_shows_what_came_after_its_right() {
         );
     }
 }
+
+#[test]
+fn options_make_a_login_needed_for_the_status_and_set_its_time() {
+    let cluster = cluster(1);
+    let options = [
+        "--timeout",
+        "30s",
+        "--require-login",
+        "--auth-token-ttl",
+        "1",
+    ];
+    let (usual, strict) = (
+        Door::start(&cluster),
+        Door::start_with(&cluster, &cluster.endpoints(), &options),
+    );
+    let (root, nothing) = (enable_users(&usual), json!({}));
+    let short = strict.log_in("app", "app");
+    for path in [
+        "maintenance/status",
+        "maintenance/alarm",
+        "cluster/member/list",
+    ] {
+        usual.call(path, &nothing);
+        strict.call_as(&strict.log_in("app", "app"), path, &nothing);
+        strict
+            .post(path, "", "{}")
+            .demand_refusal(400, 3, "etcdserver: user name is empty");
+    }
+    // To ask whether it is valid would be a use. A lease counts the same time.
+    let lease = usual.call_as(&root, "lease/grant", &json!({"TTL": 7}));
+    crate::harness::eventually("the lease has ended", || {
+        let left = usual.call_as(&root, "lease/timetolive", &json!({"ID": lease["ID"]}));
+        (left["TTL"] == "-1").then_some(()).ok_or(left)
+    });
+    strict
+        .post("maintenance/status", &short, "{}")
+        .demand_refusal(401, 16, "etcdserver: invalid auth token");
+}
+
+#[test]
+fn watchers_and_lease_guards_of_rust_go_on_when_users_are_enabled() {
+    use margay_client::kv::{Start, Update};
+    use margay_resources::kv::{Keys, Kv};
+    let (cluster, ttl) = (cluster(1), std::time::Duration::from_secs(15));
+    let door = Door::start(&cluster);
+    let client = margay_client::sync::Client::connect(&cluster.endpoints().join(",")).unwrap();
+    let store = client
+        .within(crate::harness::PATIENCE)
+        .keyspace::<Kv>("etcd")
+        .unwrap();
+    let before = store.grant_lease(ttl).unwrap();
+    let root = enable_users(&door);
+    let (after, expiry_ns) = (store.grant_lease(ttl).unwrap(), before.expiry_ns());
+    let put =
+        json!({"key": base64("a"), "value": base64([7; 300_000]), "lease": after.id().to_string()});
+    door.call_as(&root, "kv/put", &put);
+    let watcher = store
+        .watch_keys(Keys::One(b"a"), Start::PresentValues)
+        .unwrap();
+    let mut sizes = watcher.filter_map(|update| {
+        let Update::Changed(changes) = update.unwrap() else {
+            return None;
+        };
+        Some(changes[0].value.as_ref().map(Vec::len))
+    });
+    assert_eq!(sizes.next(), Some(Some(300_000)));
+    assert_eq!(after.release(), Ok(()));
+    assert_eq!(sizes.next(), Some(None));
+    crate::harness::eventually("a renewal", || {
+        (before.expiry_ns() > expiry_ns)
+            .then_some(())
+            .ok_or(before.check())
+    });
+}

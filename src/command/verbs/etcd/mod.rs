@@ -103,7 +103,10 @@ impl Etcd {
 
 /// Small keys count several times as much here as in etcd's file, so the quota that etcd had may stop all puts.
 fn leaves_room(door: &Door, quota_bytes: u64) -> bool {
-    let (store_bytes, limit_bytes) = door.size_and_limit_bytes();
+    let Some((store_bytes, limit_bytes)) = door.size_and_limit_bytes() else {
+        tracing::warn!("--quota-backend-bytes needs a leader, so the limit stays");
+        return false;
+    };
     let leaves_room = quota_bytes >= limit_bytes.min(store_bytes + store_bytes / 4);
     if !leaves_room {
         tracing::warn!(
@@ -153,6 +156,9 @@ pub(super) fn open(
         settings.roles.clone_from(&roles);
         settings.has_open_probes = options.admission.open_probes;
         settings.budget = budget;
+        settings.token_ttl_seconds = options.auth_token_ttl;
+        settings.requires_login = options.require_login;
+        settings.allows_stale_snapshot = options.allow_stale_snapshot;
         settings.takes_tls12 = options.takes_tls12();
         settings.takes_common_names = options.client_cert_auth.is_some();
         settings.txn_operations_max = options

@@ -54,6 +54,18 @@ pub(crate) struct DoorOptions {
     #[arg(long, value_name = "SIZE", value_parser = margay_client::input::size)]
     pub(super) quota_backend_bytes: Option<u64>,
 
+    /// Seconds for which an idle token is valid [default: 300]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(super) auth_token_ttl: Option<u32>,
+
+    /// With users, status, members and alarms need one, as in etcd
+    #[arg(long)]
+    pub(super) require_login: bool,
+
+    /// Without a quorum, give snapshots that may lack writes
+    #[arg(long)]
+    pub(super) allow_stale_snapshot: bool,
+
     /// TLS1.2 lets older clients in [default: TLS1.3]
     #[arg(long, value_name = "VERSION", requires = "cert_file", value_parser = [TLS12, "TLS1.3"])]
     #[arg(hide_possible_values = true)]
@@ -70,14 +82,6 @@ pub(crate) struct DoorOptions {
 }
 
 impl DoorOptions {
-    /// The defaults, at this address.
-    pub(crate) fn at(listen: SocketAddr) -> Self {
-        Self {
-            listen: Some(listen),
-            ..Self::default()
-        }
-    }
-
     pub(crate) fn keyspace(&self) -> &str {
         self.keyspace.as_deref().unwrap_or(KEYSPACE_DEFAULT)
     }
@@ -125,14 +129,24 @@ impl DoorOptions {
                 "--quota-backend-bytes",
                 self.quota_backend_bytes.map(|it| it.to_string()),
             ),
+            (
+                "--auth-token-ttl",
+                self.auth_token_ttl.map(|it| it.to_string()),
+            ),
             ("--tls-min-version", self.tls_min_version.clone()),
             ("--client-cert-auth", self.client_cert_auth.clone()),
             ("--progress-interval", interval.map(|it| it.to_string())),
         ];
         let given = given.into_iter();
         let words = given.filter_map(|(flag, value)| Some(format!("{flag}={}", value?)));
+        let flags = [
+            self.no_create.then_some("--no-create"),
+            self.require_login.then_some("--require-login"),
+            self.allow_stale_snapshot
+                .then_some("--allow-stale-snapshot"),
+        ];
         words
-            .chain(self.no_create.then(|| "--no-create".to_owned()))
+            .chain(flags.into_iter().flatten().map(str::to_owned))
             .collect()
     }
 }

@@ -6,7 +6,7 @@
 use super::writer::{Buckets, Entry, Layout};
 use super::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
-    USERS, key_of,
+    USERS, key_of, stale,
 };
 use crate::etcd::acting::{Acting, Source};
 use crate::etcd::failure::{COMPACTED, Code, Failure, GONE, NO_ROLE, NO_USER, Result};
@@ -14,17 +14,16 @@ use crate::etcd::limits::{SMALL_BYTES_MAX, STALL};
 use crate::etcd::maintenance::VERSION;
 use crate::etcd::protocol::Outlet;
 use crate::etcd::protocol::accounts::{StoredLease, StoredRole, StoredUser, UserOptions};
-use crate::etcd::protocol::messages::{KeyValue, SnapshotResponse};
+use crate::etcd::protocol::messages::{KeyValue, ResponseHeader, SnapshotResponse};
 use crate::etcd::range::{key_value, whole};
 use crate::etcd::store::Store;
 use crate::etcd::{auth, lease};
 use crate::room::Share;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use margay_client::{QueryLevel, Session};
+use margay_client::QueryLevel;
 use margay_resources::kv::{
-    As, At, Changes, Keys, Kv, Names, Pair, PasswordOf, Pin, Pinned, Position, Range,
-    TTL_SECONDS_MIN,
+    As, At, Changes, Keys, Names, Overview, Pair, PasswordOf, Pin, Position, Range, TTL_SECONDS_MIN,
 };
 use prost::Message;
 use prost::encoding::encoded_len_varint;
@@ -74,14 +73,24 @@ struct Listing {
 
 pub(in crate::etcd) async fn send(acting: Acting<'_>, outlet: &mut Outlet) -> Result<()> {
     acting.demand_version_3().await?;
+    let (store, sessions) = (acting.store, acting.store.sessions());
     // The pin ends with this session, which ends when it is dropped.
-    let session = acting.store.sessions().reads.open().await?;
-    let pinned = session.call(&As(acting.caller, Pin(true))).await??;
+    let session;
+    let (source, revision, from) = if store.situation().is_some() {
+        session = sessions.reads.open().await?;
+        let pinned = session.call(&As(acting.caller, Pin(true))).await??;
+        (Source::Session(&session), pinned.revision, pinned.from)
+    } else {
+        let source = Source::Replica(&sessions.replica);
+        let (revision, from) = stale::begin(acting, source).await?;
+        (source, revision, from)
+    };
     let mut export = Export {
-        store: acting.store,
-        session: &session,
-        pinned,
-        share: acting.store.room.share(),
+        store,
+        source,
+        revision,
+        from,
+        share: store.room.share(),
     };
     export
         .send(outlet)
@@ -97,15 +106,17 @@ pub(in crate::etcd) async fn send(acting: Acting<'_>, outlet: &mut Outlet) -> Re
 
 struct Export<'a> {
     store: &'a Store,
-    session: &'a Session<Kv>,
-    pinned: Pinned,
+    source: Source<'a>,
+    revision: u64,
+    /// The first change of the history.
+    from: Position,
     share: Share,
 }
 
 impl Export<'_> {
     async fn send(&mut self, outlet: &mut Outlet) -> Result<()> {
         // Leases and accounts have no history, so they come first.
-        let leases = lease::all(Acting::as_owner(self.store), &mut self.share).await?;
+        let leases = lease::all(Acting::as_owner(self.store), self.source, &mut self.share).await?;
         let (mut small, mut leases) = (self.accounts().await?, BTreeMap::from_iter(leases));
         let mut listing = self.list(&mut leases).await?;
         let stored = |(id, ttl): (i64, u64)| {
@@ -120,7 +131,7 @@ impl Export<'_> {
             )
         };
         small.insert(LEASES, leases.into_iter().map(stored).collect());
-        add_meta(&mut small, self.pinned);
+        add_meta(&mut small, self.revision, self.from);
         let planned = spawn_blocking(move || {
             listing.versions.sort_unstable_by_key(|it| it.position);
             let entry = |place: usize| {
@@ -137,6 +148,7 @@ impl Export<'_> {
             .grow(layout.tail.len() + size_of_val(&layout.leaves[..]) + BYTES_AT_ONCE)?;
         let mut file = File {
             outlet,
+            header: self.store.header(self.revision),
             hash: Context::new(&SHA256),
             buffer: Vec::new(),
             left_bytes: layout.file_bytes,
@@ -158,8 +170,8 @@ impl Export<'_> {
 
     /// Lists the state before the history, and all changes since. Adds the leases that have ended meanwhile.
     async fn list(&mut self, leases: &mut BTreeMap<i64, u64>) -> Result<Listing> {
-        let (owner, source) = (Acting::as_owner(self.store), Source::Session(self.session));
-        let (Pinned { revision, from, .. }, mut listing) = (self.pinned, Listing::default());
+        let (owner, source) = (Acting::as_owner(self.store), self.source);
+        let (revision, from, mut listing) = (self.revision, self.from, Listing::default());
         // The lease of each key that has one, as far as the history is listed.
         let mut unknown: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
         let mut add = |pair: &Pair<'_>, share: &mut Share| {
@@ -218,21 +230,19 @@ impl Export<'_> {
         let mut known = KeyValue::decode(head).expect("the door has encoded it");
         let mut pair = Pair::deleted(&known.key, 0);
         (pair.position, pair.value_bytes) = (listed.position, listed.missing_bytes.into());
-        known.value = whole(self.store, Source::Session(self.session), &pair)
-            .await?
-            .value;
+        known.value = whole(self.store, self.source, &pair).await?.value;
         Ok((key, known.encode_to_vec()))
     }
 
     /// The buckets of users and roles, as they were at one moment.
     async fn accounts(&mut self) -> Result<Buckets> {
         for _ in 0..ACCOUNT_ATTEMPTS {
-            let before = self.store.look().await?;
+            let before = self.source.ask(&Overview).await?.value()?;
             let mut buckets = match self.users_and_roles().await {
                 Err(failure) if failure == NO_USER || failure == NO_ROLE => continue,
                 read => read?,
             };
-            if self.store.look().await?.rights_epoch == before.rights_epoch {
+            if self.source.ask(&Overview).await?.value()?.rights_epoch == before.rights_epoch {
                 let revision = before
                     .account_changes
                     .saturating_add(1)
@@ -258,25 +268,39 @@ impl Export<'_> {
             BTreeMap::new(),
             BTreeMap::new(),
         );
-        for name in auth::all_names(owner, |it| Names::UsersAfter(it), &mut self.share).await? {
-            let hash = self
-                .session
-                .call(&As(owner.caller, PasswordOf(&name)))
-                .await??;
+        for name in auth::all_names(
+            owner,
+            self.source,
+            |it| Names::UsersAfter(it),
+            &mut self.share,
+        )
+        .await?
+        {
+            let hash = match self.source {
+                Source::Session(it) => it.call(&As(owner.caller, PasswordOf(&name))).await??,
+                Source::Replica(_) => stale::password_of(self.source, &name).await?,
+            };
             let user = StoredUser {
                 options: Some(UserOptions {
                     no_password: hash.is_none(),
                 }),
                 password: hash.unwrap_or_default().into(),
-                roles: auth::names(owner, Names::RolesOf(&name)).await?,
+                roles: auth::names(owner, self.source, Names::RolesOf(&name)).await?,
                 name,
             };
             self.share.grow(2 * user.encoded_len())?;
             users.insert(user.name.clone().into_bytes(), user.encode_to_vec());
         }
-        for name in auth::all_names(owner, |it| Names::RolesAfter(it), &mut self.share).await? {
+        for name in auth::all_names(
+            owner,
+            self.source,
+            |it| Names::RolesAfter(it),
+            &mut self.share,
+        )
+        .await?
+        {
             let role = StoredRole {
-                permissions: auth::permissions(owner, &name).await?,
+                permissions: auth::permissions(owner, self.source, &name).await?,
                 name,
             };
             self.share.grow(2 * role.encoded_len())?;
@@ -320,7 +344,7 @@ impl Listing {
 }
 
 /// Adds the compacted revision, and the buckets that etcd's tools expect. They write the members themselves.
-fn add_meta(buckets: &mut Buckets, Pinned { revision, from, .. }: Pinned) {
+fn add_meta(buckets: &mut Buckets, revision: u64, from: Position) {
     let compacted = key_of(Position::new(from.revision.min(revision), 0), false);
     let compactions = COMPACTIONS.into_iter().filter(|_| from.revision > 0);
     let mut meta: BTreeMap<Vec<u8>, Vec<u8>> = compactions
@@ -336,6 +360,7 @@ fn add_meta(buckets: &mut Buckets, Pinned { revision, from, .. }: Pinned) {
 /// The file, on its way to the client.
 struct File<'a> {
     outlet: &'a mut Outlet,
+    header: Option<ResponseHeader>,
     hash: Context,
     buffer: Vec<u8>,
     left_bytes: usize,
@@ -372,7 +397,7 @@ impl File<'_> {
     async fn send(&mut self, blob: Vec<u8>) -> Result<()> {
         let (remaining_bytes, version) = (self.left_bytes as u64, VERSION.to_owned());
         let response = SnapshotResponse {
-            header: None,
+            header: self.header.clone(),
             remaining_bytes,
             blob: blob.into(),
             version,

@@ -20,6 +20,7 @@ mod import;
 mod member_log;
 mod pages;
 mod reader;
+mod stale;
 #[cfg(test)]
 mod tests;
 mod writer;

@@ -1,0 +1,119 @@
+//! Tells the store that a door serves, so that leases end in time, and that it has come back, so that they do not.
+
+use super::limits::LEADERLESS;
+use super::store::Store;
+use margay_client::clock::now_ns;
+use margay_client::{ClientError, Refusal};
+use margay_resources::kv::Attend;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// A third of the silence after which the store takes all doors for absent.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The pause of a door that may only read. Each of its attempts goes into the audit log.
+const DENIED_PAUSE: Duration = Duration::from_mins(1);
+
+/// A door attends from this long before the first deadline.
+const NOTICE_NS: u64 = 1_000_000_000;
+
+/// A door that has had no answer for this long has not served.
+const BREAK_NS: u64 = 1_250_000_000;
+
+/// A time in which this door has served without a break.
+#[derive(Clone, Copy, Debug)]
+struct Service {
+    /// The log time since which doors have served: this one, and those that served when it began.
+    since_ns: u64,
+    /// The log time of its last command, and its own time before that. Log time never runs faster than its own.
+    logged_ns: u64,
+    sent_ns: u64,
+    /// Its own time of the last answer.
+    answered_ns: u64,
+}
+
+impl Service {
+    /// The store has answered again. `None` after a break.
+    fn continued(self, stored_since_ns: u64, answered_ns: u64) -> Option<Self> {
+        (answered_ns - self.answered_ns < BREAK_NS).then_some(Self {
+            since_ns: self.since_ns.min(stored_since_ns),
+            answered_ns,
+            ..self
+        })
+    }
+
+    /// Is a lease about to end, or has a door that has just begun told the store of a break?
+    fn must_attend(&self, stored_since_ns: u64, due_ns: Option<u64>) -> bool {
+        let soon_ns = self.logged_ns + (self.answered_ns - self.sent_ns) + NOTICE_NS;
+        stored_since_ns > self.since_ns || due_ns.is_some_and(|it| it <= soon_ns)
+    }
+}
+
+/// Runs for ever.
+pub(super) async fn attend(store: &Store) {
+    let mut service: Option<Service> = None;
+    loop {
+        let next = Box::pin(attend_once(store, service)).await;
+        let is_denied = matches!(next, Err(ClientError::Refused(Refusal::DENIED)));
+        service = next.ok().flatten();
+        sleep(if is_denied { DENIED_PAUSE } else { PAUSE }).await;
+    }
+}
+
+async fn attend_once(
+    store: &Store,
+    before: Option<Service>,
+) -> Result<Option<Service>, ClientError> {
+    let Some(attended) = store.attendance().await? else {
+        return Ok(None);
+    };
+    let answered_ns = now_ns();
+    let service = before.and_then(|it| it.continued(attended.since_ns, answered_ns));
+    if service.is_some_and(|it| !it.must_attend(attended.since_ns, attended.due_ns)) {
+        return Ok(service);
+    }
+    let since_ns = service.map(|it| it.since_ns);
+    let logged_ns = store
+        .renewals()
+        .within(LEADERLESS)
+        .call(&Attend(since_ns))
+        .await?;
+    Ok(Some(Service {
+        since_ns: since_ns.unwrap_or(logged_ns),
+        logged_ns,
+        sent_ns: answered_ns,
+        answered_ns,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BEGUN: Service = Service {
+        since_ns: 90,
+        logged_ns: 90,
+        sent_ns: 0,
+        answered_ns: 0,
+    };
+
+    #[test]
+    fn a_door_vouches_for_those_before_it_until_it_has_a_break() {
+        let heir = BEGUN.continued(7, 1).unwrap();
+        assert!(!heir.must_attend(7, None));
+        let later = heir.continued(99, BREAK_NS).unwrap();
+        assert!(later.must_attend(99, None) && later.since_ns == 7);
+        assert!(later.continued(7, 2 * BREAK_NS).is_none());
+    }
+
+    #[test]
+    fn a_door_logs_nothing_until_a_lease_is_about_to_end() {
+        let attends = |now_ns| {
+            BEGUN
+                .continued(90, now_ns)
+                .unwrap()
+                .must_attend(90, Some(100 + NOTICE_NS))
+        };
+        assert_eq!([9, 10].map(attends), [false, true]);
+    }
+}

@@ -171,8 +171,8 @@ fn check_member(console: &Console, path: &Path, applied: Applied) -> Result<(), 
     if log.doubtful_writes > 0 {
         let writes = counted(log.doubtful_writes, "write");
         console.warn(&format!(
-            "warning: the member's log is {writes} ahead of this file. After a clean stop, those changed no key.\n\
-             If it was killed, start etcd, put any key, and stop it with SIGTERM"
+            "warning: the member's log is {writes} ahead of this file. If it was killed, the import loses them.\n\
+             Unless you know that it stopped cleanly, start etcd, put any key, and stop it with SIGTERM"
         ));
     }
     if log.has_v2_keys {

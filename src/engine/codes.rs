@@ -230,6 +230,8 @@ codes! {
     DiskTooSmall = 195, LogDeviceFailed, "the disk is too small for the logs";
     /// The disk or the limit of open files carries fewer shards than the cores would.
     FewerShards = 196, Done, "the node takes fewer shards than cores";
+    /// A setting is valid, but is easily taken to mean something else.
+    DoubtfulValue = 197, Done, "a value may not mean what it seems to";
 
     /// A durable write failed. Nothing in it was acknowledged.
     LogDeviceFailed = 201, LogDeviceFailed, "the log device failed";

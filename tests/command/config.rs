@@ -111,3 +111,26 @@ fn values_that_no_server_would_take_are_not_shown() {
     run.fails_with(3, &["M123", "listen", "1 more", "margay check config"]);
     assert_eq!(run.stdout, "");
 }
+
+#[test]
+fn what_people_type_gets_its_true_cause() {
+    for (line, exit, words) in [
+        ("shards.cores = 8", 0, "one shard, on core number 8"),
+        ("shards.cores = [0, 1]", 10, "as one string"),
+        ("security.admin = 'root ops'", 0, "as one name"),
+        ("security.admin = 'CN=root'", 0, "without `CN=`"),
+        ("security.ca = '~/ca.crt'", 0, "nothing expands"),
+        ("profile = 'vm'", 10, "--profile"),
+        ("election_timeout = '1s'", 10, "config set election_timeout"),
+        ("listen = \u{201c}127.0.0.1:1\u{201d}", 10, "curly quotes"),
+        ("shards.cores = '8-8'\nsecurity.admin = 'root, ops'", 0, ""),
+    ] {
+        let (_folder, path) = file(&format!("data = 'nowhere'\n{line}\n"));
+        let run = margay(&["check", "config", "-c", text(&path)]);
+        assert!(
+            run.exit == exit && format!("{}{}", run.stdout, run.stderr).contains(words),
+            "{run:?}"
+        );
+        assert!(!words.is_empty() || run.stderr.is_empty(), "{run:?}");
+    }
+}

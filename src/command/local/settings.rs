@@ -71,7 +71,7 @@ pub(crate) fn resolve(console: &Console, layers: &Layers) -> Result<Config, Fail
 }
 
 /// A warning for each line of the file that a variable overrides. Whoever edits the file does not see the variables of
-/// the service. And one for a certificate that is not used.
+/// the service. And one for a certificate that is not used, and for each doubtful value.
 pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> {
     let is = |key, word: &str| {
         layers
@@ -90,5 +90,8 @@ pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> 
         );
         Some((Code::FileOverridden, text))
     });
-    overridden.chain(unused)
+    let doubts = super::doubts::doubts(layers).into_iter();
+    overridden
+        .chain(unused)
+        .chain(doubts.map(|it| (Code::DoubtfulValue, it)))
 }

@@ -96,6 +96,7 @@ impl Code {
             Self::FewerShards => &host::FEWER_SHARDS,
             Self::NoFlushes => &host::NO_FLUSHES,
             Self::OtherOwner => &host::OTHER_OWNER,
+            Self::DoubtfulValue => &host::DOUBTFUL_VALUE,
             Self::FileOverridden => &host::FILE_OVERRIDDEN,
             Self::CoresCrowded => &host::CORES_CROWDED,
             Self::ManagerNotTold => &host::MANAGER_NOT_TOLD,

@@ -7,6 +7,9 @@ use std::borrow::Cow;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+/// What word processors make of quotes.
+const CURLY_QUOTES: [char; 5] = ['\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}', '\u{201e}'];
+
 /// One value of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
@@ -39,7 +42,12 @@ pub(super) fn entries(
         let line = line(toml, error.span().map_or(0, |span| span.start));
         // The parser may report several errors for one mistake.
         if broken.last() != Some(&line) {
-            reader.refuse(line, error.message().to_owned());
+            let text = toml.lines().nth(line - 1).unwrap_or_default();
+            let reason = match text.split('#').take(1).any(|it| it.contains(CURLY_QUOTES)) {
+                true => "the line has curly quotes: write straight ones",
+                false => error.message(),
+            };
+            reader.refuse(line, reason.to_owned());
             broken.push(line);
         }
     }
@@ -78,7 +86,15 @@ impl Reader<'_> {
             | DeValue::Float(_)
             | DeValue::Datetime(_)
             | DeValue::Array(_)) => {
-                let reason = format!("`{key}` cannot be a value of type {}", other.type_str());
+                let form = if other.is_array() {
+                    r#": write a list as one string, "a,b""#
+                } else {
+                    ""
+                };
+                let reason = format!(
+                    "`{key}` cannot be a value of type {}{form}",
+                    other.type_str()
+                );
                 return self.refuse(line, reason);
             }
         };

@@ -182,7 +182,18 @@ impl Layers {
 
 fn unknown(key: &str, source: Source) -> Problem {
     let keys = SETTINGS.map(|setting| setting.key);
-    Problem::unknown_key(key, key, &keys).source(source)
+    let problem = Problem::unknown_key(key, key, &keys).source(source);
+    let place = match key.rsplit('.').next().unwrap_or(key) {
+        "profile" => "a profile is named on the command line: --profile NAME".to_owned(),
+        name @ ("election_timeout" | "dead_after" | "leases") => {
+            format!("the cluster stores it, for all nodes: margay config set {name} VALUE")
+        }
+        _ => return problem,
+    };
+    Problem {
+        nearest: None,
+        ..problem.remedy(place)
+    }
 }
 
 fn missing(setting: &Setting) -> Problem {

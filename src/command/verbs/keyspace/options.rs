@@ -69,10 +69,12 @@ pub(super) fn read(
 
 fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<Encoded, Failure> {
     let bytes = fs::read(file).map_err(|error| {
-        Failure::new(Code::FileUnreadable)
-            .with("file", file.to_string_lossy())
-            .with("reason", error)
-            .remedy("write an option as NAME=VALUE, such as state_bytes_max=64MiB")
+        let failure = Failure::new(Code::FileUnreadable).with("file", file.to_string_lossy());
+        match file.as_encoded_bytes().starts_with(b"{") {
+            true => failure.with("reason", "--options reads JSON only from a file"),
+            false => failure.with("reason", error),
+        }
+        .remedy("write an option as NAME=VALUE, such as state_bytes_max=64MiB")
     })?;
     let description = catalog.get(machine);
     if let Some(description) = &description
@@ -146,7 +148,11 @@ fn refused(name: &str, reason: String) -> Failure {
 /// Splits `NAME=VALUE`. A path may look the same, so text with a slash counts as a path.
 fn name_and_value(typed: &OsStr) -> Option<(&str, &str)> {
     let (name, value) = typed.to_str()?.split_once('=')?;
-    let is_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+    let (name, value) = match name.trim_end() {
+        short if short != name => (short, value.trim_start()),
+        _ => (name, value),
+    };
+    let is_name = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
     name.chars().all(is_name).then_some((name, value))
 }
 

@@ -58,6 +58,16 @@ pub(super) const FILE_OVERRIDDEN: Explanation = Explanation {
     concerns: &["--config", "Environment=", "margay config show"],
 };
 
+pub(super) const DOUBTFUL_VALUE: Explanation = Explanation {
+    meaning: "A setting has a valid value that people often write with another meaning: a bare number of a core, a \
+              path with `~`, or names without commas.",
+    danger: "The node gets one shard for good, looks in another directory, or knows no administrator.",
+    done: "Uses the value as it is written.",
+    remedy: "Write it as the message says. If the value is what you mean, there is nothing to do.",
+    avoid: "Do not start a new node before its cores are right: its directory keeps the number of shards.",
+    concerns: &["shards.cores", "security.admin", "margay check config"],
+};
+
 pub(super) const CORES_CROWDED: Explanation = Explanation {
     meaning: "The node has more shards than cores, or than the quota of its control group pays for. Or the whole \
               process is confined to isolated cores, between which the kernel moves no thread. Or the host has \

@@ -1,0 +1,41 @@
+//! Settings that are valid, but hardly mean what their writer thinks.
+
+use super::identity::{self, made_for};
+use margay_node::config::Layers;
+use std::path::Path;
+
+const PATHS: [&str; 4] = ["data", "security.ca", "security.cert", "security.key"];
+
+/// A warning for each of them.
+pub(super) fn doubts(layers: &Layers) -> Vec<String> {
+    let value = |key: &str| layers.get(key).map_or("", |(text, _)| text.trim());
+    let mut doubts: Vec<String> = Vec::new();
+    if let Ok(core @ 1..) = value("shards.cores").parse::<usize>()
+        && !identity::read(Path::new(value("data"))).is_ok_and(|it| made_for(&it).is_some())
+    {
+        doubts.push(format!(
+            "`shards.cores` = {core} means one shard, on core number {core}, and the directory keeps its number of \
+             shards. For a count write \"anywhere:{core}\"; for that core, \"{core}-{core}\""
+        ));
+    }
+    for key in PATHS
+        .into_iter()
+        .filter(|it| value(it).starts_with(['~', '$']))
+    {
+        doubts.push(format!(
+            "`{key}` is taken as it is written: nothing expands `~` or variables"
+        ));
+    }
+    for name in value("security.admin").split(',').map(str::trim) {
+        if name.contains('=') {
+            doubts.push(format!(
+                "`security.admin` has the name \"{name}\": write a common name without `CN=`"
+            ));
+        } else if name.contains([' ', ';']) {
+            doubts.push(format!(
+                "`security.admin` has \"{name}\" as one name: commas part several"
+            ));
+        }
+    }
+    doubts
+}

@@ -3,6 +3,7 @@
 import base64
 import http.client
 import json
+import signal
 from pathlib import Path
 
 from children import HOST, Process
@@ -19,15 +20,19 @@ class Proxy:
         self.last_answer = ""
         self._process: Process | None = None
 
-    def restart(self, binary: Path) -> None:
-        """Starts it with the present addresses of the nodes."""
+    def stop(self, how: signal.Signals) -> None:
         if self._process:
             self.demand_running()
-            self._process.kill()
-            self._process.wait()
+            self.hosts.journal.say(f"{how.name} to {self.words[0]}")
+            self._process.send_signal(how)
+            self._process.wait(PATIENCE)
+            self._process = None
+
+    def restart(self, binary: Path) -> None:
+        """Starts it with the present addresses of the nodes."""
+        self.stop(signal.SIGKILL)
         where = ["--listen", f"{HOST}:{self.port}", "--endpoints", self.hosts.endpoints(), "--timeout", "3s"]
         self.hosts.journal.say(f"start {self.words[0]}")
-        self._process = None
         for _ in attempts(lambda: f"{self.words[0]} does not start: {self.last_answer}", pause=0.1):
             # It ends if it finds no cluster in time.
             if self._process is None or self._process.poll() == 4:

@@ -20,6 +20,7 @@ from hosts import Hosts
 from ledger import Excuses
 from mending import heal_and_check
 from outages import hog, outages, reboot, renumber, storm, upgrade
+from rivals import holders
 from stage import Stage
 from verdict import Journal, Wrong
 
@@ -31,6 +32,7 @@ SCENES: dict[Scene, int] = {
     storm: 3,
     hog: 2,
     reboot: 2,
+    holders: 2,
     renumber: 1,
     lose_one: 2,
     lose_majority: 2,

@@ -39,9 +39,10 @@ func main() {
 		"robust":       robust,
 		"storage":      storageSuite,
 		"recipes":      recipes,
+		"crowd":        crowd,
 	}
 	if len(os.Args) < 2 || verbs[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: judge etcd|etcdctl|etcdutl|benchmark|differential|robust|storage|recipes ...")
+		fmt.Fprintln(os.Stderr, "usage: judge etcd|etcdctl|etcdutl|benchmark|differential|robust|storage|recipes|crowd ...")
 		os.Exit(2)
 	}
 	os.Args = os.Args[1:]

@@ -1,0 +1,50 @@
+"""etcd's own client holds many leases and watchers on one connection, through restarts and a killed leader."""
+
+import argparse
+import subprocess
+import time
+from pathlib import Path
+
+from stores import JUDGE, Etcd, Failed, Margay, Server, Words, new_address
+
+BUDGET_MIB = 256
+# What the manual gives a door besides.
+PROCESS_MIB = 128
+AWAY_SECONDS = 2
+
+
+def peak_mib(server: Server) -> int:
+    return int(Path(f"/proc/{server.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
+
+
+def judge(options: argparse.Namespace, directory: Path) -> str:
+    with Etcd(directory, 3) if options.etcd else Margay(directory, options.binary, 0) as store:
+        if isinstance(store, Margay):
+            store.open_doors([new_address()], "--memory-budget", f"{BUDGET_MIB}MiB")
+        door, watchers, peak = store.doors[0], options.leases * 2 // 5, 0
+        command: Words = [JUDGE, "crowd", f"-leases={options.leases}", f"-watchers={watchers}", door.address]
+        client = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                  text=True)
+
+        def demand(word: str) -> None:
+            assert client.stdout
+            if not (line := client.stdout.readline()).startswith(word):
+                raise Failed(line)
+
+        try:
+            demand("ready")
+            for fault in "kill", "stop", "kill", "stop", "kill", "leader":
+                victim, peak = store.leader() if fault == "leader" else door, max(peak, peak_mib(door))
+                # The fault comes amid the writes.
+                print(file=client.stdin, flush=True)
+                time.sleep(0.3)
+                (victim.stop if fault == "stop" else victim.kill)()
+                time.sleep(AWAY_SECONDS)
+                victim.start()
+                demand("ok")
+        finally:
+            client.kill()
+            client.wait()
+        if (peak := max(peak, peak_mib(door))) > BUDGET_MIB + PROCESS_MIB and not options.etcd:
+            raise Failed(f"the door took {peak} MiB")
+    return f"{options.leases} leases, {watchers} watchers, at most {peak} MiB"

@@ -340,20 +340,33 @@ fn without_pins_for_all_groups_they_are_saved_one_by_one_unless_one_moment_is_de
         |to: &Path| cluster.operator(&["backup", "create", "--one-moment", "--to", text(to)]);
     demand(&demanded(&first), 0, &["all groups are of one moment"]);
 
-    let mut line = Line::to(cluster.nodes[0].address());
-    for run in 1..BACKUP_PINS_MAX as u64 {
-        let pin = BackupStep::new(GroupId::new(1), run, BackupAction::Pin);
-        let answer = line.ask(&pin, Deadline::after(Duration::from_secs(30)));
-        assert!(
-            answer
-                .as_ref()
-                .err()
-                .is_none_or(|it| it.refusal().is_some()),
-            "{answer:?}"
-        );
-    }
+    // Pins end by themselves. One after the other, the first would be gone on a busy host before the last is made.
+    let address = cluster.nodes[0].address();
+    let pin_some = |first| {
+        let mut line = Line::to(address);
+        for run in (first..BACKUP_PINS_MAX as u64).step_by(16) {
+            let pin = BackupStep::new(GroupId::new(1), run, BackupAction::Pin);
+            let answer = line.ask(&pin, Deadline::after(Duration::from_secs(30)));
+            assert!(
+                answer
+                    .as_ref()
+                    .err()
+                    .is_none_or(|it| it.refusal().is_some()),
+                "{answer:?}"
+            );
+        }
+    };
+    let pin_all = || {
+        std::thread::scope(|scope| {
+            for first in 1..=16 {
+                scope.spawn(move || pin_some(first));
+            }
+        });
+    };
+    pin_all();
     demand(&demanded(&second), 4, &["M187", "can pin 1"]);
     assert!(!second.exists());
+    pin_all();
     let saved = json(&cluster, &["backup", "create", "--to", text(&second)]);
     assert_eq!(saved["one_moment"], false);
     assert!(

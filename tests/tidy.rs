@@ -8,7 +8,7 @@
 //! * `layers` — who may import whom: the table of the architecture, as data.
 //! * `rooms` — the same inside a module: which of its files and folders may import which.
 //! * `subjects` — the state of a subject of the shard is private to it.
-//! * `shard_width` — few functions in few files see the whole `Shard`.
+//! * `shard_layers` — no method or trait hides a call to a higher layer of the shard.
 //! * `confined` — words that belong to one folder: sockets, files, clocks, `unsafe`.
 //! * `layout` — headers, lengths, columns, leftovers.
 //! * `codes` — a code in a message can be looked up.
@@ -30,8 +30,8 @@ mod rooms;
 #[path = "tidy/subjects.rs"]
 mod subjects;
 
-#[path = "tidy/shard_width.rs"]
-mod shard_width;
+#[path = "tidy/shard_layers.rs"]
+mod shard_layers;
 
 #[path = "tidy/confined.rs"]
 mod confined;

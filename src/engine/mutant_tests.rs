@@ -7,7 +7,7 @@ use margay_types::mutant::{self, Guard, Mutant};
 const BY_TEST: [(Mutant, &str); 6] = [
     (
         Mutant::ManifestBeforeSiblings,
-        "shard::membership::sibling_creation::tests::the_manifest_waits_for_the_records_on_all_shards",
+        "shard::turn::membership::sibling_creation::tests::the_manifest_waits_for_the_records_on_all_shards",
     ),
     (
         Mutant::SpanningWriteEarly,

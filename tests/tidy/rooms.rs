@@ -68,29 +68,27 @@ const ROOMS: [Room; 65] = [
         &["access", "inspect", "keyspace"],
     ),
     room("command/verbs", "*", &[]),
-    // Subjects and the structs that hold their state call each other: `subjects` checks that the state is private.
-    // The parts below them know no shard and no group, only the data of some subjects.
     room(
         "shard",
-        "*",
+        "turn",
         &[
-            "*", "schedule", "requests", "links", "disk", "facts", "capacity",
+            "control", "repair", "replica", "parts", "capacity", "stored",
         ],
     ),
     room(
         "shard",
-        "schedule",
-        &["links", "disk", "checkpoint", "catch_up", "requests"],
+        "control",
+        &["repair", "replica", "parts", "capacity", "stored"],
     ),
-    room("shard", "requests", &["links"]),
     room(
         "shard",
-        "links",
-        &["capacity", "control", "membership", "timing", "versions"],
+        "repair",
+        &["replica", "parts", "capacity", "stored"],
     ),
-    room("shard", "disk", &["control", "membership", "checkpoint"]),
-    room("shard", "facts", &[]),
+    room("shard", "replica", &["parts", "capacity", "stored"]),
+    room("shard", "parts", &["capacity", "stored"]),
     room("shard", "capacity", &[]),
+    room("shard", "stored", &[]),
     room(
         "runtime",
         "cores",

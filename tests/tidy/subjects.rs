@@ -1,13 +1,13 @@
 //! The state of a subject of the shard is private to it, so all that can change it is in one file or folder.
 //!
-//! Whatever lies directly in `shard` or in `shard/control` is a subject, unless [`PARTS`] names it. The compiler
+//! Whatever lies directly in a layer of `shard` is a subject, unless [`PARTS`] names it. The compiler
 //! enforces visibility; this rule sees to it that nobody widens it, or goes round it with a loose field in one of the
 //! [`HOLDERS`].
 
 use crate::source::{Finding, Source, demand_nothing, rust_files};
 
-/// What all subjects use. `rooms` keeps these from calling back.
-const PARTS: [&str; 5] = ["disk", "facts", "links", "requests", "schedule"];
+/// What all subjects use.
+const PARTS: [&str; 5] = ["boot", "cold", "facts", "links", "requests"];
 
 /// The structs that hold the state of subjects, and lend it to them.
 const HOLDERS: [&str; 7] = [
@@ -28,17 +28,16 @@ const PLAIN_DATA: [(&str, &str); 8] = [
     ("KeyspaceInventory", "the same for one keyspace"),
     ("News", "a line for the node's log"),
     ("ReplicaView", "what the simulator sees of a replica"),
-    ("Opening", "the decoded beginning of a checkpoint"),
-    ("Stream", "a decoded checkpoint"),
+    ("NodeStates", "what shard 0 tells all shards of the nodes"),
+    ("TimingOrder", "the same for timeouts"),
 ];
 
 /// Open fields of holders that have no type of their own: they belong to the turn or to the replica as a whole.
-const LOOSE_FIELDS: [&str; 9] = [
+const LOOSE_FIELDS: [&str; 8] = [
     "answers",
     "applied_configuration",
     "effects",
     "failure",
-    "homing_ticks",
     "now_ns",
     "pending_ticks",
     "requests",
@@ -51,7 +50,7 @@ const OPEN_TYPES: [&str; 8] = ["bool", "u", "i", "(", "Option<", "Vec", "BTree",
 /// The rest of a line that begins with a visibility wider than the subject.
 fn opened(line: &str, is_root: bool) -> Option<&str> {
     let wide = ["pub ", "pub(crate) ", "pub(in crate::shard) "];
-    // For the root of a subject, `super` is the whole shard.
+    // For the root of a subject, `super` is the whole layer.
     let mut wide = wide.into_iter().chain(is_root.then_some("pub(super) "));
     wide.find_map(|visibility| line.trim_start().strip_prefix(visibility))
 }
@@ -60,7 +59,13 @@ fn open_state(source: &Source) -> Vec<Finding> {
     let Some(inside) = source.path.strip_prefix("src/engine/shard/") else {
         return Vec::new();
     };
-    let inside = inside.strip_prefix("control/").unwrap_or(inside);
+    // `stored` has only records, and the files of `repair` are one subject.
+    let inside = match inside.split_once('/') {
+        None | Some(("stored", _)) => return Vec::new(),
+        Some(("repair", rest)) if !rest.contains('/') => inside,
+        Some((_, rest)) => rest,
+    };
+    let inside = inside.strip_prefix("pressure/").unwrap_or(inside);
     let (subject, file) = inside.split_once('/').unwrap_or((inside, "mod.rs"));
     if PARTS.contains(&subject.trim_end_matches(".rs")) {
         return Vec::new();
@@ -124,41 +129,56 @@ fn open_state_is_found() {
     let with = |visibility: &str| format!("struct Scrub {{\n    {visibility}next_ns: u64,\n}}");
     for visibility in ["pub ", "pub(crate) ", "pub(in crate::shard) "] {
         assert_eq!(
-            found("src/engine/shard/repair/scrub.rs", &with(visibility)),
+            found(
+                "src/engine/shard/replica/cleaning/copying.rs",
+                &with(visibility)
+            ),
             1
         );
         assert_eq!(
-            found("src/engine/shard/links/peers.rs", &with(visibility)),
+            found("src/engine/shard/parts/links/peers.rs", &with(visibility)),
             0
         );
     }
-    assert_eq!(found("src/engine/shard/repair/scrub.rs", &with("")), 0);
+    assert_eq!(
+        found("src/engine/shard/replica/cleaning/copying.rs", &with("")),
+        0
+    );
     assert_eq!(
         found("src/engine/shard/control/audit.rs", &with("pub(super) ")),
         1
     );
     assert_eq!(
-        found("src/engine/shard/repair/scrub.rs", &with("pub(super) ")),
+        found(
+            "src/engine/shard/replica/cleaning/copying.rs",
+            &with("pub(super) ")
+        ),
         0
     );
     assert_eq!(
-        found("src/engine/shard/repair/mod.rs", &with("pub(super) ")),
-        1
-    );
-    assert_eq!(
-        found("src/engine/shard/new_subject.rs", &with("pub(super) ")),
+        found(
+            "src/engine/shard/replica/cleaning/mod.rs",
+            &with("pub(super) ")
+        ),
         1
     );
     assert_eq!(
         found(
-            "src/engine/shard/space.rs",
+            "src/engine/shard/replica/new_subject.rs",
+            &with("pub(super) ")
+        ),
+        1
+    );
+    assert_eq!(
+        found(
+            "src/engine/shard/replica/pressure/space.rs",
             "struct Free(u8, pub(crate) bool);"
         ),
         1
     );
     assert_eq!(
         found(
-            "src/engine/shard/space.rs",
+            "src/engine/shard/replica/pressure/space.rs",
             "pub(crate) fn check(log: &Log) {}"
         ),
         0
@@ -169,7 +189,7 @@ fn open_state_is_found() {
 fn a_loose_field_of_a_holder_is_found() {
     let found = |field: &str| {
         let text = format!("pub struct Shard<S> {{\n    pub(crate) {field},\n}}");
-        open_state(&Source::new("src/engine/shard/shard.rs", &text)).len()
+        open_state(&Source::new("src/engine/shard/turn/shard.rs", &text)).len()
     };
     assert_eq!(found("places: Vec<Placed>"), 1);
     assert_eq!(found("is_draining: bool"), 1);

@@ -3,7 +3,7 @@
 //! Each node reports only its own state. This verb finds the problems that show only in the whole: a group without a
 //! leader, a node that cannot be reached, the lag of a replica.
 //!
-//! To add a new fact, change `shard/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
+//! To add a new fact, change `shard/turn/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
 use crate::cluster::{IoOverview, KeyspaceUsage, NodeUsage, backup_line, last_backups};
 use crate::cluster::{NodeOverview, Overview, SecurityOverview, Survey, TimingOverview, rows};

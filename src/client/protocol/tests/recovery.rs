@@ -21,7 +21,7 @@ fn attach_elsewhere(world: &mut World) -> (String, Asked) {
 }
 
 /// The command was applied at index 101. Its output is large and much waits for this client, so
-/// `shard::links::exit::postponed` writes `NotReady` instead. Before the client asks again, the network fails for
+/// The shard's `exit::postponed` writes `NotReady` instead. Before the client asks again, the network fails for
 /// longer than the session lives.
 #[test]
 fn an_applied_command_whose_output_had_to_wait_is_not_safe_to_do_again() {

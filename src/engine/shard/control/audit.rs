@@ -9,13 +9,13 @@
 //! is lost if its process is killed first, or stops without a quorum.
 
 use crate::limits::{AUDIT_REPEAT_NS, AUDIT_WAITING_MAX};
-use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
-use crate::shard::journal;
-use crate::shard::links::address::PeerId;
-use crate::shard::links::message::{SiblingMessage, Word};
-use crate::shard::links::outbox::Outbox;
-use crate::shard::links::seams::Seams;
+use crate::shard::parts::links::address::PeerId;
+use crate::shard::parts::links::message::{SiblingMessage, Word};
+use crate::shard::parts::links::outbox::Outbox;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::journal;
 use margay_types::{Rules, ShardId};
 use margay_wire::admin::audit::{
     AUDIT_PAGE_RECORDS, AUDIT_TEXT_BYTES_MAX, AuditAppend, AuditPage, AuditRecord, AuditRequest,
@@ -43,6 +43,17 @@ fn clean(text: &mut String) {
 }
 
 impl Audit {
+    /// Takes the records of the commands that a call of the journal finds to be over.
+    pub(crate) fn collect<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        call: impl FnOnce(&mut ShardContext<S>, &mut Vec<AuditRecord>),
+    ) {
+        let mut records = Vec::new();
+        call(context, &mut records);
+        records.into_iter().for_each(|it| self.record(context, it));
+    }
+
     /// A command of an operator is over.
     pub(crate) fn record<S: Seams>(
         &mut self,

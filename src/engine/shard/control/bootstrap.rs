@@ -4,10 +4,10 @@
 //! and forms the cluster only if every node has agreed. The other attempt then changes nothing anywhere.
 
 use crate::limits::{OVERLOADED_RETRY_MS, WAITING_FOUNDERS_MAX};
-use crate::shard::context::ShardContext;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::links::seams::Seams;
-use crate::shard::requests::requester::Requester;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::requester::Requester;
+use crate::shard::replica::context::ShardContext;
 use crate::storage::Disk;
 use margay_types::ClusterId;
 use margay_wire::admin::{Bootstrap, BootstrapAnswer, Claim, Claimed};

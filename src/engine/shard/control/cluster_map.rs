@@ -1,12 +1,12 @@
 //! The map of the cluster, from which clients learn the nodes, the keyspaces, and who leads each group.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
-use crate::shard::group::Groups;
-use crate::shard::links::outbox::Outbox;
-use crate::shard::links::seams::Seams;
-use crate::shard::requests::requester::{Freshness, Purpose, Requester};
+use crate::shard::parts::links::outbox::Outbox;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::requester::{Freshness, Purpose, Requester};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::system::{Directory, DirectoryAnswer, DirectoryGroup, SpreadKeyspaces};
 use margay_wire::admin::{ClusterMap, LeaderHint, Map, MapFields, MapGroup};

@@ -1,22 +1,22 @@
 //! Operators create, restore, delete and list keyspaces. The leader of group 0 checks a request, and the machine of
 //! group 0 (`src/engine/admin/keyspace_creation.rs`) decides it.
 
-use crate::shard::context::ShardContext;
-use crate::shard::control::changes::Changes;
-use crate::shard::control::{SystemGroup, changes};
-use crate::shard::group::Groups;
-use crate::shard::links::clock::Clock;
-use crate::shard::links::seams::Seams;
-use crate::shard::requests::requester::Requester;
-use crate::shard::shapes;
+use crate::shard::control::SystemGroup;
+use crate::shard::control::changes::{self, Changes};
+use crate::shard::parts::links::clock::Clock;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::requester::Requester;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
+use crate::shard::replica::shapes::{fingerprint, is_in_force};
 use margay_machine::Settings;
-use margay_types::GroupId;
-use margay_types::{Ballot, Rules};
+use margay_types::{Ballot, GroupId, Rules};
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace};
 use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest, LastBackup};
 use margay_wire::admin::placement::{KeyspacePlace, KeyspacePlaceSpread};
 use margay_wire::admin::system::{
-    BirthSettings, Creations, Directory, KeyspaceFound, KeyspaceFoundSpread, SystemQuery,
+    BirthSettings, Creations, Directory, KeyspaceFound, KeyspaceFoundSpread, MachinesRaise,
+    SystemQuery,
 };
 use margay_wire::admin::{
     Intent, KeyspaceCreate, KeyspaceCreateSpread, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted,
@@ -180,7 +180,7 @@ fn plan_creation<S: Seams>(
         {
             return Ok(Err(KeyspaceRefusal::UnknownMachine));
         }
-        shapes::before_creation(system, &asked.machine)?;
+        propose_first_shape(system, &asked.machine)?;
     }
     // Under the first rules, the machine does not compare the options if the keyspace exists already.
     if system.context.rules() == Rules::FIRST
@@ -357,4 +357,24 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
     system
         .and_then(|it| it.ask_as_system(&BackupTimesRequest::default()).ok())
         .unwrap_or_default()
+}
+
+/// The first keyspace of a machine begins with the shape of this binary, so that is in force.
+fn propose_first_shape<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    machine: &str,
+) -> Result<(), Refusal> {
+    let context = &*system.context;
+    let is_first = context.rules() >= Rules::TRUST
+        && context.versions.of(machine).is_none()
+        && !is_in_force(context, machine);
+    match fingerprint(&context.registry, machine).filter(|_| is_first) {
+        Some(name) => system.propose(
+            None,
+            &MachinesRaise {
+                machines: vec![(name, 1)],
+            },
+        ),
+        None => Ok(()),
+    }
 }

@@ -3,10 +3,10 @@
 //! Shard 0 writes it as cold work, one write at a time. A caller that finds a write under way tries again later. The
 //! other shards have a copy.
 
-use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
-use crate::shard::links::seams::Seams;
-use crate::shard::schedule::cold::ColdDone;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::cold::ColdDone;
+use crate::shard::replica::context::ShardContext;
 use crate::storage::Disk;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::{self, NodeManifest};

@@ -1,31 +1,15 @@
 //! How a shard uses its replica of group 0, for queries and to propose commands. The machine is in `admin`.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::context::ShardContext;
-use crate::shard::group::{Group, Groups};
-use crate::shard::links::seams::Seams;
-use crate::shard::requests::requester::Requester;
-use margay_machine::CommandHeader;
-use margay_machine::CommandView;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::requester::Requester;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::{Group, Groups};
+use margay_machine::{CommandHeader, CommandView};
 use margay_raft::EntryKind;
-
 use margay_types::{GroupId, Index, Rules};
 use margay_wire::admin::system::{SystemCommand, SystemQuery};
 use margay_wire::refusal::Refusal;
-
-impl Group {
-    /// Sends a query to this replica, which is of group 0.
-    pub(crate) fn ask_as_system<Q: SystemQuery>(&self, query: &Q) -> Result<Q::Output, Refusal> {
-        let (mut payload, mut output) = (Vec::new(), Vec::new());
-        margay_wire::admin::encode(&mut payload, query).map_err(|_| Refusal::BadRequest)?;
-        self.machine
-            .host
-            .answer(Q::OPERATION, &payload, None, &mut output)
-            .map_err(|_| Refusal::StoppedMachine)?;
-        margay_wire::admin::decode("answer of group 0", &output)
-            .map_err(|_| Refusal::StoppedMachine)
-    }
-}
 
 /// Borrows this node's replica of group 0 and the shard's context. The replica may be absent.
 pub(crate) struct SystemGroup<'a, S: Seams> {

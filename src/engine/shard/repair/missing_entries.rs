@@ -9,13 +9,13 @@
 //! If nobody has them, the replica must be replaced.
 
 use crate::limits::MISSING_BYTES_MAX;
-use crate::shard::context::ShardContext;
-use crate::shard::disk::recovery::{ReplicaError, read_group};
-use crate::shard::group::Groups;
-use crate::shard::links::address::PeerId;
-use crate::shard::links::seams::Seams;
+use crate::shard::parts::links::address::PeerId;
+use crate::shard::parts::links::seams::Seams;
 use crate::shard::repair::Repairs;
-use crate::shard::schedule::cold::ColdDone;
+use crate::shard::replica::cold::ColdDone;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
+use crate::shard::stored::recovery::{ReplicaError, read_group};
 use crate::storage::record::{self, RecordKind};
 use crate::storage::recovery::{GroupStatus, Hole, RecoveredGroup, Wound};
 use crate::storage::{Disk, Loaded, StorageError};

@@ -1,28 +1,26 @@
-//! Finds damage, and brings a damaged or stopped replica back, from the cheapest means to the last resort.
+//! Finds damage, and brings a damaged replica back, from the cheapest means to the last resort.
 //!
 //! ```text
 //!   scrub                  finds damage while the data is still in memory, and has it written again
 //!   missing_entries        a replica that lacks only entries gets them from any member
 //!   replacement_requests   any other damaged replica is replaced, if the others are a quorum
-//!   skip                   a callback stops the machine on every replica: an operator has it skipped
 //! ```
 //!
 //! If no quorum is left, or nobody has entries that a machine keeps, only `forced_recovery` helps.
 
+pub(crate) mod forced_recovery;
 mod missing_entries;
 mod pending;
 mod replacement_requests;
 mod scrub;
-mod skip;
 
-use crate::shard::disk::recovery::DamagedGroup;
+use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::recovery::Wound;
 use margay_types::GroupId;
 use pending::PendingRepairs;
 use scrub::Scrub;
 
 pub(crate) use replacement_requests::on_replacement_requests;
-pub(crate) use skip::{AppendedSkips, Skips};
 
 /// The damaged replicas of a shard, and what is being done about them.
 pub(crate) struct Repairs {

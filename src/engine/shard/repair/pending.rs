@@ -1,7 +1,7 @@
 //! Damaged replicas that other members can repair, and the reads of entries for damaged replicas elsewhere.
 
 use crate::limits::{LENDINGS_MAX, MENDING_TRIES, MENDINGS_MAX};
-use crate::shard::disk::recovery::DamagedGroup;
+use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::options::Sequence;
 use crate::storage::recovery::Wound;
 use margay_types::{GroupId, Index, Stamp};

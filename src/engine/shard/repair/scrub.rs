@@ -6,13 +6,13 @@
 //! ```
 
 use crate::limits::{CHECK_PERIOD_NS, SEGMENT_FILES_NS};
-use crate::shard::context::ShardContext;
-use crate::shard::health::News;
-use crate::shard::links::seams::Seams;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
 use crate::shard::repair::Repairs;
-use crate::shard::schedule::cold::ColdDone;
+use crate::shard::replica::cold::ColdDone;
+use crate::shard::replica::context::ShardContext;
 use crate::storage::recovery::is_intact;
-use crate::storage::{Disk, SegmentName, StorageError};
+use crate::storage::{Disk, SegmentName};
 
 /// The checks of a log.
 #[derive(Debug, Default)]
@@ -145,29 +145,6 @@ impl Repairs {
         if is_intact == Some(false) {
             context.on_damaged_segment(segment);
         }
-    }
-}
-
-impl<S: Seams> ShardContext<S> {
-    /// Something was read for other reasons, and could not be.
-    pub(crate) fn on_unread(&mut self, error: &StorageError) {
-        if let Some(segment) = self.log.newly_damaged(error) {
-            self.on_damaged_segment(segment);
-        }
-    }
-
-    /// Kept entries in these segments could not be read.
-    pub(crate) fn doubt_segments(&mut self, segments: &[SegmentName]) {
-        for segment in segments {
-            if !self.log.is_doubtful(*segment) {
-                self.on_damaged_segment(*segment);
-            }
-        }
-    }
-
-    fn on_damaged_segment(&mut self, segment: SegmentName) {
-        self.news.tell(News::of_damaged_segment(segment));
-        self.log.doubt(segment);
     }
 }
 

@@ -3,11 +3,11 @@
 use super::lacks::bar_without;
 use super::layout::Layout;
 use super::mirror::Mirror;
-use super::{DOWN_TICKS, Driver, NOT_READY, demand_live_quorum, is_live};
+use super::{DOWN_TICKS, Driver, demand_live_quorum, is_live};
 use crate::limits::{GROUPS_PER_KEYSPACE_MAX, REPLICAS_DEFAULT};
-use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::Changes;
-use crate::shard::links::seams::Seams;
+use crate::shard::control::{NOT_READY, SystemGroup};
+use crate::shard::parts::links::seams::Seams;
 use margay_raft::configuration::VOTERS_MAX;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::KeyspacePlace;

@@ -5,9 +5,9 @@
 
 use super::layout::{Lack, Layout};
 use super::{Driver, Offers};
-use crate::shard::context::ShardContext;
 use crate::shard::control::changes::Changes;
-use crate::shard::links::seams::Seams;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::MachineOffer;
 use std::collections::BTreeMap;

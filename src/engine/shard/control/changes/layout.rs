@@ -5,9 +5,8 @@
 
 use super::mirror::Mirror;
 use crate::limits::GROUPS_PER_NODE_MAX;
-use crate::shard::leader_balance::{common_shard_count, preferred_position};
-use margay_types::Rules;
-use margay_types::{GroupId, NodeId};
+use crate::shard::replica::leader_balance::{common_shard_count, preferred_position};
+use margay_types::{GroupId, NodeId, Rules};
 use margay_wire::admin::{Members, NodeRow, NodeState};
 use std::collections::BTreeMap;
 

@@ -25,10 +25,10 @@ mod step_queue;
 mod turn;
 
 use crate::limits::TICK_NS;
-use crate::shard::context::ShardContext;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::group::Group;
-use crate::shard::links::seams::Seams;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
 use crate::storage::Room;
 use layout::{Layout, Liveness};
 use margay_types::{GroupId, Incarnation, Index, NodeId, Rules, Term};

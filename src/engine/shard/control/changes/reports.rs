@@ -7,10 +7,10 @@
 use super::mirror::Mirror;
 use super::needs::adopted;
 use super::{Driver, is_live};
-use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::Changes;
-use crate::shard::links::seams::Seams;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
 use margay_types::{GroupId, NodeId, Revision, Rules};
 use margay_wire::admin::placement::{Actual, Edit, Placement, last_ballot};
 use margay_wire::peer::{Hint, Report, Step};

@@ -3,13 +3,13 @@
 use super::mirror::Mirror;
 use super::orders::{self, Plan};
 use super::turn::Wish;
-use super::{Driver, NOT_READY, Offers, demand_live_quorum, listing};
+use super::{Driver, Offers, demand_live_quorum, listing};
 use crate::codes::Code;
-use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::Changes;
-use crate::shard::health::reason;
-use crate::shard::journal::note_proposed;
-use crate::shard::links::seams::Seams;
+use crate::shard::control::{NOT_READY, SystemGroup};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::reason::reason;
+use crate::shard::replica::journal::note_proposed;
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::placement::{Edit, SettingPut, Wanted};
 use margay_wire::admin::system::Directory;

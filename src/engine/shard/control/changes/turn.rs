@@ -3,7 +3,7 @@
 //! An operator repeats an order until it is in force. Two with different wishes would overwrite each other for ever. So
 //! the next change waits until the last operator has come back for the answer.
 
-use super::NOT_READY;
+use crate::shard::control::NOT_READY;
 use margay_wire::admin::Order;
 use margay_wire::refusal::Refusal;
 

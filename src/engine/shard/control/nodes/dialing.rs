@@ -2,14 +2,15 @@
 //!
 //! Under rules 6 the table names them. Before that, group 0 or the genesis does, corrected by the places.
 
-use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::control::nodes::{NodeCopy, NodeStates, moves};
-use crate::shard::health::News;
-use crate::shard::links::message::Word;
-use crate::shard::links::seams::Seams;
+use crate::shard::control::nodes::{NodeCopy, moves};
+use crate::shard::parts::links::message::Word;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::parts::node_states::NodeStates;
 use crate::shard::repair::Repairs;
+use crate::shard::replica::context::ShardContext;
 use crate::storage::Disk;
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::mutant::{self, Mutant};

@@ -9,15 +9,14 @@
 //! it is empty. The report names the revision of the table of nodes, so it does not count for a later attempt to leave.
 
 use super::{applied_table, tell_first_shards};
-use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::Changes;
 use crate::shard::control::nodes::NodeCopy;
-use crate::shard::group::Groups;
-use crate::shard::links::message::{SiblingMessage, Word};
-use crate::shard::links::seams::Seams;
-use crate::shard::membership::Membership;
+use crate::shard::parts::links::message::{SiblingMessage, Word};
+use crate::shard::parts::links::seams::Seams;
 use crate::shard::repair::Repairs;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
 use margay_types::{GroupId, NodeId, Revision, ShardId};
 use margay_wire::admin::{NodeChange, NodeState};
 use margay_wire::peer::NodeWord;
@@ -46,7 +45,7 @@ impl Leaving {
         context: &mut ShardContext<S>,
         nodes: &NodeCopy<S::Disk>,
         repairs: &Repairs,
-        membership: &Membership,
+        has_invited: bool,
     ) {
         let is_shedding = context.nodes.is_shedding(context.node);
         if std::mem::replace(&mut self.was_shedding, is_shedding) || is_shedding {
@@ -59,7 +58,7 @@ impl Leaving {
             false => self.handed_over.clear(),
         }
         if context.is_leaving() {
-            self.report_held(groups, context, nodes, repairs, membership);
+            self.report_held(groups, context, nodes, repairs, has_invited);
         }
     }
 
@@ -99,12 +98,12 @@ impl Leaving {
         context: &mut ShardContext<S>,
         nodes: &NodeCopy<S::Disk>,
         repairs: &Repairs,
-        membership: &Membership,
+        has_invited: bool,
     ) {
         let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
         let groups = groups.keys().chain(damaged);
         let count = groups.filter(|group| *group != GroupId::SYSTEM).count();
-        let count = count + usize::from(membership.has_invited());
+        let count = count + usize::from(has_invited);
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         let revision = context.nodes.revision.clone();
         if context.facts.shard != ShardId::FIRST {
@@ -130,13 +129,6 @@ impl Leaving {
             (*revision == context.nodes.revision).then_some(*count)
         });
         counts.try_fold(0_u32, |sum, count| Some(sum.saturating_add(count?)))
-    }
-}
-
-impl<S: Seams> ShardContext<S> {
-    /// Is this node leaving? Then it takes no new replica but one of group 0.
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.nodes.state_of(self.node) == Some(NodeState::Leaving)
     }
 }
 

@@ -10,30 +10,30 @@
 //! own history or a descendant. Between forks nothing passes, until the replica of group 0 here is in the other one.
 
 mod dialing;
-mod leaving;
+pub(crate) mod leaving;
 mod moves;
-mod places;
+pub(crate) mod places;
 mod replacement;
 mod requests;
 
 use crate::codes::Code;
-use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::error::ShardError;
-use crate::shard::health::News;
-use crate::shard::journal::node_changes;
-use crate::shard::links::address::PeerId;
-use crate::shard::links::outbox::Outbox;
-use crate::shard::links::seams::Seams;
+use crate::shard::parts::error::ShardError;
+use crate::shard::parts::links::address::PeerId;
+use crate::shard::parts::links::outbox::Outbox;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
 use crate::shard::repair::Repairs;
-use crate::shard::schedule::cold::ColdDone;
+use crate::shard::replica::cold::ColdDone;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::journal::node_changes;
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, StorageError};
-use margay_types::{Ballot, GroupId, History, Incarnation, NodeId, Revision, Rules, ShardId};
+use margay_types::{Ballot, GroupId, History, Incarnation, Revision, Rules, ShardId};
 use margay_wire::admin::system::{NodeRows, Placed};
-use margay_wire::admin::{KeptNodes, MoveCounts, NodeEnd, NodeRow, NodeState, NodeTable};
+use margay_wire::admin::{KeptNodes, NodeEnd, NodeTable};
 use margay_wire::peer::NodeWord;
 use std::io::ErrorKind::StorageFull;
 use std::path::Path;
@@ -268,80 +268,6 @@ impl<D: Disk> NodeCopy<D> {
             return Vec::new();
         }
         NodeWord::Table(self.kept.table.clone()).frame()
-    }
-}
-
-/// The nodes as every shard knows them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct NodeStates {
-    /// The revision of the table.
-    revision: Revision,
-    /// The rows that are not gone, by number.
-    rows: Vec<NodeRow>,
-    /// The rows that a recovery has ended, and whose addresses no member has.
-    given_up: Vec<NodeRow>,
-    moves: MoveCounts,
-    /// The count that this node says in its hellos.
-    own_moves: u32,
-}
-
-impl NodeStates {
-    /// `None` for a node that is gone, or not known yet.
-    pub(crate) fn state_of(&self, node: NodeId) -> Option<NodeState> {
-        Some(self.row_numbered(node)?.state)
-    }
-
-    fn row_numbered(&self, node: NodeId) -> Option<&NodeRow> {
-        let at = self.rows.binary_search_by_key(&node, |row| row.node);
-        self.rows.get(at.ok()?)
-    }
-
-    /// The moves that the data directory of a node has confirmed.
-    pub(crate) fn confirmed_moves(&self, node: NodeId) -> u32 {
-        self.row_numbered(node)
-            .map_or(0, |row| self.moves.of(row.incarnation))
-    }
-
-    fn recovery_count(&self) -> u32 {
-        u32::try_from(self.revision.history.recoveries().len()).unwrap_or(u32::MAX)
-    }
-
-    /// The row of a data directory that a recovery has given up.
-    pub(crate) fn given_up_row(&self, incarnation: Incarnation) -> Option<&NodeRow> {
-        self.given_up
-            .iter()
-            .find(|row| row.incarnation == incarnation)
-    }
-
-    /// The row of a data directory, unless it is gone.
-    pub(crate) fn row_of(&self, incarnation: Incarnation) -> Option<&NodeRow> {
-        self.rows.iter().find(|row| row.incarnation == incarnation)
-    }
-
-    /// Shall a node lead only what no other can?
-    pub(crate) fn is_shedding(&self, node: NodeId) -> bool {
-        matches!(
-            self.state_of(node),
-            Some(NodeState::Draining | NodeState::Leaving)
-        )
-    }
-
-    /// The revision of the table.
-    pub(crate) fn revision(&self) -> &Revision {
-        &self.revision
-    }
-
-    /// No node that is gone is let in, and rows can be found by number.
-    pub(crate) fn check_invariants(&self) {
-        let rows = &self.rows;
-        assert!(
-            rows.is_sorted_by(|a, b| a.node < b.node),
-            "the numbers of the nodes do not ascend: {rows:?}"
-        );
-        assert!(
-            !rows.iter().any(NodeRow::is_gone),
-            "a node that is gone counts as a peer: {rows:?}"
-        );
     }
 }
 

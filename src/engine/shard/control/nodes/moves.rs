@@ -1,14 +1,14 @@
 //! The address in the table decides who a node is: the moves that data directories have confirmed, and the addresses
 //! that a node greets although no peer is there.
 
-use crate::shard::context::ShardContext;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::NodeCopy;
+use crate::shard::control::twins::Twins;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::links::address::{PeerAddress, PeerId, Places};
-use crate::shard::links::seams::Seams;
+use crate::shard::parts::links::address::{PeerAddress, PeerId, Places};
+use crate::shard::parts::links::seams::Seams;
 use crate::shard::repair::Repairs;
-use crate::shard::twins::Twins;
+use crate::shard::replica::context::ShardContext;
 use crate::storage::Disk;
 use margay_types::{NodeId, Rules, ShardId};
 use margay_wire::admin::{MoveCounts, MovesConfirm, NodeEnd, NodeRow, NodeTable};

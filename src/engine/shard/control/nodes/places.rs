@@ -2,14 +2,14 @@
 //!
 //! A node learns the places from group 0 and from peers that are further ahead, and keeps them in its manifest.
 
-use crate::shard::context::ShardContext;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::NodeCopy;
-use crate::shard::links::address::PeerId;
-use crate::shard::links::outbox::Outbox;
-use crate::shard::links::seams::Seams;
+use crate::shard::parts::links::address::PeerId;
+use crate::shard::parts::links::outbox::Outbox;
+use crate::shard::parts::links::seams::Seams;
 use crate::shard::repair::Repairs;
+use crate::shard::replica::context::ShardContext;
 use crate::storage::Disk;
 use margay_types::{Index, Rules, ShardId};
 use margay_wire::admin::system::{Placed, Places};

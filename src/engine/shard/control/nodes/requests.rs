@@ -2,13 +2,13 @@
 
 use super::applied_table;
 use super::replacement::welcome;
-use crate::shard::context::ShardContext;
 use crate::shard::control::changes::Changes;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::{Leaving, NodeCopy};
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::links::seams::Seams;
+use crate::shard::parts::links::seams::Seams;
 use crate::shard::repair::Repairs;
+use crate::shard::replica::context::ShardContext;
 use crate::storage::Disk;
 use margay_types::{Incarnation, Rules};
 use margay_wire::admin::system::NodeChangeCheck;

@@ -1,0 +1,77 @@
+//! An operator gives up a group of which no replica is left. It starts again on one node, empty and in a new history,
+//! so that the other groups of its keyspace go on. Group 0 then gives it its other replicas.
+
+use crate::limits::NOT_READY_RETRY_MS;
+use crate::shard::control::SystemGroup;
+use crate::shard::control::recovery::promises::Promise;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::requester::Requester;
+use crate::shard::stored::identity::NewReplica;
+use margay_machine::Settings;
+use margay_types::{GroupId, History, Index, Rules};
+use margay_wire::admin::placement::PlacementsRead;
+use margay_wire::admin::system::{BirthSettings, Creations};
+use margay_wire::admin::{GroupsCountOn, RecoveryAnswer, RecoveryRestart, ReplicaRecovered};
+use margay_wire::refusal::Refusal;
+
+/// The replica with which the group starts again, or the answer if it cannot. The operator waits until it leads.
+pub(crate) fn plan_restart<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    promise: &mut Promise,
+    RecoveryRestart(run, id): RecoveryRestart,
+) -> Result<Result<NewReplica, RecoveryAnswer>, Refusal> {
+    if let Some(greater) = promise.greater_ballot(system.context, run)? {
+        return Ok(Err(RecoveryAnswer::Outvoted(greater)));
+    }
+    if system.context.rules() < Rules::MEMBERS {
+        let needed = ReplicaRecovered::RulesNeeded(Rules::MEMBERS);
+        return Ok(Err(RecoveryAnswer::Step(needed)));
+    }
+    let creations = system.ask(&Creations { above: Index::ZERO })?.creations;
+    let creation = creations.into_iter().find(|creation| creation.group == id);
+    let creation = creation.ok_or(Refusal::UnknownGroup)?;
+    let Some(history) = reported_history(system, id)?.and(run.ballot, Index::ZERO) else {
+        return Ok(Err(RecoveryAnswer::HistoryFull));
+    };
+    let stamp = system.context.inventory.stamp_of(id);
+    if !system.context.inventory.has_census() {
+        let retry_after_ms = NOT_READY_RETRY_MS;
+        return Err(Refusal::NotReady { retry_after_ms });
+    }
+    let (node, incarnation) = (system.context.node, system.context.facts.incarnation);
+    let recoveries = u32::try_from(history.recoveries().len()).unwrap_or(u32::MAX);
+    let mut new_replica = NewReplica::of_restart(&creation, node, incarnation, history);
+    new_replica.stamp(stamp);
+    let keyspace = creation.keyspace;
+    let settings = system.ask(&BirthSettings { keyspace })?;
+    // Its indexes begin again, and its serial numbers must not. A recovery may not have been reported.
+    let first = settings.as_deref().and_then(Settings::decode);
+    let first = first.filter(|_| system.context.rules() >= Rules::READERS);
+    let later =
+        first.map(|it| it.encode_in_era(it.era().saturating_add(recoveries.saturating_mul(2))));
+    new_replica.put_in_force(&later.or(settings));
+    Ok(Ok(new_replica))
+}
+
+/// The last history of a group that group 0 knows.
+fn reported_history<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    id: GroupId,
+) -> Result<History, Refusal> {
+    let mut placements = system.ask(&PlacementsRead::of(vec![id]))?.placements;
+    let placement = placements.pop().ok_or(Refusal::UnknownGroup)?;
+    Ok(placement.actual.revision.history)
+}
+
+/// Group 0 was recovered. Makes it skip the group numbers that it may have assigned in the entries that it lost.
+pub(crate) fn skip_group_numbers<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    to: Requester,
+    asked: GroupsCountOn,
+) -> Result<(), Refusal> {
+    system.demand_leader()?;
+    if asked.0 != system.context.cluster || system.context.rules() < Rules::MEMBERS {
+        return Err(Refusal::BadRequest);
+    }
+    system.propose(Some(to), &asked)
+}

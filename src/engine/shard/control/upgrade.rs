@@ -1,0 +1,154 @@
+//! Puts versions in force in the cluster, and raises the format of the manifest. `replica::versions` has the steps.
+
+use crate::shard::control::SystemGroup;
+use crate::shard::control::manifest::Manifest;
+use crate::shard::parts::links::message::{SiblingMessage, Word};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::requester::Requester;
+use crate::shard::parts::versions::Versions;
+use crate::shard::repair::Repairs;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
+use crate::shard::replica::pressure::space::Space;
+use crate::shard::replica::shapes;
+use crate::shard::replica::versions::follow;
+use margay_raft::EntryKind;
+use margay_types::{GroupId, NodeId, Rules, ShardId};
+use margay_wire::admin::system::{Directory, MachineVersions, MachinesRaise};
+use margay_wire::admin::{Raise, Upgrade, UpgradeRequest};
+use margay_wire::refusal::Refusal;
+
+/// Group 0 applied an entry, which may have raised versions.
+pub(crate) fn learn<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    space: &Space,
+    repairs: &Repairs,
+) {
+    let Some(system) = groups.get(&GroupId::SYSTEM) else {
+        return;
+    };
+    let rules = system.machine.host.rules();
+    if rules == Rules::FIRST {
+        return;
+    }
+    let machines = SystemGroup::of(groups, context)
+        .ask(&MachineVersions)
+        .unwrap_or_default();
+    let versions = Versions::new(rules, machines);
+    // A new replica of group 0 begins with the versions of its creation.
+    if *context.versions != versions && !versions.are_before(&context.versions) {
+        context.tell_siblings(|| Word::Versions(versions.clone()));
+        follow(groups, context, space, repairs.damaged(), versions);
+    }
+}
+
+/// A record waits for the newest manifest format. Shard 0 writes the manifest and tells the other shards.
+pub(crate) fn raise_format<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    manifest: &mut Manifest<S::Disk>,
+) {
+    let Some(wanted) = system.context.format.take_wanted() else {
+        return;
+    };
+    if system.context.facts.shard != ShardId::FIRST {
+        let word = SiblingMessage(Word::RaiseFormat(wanted));
+        system.context.send_sibling(ShardId::FIRST, word);
+        return;
+    }
+    if !manifest.try_write_in_format(system, wanted, |_| ()) {
+        // A later turn checks again.
+        system.context.format.want(wanted);
+    }
+}
+
+/// Another shard waits for this format of the manifest.
+pub(crate) fn on_format_wanted<S: Seams>(context: &mut ShardContext<S>, wanted: u16) {
+    let written = context.format.written();
+    if written >= wanted {
+        context.tell_siblings(|| Word::FormatRaised(written));
+    }
+    context.format.want(wanted);
+}
+
+/// The number of replicas on this shard whose versions are behind.
+pub(crate) fn count_behind<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> u32 {
+    let behind = groups.values();
+    let behind = behind.filter(|group| group.is_behind(context));
+    u32::try_from(behind.count()).unwrap_or(u32::MAX)
+}
+
+/// Answers with the versions of this node.
+pub(crate) fn answer<S: Seams>(
+    context: &mut ShardContext<S>,
+    to: Requester,
+    groups_behind: u32,
+    lacking: Vec<NodeId>,
+) -> Result<(), Refusal> {
+    if context.cluster.is_zero() {
+        return Err(Refusal::NotFormed);
+    }
+    let answer = Upgrade {
+        node: context.node,
+        binary: context.facts.version.clone(),
+        rules_newest: Rules::NEWEST,
+        rules_in_force: context.rules(),
+        machines: context.machine_offers(),
+        groups_behind,
+        lacking,
+    };
+    context.send_answer::<UpgradeRequest>(to, &answer)
+}
+
+/// Raises versions, one step per request. Returns the nodes that prevent it, because they do not know the rules or
+/// are not connected.
+pub(crate) fn raise<S: Seams>(
+    system: &mut SystemGroup<'_, S>,
+    raise: &Raise,
+) -> Result<Vec<NodeId>, Refusal> {
+    system.demand_leader()?;
+    let nodes = system.ask(&Directory)?.nodes;
+    let own = system.context.node;
+    let lacking = nodes.iter().map(|node| node.node).filter(|node| {
+        *node != own
+            && !raise.without.contains(node)
+            && system.context.peers.offer_of(*node) < Some(raise.rules)
+    });
+    let lacking: Vec<NodeId> = lacking.collect();
+    if !lacking.is_empty() || raise.rules > Rules::NEWEST {
+        return Ok(lacking);
+    }
+    let has = |(name, version): &(String, u32)| {
+        let (context, registry) = (&*system.context, &system.context.registry);
+        let is_shape = || {
+            registry
+                .names()
+                .any(|it| shapes::fingerprint(registry, it).as_ref() == Some(name))
+        };
+        let is_offered = registry
+            .versions(name)
+            .is_ok_and(|(_, newest)| *version <= newest);
+        (is_offered && shapes::obstacles(context, name, *version).is_empty()) || is_shape()
+    };
+    if !raise.machines.iter().all(has) {
+        return Err(Refusal::BadRequest);
+    }
+    let (group, context) = system.enter()?;
+    // The version of group 0's machine follows the rules.
+    let version = u32::from(raise.rules.number());
+    if let Some(settings) = group.machine.host.raised_settings(raise.rules, version) {
+        if context.format.demand(raise.rules)
+            && let Some(mut leader) = group.as_leader()
+            && !leader.is_housekeeping()
+        {
+            leader.append_housekeeping(context, EntryKind::Settings, &settings);
+        }
+        return Ok(Vec::new());
+    }
+    let is_known = |(name, version): &(String, u32)| context.versions.of(name) >= Some(*version);
+    if !raise.machines.iter().all(is_known) {
+        let machines = raise.machines.clone();
+        system.propose(None, &MachinesRaise { machines })?;
+    }
+    Ok(Vec::new())
+}

@@ -1,0 +1,251 @@
+//! The outgoing connections of a shard. An answer for a client of another shard leaves through that shard.
+//!
+//! ```text
+//!   answer ─┬─ small, or there is room ──────────> the client
+//!           └─ large, and much is waiting ───────> NotReady: the client asks again a little later
+//! ```
+//!
+//! A client that reads its answers therefore receives all of them, however much it asks for at once, and the bytes that
+//! wait stay bounded. Asking again is safe: a query changes nothing, and the output of a command stays in the table of
+//! its session until the client has it. Every client does ask again.
+//!
+//! Another shard may hang. Answers wait for it up to a limit. At the limit the connection of the client is closed,
+//! because a refusal can neither be postponed nor dropped.
+
+use crate::limits::{
+    ANSWER_AT_ONCE_BYTES_MAX, HOP_ANSWER_BYTES_MAX, HOP_ANSWER_BYTES_RESERVED, NOT_READY_RETRY_MS,
+};
+use crate::shard::parts::links::address::{ConnectionId, PeerAddress, PeerId};
+use crate::shard::parts::links::crossing::Crossing;
+use crate::shard::parts::links::message::{SiblingMessage, Word};
+use crate::shard::parts::links::outbox::Outbox;
+use crate::shard::parts::links::taps::Taps;
+use crate::storage::Slice;
+use margay_types::ShardId;
+use margay_wire::client::{Answer, response, write_refusal};
+use margay_wire::frame::FrameKind;
+use margay_wire::refusal::Refusal;
+use margay_wire::splitter::Splitter;
+
+/// The outbox of the driver, with the shard that it belongs to.
+#[derive(Debug)]
+pub(crate) struct Exit<O> {
+    outbox: O,
+    own: ShardId,
+    /// Bytes of answers that siblings have not taken yet.
+    answers: Crossing,
+    pub(crate) taps: Taps,
+}
+
+impl<O> Exit<O> {
+    /// The outbox of shard `own`.
+    pub(crate) fn new(outbox: O, own: ShardId) -> Self {
+        Self {
+            outbox,
+            own,
+            answers: Crossing::new(HOP_ANSWER_BYTES_MAX),
+            taps: Taps::default(),
+        }
+    }
+
+    /// A sibling took this many bytes of answers.
+    pub(crate) fn on_answers_taken(&mut self, by: ShardId, bytes: usize) {
+        self.answers.on_taken(by, bytes);
+    }
+}
+
+impl<O: Outbox> Exit<O> {
+    /// Sends a frame without postponing it. Closes the connection if another shard has no room for it.
+    fn send_now(&mut self, connection: ConnectionId, frame: &[u8]) {
+        if connection.shard == self.own {
+            self.outbox.send_client(connection, frame);
+            return;
+        }
+        if !self.answers.try_cross(connection.shard, frame.len()) {
+            self.close(connection);
+            return;
+        }
+        let bytes = frame.to_vec();
+        let word = Word::Answer { connection, bytes };
+        self.outbox
+            .send_sibling(connection.shard, SiblingMessage(word));
+    }
+}
+
+/// The refusal that replaces an output for which there is no room. It tells the client to ask again. `None` if the
+/// frame is not an output.
+fn postponed(frame: &[u8]) -> Option<Vec<u8>> {
+    let mut splitter = Splitter::default();
+    let answer = splitter.split(frame).next()?.ok()?;
+    if answer.kind != FrameKind::Response {
+        return None;
+    }
+    let given = response(answer.body).ok()?;
+    let Answer::Done(_) = given.answer else {
+        return None;
+    };
+    let refusal = Refusal::NotReady {
+        retry_after_ms: NOT_READY_RETRY_MS,
+    };
+    let mut instead = Vec::new();
+    write_refusal(&mut instead, answer.request, given.head, &refusal);
+    Some(instead)
+}
+
+impl<O: Outbox> Outbox for Exit<O> {
+    fn send_client(&mut self, connection: ConnectionId, frame: &[u8]) {
+        self.taps.see(connection, frame);
+        if frame.len() > ANSWER_AT_ONCE_BYTES_MAX
+            && !self.has_room(connection, frame.len())
+            && let Some(instead) = postponed(frame)
+        {
+            self.send_now(connection, &instead);
+        } else {
+            self.send_now(connection, frame);
+        }
+    }
+
+    fn has_room(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
+        if connection.shard == self.own {
+            self.outbox.has_room(connection, frame_bytes)
+        } else {
+            let bytes = frame_bytes + HOP_ANSWER_BYTES_RESERVED;
+            self.answers.has_room(connection.shard, bytes)
+        }
+    }
+
+    fn send_peer(&mut self, peer: PeerId, bytes: &[u8]) {
+        self.outbox.send_peer(peer, bytes);
+    }
+
+    fn send_peer_records(&mut self, peer: PeerId, records: Slice) {
+        self.outbox.send_peer_records(peer, records);
+    }
+
+    fn peer_backlog_bytes(&self, peer: PeerId) -> u64 {
+        self.outbox.peer_backlog_bytes(peer)
+    }
+
+    fn close(&mut self, connection: ConnectionId) {
+        if connection.shard == self.own {
+            self.outbox.close(connection);
+        } else {
+            let word = SiblingMessage(Word::Close(connection));
+            self.outbox.send_sibling(connection.shard, word);
+        }
+    }
+
+    fn set_peers(&mut self, peers: &[PeerAddress]) {
+        self.outbox.set_peers(peers);
+    }
+
+    fn send_sibling(&mut self, shard: ShardId, message: SiblingMessage) {
+        assert!(shard != self.own, "a shard needs no message to itself");
+        self.outbox.send_sibling(shard, message);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead, write_done};
+
+    /// Records the frames that left, and the connections that were closed.
+    #[derive(Debug, Default)]
+    struct Left {
+        answered_bytes: usize,
+        refused: Vec<(u64, Refusal)>,
+        closed: Vec<ConnectionId>,
+        is_full: bool,
+    }
+
+    impl Left {
+        fn take(&mut self, frame: &[u8]) {
+            let mut splitter = Splitter::default();
+            let frame = splitter.split(frame).next().unwrap().unwrap();
+            match response(frame.body).unwrap().answer {
+                Answer::Done(output) => self.answered_bytes += output.len(),
+                Answer::Refused(refusal) => self.refused.push((frame.request, refusal)),
+            }
+        }
+    }
+
+    impl Outbox for Left {
+        fn send_client(&mut self, _: ConnectionId, frame: &[u8]) {
+            self.take(frame);
+        }
+        fn has_room(&self, _: ConnectionId, _: usize) -> bool {
+            !self.is_full
+        }
+        fn send_peer(&mut self, _: PeerId, _: &[u8]) {}
+        fn send_peer_records(&mut self, _: PeerId, _: Slice) {}
+        fn peer_backlog_bytes(&self, _: PeerId) -> u64 {
+            0
+        }
+        fn close(&mut self, connection: ConnectionId) {
+            self.closed.push(connection);
+        }
+        fn set_peers(&mut self, _: &[PeerAddress]) {}
+        fn send_sibling(&mut self, _: ShardId, message: SiblingMessage) {
+            if let Word::Answer { bytes, .. } = &message.0 {
+                self.take(bytes);
+            } else if let Word::Close(connection) = message.0 {
+                self.closed.push(connection);
+            } else {
+                panic!("only what is for clients leaves here: {message:?}");
+            }
+        }
+    }
+
+    fn at(shard: u16) -> ConnectionId {
+        ConnectionId {
+            shard: ShardId::new(shard),
+            number: 7,
+        }
+    }
+
+    fn answer(request: u64, bytes: usize) -> Vec<u8> {
+        let mut frame = Vec::new();
+        let output = vec![0; bytes];
+        write_done(&mut frame, request, ResponseHead::default(), &output);
+        frame
+    }
+
+    const AGAIN: Refusal = Refusal::NotReady {
+        retry_after_ms: NOT_READY_RETRY_MS,
+    };
+
+    #[test]
+    fn a_large_answer_without_room_is_to_be_asked_for_again_and_a_small_one_leaves() {
+        let mut exit = Exit::new(Left::default(), ShardId::FIRST);
+        exit.send_client(at(0), &answer(1, OUTPUT_BYTES_MAX));
+        exit.outbox.is_full = true;
+        exit.send_client(at(0), &answer(2, OUTPUT_BYTES_MAX));
+        exit.send_client(at(0), &answer(3, 100));
+        assert_eq!(exit.outbox.answered_bytes, OUTPUT_BYTES_MAX + 100);
+        assert_eq!(exit.outbox.refused, [(2, AGAIN)]);
+        assert!(exit.outbox.closed.is_empty());
+    }
+
+    /// The client's own shard hangs. Answers are sent up to the limit, later ones are postponed, and in the end the
+    /// connection is closed.
+    #[test]
+    fn a_sibling_that_takes_no_answers_is_given_so_many_and_no_more() {
+        let mut exit = Exit::new(Left::default(), ShardId::FIRST);
+        let frame = answer(1, OUTPUT_BYTES_MAX);
+        while exit.outbox.closed.is_empty() {
+            exit.send_client(at(1), &frame);
+        }
+        assert_eq!(exit.outbox.closed, [at(1)]);
+        let most = (HOP_ANSWER_BYTES_MAX - HOP_ANSWER_BYTES_RESERVED) / frame.len();
+        assert_eq!(exit.outbox.answered_bytes, most * OUTPUT_BYTES_MAX);
+        assert!(exit.outbox.refused.iter().all(|(_, said)| *said == AGAIN));
+        exit.send_client(at(0), &frame);
+        exit.send_client(at(2), &frame);
+        assert_eq!(exit.outbox.answered_bytes, (most + 2) * OUTPUT_BYTES_MAX);
+        exit.on_answers_taken(ShardId::new(1), most * frame.len());
+        exit.send_client(at(1), &frame);
+        assert_eq!(exit.outbox.answered_bytes, (most + 3) * OUTPUT_BYTES_MAX);
+        assert_eq!(exit.outbox.closed, [at(1)], "nobody else was closed");
+    }
+}

@@ -1,0 +1,140 @@
+//! Messages between the shards of one node.
+
+use crate::limits::HOP_ANSWER_BYTES_TOLD;
+use crate::shard::capacity::dropping::Largest;
+use crate::shard::parts::links::address::ConnectionId;
+use crate::shard::parts::links::principal::Origin;
+use crate::shard::parts::links::question::{Part, Question};
+use crate::shard::parts::node_states::NodeStates;
+use crate::shard::parts::timing::TimingOrder;
+use crate::shard::parts::versions::Versions;
+use crate::shard::stored::identity::NewReplica;
+use crate::storage::node_manifest::NodeManifest;
+use margay_types::{GroupId, Index, NodeId, Revision};
+use margay_wire::admin::access::AccessTable;
+use margay_wire::admin::audit::AuditRecord;
+use margay_wire::admin::{Census, ClusterMap};
+use margay_wire::peer::StepWord;
+use std::sync::Arc;
+
+/// A message from one shard of a node to another. Drivers carry it without looking inside.
+#[derive(Debug)]
+pub struct SiblingMessage(pub(crate) Word);
+
+impl SiblingMessage {
+    /// The shortest message, for the tests of drivers.
+    #[doc(hidden)]
+    pub const READY: Self = Self(Word::Ready);
+}
+
+/// The content of a [`SiblingMessage`].
+#[derive(Debug)]
+pub(crate) enum Word {
+    /// The sender serves: frames may hop to it.
+    Ready,
+    /// A frame of a client that is connected to the sender.
+    Frame {
+        /// The connection that it came from.
+        connection: ConnectionId,
+        /// The frame, header included.
+        bytes: Vec<u8>,
+    },
+    /// The sender took these bytes, so more may cross.
+    Taken(Taken),
+    /// The origin of a client of the sender, before its first frame.
+    Origin(ConnectionId, Box<Origin>),
+    /// The connection of a client of the sender is gone.
+    Gone(ConnectionId),
+    /// Frames for a client that is connected to the receiver.
+    Answer {
+        /// The connection to send them on.
+        connection: ConnectionId,
+        /// One or more whole frames.
+        bytes: Vec<u8>,
+    },
+    /// Close the connection of a client after everything before this message has left.
+    Close(ConnectionId),
+    /// From shard 0: the identity of this node, and the other nodes of the cluster.
+    Membership {
+        /// The node's manifest.
+        manifest: Box<NodeManifest>,
+        /// All nodes of the cluster.
+        nodes: NodeStates,
+    },
+    /// To shard 0: the sender knows that the node is leaving.
+    Held {
+        /// The table that says so.
+        revision: Revision,
+        /// How many replicas it still holds.
+        count: u32,
+    },
+    /// Memory is exhausted, and these are the states of the sender.
+    LargestStates(Largest),
+    /// A replica of the sender has forgotten its promises.
+    OlderDisk,
+    /// From shard 0: the node may have carried out the creations up to here before, and forgotten them.
+    CreationsDoubted(Index),
+    /// From shard 0: the versions that groups should have.
+    Versions(Versions),
+    /// From shard 0: the grants of the cluster.
+    Access(Arc<AccessTable>),
+    /// To shard 0: a command of an operator.
+    Audit(Box<AuditRecord>),
+    /// From shard 0: the timeouts of the node.
+    Timing(TimingOrder),
+    /// To shard 0: the change of the election timeout with this number has ended here.
+    TimingChanged(u64),
+    /// To shard 0: a record waits until the manifest is in this format.
+    RaiseFormat(u16),
+    /// From shard 0: the manifest is in this format.
+    FormatRaised(u16),
+    /// From shard 0: the groups that exist, and those that were deleted, and the last group that the census knows.
+    Census(Arc<Census>, GroupId),
+    /// From shard 0: replicas that the receiver must create.
+    Create(Vec<NewReplica>),
+    /// From shard 0: the replica with which a lost group starts again.
+    CreateEmpty(Box<NewReplica>),
+    /// To shard 0: the records of these births are durable.
+    Logged(Vec<GroupId>),
+    /// From shard 0: the manifest covers these births.
+    Recorded(Vec<GroupId>),
+    /// To shard 0: a word for this node, or for the leader of group 0. From shard 0: a word of this node.
+    Step(Option<NodeId>, Box<StepWord>),
+    /// From shard 0: the map to tell while it does not answer.
+    MapCopy(Arc<ClusterMap>),
+    /// To shard 0: the sender has the copy of this version.
+    MapCopied(Index),
+    /// To shard 0: would it take a request now?
+    Knock,
+    /// From shard 0: it would.
+    Present,
+    /// From shard 0: a question, whose answer shard 0 needs for an operator or a client.
+    Asked {
+        /// The number of the survey.
+        survey: u64,
+        /// The question to answer.
+        question: Question,
+    },
+    /// To shard 0: the answer to a question.
+    Told {
+        /// The number of the survey.
+        survey: u64,
+        /// The answer of the sender.
+        part: Box<Part>,
+    },
+}
+
+/// Bytes that a shard took from another shard and has not reported yet.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Taken {
+    pub(crate) requests: usize,
+    pub(crate) answers: usize,
+}
+
+impl Taken {
+    /// Whether to report now. Requests are reported at once, because the sender refuses further ones while it has no
+    /// room. Answers are many, and are reported in larger amounts.
+    pub(crate) const fn must_be_told(&self) -> bool {
+        self.requests > 0 || self.answers >= HOP_ANSWER_BYTES_TOLD
+    }
+}

@@ -1,0 +1,594 @@
+//! The other nodes as this shard sees them: the location of replicas, the open connections, and the messages that wait
+//! to leave.
+//!
+//! Small messages of all groups for one peer are collected during a turn and leave in one frame at its end. Appends are
+//! frames of their own, and their records are sent directly from the batch. Messages for a peer that is not connected
+//! are dropped: the cores repeat everything that matters.
+
+use crate::limits::{FOLLOWER_WINDOW_BYTES, PEER_BACKLOG_BYTES_MAX};
+use crate::shard::parts::links::address::{PeerAddress, PeerId};
+use crate::shard::parts::links::outbox::Outbox;
+use crate::storage::{Entries, Loaded};
+use margay_raft::{AppendEntries, Message};
+use margay_types::{GroupId, NodeId, Rules, ShardId};
+use margay_wire::admin::MapNode;
+use margay_wire::peer::{
+    AppendHead, ChainWord, Envelope, Invitation, KeptSays, MessagesWriter, Missing, Plea, RestWord,
+    StreamWord, write_chains, write_invitation, write_kept, write_missing, write_pleas, write_rest,
+    write_room, write_stream,
+};
+use std::collections::BTreeMap;
+
+/// An open connection to a peer.
+#[derive(Debug)]
+struct Link {
+    gathered: Vec<u8>,
+    messages: MessagesWriter,
+    /// Whether its log accepts commands, according to its last report. `None` before the first.
+    has_room: Option<bool>,
+    /// The tick in which it was opened.
+    up_tick: u64,
+    /// The tick in which its last beat arrived.
+    beat_tick: Option<u64>,
+    /// Whether resting groups rely on its beats.
+    is_relied_on: bool,
+}
+
+/// The path of records from one replica to another.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Route {
+    /// The shard that has the receiving replica.
+    peer: PeerId,
+    /// Group, sender and receiver.
+    envelope: Envelope,
+}
+
+/// All peers of a shard.
+#[derive(Debug, Default)]
+pub(crate) struct Peers {
+    addresses: Vec<PeerAddress>,
+    /// The number of shards of each node. There are few nodes, so a linear search is enough.
+    shards: Vec<(NodeId, u16)>,
+    /// The newest rules that each node knows, according to its last offer.
+    offers: Vec<(NodeId, Rules)>,
+    /// Sorted by peer.
+    links: Vec<(PeerId, Link)>,
+    /// The number of peers whose log accepts no commands, according to their last report.
+    full_count: usize,
+    /// The tick at which a connection to each node was last lost.
+    lost_ticks: BTreeMap<NodeId, u64>,
+    /// An append had a damaged record, and the driver has not asked yet.
+    has_damaged_append: bool,
+    scratch: Vec<u8>,
+}
+
+impl Peers {
+    /// Sets the other nodes of the cluster. Connections are kept only to those shards that can share groups with shard
+    /// `own` of the `own_count` shards here.
+    pub(crate) fn set_nodes(
+        &mut self,
+        nodes: &[MapNode],
+        own: ShardId,
+        own_count: u16,
+        outbox: &mut impl Outbox,
+    ) {
+        self.shards = nodes.iter().map(|node| (node.node, node.shards)).collect();
+        let addresses = nodes.iter().flat_map(|node| {
+            sharing_shards(own, own_count, node.shards).map(|shard| PeerAddress {
+                peer: PeerId {
+                    node: node.node,
+                    shard,
+                },
+                incarnation: node.incarnation,
+                address: node.address.clone(),
+            })
+        });
+        let addresses: Vec<PeerAddress> = addresses.collect();
+        if self.addresses != addresses {
+            outbox.set_peers(&addresses);
+            self.addresses = addresses;
+        }
+    }
+
+    /// The shard that has a group on a node.
+    pub(crate) fn peer_of(&self, node: NodeId, group: GroupId) -> PeerId {
+        PeerId {
+            node,
+            shard: group.shard(self.shard_count(node)),
+        }
+    }
+
+    pub(crate) fn shard_count(&self, node: NodeId) -> u16 {
+        let known = self.shards.iter().find(|(known, _)| *known == node);
+        known.map_or(1, |(_, count)| *count)
+    }
+
+    /// A node reported the newest rules that it knows.
+    pub(crate) fn on_offer(&mut self, node: NodeId, newest: Rules) {
+        self.offers.retain(|(known, _)| *known != node);
+        self.offers.push((node, newest));
+    }
+
+    /// The newest rules that a node knows. `None` if the node is not connected.
+    pub(crate) fn offer_of(&self, node: NodeId) -> Option<Rules> {
+        let is_up = self.links.iter().any(|(peer, _)| peer.node == node);
+        let found = self.offers.iter().find(|(known, _)| *known == node);
+        // A node that made no offer runs this same binary.
+        is_up.then(|| found.map_or(Rules::NEWEST, |(_, newest)| *newest))
+    }
+
+    /// A connection is open. The messages that follow belong to this life of the peer.
+    pub(crate) fn on_up(&mut self, peer: PeerId, tick: u64) {
+        let link = Link {
+            gathered: Vec::new(),
+            messages: MessagesWriter::new(),
+            has_room: None,
+            up_tick: tick,
+            beat_tick: None,
+            is_relied_on: false,
+        };
+        self.on_down(peer);
+        let at = self.links.partition_point(|(known, _)| *known < peer);
+        self.links.insert(at, (peer, link));
+    }
+
+    /// The connection is gone, and the messages that waited for it are dropped.
+    pub(crate) fn on_down(&mut self, peer: PeerId) {
+        self.links.retain(|(known, _)| *known != peer);
+        self.count_full();
+    }
+
+    /// A connection to a node was lost at this tick.
+    pub(crate) fn note_lost(&mut self, node: NodeId, tick: u64) {
+        self.lost_ticks.insert(node, tick);
+    }
+
+    /// Is the node connected, or was it at or after this tick?
+    pub(crate) fn was_connected_since(&self, node: NodeId, tick: u64) -> bool {
+        self.heard_tick(node).is_some() || self.lost_ticks.get(&node).is_some_and(|it| *it >= tick)
+    }
+
+    /// An append had a damaged record.
+    pub(crate) fn on_damaged_append(&mut self) {
+        self.has_damaged_append = true;
+    }
+
+    /// Had one since the last call?
+    pub(crate) fn take_damaged_append(&mut self) -> bool {
+        std::mem::take(&mut self.has_damaged_append)
+    }
+
+    /// The peers that should be connected.
+    pub(crate) fn addresses(&self) -> &[PeerAddress] {
+        &self.addresses
+    }
+
+    /// The peers that are connected.
+    pub(crate) fn connected(&self) -> Vec<PeerId> {
+        self.links.iter().map(|(peer, _)| *peer).collect()
+    }
+
+    /// A peer reported whether its log accepts commands.
+    pub(crate) fn on_room(&mut self, peer: PeerId, has_room: bool) {
+        if let Some(link) = self.link_mut(peer) {
+            link.has_room = Some(has_room);
+        }
+        self.count_full();
+    }
+
+    fn count_full(&mut self) {
+        let links = self.links.iter();
+        self.full_count = links
+            .filter(|(_, link)| link.has_room == Some(false))
+            .count();
+    }
+
+    /// Whether any peer reported that its log accepts commands.
+    pub(crate) fn is_any_free(&self) -> bool {
+        let mut links = self.links.iter();
+        links.any(|(_, link)| link.has_room == Some(true))
+    }
+
+    /// Whether any peer reported that its log accepts no commands.
+    pub(crate) fn is_any_full(&self) -> bool {
+        self.full_count > 0
+    }
+
+    /// Whether the log that has this group on a node accepts commands. `None` if the node is not connected or has not
+    /// reported it.
+    pub(crate) fn has_room(&self, node: NodeId, group: GroupId) -> Option<bool> {
+        self.link(self.peer_of(node, group))?.has_room
+    }
+
+    /// Whether there is a connection to the shard that has this group on a node.
+    pub(crate) fn is_up(&self, node: NodeId, group: GroupId) -> bool {
+        self.link(self.peer_of(node, group)).is_some()
+    }
+
+    fn link(&self, peer: PeerId) -> Option<&Link> {
+        let mut links = self.links.iter();
+        links
+            .find(|(known, _)| *known == peer)
+            .map(|(_, link)| link)
+    }
+
+    fn link_mut(&mut self, peer: PeerId) -> Option<&mut Link> {
+        let mut links = self.links.iter_mut();
+        links
+            .find(|(known, _)| *known == peer)
+            .map(|(_, link)| link)
+    }
+
+    /// Sends a beat to every peer. Repeats whether the log here accepts commands, because the first report may be lost.
+    pub(crate) fn beat(&mut self, has_room: bool, outbox: &mut impl Outbox) {
+        self.scratch.clear();
+        write_room(&mut self.scratch, has_room);
+        write_rest(&mut self.scratch, &[]);
+        for (peer, _) in &self.links {
+            outbox.send_peer(*peer, &self.scratch);
+        }
+    }
+
+    /// A beat of a peer arrived.
+    pub(crate) fn on_beat(&mut self, peer: PeerId, tick: u64) {
+        if let Some(link) = self.link_mut(peer) {
+            link.beat_tick = Some(tick);
+        }
+    }
+
+    /// The tick of the last beat from the shard that has this group on a node.
+    pub(crate) fn beat_of(&self, node: NodeId, group: GroupId) -> Option<u64> {
+        self.link(self.peer_of(node, group))?.beat_tick
+    }
+
+    /// The tick of the last sign of life on the link to a peer. `None` if there is no link.
+    pub(crate) fn heard_on(&self, peer: PeerId) -> Option<u64> {
+        self.link(peer)
+            .map(|link| link.beat_tick.unwrap_or(link.up_tick))
+    }
+
+    /// The tick of the last sign of life from any shard of a node. `None` if the node is not connected.
+    pub(crate) fn heard_tick(&self, node: NodeId) -> Option<u64> {
+        let links = self.links.iter().filter(|(peer, _)| peer.node == node);
+        let ticks = links.map(|(_, link)| link.beat_tick.unwrap_or(link.up_tick));
+        ticks.max()
+    }
+
+    /// A group wants to rest and to rely on the beats of these nodes. Returns whether all of them were heard since
+    /// `tick`; only then are they relied on.
+    pub(crate) fn rely_on(&mut self, nodes: &[NodeId], group: GroupId, tick: u64) -> bool {
+        let is_heard = |node: &NodeId| {
+            let beat = self.beat_of(*node, group);
+            beat.is_some_and(|beat| beat >= tick)
+        };
+        let are_heard = nodes.iter().all(is_heard);
+        for node in nodes.iter().filter(|_| are_heard) {
+            if let Some(link) = self.link_mut(self.peer_of(*node, group)) {
+                link.is_relied_on = true;
+            }
+        }
+        are_heard
+    }
+
+    /// The peers that groups rely on and that have sent no beat since `tick`. Each is returned once.
+    pub(crate) fn take_silent(&mut self, tick: u64) -> Vec<PeerId> {
+        let silent = self.links.iter_mut().filter_map(|(peer, link)| {
+            let is_silent = link.is_relied_on && link.beat_tick.is_none_or(|beat| beat < tick);
+            link.is_relied_on &= !is_silent;
+            is_silent.then_some(*peer)
+        });
+        silent.collect()
+    }
+
+    /// Sends a member a word about rest.
+    pub(crate) fn send_rest(&mut self, node: NodeId, word: RestWord, outbox: &mut impl Outbox) {
+        let peer = self.peer_of(node, word.envelope.group);
+        if self.link(peer).is_some() {
+            self.scratch.clear();
+            write_rest(&mut self.scratch, &[word]);
+            outbox.send_peer(peer, &self.scratch);
+        }
+    }
+
+    /// Tells one peer, or all, whether the log here accepts commands.
+    pub(crate) fn tell_room(
+        &mut self,
+        to: Option<PeerId>,
+        has_room: bool,
+        outbox: &mut impl Outbox,
+    ) {
+        self.scratch.clear();
+        write_room(&mut self.scratch, has_room);
+        let links = self.links.iter().map(|(peer, _)| *peer);
+        for peer in links.filter(|peer| to.is_none_or(|to| to == *peer)) {
+            outbox.send_peer(peer, &self.scratch);
+        }
+    }
+
+    /// Queues a message. It leaves at the end of the turn.
+    pub(crate) fn send(&mut self, node: NodeId, envelope: Envelope, message: &Message) {
+        let peer = self.peer_of(node, envelope.group);
+        if let Some(link) = self.link_mut(peer) {
+            link.messages.push(&mut link.gathered, envelope, message);
+        }
+    }
+
+    /// Sends a member a word about an effect chain. Returns whether the member is connected.
+    pub(crate) fn send_chain(
+        &mut self,
+        node: NodeId,
+        word: ChainWord,
+        outbox: &mut impl Outbox,
+    ) -> bool {
+        let peer = self.peer_of(node, word.envelope.group);
+        let is_there = self.link(peer).is_some();
+        if is_there {
+            self.scratch.clear();
+            write_chains(&mut self.scratch, &[word]);
+            outbox.send_peer(peer, &self.scratch);
+        }
+        is_there
+    }
+
+    /// Asks a node to give birth to a replica. If the node is not connected, the leader asks again later.
+    pub(crate) fn invite(
+        &mut self,
+        node: NodeId,
+        invitation: &Invitation<'_>,
+        outbox: &mut impl Outbox,
+    ) {
+        let peer = self.peer_of(node, invitation.envelope.group);
+        self.scratch.clear();
+        let written = write_invitation(&mut self.scratch, invitation);
+        if self.link(peer).is_some() && written.is_ok() {
+            outbox.send_peer(peer, &self.scratch);
+        }
+    }
+
+    /// Sends a frame that is repeated if it is lost. It is dropped if the peer is away or has a full backlog.
+    pub(crate) fn send_frame(&self, peer: PeerId, frame: &[u8], outbox: &mut impl Outbox) {
+        if self.link(peer).is_some() && outbox.peer_backlog_bytes(peer) < PEER_BACKLOG_BYTES_MAX {
+            outbox.send_peer(peer, frame);
+        }
+    }
+
+    /// Asks every peer for new replicas. Only leaders act on it.
+    pub(crate) fn plead(&mut self, pleas: &[Plea], outbox: &mut impl Outbox) {
+        self.scratch.clear();
+        write_pleas(&mut self.scratch, pleas);
+        for (peer, _) in &self.links {
+            outbox.send_peer(*peer, &self.scratch);
+        }
+    }
+
+    /// Asks a peer for missing entries, or sends it some.
+    pub(crate) fn send_missing(
+        &mut self,
+        peer: PeerId,
+        missing: &Missing,
+        records: &[u8],
+        outbox: &mut impl Outbox,
+    ) {
+        if self.link(peer).is_some() {
+            self.scratch.clear();
+            write_missing(&mut self.scratch, missing, records);
+            outbox.send_peer(peer, &self.scratch);
+        }
+    }
+
+    /// Asks a member for kept entries, or sends it some.
+    pub(crate) fn send_kept(
+        &mut self,
+        (peer, envelope): (PeerId, Envelope),
+        says: &KeptSays<'_>,
+        outbox: &mut impl Outbox,
+    ) {
+        if self.link(peer).is_some() {
+            self.scratch.clear();
+            write_kept(&mut self.scratch, envelope, says);
+            outbox.send_peer(peer, &self.scratch);
+        }
+    }
+
+    /// Sends a member a word about a stream.
+    pub(crate) fn send_stream(
+        &mut self,
+        node: NodeId,
+        word: &StreamWord<'_>,
+        outbox: &mut impl Outbox,
+    ) {
+        let peer = self.peer_of(node, word.envelope.group);
+        if self.link(peer).is_some() {
+            self.scratch.clear();
+            write_stream(&mut self.scratch, word);
+            outbox.send_peer(peer, &self.scratch);
+        }
+    }
+
+    /// The path for records, if they may leave now. Records beyond the window wait for acknowledgements instead.
+    pub(crate) fn route(
+        &self,
+        node: NodeId,
+        envelope: Envelope,
+        outbox: &impl Outbox,
+    ) -> Option<Route> {
+        let peer = self.peer_of(node, envelope.group);
+        let is_open = self.link(peer).is_some()
+            && outbox.peer_backlog_bytes(peer) < FOLLOWER_WINDOW_BYTES as u64;
+        is_open.then_some(Route { peer, envelope })
+    }
+
+    /// Sends an append with all the records that were lent from batches.
+    pub(crate) fn append(
+        &mut self,
+        route: Route,
+        append: AppendEntries,
+        entries: &Entries,
+        outbox: &mut impl Outbox,
+    ) {
+        let last = entries.last;
+        self.append_head(
+            route,
+            &AppendEntries { last, ..append },
+            entries.bytes,
+            outbox,
+        );
+        for piece in entries.pieces() {
+            outbox.send_peer_records(route.peer, piece.clone());
+        }
+    }
+
+    /// Sends an append with records that were read from disk.
+    pub(crate) fn append_loaded(
+        &mut self,
+        route: Route,
+        append: AppendEntries,
+        loaded: &Loaded,
+        outbox: &mut impl Outbox,
+    ) {
+        let last = loaded.last;
+        self.append_head(
+            route,
+            &AppendEntries { last, ..append },
+            loaded.bytes.len(),
+            outbox,
+        );
+        outbox.send_peer(route.peer, &loaded.bytes);
+    }
+
+    /// Sends the head of an append. `records_bytes` of records must follow.
+    pub(crate) fn append_head(
+        &mut self,
+        route: Route,
+        append: &AppendEntries,
+        records_bytes: usize,
+        outbox: &mut impl Outbox,
+    ) {
+        self.scratch.clear();
+        AppendHead::new(route.envelope, append).write(&mut self.scratch, records_bytes);
+        outbox.send_peer(route.peer, &self.scratch);
+    }
+
+    /// Hands all collected messages to the outbox at the end of a turn. Messages for a peer with a full backlog are
+    /// dropped.
+    pub(crate) fn flush(&mut self, outbox: &mut impl Outbox) {
+        for (peer, link) in &mut self.links {
+            if link.messages.is_open() {
+                link.messages.close(&mut link.gathered);
+            }
+            let has_room = outbox.peer_backlog_bytes(*peer) < PEER_BACKLOG_BYTES_MAX;
+            if !link.gathered.is_empty() && has_room {
+                outbox.send_peer(*peer, &link.gathered);
+            }
+            link.gathered.clear();
+        }
+    }
+}
+
+/// The shards of another node that can share a group with shard `own`. On either node, a group lives on the shard whose
+/// number is the group's id modulo the number of shards. So the two shard numbers are equal modulo the greatest common
+/// divisor of the two counts.
+fn sharing_shards(own: ShardId, own_count: u16, count: u16) -> impl Iterator<Item = ShardId> {
+    let (mut divisor, mut rest) = (own_count.max(1), count.max(1));
+    while rest > 0 {
+        (divisor, rest) = (rest, divisor % rest);
+    }
+    (own.number() % divisor..count.max(1))
+        .step_by(usize::from(divisor))
+        .map(ShardId::new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::parts::links::address::ConnectionId;
+    use crate::shard::parts::links::message::SiblingMessage;
+    use crate::storage::Slice;
+    use margay_raft::message::ReadIndex;
+    use margay_types::{ReplicaNumber, Term};
+
+    const NODE: NodeId = NodeId::new(2);
+    const GROUP: GroupId = GroupId::new(3);
+    const PEER: PeerId = PeerId {
+        node: NODE,
+        shard: ShardId::FIRST,
+    };
+
+    /// A peer that accepts no bytes.
+    #[derive(Default)]
+    struct Stuck {
+        backlog_bytes: u64,
+    }
+
+    impl Outbox for Stuck {
+        fn send_client(&mut self, _: ConnectionId, _: &[u8]) {}
+        fn send_peer(&mut self, _: PeerId, bytes: &[u8]) {
+            self.backlog_bytes += bytes.len() as u64;
+        }
+        fn send_peer_records(&mut self, _: PeerId, records: Slice) {
+            self.backlog_bytes += records.len() as u64;
+        }
+        fn peer_backlog_bytes(&self, _: PeerId) -> u64 {
+            self.backlog_bytes
+        }
+        fn close(&mut self, _: ConnectionId) {}
+        fn set_peers(&mut self, _: &[PeerAddress]) {}
+        fn send_sibling(&mut self, _: ShardId, _: SiblingMessage) {}
+    }
+
+    /// Appends stop at the window. Small messages continue up to twice that size, and are then dropped.
+    #[test]
+    fn what_waits_for_a_peer_that_takes_nothing_is_bounded() {
+        let envelope = Envelope {
+            group: GROUP,
+            from: ReplicaNumber::new(1),
+            to: ReplicaNumber::new(2),
+        };
+        let mut peers = Peers::default();
+        let mut outbox = Stuck::default();
+        peers.on_up(PEER, 0);
+        assert!(peers.route(NODE, envelope, &outbox).is_some());
+        outbox.backlog_bytes = FOLLOWER_WINDOW_BYTES as u64;
+        assert!(peers.route(NODE, envelope, &outbox).is_none());
+        let question = Message::ReadIndex(ReadIndex {
+            term: Term::new(1),
+            request: 1,
+        });
+        let mut before = 0;
+        while outbox.backlog_bytes > before {
+            before = outbox.backlog_bytes;
+            (0..1_000).for_each(|_| peers.send(NODE, envelope, &question));
+            peers.flush(&mut outbox);
+        }
+        assert!((PEER_BACKLOG_BYTES_MAX..2 * PEER_BACKLOG_BYTES_MAX).contains(&before));
+        outbox.backlog_bytes = 0;
+        peers.flush(&mut outbox);
+        assert_eq!(outbox.backlog_bytes, 0, "what was lost does not gather");
+        peers.send(NODE, envelope, &question);
+        peers.flush(&mut outbox);
+        assert!(outbox.backlog_bytes > 0);
+    }
+
+    /// For any two shard counts, the two shards of each group keep a connection, seen from both sides.
+    #[test]
+    fn shards_that_share_a_group_are_connected_and_no_others() {
+        for (here, there) in [(1, 1), (2, 2), (1, 3), (4, 6), (6, 4), (3, 5)] {
+            for group in (0..60).map(GroupId::new) {
+                let (own, other) = (group.shard(here), group.shard(there));
+                assert!(sharing_shards(own, here, there).any(|shard| shard == other));
+                assert!(sharing_shards(other, there, here).any(|shard| shard == own));
+            }
+            let pairs: usize = (0..here)
+                .map(|own| sharing_shards(ShardId::new(own), here, there).count())
+                .sum();
+            let needed = (0..u32::from(here) * u32::from(there)).map(|group| {
+                (
+                    GroupId::new(group).shard(here),
+                    GroupId::new(group).shard(there),
+                )
+            });
+            let needed: std::collections::BTreeSet<_> = needed.collect();
+            assert_eq!(pairs, needed.len(), "{here} and {there} shards");
+        }
+    }
+}

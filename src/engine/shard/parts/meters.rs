@@ -1,0 +1,221 @@
+//! What a shard counts for the metrics of its node.
+//!
+//! The numbers are plain, belong to the shard, and only grow. All times are those that the shard has read anyway.
+
+use crate::storage::Sequence;
+use margay_wire::code::Code;
+use std::collections::BTreeMap;
+
+/// A histogram of durations. Each bucket is twice as wide as the one before, so that one instruction finds it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Latencies {
+    /// By the highest bit of the duration in nanoseconds.
+    counts: [u64; 64],
+    sum_ns: u64,
+}
+
+impl Default for Latencies {
+    fn default() -> Self {
+        Self {
+            counts: [0; 64],
+            sum_ns: 0,
+        }
+    }
+}
+
+impl Latencies {
+    /// The highest bits of the first and the last bucket that are shown. They end at 1 µs and at 17 s.
+    const SHOWN: (usize, usize) = (9, 33);
+
+    #[inline]
+    #[doc(hidden)]
+    pub fn record(&mut self, took_ns: u64) {
+        self.counts[(took_ns | 1).ilog2() as usize] += 1;
+        self.sum_ns = self.sum_ns.wrapping_add(took_ns);
+    }
+
+    #[doc(hidden)]
+    pub fn add(&mut self, other: &Self) {
+        for (own, more) in self.counts.iter_mut().zip(other.counts) {
+            *own += more;
+        }
+        self.sum_ns = self.sum_ns.wrapping_add(other.sum_ns);
+    }
+
+    /// What was recorded after `earlier`.
+    pub fn since(&self, earlier: &Self) -> Self {
+        Self {
+            counts: std::array::from_fn(|at| self.counts[at].saturating_sub(earlier.counts[at])),
+            sum_ns: self.sum_ns.wrapping_sub(earlier.sum_ns),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn count(&self) -> u64 {
+        self.counts.iter().sum()
+    }
+
+    #[doc(hidden)]
+    pub fn sum_seconds(&self) -> f64 {
+        self.sum_ns as f64 / 1e9
+    }
+
+    /// The end of each bucket in seconds, and its count. The last one has no end.
+    pub fn buckets(&self) -> Vec<(f64, u64)> {
+        let (first, last) = Self::SHOWN;
+        let end = |bit: usize| (2_u64 << bit) as f64 / 1e9;
+        let mut buckets = vec![(end(first), self.counts[..=first].iter().sum())];
+        buckets.extend((first + 1..=last).map(|bit| (end(bit), self.counts[bit])));
+        buckets.push((f64::INFINITY, self.counts[last + 1..].iter().sum()));
+        buckets
+    }
+
+    /// The time in seconds that this share of all durations is below, estimated as Prometheus does.
+    pub fn quantile(&self, share: f64) -> Option<f64> {
+        let (mut left, mut begin) = (share * self.count() as f64, 0.0);
+        for (end, count) in self.buckets() {
+            let count = count as f64;
+            if count > 0.0 && left <= count {
+                let width = if end.is_finite() { end - begin } else { 0.0 };
+                return Some(begin + width * left / count);
+            }
+            (left, begin) = (left - count, end);
+        }
+        None
+    }
+}
+
+/// What has happened since the start of the process.
+#[derive(Clone, Debug, Default)]
+#[doc(hidden)]
+pub struct Counts {
+    /// At the leader, from the turn that appends a command to the turn that applies it.
+    pub commands: Latencies,
+    pub applies: Latencies,
+    /// Durable writes of the log. Of those that overlap, the first one is timed.
+    pub writes: Latencies,
+    pub queries: u64,
+    pub elections_won: u64,
+    pub refusals: BTreeMap<Code, u64>,
+}
+
+impl Counts {
+    #[doc(hidden)]
+    pub fn add(&mut self, other: &Self) {
+        self.commands.add(&other.commands);
+        self.applies.add(&other.applies);
+        self.writes.add(&other.writes);
+        self.queries += other.queries;
+        self.elections_won += other.elections_won;
+        for (code, count) in &other.refusals {
+            *self.refusals.entry(*code).or_default() += count;
+        }
+    }
+}
+
+/// Keeps the counts of a shard.
+#[derive(Debug, Default)]
+pub(crate) struct Meters {
+    counts: Counts,
+    newest_submitted: Sequence,
+    /// The write that is being timed, and when it began.
+    timed: Option<(Sequence, u64)>,
+}
+
+impl Meters {
+    pub(crate) fn counts(&self) -> &Counts {
+        &self.counts
+    }
+
+    #[inline]
+    pub(crate) fn on_command(&mut self, took_ns: u64) {
+        self.counts.commands.record(took_ns);
+    }
+
+    #[inline]
+    pub(crate) fn on_applied(&mut self, took_ns: u64) {
+        self.counts.applies.record(took_ns);
+    }
+
+    #[inline]
+    pub(crate) fn on_query(&mut self) {
+        self.counts.queries += 1;
+    }
+
+    pub(crate) fn on_elected(&mut self) {
+        self.counts.elections_won += 1;
+    }
+
+    pub(crate) fn on_refused(&mut self, code: Code) {
+        *self.counts.refusals.entry(code).or_default() += 1;
+    }
+
+    /// Called in each turn in which a write is under way.
+    #[inline]
+    pub(crate) fn on_write_submitted(&mut self, newest: Sequence, now_ns: u64) {
+        if newest > self.newest_submitted {
+            self.newest_submitted = newest;
+            self.timed.get_or_insert((newest, now_ns));
+        }
+    }
+
+    #[inline]
+    pub(crate) fn on_write_completed(&mut self, durable: Sequence, now_ns: u64) {
+        if let Some((_, since_ns)) = self.timed.take_if(|(timed, _)| *timed <= durable) {
+            self.counts.writes.record(now_ns - since_ns);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_duration_is_in_the_first_bucket_that_ends_after_it() {
+        for took_ns in [
+            0,
+            1,
+            1_023,
+            1_024,
+            3_000_000,
+            (1 << 34) - 1,
+            1 << 34,
+            u64::MAX,
+        ] {
+            let mut latencies = Latencies::default();
+            latencies.record(took_ns);
+            let buckets = latencies.buckets();
+            let first = buckets.iter().find(|(end, _)| took_ns as f64 / 1e9 < *end);
+            assert_eq!(first.map(|(_, count)| *count), Some(1), "{took_ns}");
+            assert_eq!(buckets.iter().map(|(_, count)| count).sum::<u64>(), 1);
+        }
+    }
+
+    #[test]
+    fn a_quantile_is_of_what_came_since() {
+        let mut earlier = Latencies::default();
+        (0..1_000).for_each(|_| earlier.record(10_000));
+        let mut later = earlier.clone();
+        assert_eq!(later.since(&earlier).quantile(0.5), None);
+        (0..90).for_each(|_| later.record(1_500_000));
+        (0..10).for_each(|_| later.record(100_000_000));
+        let quantile = |share| later.since(&earlier).quantile(share).unwrap();
+        assert!((0.001..0.002_1).contains(&quantile(0.5)));
+        assert!((0.067..0.135).contains(&quantile(0.99)));
+    }
+
+    #[test]
+    fn a_write_is_timed_from_its_own_beginning_or_not_at_all() {
+        let mut meters = Meters::default();
+        meters.on_write_submitted(Sequence(1), 100);
+        meters.on_write_submitted(Sequence(1), 150);
+        meters.on_write_submitted(Sequence(2), 200);
+        meters.on_write_completed(Sequence(0), 250);
+        meters.on_write_completed(Sequence(1), 400);
+        meters.on_write_submitted(Sequence(2), 400);
+        meters.on_write_completed(Sequence(2), 401);
+        let writes = &meters.counts.writes;
+        assert_eq!((writes.count(), writes.sum_ns), (1, 300));
+    }
+}

@@ -1,0 +1,25 @@
+//! Links, queues and tables. None of them knows a replica.
+//!
+//! | part | what it has |
+//! | --- | --- |
+//! | `links` | the ways to clients, peers and other shards, and the clock |
+//! | `requests` | who has asked, and who waits for which entry |
+//! | `alarms`, `log_clock`, `timing` | when a group is due, its log time, and the timeouts in force |
+//! | `facts`, `node_states`, `inventory`, `versions` | what is known of this node, other nodes, groups and versions |
+//! | `steps` | messages about changes of members that wait for the end of the turn |
+//! | `news`, `reason`, `meters`, `error` | lines of the log, reasons of `health`, counts, and why a shard ends |
+
+pub(crate) mod alarms;
+pub(crate) mod error;
+pub(crate) mod facts;
+pub(crate) mod inventory;
+pub(crate) mod links;
+pub(crate) mod log_clock;
+pub(crate) mod meters;
+pub(crate) mod news;
+pub(crate) mod node_states;
+pub(crate) mod reason;
+pub(crate) mod requests;
+pub(crate) mod steps;
+pub(crate) mod timing;
+pub(crate) mod versions;

@@ -1,0 +1,379 @@
+//! Messages of a shard for operators: a line in the log when something happens to a group, and the same text as a
+//! reason in `health` while it lasts.
+
+use crate::codes::Code;
+use crate::shard::stored::recovery::DamagedGroup;
+use crate::storage::SegmentName;
+use margay_machine::{StopReason, Stopped};
+use margay_raft::{Replica, Standing};
+use margay_types::{GroupId, Index, NodeId, OperationId, Stamp};
+use margay_wire::admin::HealthReason;
+use std::collections::BTreeSet;
+
+/// The limit of lines that wait for the log. Further ones are dropped, because there may be no reader.
+const NEWS_MAX: usize = 1_024;
+
+/// A problem without an end of its own is a reason in `health` for this long, and gets one line in that time.
+const PASSING_NS: u64 = 10_000_000_000;
+
+/// An event on this shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct News {
+    /// The kind of event, as a stable code.
+    pub code: Code,
+    /// The affected group, if it is about one.
+    pub group: Option<GroupId>,
+    /// The details, for operators.
+    pub text: String,
+}
+
+/// Names kept entries that are lost, the first few by their indexes.
+pub(crate) fn lost_in_words(lost: &[Index]) -> String {
+    const NAMED_MAX: usize = 8;
+    let named: Vec<String> = lost.iter().take(NAMED_MAX).map(Index::to_string).collect();
+    let more = if lost.len() > NAMED_MAX {
+        " and more"
+    } else {
+        ""
+    };
+    let named = named.join(", ");
+    format!("kept entries are damaged, and no member has sent them: {named}{more}")
+}
+
+impl News {
+    /// Is it part of a healthy cluster's life?
+    pub fn is_routine(&self) -> bool {
+        use Code::{
+            ClusterFormed, LeaderAgain, LeaderChanged, LinesLeftOut, MembersChanged, NodeChanged,
+        };
+        use Code::{OperatorCommand, VersionsRaised};
+        let of_groups = [LeaderChanged, LeaderAgain, MembersChanged, VersionsRaised];
+        let others = [ClusterFormed, NodeChanged, OperatorCommand, LinesLeftOut];
+        of_groups.contains(&self.code) || others.contains(&self.code)
+    }
+
+    /// A replica has no memory for its state.
+    pub(crate) fn of_misfit(group: GroupId) -> Self {
+        Self {
+            code: Code::StateDoesNotFit,
+            group: Some(group),
+            text: "its state is left on disk until there is memory for it, or for a newer one"
+                .to_owned(),
+        }
+    }
+
+    pub(crate) fn of_slowing(group: GroupId) -> Self {
+        Self {
+            code: Code::LittleMemory,
+            group: Some(group),
+            text: "the group is slowed until its checkpoint is written, to save memory".to_owned(),
+        }
+    }
+
+    pub(crate) fn of_repacking(group: GroupId) -> Self {
+        Self {
+            code: Code::MemberBehind,
+            group: Some(group),
+            text: "it repacks its state, because the node's memory is full of holes".to_owned(),
+        }
+    }
+
+    /// A replica has dropped its state to take that of the leader.
+    pub(crate) fn of_refill(group: GroupId) -> Self {
+        Self {
+            code: Code::MemberBehind,
+            group: Some(group),
+            text: "it drops its state, and receives that of its leader".to_owned(),
+        }
+    }
+
+    /// The machine of a group stopped applying.
+    pub(crate) fn of_stopped(group: GroupId, stopped: &Stopped) -> Self {
+        let code = match stopped.reason {
+            StopReason::Panicked
+            | StopReason::Unfit
+            | StopReason::SkipCameLate
+            | StopReason::Unkept
+            | StopReason::WentBack
+            | StopReason::Unreadable => Code::StoppedMachine,
+            StopReason::Refused => Code::UnfitBinary,
+            StopReason::Diverged => Code::ReplicaDiverged,
+        };
+        let (group, text) = (Some(group), stopped.to_string());
+        Self { code, group, text }
+    }
+
+    /// A machine runs, although entries that it keeps are lost.
+    pub(crate) fn of_lost_entries(group: GroupId, lost: &[Index]) -> Self {
+        let text = format!(
+            "{}; the machine still has their effect, so do not restart this node before it has released them",
+            lost_in_words(lost)
+        );
+        let (code, group) = (Code::KeptEntriesLost, Some(group));
+        Self { code, group, text }
+    }
+
+    /// A machine took long for an entry.
+    pub(crate) fn of_slow_machine(
+        group: GroupId,
+        machine: &str,
+        entry: &str,
+        took_ns: u64,
+    ) -> Self {
+        let took_ms = took_ns / 1_000_000;
+        Self {
+            code: Code::SlowMachine,
+            group: Some(group),
+            text: format!(
+                "machine {machine} took {took_ms} ms to apply entry {entry}, and blocked its core"
+            ),
+        }
+    }
+
+    /// A query panicked, which stops nothing.
+    pub(crate) fn of_query_panic(machine: &str, query: OperationId, message: &str) -> Self {
+        let text = format!("query {query} of machine {machine} panicked: {message}");
+        Self {
+            code: Code::QueryPanicked,
+            group: None,
+            text,
+        }
+    }
+
+    /// The cluster has another address for this node than the one that it listens on.
+    pub(crate) fn of_other_address(text: String) -> Self {
+        let (code, group) = (Code::OtherAddress, None);
+        Self { code, group, text }
+    }
+
+    /// A peer has another group by the same number.
+    pub(crate) fn of_other_group(
+        group: GroupId,
+        own: Stamp,
+        (node, stamp): (NodeId, Stamp),
+    ) -> Self {
+        Self {
+            code: Code::OtherGroup,
+            group: Some(group),
+            text: format!(
+                "node {node} has another group by this number: its stamp is {:x}, and here it is {:x}",
+                stamp.number(),
+                own.number(),
+            ),
+        }
+    }
+
+    /// Group 0 knows no group with the number and stamp of a replica.
+    pub(crate) fn of_aside(group: GroupId) -> Self {
+        Self {
+            code: Code::UnknownReplica,
+            group: Some(group),
+            text: "group 0 knows no such group; the replica is kept as it is".to_owned(),
+        }
+    }
+
+    /// Group 0 has another entry than the one that this node carried out.
+    pub(crate) fn of_other_history(text: String) -> Self {
+        Self {
+            code: Code::OtherHistory,
+            group: Some(GroupId::SYSTEM),
+            text,
+        }
+    }
+
+    /// The leader sent the state that this replica lacks, and it cannot be used here.
+    pub(crate) fn of_useless_state(group: GroupId, reason: &str) -> Self {
+        Self {
+            code: Code::MemberBehind,
+            group: Some(group),
+            text: format!("the state that the leader sent cannot be used: {reason}"),
+        }
+    }
+
+    /// Others do not count on a replica any more. `None` if they do.
+    pub(crate) fn of_standing(
+        group: GroupId,
+        replica: &Replica,
+        by: Option<NodeId>,
+    ) -> Option<Self> {
+        let code = match replica.standing() {
+            Standing::Whole => return None,
+            Standing::Fenced => Code::ReplicaForgot,
+            Standing::Split => Code::GroupSplit,
+        };
+        let by = by.map_or_else(|| "another node".to_owned(), |node| format!("node {node}"));
+        let last = replica.last_index();
+        let evidence = replica.evidence();
+        // Members remember no term of one that has left, only how far they have come without it.
+        let has_left = evidence.is_some_and(|it| it.remembered.answered.number() == 0);
+        if code == Code::ReplicaForgot && has_left {
+            let (code, group) = (Code::ReplicasLeft, Some(group));
+            let text = format!("{by} says that the group goes on without this replica");
+            return Some(Self { code, group, text });
+        }
+        let is_in_doubt = evidence.is_some_and(|it| it.remembered.matched.index > Index::ZERO);
+        let text = match evidence.map(|it| it.remembered.committed.index) {
+            Some(_) if code == Code::GroupSplit && is_in_doubt => format!(
+                "{by} forgot what it had acknowledged, and the group went on without entries {} to {last}, which may \
+                 have been answered; this replica keeps them, and takes no part",
+                replica.commit_index().next()
+            ),
+            Some(Index::ZERO) if code == Code::GroupSplit => {
+                "an operator lets the group continue without this replica".to_owned()
+            }
+            // After a restart, it does not know more.
+            None if code == Code::GroupSplit => format!(
+                "others have other committed entries, or the group continues without this replica; it keeps its log up \
+                 to {last}"
+            ),
+            Some(entry) if code == Code::GroupSplit => format!(
+                "entry {entry} is committed here and on {by}, and is not the same; this replica keeps its log up to \
+                 {last}, and the group stops"
+            ),
+            Some(committed) if committed > last => format!(
+                "{by} remembers entry {committed} from it, and its log ends at {last}; it does not vote until it has \
+                 everything again"
+            ),
+            None => "the disk of this node may have gone back in time; the replica does not vote until it has \
+                     everything again".to_owned(),
+Some(_) => format!( "{by} remembers votes or entries from it that its disk did not have; it does not vote until it has \
+                 everything again"
+            ),
+        };
+        let group = Some(group);
+        Some(Self { code, group, text })
+    }
+
+    /// A machine that had stopped got the state of the others.
+    pub(crate) fn of_replaced_state(group: GroupId, stopped_at: Index) -> Self {
+        Self {
+            code: Code::StateReplaced,
+            group: Some(group),
+            text: format!(
+                "its machine had stopped at entry {stopped_at}, and got the state of the others; find out why, then \
+                 `margay group acknowledge {group}`"
+            ),
+        }
+    }
+
+    /// Entries were deleted that turn out to have been committed, perhaps.
+    pub(crate) fn of_deleted_tail(group: GroupId, from: Index) -> Self {
+        Self {
+            code: Code::CommandsMayBeLost,
+            group: Some(group),
+            text: format!(
+                "its entries from {from} on may have been answered, and are gone because a member forgot what it had \
+                 acknowledged; check the last commands, then `margay group acknowledge {group}`"
+            ),
+        }
+    }
+
+    /// A replica is damaged and takes no part in its group.
+    pub(crate) fn of_damaged(damaged: &DamagedGroup) -> Self {
+        Self {
+            code: Code::DamagedReplica,
+            group: Some(damaged.group),
+            text: damaged.reason.clone(),
+        }
+    }
+
+    /// A member has started without a replica of group 0.
+    pub(crate) fn of_lost_system() -> Self {
+        Self {
+            code: Code::LostReplica,
+            group: Some(GroupId::SYSTEM),
+            text: "this node has no replica of group 0, and may lack others: see `margay health`"
+                .to_owned(),
+        }
+    }
+
+    /// An operator lets a group continue with the replica of this node.
+    pub(crate) fn of_taking_over(group: GroupId) -> Self {
+        Self {
+            code: Code::GroupRecovered,
+            group: Some(group),
+            text: "an operator lets the group continue with the log of this replica alone"
+                .to_owned(),
+        }
+    }
+
+    /// A segment of the log has damaged data.
+    pub(crate) fn of_damaged_segment(segment: SegmentName) -> Self {
+        Self {
+            code: Code::DamageFound,
+            group: None,
+            text: format!(
+                "segment {} of the log is damaged; what it held is written again, from memory",
+                segment.number
+            ),
+        }
+    }
+
+    /// The file of a segment that is in use was deleted.
+    pub(crate) fn of_missing_segment(segment: SegmentName) -> Self {
+        Self {
+            text: format!(
+                "the file of segment {} of the log is gone; what it held is written again, from memory",
+                segment.number
+            ),
+            ..Self::of_damaged_segment(segment)
+        }
+    }
+
+    /// A damaged replica was repaired.
+    pub(crate) fn of_repaired(group: GroupId) -> Self {
+        Self {
+            code: Code::DamagedReplica,
+            group: Some(group),
+            text: "repaired: other members had the entries that were missing".to_owned(),
+        }
+    }
+}
+
+/// The lines that are not in the log yet.
+#[derive(Debug, Default)]
+pub(crate) struct Notices {
+    lines: Vec<News>,
+    /// The codes of lasting problems that were reported.
+    lasting: BTreeSet<u16>,
+    /// The last problem without an end of its own, and when it was told.
+    passing: Option<(News, u64)>,
+}
+
+impl Notices {
+    pub(crate) fn take(&mut self) -> Vec<News> {
+        std::mem::take(&mut self.lines)
+    }
+
+    /// Adds an event.
+    pub(crate) fn tell(&mut self, news: News) {
+        if self.lines.len() < NEWS_MAX {
+            self.lines.push(news);
+        }
+    }
+
+    /// Adds an event that may repeat as often as a client asks.
+    pub(crate) fn tell_passing(&mut self, news: News, now_ns: u64) {
+        if self.passing(now_ns).is_none() {
+            self.passing = Some((news.clone(), now_ns));
+            self.tell(news);
+        }
+    }
+
+    pub(crate) fn passing(&self, now_ns: u64) -> Option<News> {
+        let (news, told_ns) = self.passing.as_ref()?;
+        (now_ns.saturating_sub(*told_ns) < PASSING_NS).then(|| news.clone())
+    }
+
+    /// Reports lasting problems that no event announced. Each gets one line when it begins.
+    pub(crate) fn tell_lasting(&mut self, reasons: &[HealthReason]) {
+        let codes = reasons.iter().map(|reason| reason.code).collect();
+        let known = std::mem::replace(&mut self.lasting, codes);
+        for reason in reasons.iter().filter(|it| !known.contains(&it.code)) {
+            if let Some(code) = Code::from_number(reason.code) {
+                let (group, text) = (reason.group, reason.text.clone());
+                self.tell(News { code, group, text });
+            }
+        }
+    }
+}

@@ -1,0 +1,310 @@
+//! Which sessions are attached to which connections.
+//!
+//! A session is checked once, when it is attached. Every later frame carries only the number of the attachment, which
+//! is valid on that connection. When a connection closes, its attachments end and the sessions live on. When a session
+//! ends, it is removed from all connections that it is attached to, wherever its client is by then. Otherwise a
+//! connection that outlives many sessions would run out of places. A client that uses the session afterwards must
+//! attach it again, and learns how it ended.
+
+use crate::limits::{ATTACHMENTS_MAX, SESSIONS_PER_CONNECTION_MAX};
+use crate::shard::parts::links::address::ConnectionId;
+use margay_types::{ClientId, GroupId, SessionId, ShardId};
+use margay_wire::client::Attachment as AttachmentNumber;
+use std::collections::BTreeMap;
+
+/// A session on a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Attachment {
+    /// The session's group.
+    pub(crate) group: GroupId,
+    /// The attached session.
+    pub(crate) session: SessionId,
+    /// The client that owns the session.
+    pub(crate) client: ClientId,
+}
+
+/// Why a session could not be attached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NotAttached {
+    /// The connection's table is full.
+    TooMany,
+    /// The connection was closed in the meantime.
+    Gone,
+}
+
+/// The sessions of one connection, by number. Numbers are never reused: a frame that was sent before its session ended
+/// must not reach another session.
+#[derive(Debug, Default)]
+struct Table {
+    attachments: BTreeMap<u32, Attachment>,
+    next: u32,
+}
+
+/// The attachments of all client connections of a shard.
+///
+/// Each shard starts with its own number and counts in steps of the number of shards. So the number of an attachment
+/// identifies the shard that assigned it, whichever shard the connection is at.
+#[derive(Debug)]
+pub(crate) struct Attachments {
+    connections: BTreeMap<ConnectionId, Table>,
+    /// The attachment number of each session on each of its connections.
+    numbers: BTreeMap<(GroupId, SessionId, ConnectionId), u32>,
+    shard: ShardId,
+    shard_count: u16,
+}
+
+impl Attachments {
+    /// No attachments, for `shard` of a node with `shard_count` shards.
+    pub(crate) const fn new(shard: ShardId, shard_count: u16) -> Self {
+        Self {
+            connections: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            shard,
+            shard_count,
+        }
+    }
+
+    /// A connection was opened.
+    pub(crate) fn on_open(&mut self, connection: ConnectionId) {
+        let table = Table {
+            next: u32::from(self.shard.number()),
+            ..Table::default()
+        };
+        self.connections.insert(connection, table);
+    }
+
+    /// Whether this connection is known and still open.
+    pub(crate) fn is_open(&self, connection: ConnectionId) -> bool {
+        self.connections.contains_key(&connection)
+    }
+
+    /// Attaches a session and returns its number on this connection. A session that is attached there already keeps its
+    /// number.
+    pub(crate) fn attach(
+        &mut self,
+        connection: ConnectionId,
+        attachment: Attachment,
+    ) -> Result<u32, NotAttached> {
+        let table = self
+            .connections
+            .get_mut(&connection)
+            .ok_or(NotAttached::Gone)?;
+        let key = (attachment.group, attachment.session, connection);
+        if let Some(number) = self.numbers.get(&key) {
+            return Ok(*number);
+        }
+        let step = u32::from(self.shard_count);
+        let is_used_up = table.next >= AttachmentNumber::NONE.0 - step;
+        let is_full = table.attachments.len() >= SESSIONS_PER_CONNECTION_MAX;
+        if is_used_up || is_full || self.numbers.len() >= ATTACHMENTS_MAX {
+            return Err(NotAttached::TooMany);
+        }
+        let number = table.next;
+        table.next += step;
+        table.attachments.insert(number, attachment);
+        self.numbers.insert(key, number);
+        Ok(number)
+    }
+
+    /// Removes a session that lives on from one connection.
+    pub(crate) fn detach(&mut self, connection: ConnectionId, attachment: &Attachment) {
+        let key = (attachment.group, attachment.session, connection);
+        if let Some(number) = self.numbers.remove(&key)
+            && let Some(table) = self.connections.get_mut(&connection)
+        {
+            table.attachments.remove(&number);
+        }
+    }
+
+    /// The session ended: removes it from all connections.
+    pub(crate) fn on_ended(&mut self, group: GroupId, session: SessionId) {
+        let connection = |shard, number| ConnectionId { shard, number };
+        let first = (group, session, connection(ShardId::FIRST, 0));
+        let last = (group, session, connection(ShardId::ANY, u64::MAX));
+        for ((.., connection), number) in self.numbers.extract_if(first..=last, |_, _| true) {
+            let table = self.connections.get_mut(&connection);
+            let table = table.expect("a connection takes its attachments with it");
+            table.attachments.remove(&number);
+        }
+    }
+
+    /// The replica of this group ended: its clients must attach their sessions again.
+    pub(crate) fn on_replica_ended(&mut self, group: GroupId) {
+        self.keep_open(group, |_| false);
+    }
+
+    /// The replica of this group got another state. Only these sessions are open in it.
+    pub(crate) fn keep_open(&mut self, group: GroupId, is_open: impl Fn(SessionId) -> bool) {
+        let connection = |shard, number| ConnectionId { shard, number };
+        let first = (group, SessionId::new(0), connection(ShardId::FIRST, 0));
+        let last = (
+            group,
+            SessionId::new(u64::MAX),
+            connection(ShardId::ANY, u64::MAX),
+        );
+        let sessions = self.numbers.range(first..=last);
+        let sessions = sessions.map(|((_, session, _), _)| *session);
+        let sessions: Vec<SessionId> = sessions.filter(|session| !is_open(*session)).collect();
+        for session in sessions {
+            self.on_ended(group, session);
+        }
+    }
+
+    /// The session with this number on the connection.
+    pub(crate) fn find(&self, connection: ConnectionId, number: u32) -> Option<Attachment> {
+        let table = self.connections.get(&connection)?;
+        table.attachments.get(&number).copied()
+    }
+
+    /// The connection is gone.
+    pub(crate) fn on_closed(&mut self, connection: ConnectionId) {
+        let table = self.connections.remove(&connection).unwrap_or_default();
+        for attachment in table.attachments.into_values() {
+            let key = (attachment.group, attachment.session, connection);
+            self.numbers.remove(&key);
+        }
+    }
+
+    /// The connections to which a session is attached.
+    pub(crate) fn connections_of(
+        &self,
+        group: GroupId,
+        session: SessionId,
+    ) -> impl Iterator<Item = ConnectionId> {
+        let at = |shard, number| (group, session, ConnectionId { shard, number });
+        let all = self
+            .numbers
+            .range(at(ShardId::FIRST, 0)..=at(ShardId::ANY, u64::MAX));
+        all.rev().map(|((.., connection), _)| *connection)
+    }
+
+    /// Every attached session, with its group.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = (GroupId, SessionId)> {
+        self.numbers
+            .keys()
+            .map(|(group, session, _)| (*group, *session))
+    }
+
+    /// The number of connections of clients and operators whose sockets are at this shard.
+    pub(crate) fn connection_count(&self) -> usize {
+        let own = self.shard;
+        let here = self.connections.keys();
+        here.filter(|connection| connection.shard == own).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn connection(number: u64) -> ConnectionId {
+        let shard = ShardId::FIRST;
+        ConnectionId { shard, number }
+    }
+
+    /// A frame that names only an attachment must reach the right shard.
+    #[test]
+    fn the_number_of_an_attachment_says_which_shard_gave_it_out() {
+        let mut attachments = Attachments::new(ShardId::new(2), 3);
+        attachments.on_open(connection(1));
+        for session in 1..10 {
+            let attachment = Attachment {
+                group: GroupId::new(5),
+                session: SessionId::new(session),
+                client: ClientId::ZERO,
+            };
+            let number = attachments.attach(connection(1), attachment).unwrap();
+            assert_eq!(number % 3, 2);
+        }
+    }
+
+    #[test]
+    fn numbers_count_per_connection_and_end_with_it() {
+        let mut attachments = Attachments::new(ShardId::FIRST, 1);
+        let attachment = Attachment {
+            group: GroupId::new(3),
+            session: SessionId::new(12),
+            client: ClientId::ZERO,
+        };
+        let (one, two) = (connection(1), connection(2));
+        attachments.on_open(one);
+        attachments.on_open(two);
+        assert_eq!(attachments.attach(one, attachment), Ok(0));
+        assert_eq!(attachments.attach(one, attachment), Ok(0));
+        assert_eq!(attachments.attach(two, attachment), Ok(0));
+        attachments.on_closed(one);
+        assert_eq!(attachments.find(one, 0), None);
+        assert_eq!(attachments.attach(one, attachment), Err(NotAttached::Gone));
+        assert_eq!(attachments.find(two, 0), Some(attachment));
+    }
+
+    #[test]
+    fn a_connection_carries_so_many_sessions_and_no_more() {
+        let mut attachments = Attachments::new(ShardId::FIRST, 1);
+        let connection = connection(1);
+        attachments.on_open(connection);
+        let attachment = |number| Attachment {
+            group: GroupId::new(3),
+            session: SessionId::new(number),
+            client: ClientId::ZERO,
+        };
+        let most = SESSIONS_PER_CONNECTION_MAX as u64;
+        for number in 1..=most {
+            assert!(attachments.attach(connection, attachment(number)).is_ok());
+        }
+        let beyond = attachments.attach(connection, attachment(most + 1));
+        assert_eq!(beyond, Err(NotAttached::TooMany));
+        attachments.on_ended(GroupId::new(3), SessionId::new(1));
+        assert!(attachments.attach(connection, attachment(most + 1)).is_ok());
+    }
+
+    /// Sixteen connections with the maximum number of sessions fill a shard.
+    #[test]
+    fn all_connections_of_a_shard_carry_so_many_sessions_and_no_more() {
+        let mut attachments = Attachments::new(ShardId::FIRST, 1);
+        let attachment = |number| Attachment {
+            group: GroupId::new(3),
+            session: SessionId::new(number),
+            client: ClientId::ZERO,
+        };
+        let most = (ATTACHMENTS_MAX / SESSIONS_PER_CONNECTION_MAX) as u64;
+        for number in 1..=most + 1 {
+            attachments.on_open(connection(number));
+        }
+        for number in 1..=most {
+            for session in 1..=SESSIONS_PER_CONNECTION_MAX as u64 {
+                let attached = attachments.attach(connection(number), attachment(session));
+                assert!(attached.is_ok());
+            }
+        }
+        let beyond = connection(most + 1);
+        let refused = attachments.attach(beyond, attachment(1));
+        assert_eq!(refused, Err(NotAttached::TooMany));
+        attachments.on_ended(GroupId::new(3), SessionId::new(1));
+        for session in 2..2 + most {
+            assert!(attachments.attach(beyond, attachment(session)).is_ok());
+        }
+        assert!(attachments.attach(beyond, attachment(1_000)).is_err());
+        attachments.on_closed(connection(2));
+        assert!(attachments.attach(beyond, attachment(1_000)).is_ok());
+    }
+
+    #[test]
+    fn sessions_that_come_and_go_do_not_use_a_connection_up() {
+        let mut attachments = Attachments::new(ShardId::FIRST, 1);
+        let connection = connection(1);
+        attachments.on_open(connection);
+        let group = GroupId::new(3);
+        for number in 1..=2 * SESSIONS_PER_CONNECTION_MAX as u64 {
+            let session = SessionId::new(number);
+            let attachment = Attachment {
+                group,
+                session,
+                client: ClientId::ZERO,
+            };
+            let attached = attachments.attach(connection, attachment).unwrap();
+            attachments.on_ended(group, session);
+            assert_eq!(attachments.find(connection, attached), None);
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The requests that wait for the output of an entry.
+//!
+//! A request that was appended here waits in index order, because entries are applied in that order. A duplicate of a
+//! command under way *attaches*: it waits under the command's name and gets the same output. When this replica stops
+//! leading, all requests that still wait are informed, so none waits for ever.
+//!
+//! ```text
+//!   appended   [ 41: a#7 ] [ 42: b#3 ] [ 44: a#8 ]      the front is answered when its index is applied
+//!   attached   { a#8: another connection }              answered together with a#8
+//! ```
+
+use crate::shard::parts::requests::digest::CommandDigest;
+use crate::shard::parts::requests::requester::Requester;
+use margay_types::{Index, SequenceNumber, SessionId};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The name of a command: its session and its sequence number.
+pub(crate) type CommandName = (SessionId, SequenceNumber);
+
+/// A request whose entry was appended.
+#[derive(Clone, Copy, Debug)]
+struct Appended {
+    index: Index,
+    requester: Requester,
+    payload_bytes: usize,
+    at_ns: u64,
+}
+
+/// All requests that wait for an entry of one group.
+#[derive(Debug, Default)]
+pub(crate) struct Waiters {
+    appended: VecDeque<Appended>,
+    appended_bytes: usize,
+    attached: BTreeMap<CommandName, Vec<(Requester, CommandDigest)>>,
+    attached_count: usize,
+}
+
+impl Waiters {
+    /// The number of waiting requests, attached ones included.
+    pub(crate) fn count(&self) -> usize {
+        self.appended.len() + self.attached_count
+    }
+
+    /// The sessions whose commands were repeated while they were under way.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = SessionId> {
+        self.attached.keys().map(|(session, _)| *session)
+    }
+
+    /// The size of the entries that requests wait for.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.appended_bytes
+    }
+
+    /// The first entry that a request waits for.
+    pub(crate) fn first(&self) -> Option<Index> {
+        self.appended.front().map(|first| first.index)
+    }
+
+    /// The last entry that a request waits for.
+    pub(crate) fn last(&self) -> Option<Index> {
+        self.appended.back().map(|last| last.index)
+    }
+
+    /// When the oldest of these entries was appended.
+    pub(crate) fn oldest_ns(&self) -> Option<u64> {
+        self.appended.front().map(|oldest| oldest.at_ns)
+    }
+
+    /// Adds the request whose entry was just appended at `index`.
+    #[inline(always)]
+    pub(crate) fn push(
+        &mut self,
+        index: Index,
+        requester: Requester,
+        payload_bytes: usize,
+        now_ns: u64,
+    ) {
+        assert!(
+            self.appended.back().is_none_or(|last| last.index < index),
+            "requests wait in index order, and {index} is not behind the last"
+        );
+        self.appended_bytes += payload_bytes;
+        self.appended.push_back(Appended {
+            index,
+            requester,
+            payload_bytes,
+            at_ns: now_ns,
+        });
+    }
+
+    /// Adds a duplicate of a command under way.
+    pub(crate) fn attach(
+        &mut self,
+        name: CommandName,
+        requester: Requester,
+        digest: CommandDigest,
+    ) {
+        self.attached
+            .entry(name)
+            .or_default()
+            .push((requester, digest));
+        self.attached_count += 1;
+    }
+
+    /// Takes the request that waits for the entry at `index`. Requests for earlier entries got no output of their own
+    /// and are passed to `passed`.
+    pub(crate) fn take_appended(
+        &mut self,
+        index: Index,
+        mut passed: impl FnMut(Requester),
+    ) -> Option<Requester> {
+        while let Some(first) = self.appended.pop_front_if(|first| first.index <= index) {
+            self.appended_bytes -= first.payload_bytes;
+            if self.appended.is_empty() {
+                // The next request reuses the first place, whose memory is still in the processor's caches.
+                self.appended.clear();
+            }
+            if first.index == index {
+                return Some(first.requester);
+            }
+            passed(first.requester);
+        }
+        None
+    }
+
+    /// Takes the duplicates that wait for this command.
+    pub(crate) fn take_attached(&mut self, name: CommandName) -> Vec<(Requester, CommandDigest)> {
+        if self.attached.is_empty() {
+            return Vec::new();
+        }
+        let taken = self.attached.remove(&name).unwrap_or_default();
+        self.attached_count -= taken.len();
+        taken
+    }
+
+    /// Takes the duplicates that wait for any command of a session.
+    pub(crate) fn take_attached_of(&mut self, session: SessionId) -> Vec<Requester> {
+        let (first, last) = (SequenceNumber::new(0), SequenceNumber::new(u64::MAX));
+        let of_session = (session, first)..=(session, last);
+        let taken = self.attached.extract_if(of_session, |_, _| true);
+        let taken: Vec<Requester> = taken
+            .flat_map(|(_, waiting)| waiting)
+            .map(|(to, _)| to)
+            .collect();
+        self.attached_count -= taken.len();
+        taken
+    }
+
+    /// Takes all requests, because this replica no longer leads.
+    pub(crate) fn take_all(&mut self) -> Vec<Requester> {
+        let mut all: Vec<Requester> = self
+            .appended
+            .drain(..)
+            .map(|appended| appended.requester)
+            .collect();
+        self.appended_bytes = 0;
+        for (_, attached) in std::mem::take(&mut self.attached) {
+            all.extend(attached.into_iter().map(|(to, _)| to));
+        }
+        self.attached_count = 0;
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::parts::links::address::ConnectionId;
+    use crate::shard::parts::requests::requester::Purpose;
+
+    fn requester(request: u64) -> Requester {
+        Requester {
+            connection: ConnectionId {
+                shard: margay_types::ShardId::FIRST,
+                number: 1,
+            },
+            request,
+            purpose: Purpose::Output,
+        }
+    }
+
+    #[test]
+    fn the_front_is_taken_at_its_own_index_only() {
+        let mut waiters = Waiters::default();
+        waiters.push(Index::new(4), requester(1), 100, 1);
+        waiters.push(Index::new(6), requester(2), 100, 2);
+        assert_eq!(
+            waiters.take_appended(Index::new(3), |_| unreachable!()),
+            None
+        );
+        assert_eq!(
+            waiters.take_appended(Index::new(4), |_| unreachable!()),
+            Some(requester(1))
+        );
+        assert_eq!(
+            waiters.take_appended(Index::new(5), |_| unreachable!()),
+            None
+        );
+        assert_eq!(waiters.count(), 1);
+        assert_eq!((waiters.bytes(), waiters.oldest_ns()), (100, Some(2)));
+        waiters.take_all();
+        assert_eq!((waiters.bytes(), waiters.oldest_ns()), (0, None));
+    }
+
+    #[test]
+    fn a_request_whose_entry_gave_no_output_is_passed_on() {
+        let mut waiters = Waiters::default();
+        waiters.push(Index::new(4), requester(1), 100, 1);
+        waiters.push(Index::new(5), requester(2), 100, 2);
+        let mut passed = Vec::new();
+        let taken = waiters.take_appended(Index::new(5), |requester| passed.push(requester));
+        assert_eq!((taken, passed), (Some(requester(2)), vec![requester(1)]));
+    }
+
+    #[test]
+    fn whoever_waits_for_a_session_is_taken_and_nobody_else() {
+        let mut waiters = Waiters::default();
+        let name = |session, sequence| (SessionId::new(session), SequenceNumber::new(sequence));
+        waiters.attach(name(8, 3), requester(1), CommandDigest::ANY);
+        waiters.attach(name(9, 3), requester(2), CommandDigest::ANY);
+        waiters.attach(name(9, 7), requester(3), CommandDigest::ANY);
+        waiters.attach(name(10, 1), requester(4), CommandDigest::ANY);
+        let taken = waiters.take_attached_of(SessionId::new(9));
+        assert_eq!(taken, [requester(2), requester(3)]);
+        assert_eq!(waiters.count(), 2);
+    }
+
+    #[test]
+    fn everybody_attached_to_a_command_is_answered_with_it() {
+        let mut waiters = Waiters::default();
+        let name = (SessionId::new(9), SequenceNumber::new(3));
+        waiters.attach(name, requester(1), CommandDigest::ANY);
+        waiters.attach(name, requester(2), CommandDigest::ANY);
+        assert_eq!(
+            waiters.take_attached(name),
+            [requester(1), requester(2)].map(|to| (to, CommandDigest::ANY))
+        );
+        assert_eq!(waiters.count(), 0);
+    }
+}

@@ -1,0 +1,116 @@
+//! What a node has of a group, for an operator who must choose the log with which it continues.
+
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::repair::Repairs;
+use crate::shard::repair::forced_recovery::{OtherHistories, Replicas, TakeOvers};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::history::whole_history;
+use margay_raft::{Configuration, Member, Standing};
+use margay_types::{GroupId, History, NodeId, ReplicaNumber};
+use margay_wire::admin::{LogEnd, Remains, RemainsState, Survivor};
+
+/// What this node has of a group. `None` if it has no replica.
+pub(super) fn survivor_of<S: Seams>(
+    replicas: &mut Replicas<'_, S>,
+    take_overs: &TakeOvers,
+    histories: &OtherHistories,
+    id: GroupId,
+) -> Option<Survivor> {
+    let mut survivor = match replicas.groups.get_mut(&id) {
+        Some(group) => {
+            group.advance_ticks(replicas.context);
+            survivor_of_running(group, replicas.context.node)
+        }
+        None => survivor_of_damaged(replicas.context, replicas.repairs, id)?,
+    };
+    survivor.is_taking_over |= take_overs.taken_over(id).is_some();
+    survivor.is_aside |= histories.is_kept_for_its_entries(replicas.groups, replicas.context, id);
+    Some(survivor)
+}
+
+/// What is left of a damaged replica.
+pub(crate) fn survivor_of_damaged<S: Seams>(
+    context: &ShardContext<S>,
+    repairs: &Repairs,
+    group: GroupId,
+) -> Option<Survivor> {
+    let damaged = repairs.find(group)?;
+    let wound = repairs.wound_of(group);
+    let end = wound.map(|wound| wound.end()).unwrap_or_default();
+    let unknown = Configuration::default();
+    let members = damaged.members.as_ref().unwrap_or(&unknown);
+    let mut survivor = Survivor::from(Remains {
+        node: context.node,
+        replica: damaged.replica,
+        state: RemainsState::Damaged,
+        last: LogEnd {
+            term: end.term,
+            index: end.index,
+        },
+        committed: wound.map(|wound| wound.committed()).unwrap_or_default(),
+        leader: None,
+        voters: pairs(&members.voters),
+        outgoing: pairs(&members.outgoing_voters),
+        greatest: greatest(members, damaged.replica.unwrap_or_default()),
+        reason: Some(damaged.reason.clone()),
+    });
+    survivor.stamp = damaged.origin.map(|(_, stamp)| stamp);
+    let number = History::number_of(damaged.logged.recovery_number);
+    survivor.history = whole_history(&members.history, number, survivor.remains.last);
+    // It could not be kept, and nobody can repair it.
+    survivor.is_aside = damaged.is_lost && wound.is_none() && !repairs.is_reading(group);
+    Some(survivor)
+}
+
+fn pairs(members: &[Member]) -> Vec<(ReplicaNumber, NodeId)> {
+    members.iter().map(|it| (it.number, it.node)).collect()
+}
+
+/// A new replica may lack the entry that names it.
+fn greatest(configuration: &Configuration, own: ReplicaNumber) -> ReplicaNumber {
+    configuration.greatest().max(own)
+}
+
+fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
+    let (replica, configuration) = (&group.replica, group.replica.configuration());
+    let last = group.entry_at(replica.last_index());
+    let mut survivor = Survivor::from(Remains {
+        node,
+        replica: Some(replica.number()),
+        state: match replica.standing() {
+            Standing::Whole => RemainsState::Whole,
+            Standing::Fenced => RemainsState::Forgot,
+            Standing::Split => RemainsState::Split,
+        },
+        last,
+        committed: replica.commit_index(),
+        leader: replica.leader(),
+        voters: pairs(&configuration.voters),
+        outgoing: pairs(&configuration.outgoing_voters),
+        greatest: greatest(configuration, replica.number()),
+        reason: News::of_standing(group.id(), replica, None).map(|news| news.text),
+    });
+    if replica.lacks_first_state()
+        && group
+            .identity
+            .description()
+            .is_first_member(replica.number())
+    {
+        survivor.remains.reason = Some(Survivor::NO_FIRST_STATE.to_owned());
+    }
+    survivor.stamp = Some(group.stamps.stamp());
+    survivor.history = group.whole_history();
+    survivor.committed = group.entry_at(replica.commit_index());
+    survivor.lineage = replica.lineage().encode();
+    survivor.committed_lineage = replica.committed_lineage().encode();
+    survivor.is_filled = configuration.is_member(replica.number());
+    survivor.is_taking_over = replica.is_taking_over();
+    survivor.is_unknown = group.is_set_aside();
+    // Nobody fills it, and it cannot be kept. It may keep an earlier history, or an empty start, from this node.
+    let is_new = !group.belongs_to(group.history()) || !survivor.is_filled;
+    let is_orphan = is_new && replica.leader().is_none();
+    survivor.is_aside = group.is_set_aside() || is_orphan;
+    survivor
+}

@@ -1,0 +1,341 @@
+//! Sends entries to a follower that is far behind. They are read and sent in order, in small pieces.
+//!
+//! ```text
+//!                          ┌── in memory ──> sent ───────────────┐
+//!   request ──> CatchUp ───┤                                     ├──> the next piece, until all is sent
+//!      ^                   └── on disk ────> read, then sent ────┘    or enough is under way
+//!      └────── acknowledged pieces make the core request later entries
+//! ```
+//!
+//! If a large request were read and sent at once, it would block disks and nodes for other commands for milliseconds.
+//! So a catch-up has only one read under way, and continues by itself. Requests that the core makes in the meantime
+//! join it.
+//!
+//! `follower` chooses the next piece, `pacer` decides whose turn it is, and `rate` adapts the speed.
+
+mod follower;
+mod pacer;
+mod rate;
+
+use crate::limits::{FEED_ENTRIES_LEFT, FEED_ENTRIES_MIN, FEED_PIECE_BYTES};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::cold::{ColdDone, LoadFor};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::group::{Group, Groups};
+use crate::storage::{Disk, Lent, Loaded, Room};
+use follower::CatchUp;
+use margay_raft::{AppendEntries, Position};
+use margay_types::{Index, ReplicaNumber};
+use pacer::{Growth, Turn};
+
+pub(crate) use pacer::{CatchUpId, Pacer};
+
+/// The followers of one leader that are far behind.
+#[derive(Debug, Default)]
+pub(crate) struct CatchUps(Vec<CatchUp>);
+
+impl CatchUps {
+    /// Ends the catch-up. The follower needs none while the entries that it lacks are in memory.
+    pub(crate) fn end(&mut self, to: ReplicaNumber) {
+        self.0.retain(|catch_up| catch_up.to != to);
+    }
+}
+
+impl Group {
+    /// Should a catch-up send this request? Yes if only the catch-up can send it in order, or if the follower lacks
+    /// many committed entries.
+    pub(crate) fn needs_catch_up(&self, to: ReplicaNumber, append: &AppendEntries) -> bool {
+        let (begin, committed) = (append.previous.index, self.replica.commit_index());
+        let lacking = committed.number().saturating_sub(begin.number());
+        let mut catch_ups = self
+            .leader_state()
+            .into_iter()
+            .flat_map(|state| &state.catch_ups.0);
+        match catch_ups.find(|catch_up| catch_up.to == to) {
+            Some(catch_up) => lacking > FEED_ENTRIES_LEFT || catch_up.concerns(append),
+            None => lacking > FEED_ENTRIES_MIN,
+        }
+    }
+
+    /// Leaves a request of the core to the catch-up of a follower. It is dropped if this replica no longer leads.
+    pub(crate) fn catch_up<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        append: AppendEntries,
+    ) {
+        if let Some(mut leader) = self.as_leader() {
+            leader.add_request(context, to, append);
+        }
+    }
+
+    /// The log holds entries that a follower needs, but cannot read them. Only another leader can send them, so this
+    /// one hands over leadership if possible.
+    pub(crate) fn on_piece_unreadable<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        append: &AppendEntries,
+    ) {
+        if self.replica.term() != append.term {
+            return;
+        }
+        if let Some(leader) = self.as_leader() {
+            leader.state.catch_ups.end(to);
+        }
+        if append.previous.index >= self.replica.log_floor().index {
+            self.hand_over(context, |member| member.applies);
+        }
+    }
+}
+
+impl Leader<'_> {
+    /// Adds a request to the catch-up of a follower, which sends the entries when its turn comes.
+    fn add_request<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        append: AppendEntries,
+    ) {
+        let growth = Growth::new(self.replica.last_index(), context.now_ns);
+        if let Some(catch_up) = self.catch_up_of(to) {
+            catch_up.ask(append);
+            // While the catch-up waits in a long queue, nothing else would notice that commits wait for this follower.
+            let _ = self.look_at_growth(context.now_ns, to);
+        } else {
+            self.state
+                .catch_ups
+                .0
+                .push(CatchUp::new(to, append, growth));
+        }
+        self.continue_catch_up(context, to);
+    }
+
+    fn catch_up_of(&mut self, to: ReplicaNumber) -> Option<&mut CatchUp> {
+        self.state
+            .catch_ups
+            .0
+            .iter_mut()
+            .find(|catch_up| catch_up.to == to)
+    }
+
+    /// Sends the entries that are in memory, and reads the first piece that is not. If nothing can be sent to the
+    /// follower now, the catch-up pauses until the core makes another request.
+    fn continue_catch_up<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
+        while let Some(append) = self.catch_up_of(to).and_then(|catch_up| catch_up.next()) {
+            let first = append.previous.index.next();
+            if first <= self.replica.log_floor().index {
+                self.state.catch_ups.end(to);
+                return;
+            }
+            let Some(route) = self.routing().route_for_append(context, to) else {
+                return;
+            };
+            if !self.take_turn(context, to) {
+                return;
+            }
+            let lent = context
+                .log
+                .entries(self.id(), first, append.last, FEED_PIECE_BYTES);
+            match lent {
+                Lent::Memory(lent) => {
+                    context
+                        .peers
+                        .append(route, append, &lent, &mut context.outbox);
+                    self.on_piece_sent(context, to, lent.last, lent.bytes);
+                }
+                Lent::OnDisk => {
+                    self.load_piece(context, to, append);
+                    return;
+                }
+                Lent::Absent => unreachable!("entry {first} is sent, although it was released"),
+            }
+        }
+    }
+
+    /// Takes a turn for the next piece, or queues the catch-up for one. Returns whether the piece may be sent now.
+    fn take_turn<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) -> bool {
+        let (id, now_ns) = (self.catch_up_id(to), context.now_ns);
+        let reason = self.look_at_growth(now_ns, to);
+        let catch_up = self.catch_up_of(to).expect("it has more to send");
+        if catch_up.turn.is_none() {
+            // If the log is short of space, the catch-up is not delayed: entries can be freed once the follower has
+            // them.
+            context.pacer.on_durable(context.log.durable(), now_ns);
+            let is_free = reason == Some(Turn::Free)
+                || context.log.room() > Room::Free
+                || context.pacer.is_idle(now_ns);
+            catch_up.turn = if is_free {
+                Some(Turn::Free)
+            } else if context.pacer.try_take(now_ns) {
+                Some(Turn::Paced)
+            } else {
+                reason
+            };
+        }
+        catch_up.is_waiting = catch_up.turn.is_none();
+        if catch_up.is_waiting {
+            context.queue_catch_up(id);
+        }
+        !catch_up.is_waiting
+    }
+
+    /// The reason why a piece may be sent to a follower regardless of the pace, if there is one.
+    fn look_at_growth(&mut self, now_ns: u64, to: ReplicaNumber) -> Option<Turn> {
+        let (last, commit_index) = (self.replica.last_index(), self.replica.commit_index());
+        let catch_up = self.catch_up_of(to)?;
+        let reason = catch_up.growth.update(last, commit_index, now_ns);
+        // The group may need this follower to commit these entries.
+        let is_newer = catch_up.rest.previous.index >= commit_index;
+        if is_newer { Some(Turn::Free) } else { reason }
+    }
+
+    fn on_piece_sent<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        last: Index,
+        bytes: usize,
+    ) {
+        context.pacer.on_piece_sent();
+        match (self.replica.term_at(last), self.catch_up_of(to)) {
+            (Some(term), Some(catch_up)) => {
+                let entries = last.number() - catch_up.rest.previous.index.number();
+                match catch_up.turn.take() {
+                    Some(Turn::Paced) => context.on_paced_piece(bytes),
+                    Some(Turn::Headway) => catch_up.growth.on_sent(entries),
+                    Some(Turn::Free) | None => {}
+                }
+                catch_up.on_sent(Position { term, index: last });
+            }
+            // The entry was released while it was read. The follower is refilled, or requests entries that the log
+            // still holds.
+            (None, _) | (_, None) => self.state.catch_ups.end(to),
+        }
+    }
+
+    fn load_piece<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        append: AppendEntries,
+    ) {
+        let (group, id) = (self.id(), self.catch_up_id(to));
+        let replica = self.replica.number();
+        let catch_up = self
+            .catch_up_of(to)
+            .expect("a piece is read for a catch-up");
+        catch_up.is_waiting = true;
+        if !context.loads.try_begin_for_follower() {
+            context.loads.queue_catch_up(id);
+            return;
+        }
+        let first = append.previous.index.next();
+        let load = context
+            .log
+            .load(group, first, append.last, FEED_PIECE_BYTES);
+        let inbox = context.cold.clone();
+        context.log.disk().spawn(Box::pin(async move {
+            let result = load.await;
+            inbox.push(ColdDone::Loaded {
+                group,
+                replica,
+                purpose: LoadFor::Append { to, append },
+                result,
+            });
+        }));
+    }
+
+    pub(crate) fn catch_up_id(&self, to: ReplicaNumber) -> CatchUpId {
+        CatchUpId {
+            group: self.id(),
+            to,
+            term: self.replica.term(),
+        }
+    }
+
+    /// A catch-up has got what it waited for: a turn, or a place to read.
+    fn on_turn<S: Seams>(&mut self, context: &mut ShardContext<S>, id: CatchUpId) {
+        if self.replica.term() != id.term {
+            return;
+        }
+        if let Some(catch_up) = self.catch_up_of(id.to) {
+            catch_up.is_waiting = false;
+            self.continue_catch_up(context, id.to);
+        }
+        self.on_stream_place(context, id.to);
+    }
+
+    /// The node of these members can be reached again. Entries that were appended in the meantime are no reason to
+    /// hurry.
+    pub(crate) fn on_followers_back(&mut self, numbers: &[ReplicaNumber], now_ns: u64) {
+        let growth = Growth::new(self.replica.last_index(), now_ns);
+        let catch_ups = self.state.catch_ups.0.iter_mut();
+        for catch_up in catch_ups.filter(|catch_up| numbers.contains(&catch_up.to)) {
+            catch_up.growth = growth;
+        }
+    }
+
+    /// A piece was read from disk. It is sent if this replica still leads in the same term, because then its log still
+    /// holds the piece, and if the catch-up has not started over in the meantime.
+    pub(crate) fn on_piece_loaded<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        append: AppendEntries,
+        loaded: &Loaded,
+    ) {
+        if self.replica.term() != append.term {
+            return;
+        }
+        let Some(catch_up) = self.catch_up_of(to) else {
+            return;
+        };
+        catch_up.is_waiting = false;
+        if catch_up.rest.previous == append.previous {
+            let Some(route) = self.routing().route_for_append(context, to) else {
+                return;
+            };
+            context
+                .peers
+                .append_loaded(route, append, loaded, &mut context.outbox);
+            self.on_piece_sent(context, to, loaded.last, loaded.bytes.len());
+        }
+        self.continue_catch_up(context, to);
+    }
+}
+
+fn resume_catch_up<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    catch_up: CatchUpId,
+) {
+    let group = groups.get_mut(&catch_up.group);
+    if let Some(mut leader) = group.and_then(|group| group.as_leader()) {
+        leader.on_turn(context, catch_up);
+    }
+}
+
+/// A read of entries ended: the followers that wait for a place get their turn.
+pub(crate) fn give_places_to_followers<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+) {
+    while let Some(catch_up) = context.loads.next_catch_up() {
+        resume_catch_up(groups, context, catch_up);
+    }
+}
+
+/// The pause is over: catch-ups continue, as many as the pace allows.
+pub(crate) fn on_catch_ups_due<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    let now_ns = context.now_ns;
+    context.pacer.is_timed = false;
+    while context.pacer.is_due(now_ns)
+        && let Some(catch_up) = context.pacer.waiting.pop_front()
+    {
+        resume_catch_up(groups, context, catch_up);
+    }
+    let pause = context.pacer.pause(now_ns);
+    context.begin_pause(pause);
+}

@@ -1,0 +1,576 @@
+//! Encodes a frozen state into the stream of a checkpoint: in pieces, outside the shard's loop, and with a trial that
+//! reads the stream back before anything depends on it.
+//!
+//! ```text
+//!   shard     freeze ─> Encoding ─────────────> takes pieces ─> log ──────────────────────────> pointer
+//!                          │                        ^                                             ^
+//!   a thread               └─> encode ─> piece ─────┤                                             │
+//!   a thread                               └────────┴─> trial: decode and discard ─> End(Ok) ─────┘
+//! ```
+//!
+//! A checkpoint replaces the entries below it, and the log then forgets them. If the machine cannot encode its state,
+//! or cannot read it back, those entries would be lost with it. So the checkpoint fails here, the entries stay, and the
+//! group's machine stops with an error that says why.
+//!
+//! A small state is encoded at once on the shard's own thread. A large one takes seconds. Its stream is never in memory
+//! as a whole: the encoder waits until the log has taken its pieces.
+
+use crate::limits::CHECKPOINT_CHUNK_BYTES;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::checkpoint::encoders::CHUNK_PAUSE;
+use crate::shard::replica::cold::{ColdDone, ColdInbox};
+use crate::shard::replica::context::ShardContext;
+use crate::storage::{Chore, Disk};
+use crossbeam::channel::{self, Receiver, Sender, TryRecvError};
+use margay_machine::{DecodeError, FrozenHost, Host, HostError, Registry, Sink, Stream, guard};
+use margay_types::{GroupId, ReplicaNumber};
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+use std::{fmt, io, thread};
+
+/// The pause between two pieces of a checkpoint that must hurry.
+const HURRIED_PAUSE: Duration = Duration::from_millis(1);
+
+/// Shared by a checkpoint and the task that delivers its pieces.
+#[derive(Debug, Default)]
+pub(super) struct Flow {
+    /// Is the latest piece not in the log yet? Then the task delivers no more.
+    pub(super) is_full: Cell<bool>,
+    /// Must pieces come faster, because the group appends quickly, space is short or another group waits for the
+    /// encoder?
+    pub(super) is_hurried: Cell<bool>,
+    /// Has the checkpoint been given up?
+    pub(super) is_given_up: Cell<bool>,
+}
+
+/// The limit of pieces that wait for the log, and of pieces that wait for the trial. At either limit the encoder waits.
+/// Test: `an_encoder_whose_pieces_nobody_takes_ends`.
+const PIECES_WAITING_MAX: usize = 4;
+
+/// The output of an encoder.
+#[derive(Debug)]
+pub(crate) enum Piece {
+    /// The next bytes of the stream. All pieces but the last have the size of a chunk.
+    Bytes(Vec<u8>),
+    /// The end of the stream. `Ok` if it can be read back; otherwise the reason why there is no checkpoint.
+    End(Result<(), String>),
+    /// The encoder was given up, and not because of the machine. The next checkpoint tries again.
+    GivenUp,
+}
+
+/// A frozen state that is to be encoded.
+pub(super) struct Encoding {
+    /// The bytes before the machine's host part.
+    pub(super) preamble: Vec<u8>,
+    /// The host at the moment of the checkpoint.
+    pub(super) frozen: FrozenHost,
+    /// The machines of this binary, needed to read the stream back.
+    pub(super) registry: Registry,
+}
+
+/// The payload with which a given-up encoder unwinds.
+struct GivenUp;
+
+/// Why there is no checkpoint.
+enum Fault {
+    Unwritten(String),
+    Unread(HostError),
+    /// The receiver of the pieces is gone.
+    GivenUp,
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unwritten(message) => write!(formatter, "cannot encode the state: {message}"),
+            Self::Unread(error) => write!(formatter, "cannot decode the encoded state: {error}"),
+            Self::GivenUp => formatter.write_str("the checkpoint is no longer needed"),
+        }
+    }
+}
+
+/// Reads a checkpoint back and discards the result.
+type Trial = fn(&Registry, &mut Stream) -> Result<(), HostError>;
+
+/// Restores a host as a start of the node would. Bytes that can be decoded may still be refused by the machine.
+fn restore(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
+    let mut host = Some(Host::restore_from(registry, bytes)?);
+    guard::catch(&mut || drop(host.take())).map_err(|message| HostError::Panicked { message })
+}
+
+impl Encoding {
+    /// Encodes on the calling thread. `None` if the stream exceeds `bytes_max`.
+    pub(super) fn run_here(&self, bytes_max: u64) -> Option<Vec<Piece>> {
+        let mut small = Small {
+            bytes: self.preamble.clone(),
+            bytes_max,
+            is_too_large: false,
+        };
+        let host_from = small.bytes.len();
+        let encoded = guard::catch(&mut || self.frozen.encode_to(&mut small));
+        if small.is_too_large {
+            return None;
+        }
+        let stream = small.bytes;
+        let tried = encoded.map_err(Fault::Unwritten).and_then(|()| {
+            let mut bytes = Stream::of(stream[host_from..].to_vec());
+            restore(&self.registry, &mut bytes).map_err(Fault::Unread)
+        });
+        let mut pieces = Vec::new();
+        if tried.is_ok() {
+            let chunks = stream.chunks(CHECKPOINT_CHUNK_BYTES);
+            pieces.extend(chunks.map(|chunk| Piece::Bytes(chunk.to_vec())));
+        }
+        pieces.push(Piece::End(tried.map_err(|fault| fault.to_string())));
+        Some(pieces)
+    }
+
+    /// A queue for the pieces of an encoder that runs on its own thread.
+    fn queue() -> (Sender<Piece>, Receiver<Piece>) {
+        channel::bounded(PIECES_WAITING_MAX)
+    }
+
+    /// Encodes on a thread that may block until its pieces are taken. Ends early if the receiver is gone.
+    ///
+    /// The first trial needs no second copy of the state in memory, but it may refuse a good checkpoint. In that case
+    /// the state is encoded once more and restored in full.
+    fn run_aside(self, pieces: &Sender<Piece>) {
+        let ended = match self.encode(Some(pieces), Host::try_checkpoint) {
+            Err(Fault::Unread(_)) => self.encode(None, restore),
+            ended => ended,
+        };
+        // The receiver may be gone.
+        let _ = pieces.send(Piece::End(ended.map_err(|fault| fault.to_string())));
+    }
+
+    /// Encodes, while another thread runs the trial on the chunks.
+    fn encode(&self, pieces: Option<&Sender<Piece>>, trial: Trial) -> Result<(), Fault> {
+        let (to_try, tried) = channel::bounded(PIECES_WAITING_MAX);
+        let (host_from, registry) = (self.preamble.len(), &self.registry);
+        thread::scope(|scope| {
+            let trial = scope.spawn(move || {
+                let mut bytes = Stream::new(tried.into_iter());
+                let preamble = bytes.take(host_from).map(|_| ());
+                let result = preamble
+                    .map_err(|DecodeError| HostError::Checkpoint)
+                    .and_then(|()| trial(registry, &mut bytes));
+                // The trial may end early, but the state must still be written whole.
+                bytes.skip_rest();
+                result
+            });
+            let mut chunks = Chunks {
+                chunk: Vec::with_capacity(CHECKPOINT_CHUNK_BYTES),
+                pieces,
+                to_try,
+                is_given_up: false,
+            };
+            let encoded = guard::catch(&mut || {
+                chunks.put(&self.preamble);
+                self.frozen.encode_to(&mut chunks);
+                chunks.finish();
+            });
+            let is_given_up = chunks.is_given_up;
+            // This closes the queue, so the trial ends.
+            drop(chunks);
+            let tried = trial.join().unwrap_or_else(|_| {
+                let message = "decoding panicked".to_owned();
+                Err(HostError::Panicked { message })
+            });
+            match encoded {
+                Err(_) if is_given_up => Err(Fault::GivenUp),
+                Err(message) => Err(Fault::Unwritten(message)),
+                Ok(()) => tried.map_err(Fault::Unread),
+            }
+        })
+    }
+}
+
+/// Collects the output of an encoder, up to `bytes_max`.
+struct Small {
+    bytes: Vec<u8>,
+    bytes_max: u64,
+    is_too_large: bool,
+}
+
+impl Sink for Small {
+    fn put(&mut self, bytes: &[u8]) {
+        if (self.bytes.len() + bytes.len()) as u64 > self.bytes_max {
+            self.is_too_large = true;
+            std::panic::resume_unwind(Box::new(GivenUp));
+        }
+        self.bytes.extend_from_slice(bytes);
+    }
+}
+
+/// Cuts the output of an encoder into chunks, and gives each chunk to the log and to the trial.
+struct Chunks<'a> {
+    chunk: Vec<u8>,
+    pieces: Option<&'a Sender<Piece>>,
+    to_try: Sender<Vec<u8>>,
+    /// The receiver of the pieces is gone, or the trial is.
+    is_given_up: bool,
+}
+
+impl Chunks<'_> {
+    fn hand_over(&mut self) {
+        let next = Vec::with_capacity(CHECKPOINT_CHUNK_BYTES);
+        let chunk = std::mem::replace(&mut self.chunk, next);
+        let is_taken = match self.pieces {
+            Some(pieces) => pieces.send(Piece::Bytes(chunk.clone())).is_ok(),
+            None => true,
+        };
+        if !is_taken || self.to_try.send(chunk).is_err() {
+            self.is_given_up = true;
+            // Unwinds without a panic message, because the machine did not panic.
+            std::panic::resume_unwind(Box::new(GivenUp));
+        }
+    }
+
+    fn finish(&mut self) {
+        if !self.chunk.is_empty() {
+            self.hand_over();
+        }
+    }
+}
+
+impl Sink for Chunks<'_> {
+    fn put(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let room = CHECKPOINT_CHUNK_BYTES - self.chunk.len();
+            let (taken, left) = bytes.split_at(room.min(bytes.len()));
+            self.chunk.extend_from_slice(taken);
+            bytes = left;
+            if self.chunk.len() == CHECKPOINT_CHUNK_BYTES {
+                self.hand_over();
+            }
+        }
+    }
+}
+
+/// Encodes a state on a separate thread and delivers the pieces to the shard, one at a time.
+pub(super) fn deliver<S: Seams>(
+    context: &ShardContext<S>,
+    group: GroupId,
+    replica: ReplicaNumber,
+    encoding: Encoding,
+    flow: Rc<Flow>,
+) -> impl Future<Output = ()> + use<S> {
+    let (disk, inbox, encoders) = (
+        context.log.disk().clone(),
+        context.cold.clone(),
+        context.workers.encoders.clone(),
+    );
+    async move {
+        // If the shard stops, nothing needs the checkpoint any more.
+        if encoders.begin(&disk).await.is_ok() {
+            let _ = deliver_pieces(&disk, &inbox, group, replica, encoding, flow).await;
+            encoders.end();
+        }
+    }
+}
+
+async fn deliver_pieces<D: Disk>(
+    disk: &D,
+    inbox: &ColdInbox<D>,
+    group: GroupId,
+    replica: ReplicaNumber,
+    encoding: Encoding,
+    flow: Rc<Flow>,
+) -> io::Result<()> {
+    let (sender, receiver) = Encoding::queue();
+    let work = Box::new(move || encoding.run_aside(&sender));
+    if disk.aside(work).await.is_err() {
+        let piece = Piece::GivenUp;
+        inbox.push(ColdDone::Encoded {
+            group,
+            replica,
+            piece,
+        });
+        return Ok(());
+    }
+    loop {
+        let pause = match flow.is_hurried.get() {
+            true => HURRIED_PAUSE,
+            false => CHUNK_PAUSE,
+        };
+        let piece = if flow.is_given_up.get() {
+            Piece::GivenUp
+        } else if flow.is_full.get() {
+            disk.pause(pause).await?;
+            continue;
+        } else {
+            match receiver.try_recv() {
+                Ok(piece) => piece,
+                Err(TryRecvError::Empty) => {
+                    disk.pause(pause).await?;
+                    continue;
+                }
+                Err(TryRecvError::Disconnected) => Piece::GivenUp,
+            }
+        };
+        let is_over = !matches!(piece, Piece::Bytes(_));
+        flow.is_full.set(true);
+        inbox.push(ColdDone::Encoded {
+            group,
+            replica,
+            piece,
+        });
+        if is_over {
+            return Ok(());
+        }
+        disk.wait_for_turn(Chore::Checkpoint, pause, || flow.is_hurried.get())
+            .await;
+        disk.pause(pause).await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::TestDisk;
+    use margay_machine::{
+        Answers, Apply, Commit, Context, Index, Input, Limits, LogTime, Machine, Never, Residual,
+        Term, operations, shared,
+    };
+    use serde::{Deserialize, Serialize};
+    use std::pin::pin;
+    use std::task::{self, Waker};
+
+    /// Writes a field that it does not read, so decoding fails: the format has no field names.
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Skips {
+        #[serde(skip_deserializing)]
+        note: Option<String>,
+        numbers: shared::Map<u64, [u64; 4]>,
+    }
+
+    /// Serializes as a map without a known length, which the format cannot encode.
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Flat {
+        #[serde(flatten)]
+        rest: std::collections::BTreeMap<String, u64>,
+    }
+
+    macro_rules! machine {
+        ($name:ident holds $state:ty = $new:expr) => {
+            struct $name($state);
+            operations! { $name { command 1 Nothing; residual } }
+            impl Machine for $name {
+                type Options = ();
+                type Event = Never;
+                fn new((): ()) -> Self {
+                    Self($new)
+                }
+            }
+            impl Apply<Nothing> for $name {
+                type Output = ();
+                fn apply(&mut self, _: Commit<Nothing>, _: &mut Context<Self>) {}
+            }
+            impl Residual for $name {
+                type Frozen = $state;
+                fn freeze(&self) -> $state {
+                    self.0.clone()
+                }
+                fn restore((): (), state: $state) -> Self {
+                    Self(state)
+                }
+            }
+        };
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Nothing;
+
+    /// Checks its count when it is decoded.
+    #[derive(Clone, Serialize, Deserialize)]
+    #[serde(try_from = "Stored")]
+    struct Counted {
+        numbers: shared::Map<u64, [u64; 4]>,
+        count: u64,
+    }
+
+    #[derive(Deserialize)]
+    struct Stored {
+        numbers: shared::Map<u64, [u64; 4]>,
+        count: u64,
+    }
+
+    impl TryFrom<Stored> for Counted {
+        type Error = &'static str;
+
+        fn try_from(stored: Stored) -> Result<Self, &'static str> {
+            let Stored { numbers, count } = stored;
+            match numbers.len() as u64 == count {
+                true => Ok(Self { numbers, count }),
+                false => Err("some are missing"),
+            }
+        }
+    }
+
+    /// This binary has version 2 of the machine, and version 1 is in force.
+    struct Raised(shared::Map<u64, [u64; 4]>);
+
+    operations! { Raised { command 1 Nothing; residual } }
+
+    impl Machine for Raised {
+        type Options = ();
+        type Event = Never;
+        const VERSION: u32 = 2;
+        const VERSION_OLDEST: u32 = 1;
+        fn new((): ()) -> Self {
+            Self(numbers())
+        }
+    }
+
+    impl Apply<Nothing> for Raised {
+        type Output = ();
+        fn apply(&mut self, _: Commit<Nothing>, _: &mut Context<Self>) {}
+    }
+
+    impl Residual for Raised {
+        type Frozen = shared::Map<u64, [u64; 4]>;
+        fn freeze(&self) -> Self::Frozen {
+            self.0.clone()
+        }
+        fn restore((): (), state: Self::Frozen) -> Self {
+            Self(state)
+        }
+    }
+
+    const ENTRIES: u64 = 100_000;
+
+    fn numbers() -> shared::Map<u64, [u64; 4]> {
+        (0..ENTRIES).map(|key| (key, [u64::MAX; 4])).collect()
+    }
+
+    machine! { Good holds shared::Map<u64, [u64; 4]> = numbers() }
+    machine! { Skipping holds Skips = Skips { note: None, numbers: numbers() } }
+    machine! { Counting holds Counted = Counted { numbers: numbers(), count: ENTRIES } }
+    machine! { Flattened holds Flat = Flat { rest: std::collections::BTreeMap::new() } }
+
+    fn encoding(name: &str) -> Encoding {
+        let registry = Registry::new()
+            .machine::<Good>("good")
+            .machine::<Skipping>("skipping")
+            .machine::<Counting>("counting")
+            .machine::<Raised>("raised")
+            .machine::<Flattened>("flattened");
+        let mut host = Host::of_version(&registry, (name, 1), &[], Limits::default()).unwrap();
+        let (index, term) = (Index::new(1), Term::new(1));
+        host.apply(index, LogTime::ZERO, term, Input::NoOp, &mut Answers::new())
+            .unwrap();
+        Encoding {
+            preamble: b"preamble".to_vec(),
+            frozen: host.freeze().unwrap(),
+            registry,
+        }
+    }
+
+    fn run_here(name: &str) -> Vec<Piece> {
+        let pieces = encoding(name).run_here(u64::MAX);
+        pieces.unwrap_or_else(|| panic!("{name} is too large"))
+    }
+
+    fn run_aside(name: &str) -> Vec<Piece> {
+        let (sender, receiver) = Encoding::queue();
+        let encoding = encoding(name);
+        let encoder = thread::spawn(move || encoding.run_aside(&sender));
+        let pieces = receiver.into_iter().collect();
+        encoder.join().unwrap();
+        pieces
+    }
+
+    fn bytes_of(pieces: &[Piece]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for piece in pieces {
+            if let Piece::Bytes(piece) = piece {
+                assert!(piece.len() <= CHECKPOINT_CHUNK_BYTES);
+                bytes.extend_from_slice(piece);
+            }
+        }
+        bytes
+    }
+
+    fn demand_the_same_bytes(name: &str) {
+        let (here, aside) = (run_here(name), run_aside(name));
+        assert!(here.len() > 10, "{} pieces", here.len());
+        for pieces in [&here, &aside] {
+            assert!(matches!(pieces.last(), Some(Piece::End(Ok(())))));
+        }
+        assert!(bytes_of(&here) == bytes_of(&aside), "{name} differs");
+    }
+
+    #[test]
+    fn both_ways_write_the_same_bytes() {
+        demand_the_same_bytes("good");
+    }
+
+    #[test]
+    fn a_state_whose_reader_looks_at_it_is_a_checkpoint() {
+        demand_the_same_bytes("counting");
+    }
+
+    /// While the nodes receive a new binary one by one, the old version of the machine stays in force.
+    #[test]
+    fn a_state_of_an_older_version_is_written_whole() {
+        demand_the_same_bytes("raised");
+    }
+
+    #[test]
+    fn a_state_that_cannot_be_read_again_is_no_checkpoint() {
+        for pieces in [run_here("skipping"), run_aside("skipping")] {
+            let Some(Piece::End(Err(reason))) = pieces.last() else {
+                panic!("it was taken for good");
+            };
+            assert!(reason.contains("cannot decode"), "{reason}");
+        }
+    }
+
+    #[test]
+    fn a_state_that_cannot_be_written_is_no_checkpoint() {
+        for pieces in [run_here("flattened"), run_aside("flattened")] {
+            let Some(Piece::End(Err(reason))) = pieces.last() else {
+                panic!("it was taken for good");
+            };
+            assert!(reason.contains("cannot encode"), "{reason}");
+        }
+    }
+
+    #[test]
+    fn a_state_that_is_large_is_not_written_at_once() {
+        assert!(encoding("good").run_here(64 << 10).is_none());
+    }
+
+    #[test]
+    fn each_piece_waits_for_the_budget_of_the_node_unless_it_is_hurried() {
+        for is_hurried in [false, true] {
+            let mut disk = TestDisk::new();
+            disk.is_concurrent = true;
+            disk.shared.set(Some(Chore::Checkpoint));
+            let (inbox, flow) = (ColdInbox::default(), Rc::<Flow>::default());
+            flow.is_hurried.set(is_hurried);
+            let (group, replica) = (GroupId::new(1), ReplicaNumber::new(1));
+            let (work, shared) = (encoding("good"), Rc::clone(&flow));
+            let mut delivery = pin!(deliver_pieces(&disk, &inbox, group, replica, work, shared));
+            let (mut context, mut pieces) = (task::Context::from_waker(Waker::noop()), 0);
+            while delivery.as_mut().poll(&mut context).is_pending() {
+                pieces += usize::from(inbox.take().is_some());
+                flow.is_full.set(false);
+                thread::yield_now();
+            }
+            assert!(pieces > 10, "{pieces} pieces");
+            assert_eq!(disk.bookings.get(), if is_hurried { 0 } else { pieces });
+        }
+    }
+
+    #[test]
+    fn an_encoder_whose_pieces_nobody_takes_ends() {
+        let (sender, receiver) = Encoding::queue();
+        let encoding = encoding("good");
+        let encoder = thread::spawn(move || encoding.run_aside(&sender));
+        assert!(matches!(receiver.recv(), Ok(Piece::Bytes(_))));
+        drop(receiver);
+        encoder.join().unwrap();
+    }
+}

@@ -1,0 +1,85 @@
+//! Switches a replica to a state that arrived: core, log and machine together, in one turn.
+
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::storage::payload::{CheckpointPointer, Tail};
+use margay_raft::{Configuration, Refill, Role};
+use margay_types::{Index, Rules};
+
+impl Group {
+    /// Installs the state that was read. During an election, and while entries for the old machine are being read, it
+    /// waits for the next visit.
+    pub(super) fn try_install<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if self.replica.is_leader() {
+            // It would keep the place of the leader's own checkpoints.
+            return self.drop_incoming(context);
+        }
+        if self.is_loading() || self.replica.role() != Role::Follower {
+            return;
+        }
+        // An older binary must not find members or a state that it cannot read.
+        let stage = self.checkpoints.incoming.as_ref().map(|it| &it.stage);
+        if matches!(stage, Some(Stage::Read(it)) if !context.format.demand(it.rules())) {
+            return;
+        }
+        let Some((mut incoming, arrived)) = self.take_arrived(context) else {
+            return;
+        };
+        let (host, configuration) = match arrived.restore(&context.registry) {
+            Ok(restored) => restored,
+            Err(error) => {
+                context.log.drop_chunks(self.id());
+                return self.on_useless_state(context, &error.to_string());
+            }
+        };
+
+        if incoming.sender != Sender::Leader {
+            incoming.offer.effect_chain = host.chain();
+        }
+        self.unloading
+            .on_offer_tried(incoming.offer.bytes, incoming.room_bytes, context.now_ns);
+        self.note_state_replaced(context);
+        self.switch(context, &incoming, &configuration);
+        self.on_live_set_written(context, host.live().cloned().unwrap_or_default(), 0);
+        self.replace_host(context, host, configuration);
+        self.checkpoints
+            .on_restored(incoming.at.index, incoming.offer.bytes);
+        self.checkpoints.is_versioned = self.machine.host.rules() > Rules::FIRST;
+        self.touch(context);
+    }
+
+    /// Switches the core and the log.
+    fn switch<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        incoming: &Incoming,
+        configuration: &(Index, Configuration),
+    ) {
+        let (group, at) = (self.id(), incoming.at);
+        let members = configuration.clone();
+        let install = self.ask_core(context, |core, effects| core.install(at, members, effects));
+        let (refill, write) = install;
+        let pointer = CheckpointPointer {
+            at,
+            floor: at,
+            stream_epoch: context.log.stream_epoch(group) + 1,
+            first_origin: 0,
+            stream_bytes: incoming.offer.bytes,
+            chunks: incoming.offer.chunks,
+            replica: self.identity.created().replica,
+            tail: match refill {
+                Refill::Keeps => Tail::Keep,
+                Refill::Replaces => Tail::Cut,
+            },
+            stream_hash: incoming.offer.hash,
+            live_hash: [0; 16],
+            effect_chain: incoming.offer.effect_chain,
+        };
+        let in_force = configuration.0;
+        let written = context.log.write_refill(group, &pointer, in_force, write);
+        context.fail_on_error(written);
+        self.on_log_replaced();
+    }
+}

@@ -1,0 +1,175 @@
+//! Reads a pinned checkpoint and its kept entries for an operator, one piece at a time.
+//!
+//! A kept entry that cannot be read is fetched from a member, and the operator is told to ask again. A chunk that
+//! cannot be read ends the run: the next one writes a new checkpoint.
+
+use crate::limits::{BACKUP_MENDING_NS, KEPT_IDS_MAX};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::requester::Requester;
+use crate::shard::replica::checkpoint::pins::{NOT_READY, PIN_GONE, PinKey};
+use crate::shard::replica::cleaning::id_of;
+use crate::shard::replica::cold::{ColdDone, ForBackup};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::stored::checkpoint_format::Opening;
+use crate::storage::{Disk, EntryId, Sequence};
+use margay_types::{Index, OperationId};
+use margay_wire::admin::backup::{BackupAnswer, BackupStep, Blob, HoldAnswer, HoldStep};
+use margay_wire::client::ResponseHead;
+use margay_wire::refusal::Refusal;
+
+/// How far the reading of one pin is.
+#[derive(Debug, Default)]
+pub(super) struct Reader {
+    /// One piece is read at a time.
+    is_reading: bool,
+    /// The entries that the last read lacked, until the members are asked for them.
+    unreadable: Vec<EntryId>,
+    /// The first of them, and since when it is the first.
+    awaited: Option<(EntryId, u64)>,
+    /// Once that has arrived: the batch with its copy, which counts when it is covered.
+    copied: Option<Sequence>,
+}
+
+/// A piece of what is pinned.
+#[derive(Clone, Copy)]
+pub(super) enum Wanted {
+    Chunk(u32),
+    /// Those after this one.
+    Entries(OperationId, Index),
+}
+
+impl Reader {
+    fn on_entries_read(&mut self, unreadable: &[EntryId], now_ns: u64) {
+        let first = unreadable.iter().min().copied();
+        if self.awaited.map(|(id, _)| id) != first {
+            self.awaited = first.map(|id| (id, now_ns));
+        }
+        (self.unreadable, self.copied) = (unreadable.to_vec(), None);
+    }
+}
+
+impl Group {
+    /// Begins to read a piece. Returns the answer if there is nothing to read.
+    pub(super) fn read_pinned<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        run: u64,
+        to: Requester,
+        wanted: Wanted,
+    ) -> Result<Option<BackupAnswer>, Refusal> {
+        let (key, now_ns) = ((self.id(), run), context.now_ns);
+        let Some(pin) = context.pins.get_mut(key).filter(|it| it.kept.is_some()) else {
+            return Ok(Some(BackupAnswer::Ended(PIN_GONE.to_owned())));
+        };
+        pin.asked_ns = now_ns;
+        if pin.reader.is_reading {
+            return Err(NOT_READY);
+        }
+        if let (Wanted::Entries(..), Some((id, since_ns))) = (wanted, pin.reader.awaited) {
+            let unreadable = std::mem::take(&mut pin.reader.unreadable);
+            let is_lacking = !unreadable.is_empty() || self.lacks_kept(id);
+            if is_lacking && now_ns - since_ns > BACKUP_MENDING_NS {
+                context.unpin(key);
+                let reason = format!(
+                    "the kept entry {} cannot be read, and no member has sent it",
+                    id.index
+                );
+                return Ok(Some(BackupAnswer::Ended(reason)));
+            }
+            if is_lacking {
+                self.fetch_unreadable(context, unreadable);
+                return Err(NOT_READY);
+            }
+            let copied = pin
+                .reader
+                .copied
+                .get_or_insert(context.log.newest_for_kept(key.0));
+            if *copied > context.log.covered() {
+                return Err(NOT_READY);
+            }
+        }
+        begin_read(context, key, to, wanted).map(|()| None)
+    }
+}
+
+fn begin_read<S: Seams>(
+    context: &mut ShardContext<S>,
+    key: PinKey,
+    to: Requester,
+    wanted: Wanted,
+) -> Result<(), Refusal> {
+    let (inbox, log) = (context.cold.clone(), &context.log);
+    let pin = context.pins.get_mut(key).ok_or(NOT_READY)?;
+    let kept = pin.readable(log.durable()).ok_or(NOT_READY)?;
+    let done = move |read| inbox.push(ColdDone::ForBackup { key, to, read });
+    match wanted {
+        Wanted::Chunk(number) if number >= kept.checkpoint.pointer.chunks => {
+            return Err(Refusal::BadRequest);
+        }
+        Wanted::Chunk(number) => {
+            let load = log.load_pinned(&kept.checkpoint, number);
+            log.disk().spawn(Box::pin(async move {
+                done(ForBackup::Chunk(number, load.await))
+            }));
+        }
+        Wanted::Entries(operation, index) => {
+            let mut bytes = 0;
+            let entries = kept.live.listed_after(operation, index).take(KEPT_IDS_MAX);
+            let fitting = entries.take_while(|it| {
+                let is_first = bytes == 0;
+                bytes += it.bytes as usize;
+                is_first || bytes <= log.kept_piece_bytes()
+            });
+            let load = log.load_kept(key.0, &fitting.map(id_of).collect::<Vec<_>>());
+            log.disk().spawn(Box::pin(
+                async move { done(ForBackup::Entries(load.await)) },
+            ));
+        }
+    }
+    pin.reader.is_reading = true;
+    Ok(())
+}
+
+/// A cold task of a backup has ended. Damage is repaired like any that a read finds.
+pub(crate) fn on_read_for_backup<S: Seams>(
+    context: &mut ShardContext<S>,
+    key: PinKey,
+    to: Requester,
+    read: ForBackup,
+) {
+    let piece = match read {
+        ForBackup::Room(room) => {
+            if let Err(refusal) = context.send_answer::<HoldStep>(to, &HoldAnswer::Room(*room)) {
+                context.refuse(to, ResponseHead::default(), &refusal);
+            }
+            return;
+        }
+        ForBackup::Chunk(0, Ok(chunk)) => {
+            let opening = Opening::read(&mut std::iter::once(chunk));
+            let state = opening.map(|(_, state)| state);
+            Some(state.ok_or_else(|| "its options are too large".to_owned()))
+        }
+        ForBackup::Chunk(_, Ok(chunk)) => Some(Ok(chunk)),
+        ForBackup::Chunk(_, Err(error)) | ForBackup::Entries(Err(error)) => {
+            context.on_unread(&error);
+            Some(Err(error.to_string()))
+        }
+        ForBackup::Entries(Ok(loaded)) => {
+            context.doubt_segments(&loaded.damaged);
+            if let Some(pin) = context.pins.get_mut(key) {
+                pin.reader.on_entries_read(&loaded.lacking, context.now_ns);
+            }
+            loaded.lacking.is_empty().then_some(Ok(loaded.bytes))
+        }
+    };
+    if let Some(pin) = context.pins.get_mut(key) {
+        pin.reader.is_reading = false;
+    }
+    let Some(piece) = piece else {
+        return context.refuse(to, ResponseHead::default(), &NOT_READY);
+    };
+    let answer = piece.map_or_else(BackupAnswer::Ended, |it| BackupAnswer::Piece(Blob::new(it)));
+    // A piece fits into a frame.
+    let _ = context.send_answer::<BackupStep>(to, &answer);
+}

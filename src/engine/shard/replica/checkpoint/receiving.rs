@@ -1,0 +1,397 @@
+//! A member receives a checkpoint: it asks for the chunks, and writes them into its log beside its present state.
+
+use crate::limits::{CHECKPOINT_CHUNK_BYTES, STREAM_WITHOUT_ROOM_NS, UNLOADED_FOR_REFILL_BYTES};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::replica::checkpoint::decoding::{DecodedState, NotRead};
+use crate::shard::replica::checkpoint::fetching::Fetch;
+use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage, StreamNumber};
+use crate::shard::replica::cold::ColdDone;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
+use crate::storage::{Room, record, room_for_states};
+use margay_machine::StopReason;
+use margay_raft::{Position, Refill};
+use margay_types::{GroupId, Index, ReplicaNumber, Rules};
+use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
+
+impl Group {
+    /// A word about a stream arrived.
+    pub(crate) fn on_stream<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        word: &StreamWord<'_>,
+    ) {
+        self.advance_ticks(context);
+        let (from, at) = (word.envelope.from, word.at);
+        if word.term != self.replica.term() {
+            return;
+        }
+        match word.says {
+            StreamSays::Offer(offer) => self.on_offer(context, from, at, offer),
+            StreamSays::Ask { first, count } => {
+                if let Some(mut leader) = self.as_leader() {
+                    leader.on_chunks_wanted(context, from, at, first, count);
+                }
+            }
+            StreamSays::Chunk { number, bytes } => self.on_chunk(context, at, number, bytes),
+        }
+    }
+
+    /// Does the state at `at` help this replica? Yes if its log lacks that entry. A replica whose machine has stopped
+    /// needs a state that includes the entry that stopped it.
+    fn would_use(&self, at: Position) -> bool {
+        let stopped = self.machine.state.stopped();
+        // A new replica may wait for nothing but the state.
+        let is_refused = self.machine.state.is_unsupported_by_binary() && !self.awaits_state();
+        let is_refused = is_refused || self.has_mixed_histories();
+        match self.replica.refill_at(at) {
+            Some(Refill::Replaces) => !is_refused,
+            Some(Refill::Keeps) => {
+                let is_behind = stopped.is_some_and(|stopped| at.index >= stopped.index);
+                !is_refused
+                    && is_behind
+                    && !self.is_being_built()
+                    && at.index >= self.checkpoints.newest
+            }
+            None => false,
+        }
+    }
+
+    /// Was this replica created without what the first entries need?
+    fn awaits_state(&self) -> bool {
+        let own = self.replica.number();
+        let has_all = self.identity.description().is_enough_for(own);
+        self.machine.host.applied_index() == Index::ZERO && !has_all
+    }
+
+    fn on_offer<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        from: ReplicaNumber,
+        at: Position,
+        offer: StreamOffer,
+    ) {
+        // An older binary must not open a log with the state of another replica.
+        if !context.format.demand(Rules::HEALING) {
+            return;
+        }
+        let is_time = context.now_ns >= self.checkpoints.refill_after_ns;
+        if self.replica.leader() != Some(from) || offer.chunks == 0 || !is_time {
+            return;
+        }
+        if !self.replica.may_take_state() {
+            return;
+        }
+        self.replica.on_state_offered(at);
+        let stopped = self.machine.state.stopped();
+        let is_old = stopped.is_some_and(|it| {
+            it.index > at.index && (it.reason != StopReason::Refused || self.is_unloaded())
+        });
+        self.machine.triggers.needs_newer_state = is_old;
+        if is_old {
+            // In a quiet group nothing else would make this replica ask for one.
+            context.upkeep.add(self.id());
+        }
+        if !self.would_use(at) {
+            return;
+        }
+        let now_ns = context.now_ns;
+        // No chunk would find space, and a checkpoint of the present state may be about to free some.
+        let is_full = context.log.room() >= Room::Hard && !self.may_shrink_by(context, offer.bytes);
+        let is_refused = match &self.checkpoints.incoming {
+            Some(it) if it.is_of(at, &offer) || !it.is_replaceable(now_ns) => false,
+            None if is_full => true,
+            Some(_) | None => !self.make_memory_for(context, at, offer.bytes),
+        };
+        if is_refused {
+            return;
+        }
+        match &mut self.checkpoints.incoming {
+            Some(incoming) if incoming.is_of(at, &offer) => incoming.ask_again(now_ns),
+            Some(incoming) if !incoming.is_replaceable(now_ns) => return,
+            Some(_) | None => {
+                self.drop_incoming(context);
+                if self.is_writing_checkpoint() {
+                    // The next offer finds the place free.
+                    return self.give_up_checkpoint(context);
+                }
+                let number = context.workers.last_stream.advance();
+                self.checkpoints.incoming =
+                    Some(Box::new(Incoming::new(number, at, offer, now_ns)));
+            }
+        }
+        self.ask_for_chunks(context);
+        context.upkeep.add(self.id());
+    }
+
+    /// Returns whether a state of this size may fit. The present one goes first, so the node never needs both.
+    fn make_memory_for<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        at: Position,
+        bytes: u64,
+    ) -> bool {
+        let is_short = room_for_states(context.log.disk(), self.id()) / 2 <= bytes;
+        // Only a machine can take the checkpoint that frees the log for the chunks.
+        if context.log.room() > Room::Free {
+            if self.machine.state.is_running() {
+                return !is_short;
+            }
+            if self.is_being_built() || (self.is_unloaded() && self.may_own_state_fit(context)) {
+                return false;
+            }
+        }
+        let is_large =
+            self.memory_bytes() >= UNLOADED_FOR_REFILL_BYTES && self.id() != GroupId::SYSTEM;
+        let must_unload = (is_short || is_large) && self.machine.state.is_running();
+        if must_unload && !self.unload(context) {
+            return false;
+        }
+        if self.replica.refill_at(at) == Some(Refill::Replaces) {
+            self.delay_reload(context);
+        }
+        let may_fit = self.may_offered_state_fit(context, bytes);
+        if must_unload {
+            context.news.tell(match may_fit {
+                true => News::of_refill(self.id()),
+                false => News::of_misfit(self.id()),
+            });
+        }
+        if !may_fit && !self.unloading.has_begun() {
+            // A new replica has nothing to drop, and its reason must say what it waits for.
+            self.on_unloaded(context);
+        }
+        may_fit
+    }
+
+    /// May a state of this size use the reserve of a full log? Such a log takes no entries, so only a state can tell it
+    /// that its kept entries were released. Nor can a replica release entries that it cannot apply: it has no machine,
+    /// or has not heard that they are committed.
+    pub(super) fn may_shrink_by<S: Seams>(&self, context: &ShardContext<S>, bytes: u64) -> bool {
+        let segment_bytes = context.log.segment_bytes();
+        let kept_bytes = self.kept.live_at_checkpoint().bytes();
+        let cannot_apply =
+            self.is_unloaded() || self.replica.last_index() > self.replica.commit_index();
+        let is_small =
+            kept_bytes > segment_bytes + bytes || (cannot_apply && bytes <= segment_bytes / 2);
+        is_small && context.log.room() >= Room::Hard
+    }
+
+    /// Discards what has arrived of a stream.
+    pub(super) fn drop_incoming<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if self.checkpoints.incoming.take().is_some() {
+            context.log.drop_chunks(self.id());
+        }
+    }
+
+    fn ask_for_chunks<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let Some(leader) = self.replica.leader() else {
+            return;
+        };
+        if let Some(incoming) = &mut self.checkpoints.incoming
+            && let Some((first, count)) = incoming.take_wanted()
+        {
+            let at = incoming.at;
+            self.routing()
+                .send_stream(context, leader, at, StreamSays::Ask { first, count });
+        }
+    }
+
+    /// A chunk arrived. Without space it is dropped, and asked for again later: the reserve is for what frees space.
+    pub(super) fn on_chunk<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        at: Position,
+        number: u32,
+        bytes: &[u8],
+    ) {
+        let (group, now_ns) = (self.id(), context.now_ns);
+        let offered = self.checkpoints.incoming.as_ref().map(|it| it.offer.bytes);
+        let may_shrink = offered.is_some_and(|bytes| self.may_shrink_by(context, bytes));
+        let Some(incoming) = &mut self.checkpoints.incoming else {
+            return;
+        };
+        let is_next = incoming.at == at && incoming.next == number;
+        let is_expected = is_next && matches!(incoming.stage, Stage::Receiving);
+        if !is_expected || bytes.len() > CHECKPOINT_CHUNK_BYTES {
+            return;
+        }
+        let needed = record::record_bytes(CHUNK_HEADER_BYTES + bytes.len());
+        let has_room = match may_shrink {
+            true => context.log.make_room_for_mending(needed),
+            false => context.log.room() < Room::Hard && context.log.make_room(needed),
+        };
+        if !has_room {
+            incoming.without_space_ns.get_or_insert(now_ns);
+            return;
+        }
+        let header = ChunkHeader {
+            stream_epoch: context.log.stream_epoch(group) + 1,
+            number,
+        };
+        let batch = match context.log.write_chunk(group, at.index, header, bytes) {
+            Ok(batch) => batch,
+            Err(error) => return context.fail_on_error::<()>(Err(error)),
+        };
+        if incoming.on_stored(bytes, batch, now_ns) {
+            self.ask_for_chunks(context);
+        } else {
+            self.drop_incoming(context);
+        }
+    }
+
+    /// Goes on with a stream: asks again for what was lost, reads the whole back, installs it.
+    pub(super) fn run_incoming<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let (group, now_ns) = (self.id(), context.now_ns);
+        let Some(incoming) = &mut self.checkpoints.incoming else {
+            return;
+        };
+        if incoming.sender != Sender::Leader && self.replica.leader().is_some() {
+            // Another member has been restored, and may have gone on.
+            return self.drop_incoming(context);
+        }
+        let at = incoming.at;
+        let without_space_ns = incoming.without_space_ns;
+        if without_space_ns.is_some_and(|since| now_ns - since > STREAM_WITHOUT_ROOM_NS) {
+            // A checkpoint of the present state may free space. It needs the place of the stream in the log.
+            self.checkpoints.refill_after_ns = now_ns + STREAM_WITHOUT_ROOM_NS;
+            return self.drop_incoming(context);
+        }
+        if !matches!(incoming.stage, Stage::Receiving) && incoming.is_late(now_ns) {
+            // The sender keeps the log behind the state as long as it hears of this one.
+            let first = incoming.offer.chunks;
+            incoming.ask_again(now_ns);
+            if let Some(leader) = self.replica.leader() {
+                self.routing().send_stream(
+                    context,
+                    leader,
+                    at,
+                    StreamSays::Ask { first, count: 0 },
+                );
+            }
+        }
+        let Some(incoming) = &mut self.checkpoints.incoming else {
+            return;
+        };
+        match incoming.stage {
+            Stage::Receiving if incoming.is_late(now_ns) => {
+                incoming.ask_again(now_ns);
+                if self.would_use(at) {
+                    self.ask_for_chunks(context);
+                } else {
+                    self.drop_incoming(context);
+                }
+            }
+            Stage::Stored(batch) if batch <= context.log.durable() => {
+                incoming.stage = Stage::Reading;
+                let stream = incoming.number;
+                incoming.room_bytes = room_for_states(context.log.disk(), group);
+                let chunks = context.log.read_unfinished(group);
+                let replica = self.replica.number();
+                context.decode_checkpoint(group, chunks, move |result| ColdDone::Arrived {
+                    group,
+                    replica,
+                    stream,
+                    result,
+                });
+            }
+            Stage::Read(_) => self.try_install(context),
+            Stage::Receiving | Stage::Stored(_) | Stage::Reading => {}
+        }
+    }
+
+    /// The state of a stream was read back. That stream may have been dropped since, and another may have its place.
+    pub(crate) fn on_arrived<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        stream: StreamNumber,
+        result: Result<Box<DecodedState>, NotRead>,
+    ) {
+        let incoming = self.checkpoints.incoming.as_mut();
+        let Some(incoming) = incoming.filter(|it| it.number == stream) else {
+            return;
+        };
+        match result {
+            Ok(arrived) if arrived.is_at(incoming.at.index) => {
+                incoming.fetch = Fetch::of(arrived.host.live(), context.now_ns);
+                incoming.stage = Stage::Read(arrived);
+                self.try_install(context);
+            }
+            Ok(_) => self.drop_incoming(context),
+            Err(NotRead::Bad(reason)) => {
+                self.on_useless_state(context, &reason);
+                self.drop_incoming(context);
+            }
+            Err(NotRead::Unfit(error)) => {
+                self.on_useless_state(context, &error.to_string());
+                self.drop_incoming(context);
+            }
+            Err(NotRead::NoMemory) => self.on_state_too_large(context),
+            // No thread was free, or the shard stops.
+            Err(NotRead::GivenUp) => self.drop_incoming(context),
+        }
+    }
+
+    /// The memory has run out while the state was read.
+    fn on_state_too_large<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let Some(incoming) = &self.checkpoints.incoming else {
+            return;
+        };
+        let sender = incoming.sender;
+        self.unloading
+            .on_offer_tried(incoming.offer.bytes, incoming.room_bytes, context.now_ns);
+        if sender != Sender::Leader {
+            self.checkpoints.useless =
+                Some("the state does not fit into the memory of the node".into());
+        } else {
+            if self.machine.state.is_running() {
+                self.unload(context);
+            }
+            context.news.tell(News::of_misfit(self.id()));
+        }
+        self.drop_incoming(context);
+    }
+
+    /// This binary cannot run the state that has arrived.
+    pub(super) fn on_useless_state<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        reason: &str,
+    ) {
+        context.news.tell(News::of_useless_state(self.id(), reason));
+        self.checkpoints.useless = Some(reason.into());
+        // The bytes of an operator may have been damaged. They say nothing about what a leader will send.
+        let incoming = self.checkpoints.incoming.as_ref();
+        if incoming.is_none_or(|it| it.sender == Sender::Leader) {
+            self.delay_refill(context);
+        }
+    }
+
+    /// Takes the state if it can be installed now. Drops it if it is of no use any more.
+    pub(super) fn take_arrived<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+    ) -> Option<(Incoming, DecodedState)> {
+        let incoming = self.checkpoints.incoming.as_ref();
+        let at = incoming.filter(|it| it.sender != Sender::Operator)?.at;
+        if !self.would_use(at) {
+            self.drop_incoming(context);
+            return None;
+        }
+        if self.checkpoints.incoming.as_ref()?.fetch.is_some() {
+            context.clean(self.id());
+            return None;
+        }
+        let mut incoming = self.checkpoints.incoming.take()?;
+        match std::mem::replace(&mut incoming.stage, Stage::Reading) {
+            Stage::Read(arrived) => Some((*incoming, *arrived)),
+            stage @ (Stage::Receiving | Stage::Stored(_) | Stage::Reading) => {
+                incoming.stage = stage;
+                self.checkpoints.incoming = Some(incoming);
+                None
+            }
+        }
+    }
+}

@@ -1,0 +1,376 @@
+//! A leader sends its checkpoint to the members that need it: those whose next entries it has released, and those whose
+//! machines have stopped.
+//!
+//! Chunks take turns with the entries for followers that are far behind, so that both leave the disk to others.
+
+use crate::limits::VOUCHERS_NS;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::checkpoint::outgoing::Outgoing;
+use crate::shard::replica::checkpoint::release::Lag;
+use crate::shard::replica::cold::{ColdDone, LoadFor};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::group::members::Routing;
+use crate::storage::{Disk, Loaded, Room, StorageError};
+use margay_machine::StopReason;
+use margay_raft::{Member, MemberProgress, Position, Replica, Way};
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, ReplicaNumber, Rules};
+use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
+
+impl Group {
+    /// Must the log behind this index stay for a member that receives the state, or has just received it?
+    pub(super) fn streamed_from(&self) -> Option<Index> {
+        if mutant::is(Mutant::StreamedLogReleased) {
+            return None;
+        }
+        let streams = self.leader_state()?.streams.outgoing.iter();
+        streams.map(Outgoing::needs_log_from).min()
+    }
+
+    /// A chunk was read from disk for a member. If that failed, only another replica can send it.
+    pub(crate) fn on_chunk_loaded<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        number: u32,
+        result: Result<Loaded, StorageError>,
+    ) {
+        let Some(mut leader) = self.as_leader() else {
+            return;
+        };
+        let Some(stream) = leader.stream_to(to) else {
+            return;
+        };
+        stream.is_waiting = false;
+        match result {
+            Ok(loaded) => leader.send_chunk(context, to, number, &loaded),
+            Err(error) if error.is_given_up() => {}
+            Err(_) => {
+                leader.end_streams(context, |stream, _| stream.to == to);
+                self.hand_over(context, |member| member.applies);
+            }
+        }
+    }
+}
+
+impl Leader<'_> {
+    /// Has the group visited if this member needs the state, as far as this leader knows.
+    pub(crate) fn check_need_of_state<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        member: ReplicaNumber,
+    ) {
+        if self
+            .replica
+            .progress()
+            .any(|it| it.number == member && needs_state(&it))
+        {
+            context.upkeep.add(self.id());
+        }
+    }
+
+    /// Offers the state to the members that need it, and lets go of what nobody takes any more.
+    pub(super) fn run_streams<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if context.versions.rules() < Rules::HEALING {
+            return;
+        }
+        let stopped = self.machine.state.stopped();
+        if stopped
+            .is_some_and(|it| matches!(it.reason, StopReason::Diverged | StopReason::SkipCameLate))
+        {
+            // This state may be wrong.
+            return self.end_all_streams(context);
+        }
+        let mut members: Vec<MemberProgress> = self.replica.progress().collect();
+        for member in &mut members {
+            member.applies |= self.state.kept.is_rebuilding(member.number, context.now_ns);
+        }
+        let (commit, newest) = (self.replica.commit_index(), self.checkpoints.newest);
+        let is_streaming = !self.state.streams.outgoing.is_empty();
+        let lag = if is_streaming {
+            self.lag(context)
+        } else {
+            Lag::Usual
+        };
+        let mut late = Vec::new();
+        self.end_streams(context, |stream, context| {
+            // What is kept for an older checkpoint takes space that others need.
+            let is_costly = stream.at.index < newest && context.log.room() > Room::Free;
+            let member = members.iter().find(|member| member.number == stream.to);
+            let is_over = member.is_none_or(|member| is_over(stream, member, commit, context));
+            let is_stuck = lag > Lag::Usual && stream.is_stuck(context.now_ns);
+            let is_late = !is_over && (is_stuck || (lag > Lag::Long && stream.is_losing_ground()));
+            if is_late {
+                late.push(stream.to);
+            }
+            is_costly || is_over || is_late
+        });
+        for member in late {
+            self.state.streams.latecomers.add(member, context.now_ns);
+        }
+        for member in members.iter().filter(|member| needs_state(member)) {
+            self.offer(context, member.number);
+        }
+    }
+
+    /// Ends all streams, and gives back what was kept for them.
+    pub(crate) fn end_all_streams<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.end_streams(context, |_, _| true);
+    }
+
+    /// Ends the streams for which `is_over` holds, and gives back what was kept for them.
+    fn end_streams<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        mut is_over: impl FnMut(&mut Outgoing, &mut ShardContext<S>) -> bool,
+    ) {
+        for mut stream in std::mem::take(&mut self.state.streams.outgoing) {
+            if !is_over(&mut stream, context) {
+                self.state.streams.outgoing.push(stream);
+            } else if let Some(checkpoint) = stream.checkpoint.take() {
+                context.log.unpin_checkpoint(checkpoint);
+            }
+        }
+    }
+
+    /// Offers the checkpoint that is kept for a member, or the newest one.
+    fn offer<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
+        let (group, now_ns) = (self.id(), context.now_ns);
+        let newest = self.checkpoints.newest;
+        let mut begun_ns = now_ns;
+        self.end_streams(context, |stream, _| {
+            let is_old = stream.to == to && stream.may_change(now_ns) && stream.at.index < newest;
+            if is_old {
+                begun_ns = stream.begun_ns;
+            }
+            is_old
+        });
+
+        if self
+            .state
+            .streams
+            .outgoing
+            .iter()
+            .all(|stream| stream.to != to)
+        {
+            if self.state.streams.latecomers.waits(to, now_ns) {
+                return;
+            }
+            match context.log.pin_checkpoint(group) {
+                Some(checkpoint) => {
+                    let live = self.kept.live_at_checkpoint().clone();
+                    let mut stream = Outgoing::new(to, checkpoint, live, now_ns);
+                    stream.begun_ns = begun_ns;
+                    self.state.streams.outgoing.push(stream);
+                }
+                None => self.state.streams.is_checkpoint_wanted = true,
+            }
+        }
+
+        let mut streams = self.state.streams.outgoing.iter();
+        let stream = streams.find(|stream| stream.to == to);
+        let Some((at, since_ns)) = stream.map(|stream| (stream.at.index, stream.begun_ns)) else {
+            return;
+        };
+        if !self.seek_vouchers(context, to, at, now_ns - since_ns > VOUCHERS_NS) {
+            return;
+        }
+        let Some(stream) = self.stream_to(to) else {
+            return;
+        };
+        if !stream.take_offer(now_ns) {
+            return;
+        }
+        let Some(checkpoint) = &stream.checkpoint else {
+            return;
+        };
+        let pointer = &checkpoint.pointer;
+        let offer = StreamSays::Offer(StreamOffer {
+            chunks: pointer.chunks,
+            bytes: pointer.stream_bytes,
+            hash: pointer.stream_hash,
+            effect_chain: pointer.effect_chain,
+        });
+        let at = stream.at;
+        self.routing().send_stream(context, to, at, offer);
+    }
+
+    /// A member asks for chunks of a checkpoint. If another one is kept for it, it is told of that.
+    pub(super) fn on_chunks_wanted<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        from: ReplicaNumber,
+        at: Position,
+        first: u32,
+        count: u32,
+    ) {
+        let now_ns = context.now_ns;
+        if let Some(stream) = self.stream_to(from).filter(|stream| stream.at == at) {
+            stream.ask(first, count, now_ns);
+            self.continue_stream(context, from);
+        } else {
+            self.check_need_of_state(context, from);
+        }
+    }
+
+    /// How much of the state a member was sent.
+    pub(crate) fn streamed_bytes(&self, to: ReplicaNumber) -> u64 {
+        let mut streams = self.state.streams.outgoing.iter();
+        let stream = streams.find(|stream| stream.to == to);
+        stream.and_then(Outgoing::sent_bytes).unwrap_or(0)
+    }
+
+    fn stream_to(&mut self, to: ReplicaNumber) -> Option<&mut Outgoing> {
+        self.state
+            .streams
+            .outgoing
+            .iter_mut()
+            .find(|stream| stream.to == to)
+    }
+
+    /// A stream has got what it waited for: a turn, or a place to read.
+    pub(crate) fn on_stream_place<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+    ) {
+        if let Some(stream) = self.stream_to(to) {
+            stream.is_waiting = false;
+            self.continue_stream(context, to);
+        }
+    }
+
+    /// Reads the next chunk that a member wants, when its turn has come.
+    fn continue_stream<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
+        let id = self.catch_up_id(to);
+        // A member that cannot be reached, or has much on its way already, asks again.
+        let is_reached = self.routing().route_for_append(context, to).is_some();
+        let group = self.id();
+        // Behind the state, the log is kept and grows.
+        let is_hurried = context.log.room() > Room::Free
+            || self.lag(context) > Lag::Usual
+            || waits_for_stream(&self.replica);
+        let Some(stream) = self.stream_to(to).filter(|_| is_reached) else {
+            return;
+        };
+        let Some(number) = stream.next() else { return };
+        let Some(checkpoint) = &stream.checkpoint else {
+            return;
+        };
+        let now_ns = context.now_ns;
+        context.pacer.on_durable(context.log.durable(), now_ns);
+        let is_free = is_hurried || context.pacer.is_idle(now_ns);
+        stream.is_waiting = true;
+        stream.is_paced = !is_free;
+        if !is_free && !context.pacer.try_take(now_ns) {
+            context.queue_catch_up(id);
+            return;
+        }
+        if !context.loads.try_begin_for_follower() {
+            context.loads.queue_catch_up(id);
+            return;
+        }
+        let (load, last) = (context.log.load_pinned(checkpoint, number), stream.at.index);
+        let (inbox, replica) = (context.cold.clone(), self.replica.number());
+        context.log.disk().spawn(Box::pin(async move {
+            let result = load.await.map(|bytes| Loaded { bytes, last });
+            let purpose = LoadFor::Stream { to, number };
+            inbox.push(ColdDone::Loaded {
+                group,
+                replica,
+                purpose,
+                result,
+            });
+        }));
+    }
+
+    /// Sends a chunk that was read from disk, if the member still wants it, and goes on with the next one.
+    fn send_chunk<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        number: u32,
+        loaded: &Loaded,
+    ) {
+        let Some(stream) = self.stream_to(to) else {
+            return;
+        };
+        let at = stream.at;
+        if loaded.last == at.index && stream.next() == Some(number) {
+            stream.on_sent(number);
+            context.pacer.on_piece_sent();
+            if stream.is_paced {
+                context.on_paced_piece(loaded.bytes.len());
+            }
+            let bytes = &loaded.bytes;
+            self.routing()
+                .send_stream(context, to, at, StreamSays::Chunk { number, bytes });
+        }
+        self.continue_stream(context, to);
+    }
+}
+
+/// Does this replica lead, and too few voters take entries? Then nothing is committed until one has the state.
+pub(crate) fn waits_for_stream(replica: &Replica) -> bool {
+    let takes_entries = |voter: &&Member| {
+        let progress = replica.progress().find(|it| it.number == voter.number);
+        // The leader has no progress of its own.
+        progress.is_none_or(|it| {
+            it.way != Way::Stream && !it.is_fenced && it.silent < replica.election_timeout()
+        })
+    };
+    let is_short = |voters: &[Member]| {
+        !voters.is_empty() && 2 * voters.iter().filter(takes_entries).count() <= voters.len()
+    };
+    let members = replica.configuration();
+    replica.is_leader() && (is_short(&members.voters) || is_short(&members.outgoing_voters))
+}
+
+/// Does this member need the state instead of entries?
+fn needs_state(member: &MemberProgress) -> bool {
+    member.way == Way::Stream || (!member.applies && member.honoured.is_some())
+}
+
+/// Does a stream end here? Behind the checkpoint, the log is kept until the member has nearly all of it.
+fn is_over<S: Seams>(
+    stream: &mut Outgoing,
+    member: &MemberProgress,
+    commit: Index,
+    context: &mut ShardContext<S>,
+) -> bool {
+    if stream.checkpoint.is_none() && member.match_index == Index::ZERO && !needs_state(member) {
+        // It has connected again, and has yet to prove that it still has the state.
+        return stream.is_given_up(context.now_ns);
+    }
+    let is_up_to_date = stream.note_progress(member.match_index, commit, context.now_ns);
+    let has_state = member.match_index >= stream.at.index && !needs_state(member);
+    // It had the state, and needs another one.
+    let is_back = stream.checkpoint.is_none() && !has_state;
+    if has_state && let Some(checkpoint) = stream.checkpoint.take() {
+        context.log.unpin_checkpoint(checkpoint);
+    }
+    (has_state && is_up_to_date) || is_back || stream.is_given_up(context.now_ns)
+}
+
+impl Routing<'_> {
+    /// Sends a member a word about a stream.
+    pub(super) fn send_stream<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        at: Position,
+        says: StreamSays<'_>,
+    ) {
+        let word = StreamWord {
+            envelope: self.envelope(to),
+            term: self.term(),
+            at,
+            says,
+        };
+        if let Some(node) = self.node_of(to) {
+            context.peers.send_stream(node, &word, &mut context.outbox);
+        }
+    }
+}

@@ -1,0 +1,486 @@
+//! Checkpoints: the state at an index is written as chunks into the log, so that earlier entries can be released.
+//!
+//! ```text
+//!   leader appends `Checkpoint` ─ applied at C ─> frozen ─> encoded ─> chunk 0 .. n-1, one per turn ─> pointer
+//!                                                 (see `encoding`)                                      │ covered
+//!                                entries up to min(C, stable index) leave the index <───────────────────┘
+//! ```
+//!
+//! The stream contains the creation of the group, the members in force at C, and the host part of the machine. All
+//! replicas take checkpoints at the same indexes, because the request is an entry in the log. A replica that still
+//! writes an earlier checkpoint skips the new one. There is one exception: a replica whose log accepts no more entries
+//! cannot wait for such an entry, so it takes a checkpoint by itself.
+//!
+//! **A large state** is written slowly, to leave the disk to other groups, but never more slowly than its own group
+//! appends. So it is complete before the next checkpoint is due.
+
+use crate::limits::{
+    CHECKPOINT_CHUNK_BYTES, CHECKPOINT_DELAY_BYTES_MAX, CHECKPOINT_DELAY_NS_MAX,
+    CHECKPOINT_TRIGGER_BYTES,
+};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::checkpoint::digest::Digest;
+use crate::shard::replica::checkpoint::encoding::{Encoding, Flow, Piece, deliver};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::leader::Leader;
+use crate::shard::stored::checkpoint_format;
+use crate::storage::payload::{
+    CHUNK_HEADER_BYTES, CheckpointPointer, ChunkHeader, POINTER_BYTES, Tail,
+};
+use crate::storage::{Disk, Room, record};
+use margay_machine::{LiveSet, StopReason};
+use margay_raft::{EntryKind, MemberProgress, Position};
+use margay_types::{GroupId, Index, ReplicaNumber, Rules};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use xxhash_rust::xxh3::Xxh3;
+
+/// States up to this size are encoded on the shard's thread. That takes about a tenth of a millisecond.
+const ENCODED_HERE_BYTES_MAX: u64 = 64 << 10;
+
+/// How long a checkpoint waits for space on a full disk before it is given up.
+const WITHOUT_SPACE_NS_MAX: u64 = 5_000_000_000;
+
+/// A checkpoint that is being written to the log.
+pub(super) struct Writing {
+    pub(super) at: Position,
+    pub(super) effect_chain: [u8; 16],
+    pub(super) configuration: Index,
+    pub(super) pieces: VecDeque<Piece>,
+    pub(super) flow: Rc<Flow>,
+    pub(super) stream_hash: Xxh3,
+    pub(super) stream_bytes: u64,
+    chunks_written: u32,
+    /// About the size that it will have.
+    expected_bytes: u64,
+    /// The size that the machine told when it was frozen, without its kept entries; 0 if it tells none.
+    state_bytes: u64,
+    /// The entries that live at the checkpoint, and the bytes that were released up to there.
+    kept: (LiveSet, u64),
+    /// The time since which there is no space for the next piece.
+    pub(super) without_space_ns: Option<u64>,
+    /// See [`Checkpoints::is_versioned`].
+    pub(super) is_versioned: bool,
+    /// Only if a backup waits for this checkpoint.
+    digest: Option<Digest>,
+}
+
+impl Group {
+    /// Is a checkpoint being written?
+    pub(crate) fn is_writing_checkpoint(&self) -> bool {
+        self.checkpoints.writing.is_some()
+    }
+
+    /// Can the group take a checkpoint of at most `bytes_max`? Not while it is writing a large one.
+    pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
+        let bytes = self.checkpoints.bytes();
+        let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
+        let is_busy = is_writing_much || self.is_being_refilled() || self.is_rebuilding();
+        self.machine.state.is_running()
+            && !is_busy
+            && (bytes <= bytes_max || self.has_shrunk_to(bytes_max))
+    }
+
+    /// Does the machine tell that its state fits twice into so many bytes? If its size has misled before, it must have
+    /// halved since.
+    fn has_shrunk_to(&self, bytes_max: u64) -> bool {
+        let before = self.checkpoints.outgrown_state_bytes;
+        self.told_residual_bytes().is_some_and(|told| {
+            told.saturating_add(self.machine.host.cached_bytes()) <= bytes_max / 2
+                && before.is_none_or(|before| told < before / 2)
+        })
+    }
+
+    /// The size that the machine tells, without its kept entries.
+    fn told_residual_bytes(&self) -> Option<u64> {
+        let host = &self.machine.host;
+        let kept_bytes = host.live().map_or(0, LiveSet::bytes);
+        Some(host.fullness()?.state_bytes.saturating_sub(kept_bytes))
+    }
+
+    /// About the bytes that the next checkpoint needs, or the rest of the one that is being written.
+    pub(crate) fn next_checkpoint_bytes(&self) -> u64 {
+        if let Some(writing) = &self.checkpoints.writing {
+            // It frees as much as it takes, but the one after it also has what comes meanwhile.
+            return writing.expected_bytes.saturating_sub(writing.stream_bytes)
+                + self.bytes_since_checkpoint();
+        }
+        let known_bytes = self.checkpoints.bytes();
+        // A machine tells the memory that it takes, which is several times the bytes of small values.
+        self.told_residual_bytes().map_or(known_bytes, |told| {
+            told.saturating_add(self.machine.host.cached_bytes())
+                .min(known_bytes + self.bytes_since_checkpoint())
+        })
+    }
+
+    /// Would a restart begin with other versions than those in force: older ones, or those of the binary that runs
+    /// then? A new checkpoint prevents that.
+    pub(crate) fn replays_without_versions(&self) -> bool {
+        self.machine.host.rules() > Rules::FIRST
+            && !self.checkpoints.is_versioned
+            && self.id() != GroupId::SYSTEM
+    }
+
+    /// Should a leader propose a checkpoint? Yes if the log has grown enough, or if this group prevents the log from
+    /// freeing space. In the second case it is useful even without new entries, because the old checkpoint may occupy
+    /// that space.
+    pub(crate) fn wants_checkpoint(&self, holds_space: bool) -> bool {
+        let trigger_bytes = self
+            .checkpoints
+            .trigger_bytes(self.machine.host.session_count());
+        let is_due = self.machine.triggers.appended_bytes >= trigger_bytes
+            || self.machine.triggers.has_skip
+            || self.machine.triggers.has_shrunk
+            || self.replays_without_versions();
+        self.checkpoints.writing.is_none() && (holds_space || is_due)
+    }
+
+    /// Asks the leader for a checkpoint if this group prevents the log of this follower from freeing space. The leader
+    /// cannot know that: its own log may belong to a different shard, or to a node with fewer groups, and have plenty
+    /// of space. A follower that is behind or has stopped does not ask for that: it has not taken earlier checkpoints,
+    /// so more would not help. But a stopped one may need the state from behind the entry that stopped it.
+    pub(super) fn ask_for_checkpoint(&mut self, holds_space: bool) {
+        let is_current = self.machine.host.applied_index() == self.replica.commit_index()
+            && !self.is_rebuilding();
+        let would_take_it =
+            is_current && self.machine.state.is_running() && !self.is_writing_checkpoint();
+        self.machine.triggers.needs_newer_state &= !self.machine.state.is_running();
+        let is_wanted = (holds_space && would_take_it) || self.machine.triggers.needs_newer_state;
+        self.replica.set_wants_checkpoint(is_wanted);
+    }
+
+    /// Takes a checkpoint without an entry that requests it. This is needed if the log accepts no more entries and this
+    /// group prevents it from freeing space: the request could not be stored either. The log has a reserve for this
+    /// case.
+    pub(super) fn checkpoint_by_itself<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let applied = self.machine.host.applied_index();
+        let waits = self
+            .as_leader()
+            .is_some_and(|leader| leader.is_housekeeping() || leader.replica.is_transferring());
+        let helps = applied > self.checkpoints.newest || applied == self.replica.last_index();
+        let waits = waits || (helps && self.replica.leader().is_none());
+        let is_stuck =
+            context.log.room() >= Room::Hard || (waits && context.log.is_in_doubt(self.id()));
+        let has_applied =
+            applied > Index::ZERO && !self.is_rebuilding() && !self.machine.host.is_paused();
+        if is_stuck
+            && has_applied
+            && self.machine.state.is_running()
+            && !self.is_writing_checkpoint()
+        {
+            let at = Position {
+                term: self.machine.host.term(),
+                index: self.machine.host.applied_index(),
+            };
+            self.begin_checkpoint(context, at);
+            self.touch(context);
+        }
+    }
+
+    /// Starts a checkpoint of the current state, unless one is being written. Normally called when the entry that
+    /// requests it was applied.
+    pub(crate) fn begin_checkpoint<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        at: Position,
+    ) {
+        if self.checkpoints.writing.is_some() || self.checkpoints.incoming.is_some() {
+            return;
+        }
+        let expected_bytes = self.next_checkpoint_bytes();
+        self.machine.triggers.appended_bytes = 0;
+        self.machine.triggers.has_skip = false;
+        self.machine.triggers.has_shrunk = false;
+        self.machine.triggers.peak_bytes =
+            self.machine.host.fullness().map_or(0, |it| it.state_bytes);
+        self.checkpoints.delayed_since_ns = None;
+        let frozen = match self.machine.host.freeze() {
+            Ok(frozen) => frozen,
+            Err(stopped) => return self.on_checkpoint_failed(context, stopped.message),
+        };
+        let encoding = Encoding {
+            preamble: checkpoint_format::preamble(
+                self.machine.host.rules(),
+                self.identity.created(),
+                self.identity.description(),
+                &self.machine.applied_configuration,
+            ),
+            frozen,
+            registry: context.registry.clone(),
+        };
+        let digest = context.pins.awaits(self.id(), at).then(|| {
+            let history = self.machine.applied_configuration.1.history.clone();
+            Digest::new(at, history, encoding.preamble.len())
+        });
+        let flow = Rc::new(Flow::default());
+        let mut writing = Writing {
+            at,
+            effect_chain: self.machine.host.chain(),
+            configuration: self.machine.applied_configuration.0,
+            pieces: VecDeque::new(),
+            flow: Rc::clone(&flow),
+            stream_hash: Xxh3::new(),
+            stream_bytes: 0,
+            chunks_written: 0,
+            expected_bytes,
+            state_bytes: self.told_residual_bytes().unwrap_or(0),
+            kept: (
+                self.machine.host.live().cloned().unwrap_or_default(),
+                self.machine.host.released_bytes(),
+            ),
+            without_space_ns: None,
+            digest,
+            is_versioned: self.machine.host.rules() > Rules::FIRST,
+        };
+        let encoded = match S::Disk::HAS_THREADS {
+            true if self.checkpoints.newest_bytes > ENCODED_HERE_BYTES_MAX => None,
+            true => encoding.run_here(ENCODED_HERE_BYTES_MAX),
+            false => encoding.run_here(u64::MAX),
+        };
+        match encoded {
+            Some(pieces) => writing.pieces = pieces.into(),
+            None => {
+                let (group, replica) = (self.id(), self.replica.number());
+                let task = deliver::<S>(context, group, replica, encoding, flow);
+                context.log.disk().spawn(Box::pin(task));
+            }
+        }
+        self.checkpoints.writing = Some(Box::new(writing));
+        context.memory.on_checkpoint(self.id(), self.memory_bytes());
+    }
+
+    /// The machine's state cannot be written to a checkpoint. Its entries stay, so no answered command is lost. The
+    /// machine stops, so that an operator acts before there are too many entries.
+    fn on_checkpoint_failed<S: Seams>(&mut self, context: &mut ShardContext<S>, message: String) {
+        self.drop_checkpoint(context);
+        if self.machine.state.is_running() {
+            let stopped = self.machine.host.stop_by(StopReason::Unkept, message);
+            self.on_stopped(context, stopped);
+            self.touch(context);
+        }
+    }
+
+    /// The encoder has delivered the next piece.
+    pub(crate) fn on_piece<S: Seams>(&mut self, context: &mut ShardContext<S>, piece: Piece) {
+        let Some(writing) = &mut self.checkpoints.writing else {
+            return;
+        };
+        if writing.flow.is_given_up.get() {
+            if !matches!(piece, Piece::Bytes(_)) {
+                self.drop_checkpoint(context);
+            }
+            return;
+        }
+        writing.pieces.push_back(piece);
+        self.will_apply(context);
+    }
+
+    /// Discards the checkpoint that is being written, with its chunks.
+    fn drop_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.checkpoints.writing = None;
+        context.log.drop_chunks(self.id());
+    }
+
+    /// Tries again to write the next piece of a checkpoint, if one is waiting.
+    pub(super) fn continue_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let writing = self.checkpoints.writing.as_ref();
+        if writing.is_some_and(|writing| !writing.pieces.is_empty()) {
+            self.will_apply(context);
+        }
+    }
+
+    /// There is no space for the next piece. On a full disk, this may last until another group takes a checkpoint, and
+    /// the chunks of this one may occupy all the space there is. So it is given up after a while.
+    fn wait_for_space<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let Some(writing) = &mut self.checkpoints.writing else {
+            return;
+        };
+        let since_ns = *writing.without_space_ns.get_or_insert(context.now_ns);
+        let is_hopeless = context.now_ns.saturating_sub(since_ns) > WITHOUT_SPACE_NS_MAX;
+        if is_hopeless && context.log.room() > Room::Free {
+            self.give_up_for_space(context);
+        }
+    }
+
+    /// Is the checkpoint that is being written large, and far from its end, while only the last segments are left? It
+    /// would use them up in vain, and no group of the shard could renew a session meanwhile.
+    fn would_waste_reserve<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        let (left_bytes, known) = (context.log.upkeep_bytes_left(), &self.checkpoints);
+        // Only an earlier large checkpoint shows what the size of the machine means in bytes.
+        let told_before = known
+            .newest_state_bytes
+            .filter(|it| *it > 0 && known.newest_bytes > left_bytes);
+        let (Some(writing), Some(told_before)) = (&known.writing, told_before) else {
+            return false;
+        };
+        let expected_bytes = u128::from(known.newest_bytes) * u128::from(writing.state_bytes)
+            / u128::from(told_before);
+        context.log.room() > Room::Free
+            && !matches!(writing.pieces.back(), Some(Piece::End(_)))
+            && expected_bytes > u128::from(writing.stream_bytes + left_bytes)
+    }
+
+    fn give_up_for_space<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if let Some(writing) = &self.checkpoints.writing {
+            self.checkpoints.outgrew_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
+            if writing.stream_bytes > writing.state_bytes {
+                self.checkpoints.outgrown_state_bytes = Some(writing.state_bytes);
+            }
+        }
+        self.give_up_checkpoint(context);
+    }
+
+    /// The checkpoint that is being written is not needed. It ends when its encoder has ended.
+    pub(crate) fn give_up_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let Some(writing) = &mut self.checkpoints.writing else {
+            return;
+        };
+        writing.flow.is_given_up.set(true);
+        let is_over = matches!(writing.pieces.back(), Some(Piece::End(_) | Piece::GivenUp));
+        writing.pieces.clear();
+        if is_over {
+            self.drop_checkpoint(context);
+        }
+    }
+
+    /// Writes the next piece of the current checkpoint, if there is one and the log has space for it.
+    pub(crate) fn write_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let group = self.id();
+        if self.would_waste_reserve(context) {
+            return self.give_up_for_space(context);
+        }
+        let Some(writing) = &mut self.checkpoints.writing else {
+            return;
+        };
+        let piece_bytes = match writing.pieces.front() {
+            Some(Piece::Bytes(chunk)) => CHUNK_HEADER_BYTES + chunk.len(),
+            Some(Piece::End(_) | Piece::GivenUp) => POINTER_BYTES,
+            None => return,
+        };
+        if !context
+            .log
+            .make_room_for_upkeep(record::record_bytes(piece_bytes))
+        {
+            return self.wait_for_space(context);
+        }
+        let Some(piece) = writing.pieces.pop_front() else {
+            return;
+        };
+        writing.without_space_ns = None;
+        writing.flow.is_full.set(!writing.pieces.is_empty());
+        match piece {
+            Piece::Bytes(chunk) => {
+                let header = ChunkHeader {
+                    stream_epoch: context.log.stream_epoch(group),
+                    number: writing.chunks_written,
+                };
+                let at = writing.at.index;
+                let written = context.log.write_chunk(group, at, header, &chunk);
+                writing.stream_hash.update(&chunk);
+                writing.stream_bytes += chunk.len() as u64;
+                writing.chunks_written += 1;
+                if let Some(digest) = &mut writing.digest {
+                    digest.add(&chunk);
+                }
+                context.workers.written_bytes += chunk.len() as u64;
+                let is_ahead = self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
+                let is_short = context.log.room() > Room::Free
+                    || context.log.has_doubtful()
+                    || context.memory.hurries(group);
+                let is_hurried = is_ahead || is_short || context.workers.encoders.is_waited_for();
+                writing.flow.is_hurried.set(is_hurried);
+                context.fail_on_error(written);
+                self.continue_checkpoint(context);
+            }
+            Piece::End(Ok(())) => {
+                // This must come before the new pointer: while the old pointer is the newest, it alone records the term
+                // at its index.
+                self.release_entries(context);
+                self.write_pointer(context);
+            }
+            Piece::End(Err(message)) => self.on_checkpoint_failed(context, message),
+            Piece::GivenUp => self.drop_checkpoint(context),
+        }
+    }
+
+    /// Completes a checkpoint whose chunks are all in the log.
+    fn write_pointer<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let group = self.id();
+        let Some(writing) = self.checkpoints.writing.take() else {
+            return;
+        };
+        let pointer = CheckpointPointer {
+            at: writing.at,
+            floor: context.log.floor(group),
+            stream_epoch: context.log.stream_epoch(group),
+            first_origin: 0,
+            stream_bytes: writing.stream_bytes,
+            chunks: writing.chunks_written,
+            replica: self.identity.created().replica,
+            tail: Tail::Keep,
+            stream_hash: writing.stream_hash.digest128().to_le_bytes(),
+            live_hash: [0; 16],
+            effect_chain: writing.effect_chain,
+        };
+        let written = context
+            .log
+            .write_pointer(group, &pointer, writing.configuration);
+        context.fail_on_error(written);
+        self.checkpoints.newest = writing.at.index;
+        self.checkpoints.newest_bytes = writing.stream_bytes;
+        self.checkpoints.outgrew_bytes = 0;
+        self.checkpoints.outgrown_state_bytes = None;
+        self.checkpoints.newest_state_bytes = Some(writing.state_bytes);
+        self.checkpoints.is_versioned = writing.is_versioned;
+        self.on_live_set_written(context, writing.kept.0, writing.kept.1);
+        if let Some(digest) = writing.digest {
+            self.fill_pins(context, digest);
+        }
+    }
+
+    /// Lets a checkpoint that would only free space wait for a backlog of timers, and returns whether it does. It would
+    /// write what is about to go, and make each timer copy its part of the state, when the core is busiest.
+    pub(super) fn delay_checkpoint<S: Seams>(&mut self, context: &ShardContext<S>) -> bool {
+        let now = self.machine.host.log_time();
+        let has_backlog = self.machine.host.tick_due().is_some_and(|due| due <= now);
+        let log = &context.log;
+        let may_grow = log.room() == Room::Free
+            && log.entry_bytes() < CHECKPOINT_DELAY_BYTES_MAX
+            && log.used_segments() < log.segments_left();
+        if !has_backlog || !may_grow || log.is_in_doubt(self.id()) {
+            return false;
+        }
+        let since_ns = self
+            .checkpoints
+            .delayed_since_ns
+            .get_or_insert(context.now_ns);
+        context.now_ns - *since_ns < CHECKPOINT_DELAY_NS_MAX
+    }
+}
+
+impl Leader<'_> {
+    /// Proposes a checkpoint, unless another entry of the leader's upkeep is under way.
+    pub(super) fn propose_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if !self.is_housekeeping() && self.has_applied_own_term() && self.machine.state.is_running()
+        {
+            self.append_housekeeping(context, EntryKind::Checkpoint, &[]);
+        }
+    }
+
+    /// A member asks for a checkpoint. One with a running machine may lack even the entry of the newest checkpoint. It
+    /// cannot know that, and another one would not reach it either.
+    pub(crate) fn on_checkpoint_wanted<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        member: ReplicaNumber,
+    ) {
+        let newest = self.checkpoints.newest;
+        let lacks_newest =
+            |it: MemberProgress| it.number == member && it.applies && it.match_index < newest;
+        if !self.replica.progress().any(lacks_newest) {
+            self.state.streams.is_checkpoint_wanted = true;
+            context.upkeep.add(self.id());
+        }
+    }
+}

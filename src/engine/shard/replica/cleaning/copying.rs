@@ -1,0 +1,184 @@
+//! Empties one segment at a time of its kept entries: search, read, check, write at the tail. The log says which one.
+
+use crate::limits::{
+    COPY_CHECKPOINT_PAUSE_NS, COPY_CHECKPOINT_WAIT_NS, COPY_PAUSE_NS, COPY_RETRY_NS,
+    SOURCE_LOOKS_PER_STEP,
+};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::cleaning::Next;
+use crate::shard::replica::cold::Cleaned;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
+use crate::storage::record::{self, RecordView};
+use crate::storage::{Chore, Copied, EntryId, LoadedKept, Room, SegmentName, Source};
+use margay_types::GroupId;
+use std::collections::BTreeMap;
+
+/// The copying of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Copier {
+    source: Option<Source>,
+    /// The entries for the next read, and their size.
+    found: BTreeMap<GroupId, Vec<EntryId>>,
+    found_bytes: usize,
+    is_reading: bool,
+    /// Is the next source chosen as soon as the copies of the last one are covered?
+    goes_on: bool,
+    /// The next read begins no earlier.
+    next_ns: u64,
+    /// Segments that were a source a moment ago, and until when they are passed over. One that is still in use has
+    /// damaged entries, or found no room.
+    resting: BTreeMap<SegmentName, u64>,
+    /// The groups that were asked for a checkpoint, so that what they have released is not copied.
+    asked: Vec<GroupId>,
+    asked_ns: Option<u64>,
+}
+
+impl Copier {
+    pub(super) fn waits_for(&self, group: GroupId) -> bool {
+        self.asked.contains(&group)
+    }
+
+    /// One segment is emptied at a time, by one read at a time.
+    pub(super) fn check_invariants(&self) {
+        let has_source = self.source.is_some();
+        assert!(
+            has_source || !self.is_reading,
+            "entries are read for copying, but no segment is being emptied"
+        );
+        assert!(
+            has_source || self.found.is_empty(),
+            "entries wait for copying, but no segment is being emptied"
+        );
+        assert!(
+            !self.is_reading || self.found.is_empty(),
+            "the search for entries to copy went on during a read"
+        );
+        assert!(
+            !has_source || self.asked.is_empty(),
+            "a segment is being emptied before the checkpoints that it waits for"
+        );
+    }
+}
+
+/// Begins with the next segment, if the log has one to clean. Hurries the present one if that has become urgent.
+pub(super) fn choose_source<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+    let (log, now_ns) = (&context.log, context.now_ns);
+    let copier = &mut context.cleaner.copier;
+    if let Some(source) = &mut copier.source {
+        // Beside many busy shards a source takes most of a minute, and garbage may outgrow it meanwhile.
+        let best = || log.segment_to_clean(|_| true);
+        source.is_urgent =
+            source.is_urgent || log.room() > Room::Free || best().is_some_and(|it| it.is_urgent);
+        return;
+    }
+    let since_ns = copier.asked_ns.map_or(u64::MAX, |at_ns| now_ns - at_ns);
+    if since_ns < COPY_CHECKPOINT_WAIT_NS {
+        return;
+    }
+    copier.asked.clear();
+    copier.resting.retain(|_, until_ns| *until_ns > now_ns);
+    let Some(source) = log.segment_to_clean(|name| !copier.resting.contains_key(&name)) else {
+        return;
+    };
+    // Of a group that cannot be swept, everything is copied: later segments may wait for this one.
+    let is_being_swept = |(id, _): (GroupId, u64)| {
+        let group = groups.get(&id).filter(|it| !it.is_set_aside());
+        group.is_some_and(|it| it.kept.sweeps.are_pending())
+    };
+    if !source.is_urgent && log.keepers_of(source.name).any(is_being_swept) {
+        return;
+    }
+    if since_ns >= COPY_CHECKPOINT_PAUSE_NS {
+        let may_save = |(id, bytes): &(GroupId, u64)| {
+            let group = groups.get(id);
+            group.is_some_and(|it| it.unswept_bytes().min(*bytes) > it.checkpoints.bytes())
+        };
+        let keepers = log.keepers_of(source.name).filter(may_save);
+        copier.asked = keepers.map(|(id, _)| id).collect();
+    }
+    match copier.asked.is_empty() {
+        true => copier.source = Some(source),
+        false => copier.asked_ns = Some(now_ns),
+    }
+}
+
+/// Searches the next entries of the source, and reads them when they are enough.
+pub(super) fn step_copying<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) -> Next {
+    if context.cleaner.copier.goes_on {
+        if context.log.has_uncovered_copies() {
+            return Next::Soon;
+        }
+        context.cleaner.copier.goes_on = false;
+        choose_source(groups, context);
+    }
+    let (log, now_ns) = (&context.log, context.now_ns);
+    let copier = &mut context.cleaner.copier;
+    let Some(source) = copier.source.as_mut().filter(|_| !copier.is_reading) else {
+        return Next::Never;
+    };
+    if now_ns < copier.next_ns && !source.is_urgent {
+        return Next::Soon;
+    }
+    let piece_bytes = log.kept_piece_bytes();
+    log.search_source(source, SOURCE_LOOKS_PER_STEP, |group, id, bytes| {
+        copier.found.entry(group).or_default().push(id);
+        copier.found_bytes += bytes;
+        copier.found_bytes < piece_bytes
+    });
+    if copier.found_bytes < piece_bytes && !source.is_searched() {
+        return Next::Soon;
+    }
+    (copier.found_bytes, copier.is_reading) = (0, true);
+    let found = std::mem::take(&mut copier.found).into_iter();
+    let found = found.filter(|(id, _)| log.last_kept(*id).is_some());
+    let loads: Vec<_> = found
+        .map(|(id, ids)| (id, log.load_kept(id, &ids)))
+        .collect();
+    context.for_cleaning(async move {
+        let mut loaded = Vec::new();
+        for (group, load) in loads {
+            loaded.push((group, load.await.ok()?));
+        }
+        Some(Cleaned::ToCopy(loaded))
+    });
+    Next::Later
+}
+
+/// Writes the intact entries. Damaged ones stay where they are, until a member has sent them.
+pub(super) fn on_source_read<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    loaded: Vec<(GroupId, LoadedKept)>,
+) {
+    context.cleaner.copier.is_reading = false;
+    let Some(source) = context.cleaner.copier.source else {
+        return;
+    };
+    let mut has_room = true;
+    for (id, loaded) in loaded {
+        context.doubt_segments(&loaded.damaged);
+        if let Some(group) = groups.get_mut(&id) {
+            group.on_kept_read(context, &loaded);
+        }
+        let is_needed = |it: &RecordView<'_>| context.log.kept_bytes(id, EntryId::of(it)).is_some();
+        let entries: Vec<_> = record::lent_records(&loaded.bytes)
+            .filter(is_needed)
+            .collect();
+        let written = context
+            .log
+            .write_copies(id, &entries, Copied::From(source.name));
+        has_room &= written.as_ref().is_ok_and(|count| *count == entries.len());
+        context.fail_on_error(written);
+    }
+    let pause_ns = match source.is_urgent {
+        true => 0,
+        false => COPY_PAUSE_NS + context.book_ns(Chore::Copying, COPY_PAUSE_NS),
+    };
+    let (copier, now_ns) = (&mut context.cleaner.copier, context.now_ns);
+    copier.next_ns = now_ns + pause_ns;
+    if source.is_searched() || !has_room {
+        (copier.source, copier.goes_on) = (None, has_room);
+        copier.resting.insert(source.name, now_ns + COPY_RETRY_NS);
+    }
+}

@@ -1,0 +1,212 @@
+//! Kept entries that a replica cannot read: it searches for them, asks members, and tells which are lost.
+//!
+//! ```text
+//!   cannot be read ──> lacking ── asks all members, again and again ──> one sends it ──> a copy in the log
+//! ```
+//!
+//! No leader is needed. An entry that nobody has stays lacking until the machine releases it.
+
+use crate::limits::{
+    HOUSE_TICKS, KEPT_IDS_MAX, MENDING_PATIENCE_NS, SOURCE_LOOKS_PER_STEP, STREAM_REPEAT_NS,
+    TICK_NS,
+};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::replica::cleaning::{Next, id_of};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::storage::record::{self, RecordKind, RecordView};
+use crate::storage::{Copied, EntryId, LoadedKept};
+use margay_raft::EntryKind;
+use margay_types::{Index, ReplicaNumber};
+use margay_wire::peer::KeptSays;
+use std::collections::BTreeSet;
+
+/// The kept entries that a replica cannot read. Members are asked for them in rounds, a part at a time.
+#[derive(Debug, Default)]
+pub(super) struct Lacking {
+    ids: BTreeSet<EntryId>,
+    /// Since when none has arrived.
+    since_ns: u64,
+    /// When the members are asked next.
+    ask_ns: u64,
+    /// Where the round goes on.
+    next: EntryId,
+    /// The rounds that have ended since one arrived or was added. The first may have begun before that.
+    rounds: u32,
+    /// A rebuild has listed what the log lacks of its live set up to here.
+    searched: Index,
+}
+
+impl Lacking {
+    pub(super) fn has(&self, id: EntryId) -> bool {
+        self.ids.contains(&id)
+    }
+}
+
+impl Group {
+    /// Some kept entries were read, or could not be.
+    pub(super) fn on_kept_read<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        loaded: &LoadedKept,
+    ) {
+        let lacking = &mut self.kept.lacking;
+        if lacking.ids.is_empty() {
+            lacking.since_ns = context.now_ns;
+        } else {
+            for record in record::lent_records(&loaded.bytes) {
+                lacking.ids.remove(&EntryId::of(&record));
+            }
+        }
+        lacking.ids.extend(&loaded.lacking);
+        if !loaded.lacking.is_empty() {
+            context.clean(self.id());
+        }
+    }
+
+    /// A backup could not read these entries. The members are asked for them.
+    pub(crate) fn fetch_unreadable<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        ids: Vec<EntryId>,
+    ) {
+        let loaded = LoadedKept {
+            lacking: ids,
+            ..LoadedKept::default()
+        };
+        self.on_kept_read(context, &loaded);
+    }
+
+    /// Are the members still being asked for this entry?
+    pub(crate) fn lacks_kept(&self, id: EntryId) -> bool {
+        self.kept.lacking.has(id)
+    }
+
+    /// The first of the entries that no member has sent, although all were asked for a while.
+    pub(crate) fn lost_entries(&self, now_ns: u64) -> Vec<Index> {
+        let lacking = &self.kept.lacking;
+        let is_late = now_ns - lacking.since_ns >= MENDING_PATIENCE_NS;
+        let is_known = is_late && !self.has_to_search();
+        let lost = lacking.ids.iter().filter(|_| is_known);
+        lost.take(KEPT_IDS_MAX).map(|id| id.index).collect()
+    }
+
+    /// Has the log this entry, or a machine that has not stopped its effect?
+    pub(crate) fn holds<S: Seams>(&self, context: &ShardContext<S>, index: Index) -> bool {
+        let live = self.kept.live_at_checkpoint().get(index).map(id_of);
+        let is_readable = |id: EntryId| {
+            context.log.kept_bytes(self.id(), id).is_some() && !self.kept.lacking.ids.contains(&id)
+        };
+        let is_applied =
+            self.machine.state.is_running() && index <= self.machine.host.applied_index();
+        let is_in_tail = self.checkpoints.index() < index && index <= self.replica.last_index();
+        is_applied || is_in_tail || live.is_some_and(is_readable)
+    }
+
+    fn has_to_search(&self) -> bool {
+        let lacking = &self.kept.lacking;
+        let mut rest = self.kept.live_at_checkpoint().from(lacking.searched.next());
+        self.is_rebuilding() && rest.next().is_some()
+    }
+
+    /// A rebuild does not read past an entry that it lacks. Members must be asked for later ones, too, before an
+    /// operator gives any up.
+    fn search_lacking<S: Seams>(&mut self, context: &ShardContext<S>) {
+        let (group, mut lacking) = (self.id(), std::mem::take(&mut self.kept.lacking));
+        let rest = self.kept.live_at_checkpoint().from(lacking.searched.next());
+        for id in rest.take(SOURCE_LOOKS_PER_STEP / 8).map(id_of) {
+            if context.log.kept_bytes(group, id).is_none() && lacking.ids.insert(id) {
+                (lacking.since_ns, lacking.rounds) = (context.now_ns, 0);
+            }
+            lacking.searched = id.index;
+        }
+        self.kept.lacking = lacking;
+    }
+
+    /// Says that the machine runs on entries that a restart would not find.
+    pub(crate) fn news_of_lost_entries(&self, now_ns: u64) -> Option<News> {
+        let lost = self.lost_entries(now_ns);
+        (!lost.is_empty() && !self.is_rebuilding()).then(|| News::of_lost_entries(self.id(), &lost))
+    }
+
+    pub(super) fn ask_for_lacking<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Next {
+        if self.kept.lacking.ids.is_empty() {
+            return Next::Never;
+        }
+        let mut next = Next::Later;
+        if self.has_to_search() {
+            self.search_lacking(context);
+            next = Next::Soon;
+        }
+        let (group, now_ns) = (self.id(), context.now_ns);
+        let (lacking, sweeps) = (&mut self.kept.lacking, &self.kept.sweeps);
+        if lacking.ask_ns > now_ns {
+            return next;
+        }
+        let mut part = lacking.ids.range(lacking.next..).copied();
+        let mut ids: Vec<EntryId> = part.by_ref().take(KEPT_IDS_MAX).collect();
+        match part.next() {
+            Some(first) if lacking.rounds < 2 => (lacking.next, lacking.since_ns) = (first, now_ns),
+            Some(first) => lacking.next = first,
+            None => {
+                (lacking.next, lacking.ask_ns) = (EntryId::default(), now_ns + STREAM_REPEAT_NS);
+                lacking.rounds = lacking.rounds.saturating_add(1);
+            }
+        }
+        lacking.ask_ns = lacking.ask_ns.max(now_ns + HOUSE_TICKS * TICK_NS / 2);
+        let is_needed = |id: EntryId| sweeps.has(id) || context.log.kept_bytes(group, id).is_some();
+        for id in ids.extract_if(.., |id| !is_needed(*id)) {
+            lacking.ids.remove(&id);
+        }
+        self.ask_for_kept(context, None, &ids);
+        next
+    }
+
+    /// Asks one member for entries, or else all.
+    pub(crate) fn ask_for_kept<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        member: Option<ReplicaNumber>,
+        ids: &[EntryId],
+    ) {
+        let says = KeptSays::Wants(ids.iter().map(|id| (id.index, id.checksum)).collect());
+        let all = self.replica.configuration().members().map(|it| it.number);
+        let others = all.filter(|it| member.is_none() && *it != self.replica.number());
+        // A new replica may not have the configuration that names its leader.
+        let mut asked: Vec<ReplicaNumber> =
+            others.chain(member.or(self.replica.leader())).collect();
+        asked.sort_unstable();
+        asked.dedup();
+        for to in asked {
+            self.send_kept(context, to, &says);
+        }
+    }
+
+    pub(super) fn on_kept_entries<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        records: &[u8],
+    ) {
+        let (group, kind) = (self.id(), RecordKind::Entry(EntryKind::CommandKeeping));
+        let entries = record::records(records).map_while(Result::ok);
+        let entries = entries.filter(|it| it.group() == group && it.kind() == kind);
+        let (mended, others): (Vec<RecordView<'_>>, _) =
+            entries.partition(|it| self.kept.lacking.ids.contains(&EntryId::of(it)));
+        self.on_fetched(context, others);
+        let written = context.log.write_copies(group, &mended, Copied::ForRepair);
+        let count = *written.as_ref().unwrap_or(&0);
+        context.fail_on_error(written);
+        let lacking = &mut self.kept.lacking;
+        for entry in &mended[..count] {
+            lacking.ids.remove(&EntryId::of(entry));
+        }
+        if count > 0 {
+            (lacking.since_ns, lacking.ask_ns) = (context.now_ns, context.now_ns);
+            (lacking.next, lacking.rounds) = (EntryId::of(&mended[0]), 0);
+            self.retry_rebuild(context);
+            // It may have died meanwhile.
+            self.sweep_again(context);
+        }
+    }
+}

@@ -1,0 +1,325 @@
+//! Gives a restored machine its kept entries back: after a start, a refill or a skip.
+//!
+//! ```text
+//!   live set ──> pieces are read ahead ──> reinstate, for as long as a turn allows ──> the machine applies again
+//!                     └─ an entry is lacking: wait for a member ── nobody has it: stop, and take a newer state
+//! ```
+//!
+//! Meanwhile the replica votes and stores. It applies nothing, answers no query, takes no checkpoint, and leads only
+//! if nobody else can.
+
+use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, REBUILD_RETRY_NS, STREAM_REPEAT_NS};
+use crate::shard::parts::links::clock::Clock;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::lost_in_words;
+use crate::shard::replica::cleaning::lacking::Lacking;
+use crate::shard::replica::cleaning::{Next, id_of};
+use crate::shard::replica::cold::{Cleaned, PieceId};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::applying::keeping_entry;
+use crate::shard::replica::group::machine_state::MachineState;
+use crate::storage::{LoadedKept, Sequence, record};
+use margay_machine::{StopReason, Stopped};
+use margay_raft::Applies;
+use margay_types::{GroupId, Index};
+use margay_wire::peer::KeptSays;
+use std::collections::VecDeque;
+
+/// A rebuild under way.
+#[derive(Debug)]
+pub(super) struct Rebuild {
+    /// Tells its reads from those of other attempts.
+    number: u64,
+    /// Nothing is read before this batch is covered: the checkpoint, or copies that a member has sent.
+    after: Sequence,
+    /// Nor before this time, if entries were lacking.
+    again_ns: Option<u64>,
+    /// The first entry that no piece has.
+    unread: Index,
+    pieces: VecDeque<Piece>,
+    /// Was the replica stopped because entries are lost?
+    is_stopped: bool,
+    /// The size of the entries that are reinstated.
+    done_bytes: u64,
+    /// When the leader is told of that next.
+    report_ns: u64,
+    /// Does it go on without what cannot be read?
+    gives_up: bool,
+}
+
+impl Rebuild {
+    /// Pieces are read in order, and a bounded number ahead.
+    pub(super) fn check_invariants(&self, group: GroupId) {
+        let count = self.pieces.len();
+        assert!(
+            count <= KEPT_READS_MAX,
+            "group {group} reads {count} pieces ahead"
+        );
+        let ends = self.pieces.iter().map(|piece| piece.last);
+        assert!(
+            ends.chain([self.unread]).is_sorted_by(|a, b| a < b),
+            "the pieces of group {group} overlap, or reach entries that count as unread"
+        );
+    }
+}
+
+/// Consecutive entries of the live set.
+#[derive(Debug)]
+struct Piece {
+    last: Index,
+    /// `None` while they are read.
+    loaded: Option<LoadedKept>,
+    /// The offset of the first record that is not reinstated.
+    at: usize,
+}
+
+/// Why a slice of a rebuild has ended.
+enum Pause {
+    /// The turn has no more time.
+    Budget,
+    /// The next piece is not read yet, or there is none.
+    Reading,
+    /// The next entry is not in its piece.
+    Lacking(LoadedKept),
+    Stopped(Stopped),
+}
+
+impl Group {
+    /// Is the machine getting its kept entries back?
+    pub(crate) fn is_rebuilding(&self) -> bool {
+        self.kept.rebuild.is_some()
+    }
+
+    /// The replica has a machine that was just made. Begins a rebuild if that lacks its kept entries.
+    pub(crate) fn on_new_machine<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.kept.sweeps.on_new_machine();
+        self.kept.lacking = Lacking::default();
+        context.cleaner.rebuilds += 1;
+        self.kept.rebuild = self.machine.host.next_to_reinstate().map(|first| {
+            Box::new(Rebuild {
+                number: context.cleaner.rebuilds,
+                after: context.log.pointer_sequence(self.id()),
+                again_ns: None,
+                unread: first.index,
+                pieces: VecDeque::new(),
+                is_stopped: false,
+                gives_up: false,
+                done_bytes: 0,
+                report_ns: 0,
+            })
+        });
+        self.suspend_applying(self.is_rebuilding());
+        if self.is_rebuilding() {
+            self.replica.set_applies(Applies::Stopped);
+            context.clean(self.id());
+        }
+    }
+
+    /// An operator accepts that entries are lost. The machine is rebuilt without them, and takes a checkpoint then.
+    pub(crate) fn give_up_lost_entries<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if let Some(rebuild) = &mut self.kept.rebuild {
+            (rebuild.gives_up, rebuild.again_ns) = (true, None);
+            self.machine.triggers.on_skip();
+            context.clean(self.id());
+        }
+    }
+
+    /// Tells the leader now and then that this replica needs no state, although it does not apply.
+    pub(super) fn report_rebuild<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let rebuild = self.kept.rebuild.as_mut();
+        let rebuild = rebuild.filter(|it| !it.is_stopped && it.report_ns <= context.now_ns);
+        if let (Some(rebuild), Some(leader)) = (rebuild, self.replica.leader()) {
+            rebuild.report_ns = context.now_ns + STREAM_REPEAT_NS;
+            let says = KeptSays::Rebuilds(rebuild.done_bytes);
+            self.send_kept(context, leader, &says);
+        }
+    }
+
+    /// A member has sent entries that were lacking.
+    pub(super) fn retry_rebuild<S: Seams>(&mut self, context: &ShardContext<S>) {
+        if let Some(rebuild) = &mut self.kept.rebuild {
+            (rebuild.after, rebuild.again_ns) = (context.log.newest(), None);
+        }
+    }
+
+    pub(super) fn on_piece_to_reinstate(&mut self, (number, last): PieceId, loaded: LoadedKept) {
+        let rebuild = self.kept.rebuild.as_mut().filter(|it| it.number == number);
+        let piece = rebuild.and_then(|it| it.pieces.iter_mut().find(|piece| piece.last == last));
+        if let Some(piece) = piece {
+            piece.loaded = Some(loaded);
+        }
+    }
+
+    /// Reinstates what was read, and reads on. Only `rebuilds_left` more groups of the shard may do so.
+    pub(super) fn step_rebuild<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        rebuilds_left: &mut usize,
+    ) -> Next {
+        let Some(mut rebuild) = self.kept.rebuild.take() else {
+            return Next::Never;
+        };
+        let is_waiting = rebuild.again_ns.is_some_and(|at_ns| context.now_ns < at_ns);
+        let lacks_memory =
+            context.memory.is_exhausted() && self.must_wait_for_memory(&context.memory);
+        let next = if is_waiting || *rebuilds_left == 0 || lacks_memory {
+            Next::Later
+        } else if context.log.covered() < rebuild.after {
+            Next::Soon
+        } else {
+            *rebuilds_left -= 1;
+            self.go_on_rebuilding(context, &mut rebuild)
+        };
+        if self.machine.host.next_to_reinstate().is_some() {
+            self.kept.rebuild = Some(rebuild);
+            return next;
+        }
+        self.kept.lacking = Lacking::default();
+        self.suspend_applying(false);
+        self.resume_log_time(context);
+        if self.machine.state.is_running() {
+            self.replica.set_applies(Applies::Yes);
+        }
+        self.touch(context);
+        // Another group may wait for its turn.
+        Next::Now
+    }
+
+    fn go_on_rebuilding<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        rebuild: &mut Rebuild,
+    ) -> Next {
+        let before = self.machine.host.next_to_reinstate();
+        let pause = self.reinstate_some(context, rebuild);
+        if self.machine.host.next_to_reinstate() != before
+            && std::mem::take(&mut rebuild.is_stopped)
+        {
+            self.machine.state = MachineState::Running;
+        }
+        match pause {
+            Pause::Budget => {
+                self.read_ahead(context, rebuild);
+                return Next::Now;
+            }
+            Pause::Reading => self.read_ahead(context, rebuild),
+            Pause::Lacking(loaded) => self.wait_for_members(context, rebuild, &loaded),
+            Pause::Stopped(stopped) => {
+                // The same state of another replica would stop it again.
+                self.delay_refill(context);
+                self.on_stopped(context, stopped);
+            }
+        }
+        Next::Later
+    }
+
+    fn reinstate_some<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        rebuild: &mut Rebuild,
+    ) -> Pause {
+        let mut since_ns = context.clock.now_ns();
+        while let Some(next) = self.machine.host.next_to_reinstate() {
+            let Some(piece) = rebuild.pieces.front_mut() else {
+                break;
+            };
+            let Some(loaded) = &piece.loaded else { break };
+            if next.index > piece.last {
+                self.on_kept_read(context, loaded);
+                rebuild.pieces.pop_front();
+                continue;
+            }
+            if context.budget.is_spent() {
+                return Pause::Budget;
+            }
+            let record = record::lent_records(&loaded.bytes[piece.at..]).next();
+            let record = record.filter(|it| it.index() == next.index);
+            match record.as_ref().map(keeping_entry) {
+                Some(Ok(entry)) => {
+                    if let Err(stopped) = self.machine.host.reinstate(&entry) {
+                        return Pause::Stopped(stopped);
+                    }
+                    piece.at += entry.bytes as usize;
+                    rebuild.done_bytes += u64::from(entry.bytes);
+                }
+                Some(Err(_)) => return Pause::Stopped(self.machine.host.stop_unfit(next.index)),
+                None if rebuild.gives_up => self.machine.host.give_up_entry(),
+                None => return Pause::Lacking(piece.loaded.take().unwrap_or_default()),
+            }
+            let now_ns = context.clock.now_ns();
+            context
+                .budget
+                .spend(now_ns.saturating_sub(since_ns), next.bytes as usize);
+            since_ns = now_ns;
+        }
+        Pause::Reading
+    }
+
+    fn read_ahead<S: Seams>(&self, context: &ShardContext<S>, rebuild: &mut Rebuild) {
+        let Some(live) = self.machine.host.live() else {
+            return;
+        };
+        let reads_max = if rebuild.is_stopped {
+            1
+        } else {
+            KEPT_READS_MAX
+        };
+        while rebuild.pieces.len() < reads_max {
+            let mut bytes = 0;
+            let entries = live
+                .from(rebuild.unread)
+                .take(KEPT_IDS_MAX)
+                .take_while(|it| {
+                    let has_room = bytes < context.log.kept_piece_bytes();
+                    bytes += it.bytes as usize;
+                    has_room
+                });
+            let ids: Vec<_> = entries.map(id_of).collect();
+            let Some(last) = ids.last().map(|id| id.index) else {
+                return;
+            };
+            rebuild.unread = last.next();
+            let loaded = None;
+            rebuild.pieces.push_back(Piece {
+                last,
+                loaded,
+                at: 0,
+            });
+            let (group, piece) = (self.id(), (rebuild.number, last));
+            let load = context.log.load_kept(group, &ids);
+            context.for_cleaning(async move {
+                Some(Cleaned::ToReinstate(group, piece, load.await.ok()?))
+            });
+        }
+    }
+
+    /// The next entry is lacking. It is read again when a member has sent it, and now and then, in case the disk has
+    /// recovered.
+    fn wait_for_members<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        rebuild: &mut Rebuild,
+        loaded: &LoadedKept,
+    ) {
+        self.on_kept_read(context, loaded);
+        context.cleaner.rebuilds += 1;
+        rebuild.number = context.cleaner.rebuilds;
+        rebuild.pieces.clear();
+        let next = self.machine.host.next_to_reinstate();
+        rebuild.unread = next.map_or(rebuild.unread, |it| it.index);
+        rebuild.again_ns = Some(context.now_ns + REBUILD_RETRY_NS);
+        let lost = self.lost_entries(context.now_ns);
+        if !lost.is_empty() && self.machine.state.is_running() {
+            rebuild.is_stopped = true;
+            let stopped = Stopped {
+                // Only a later state can help.
+                index: self.machine.host.applied_index().next(),
+                operation: None,
+                reason: StopReason::Unreadable,
+                message: lost_in_words(&lost),
+            };
+            self.enter_state(context, MachineState::EntriesLost(Box::new(stopped)));
+        }
+    }
+}

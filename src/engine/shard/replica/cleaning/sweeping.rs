@@ -1,0 +1,235 @@
+//! Tells the log which kept entries it may reclaim: those that no needed checkpoint has in its live set.
+//!
+//! Needed are the newest checkpoint, once it is covered, and those that are pinned for members or backups. Entries
+//! above the newest one stay, and nothing is swept while a state comes in.
+
+use crate::limits::{CHECKPOINT_TRIGGER_FACTOR, STREAM_RESUME_NS, SWEEP_PAGES_PER_STEP};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::cleaning::{KeptEntries, Next, id_of};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::{Group, Groups};
+use crate::storage::{EntryId, Room, Sequence};
+use margay_machine::LiveSet;
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index};
+
+/// About what a kept entry takes in a live set.
+const SET_BYTES_PER_ENTRY: u64 = 16;
+
+/// The sweeps of one replica.
+#[derive(Debug, Default)]
+pub(super) struct Sweeps {
+    /// The live set of the newest checkpoint.
+    live: LiveSet,
+    /// This binary cannot read that set, so everything counts as live.
+    is_unknown: bool,
+    /// What the machine had released when that checkpoint was taken.
+    released_bytes: u64,
+    /// Nothing is swept before this batch is covered.
+    after: Option<Sequence>,
+    /// Where the present sweep goes on.
+    next: Option<EntryId>,
+    /// Must another one follow?
+    is_wanted: bool,
+    /// The pinned checkpoints at the last look.
+    pinned: Vec<Index>,
+    /// Until then, the entries of a state that did not arrive whole wait for the next attempt.
+    resume_until_ns: u64,
+}
+
+impl Sweeps {
+    pub(super) fn has(&self, id: EntryId) -> bool {
+        self.live.get(id.index).map(id_of) == Some(id)
+    }
+
+    /// Is the log about to learn of dead entries?
+    pub(super) fn are_pending(&self) -> bool {
+        !self.is_unknown && (self.is_wanted || self.next.is_some())
+    }
+
+    pub(super) fn on_new_machine(&mut self) {
+        self.released_bytes = 0;
+    }
+}
+
+impl KeptEntries {
+    /// The live set of the newest checkpoint.
+    pub(crate) fn live_at_checkpoint(&self) -> &LiveSet {
+        &self.sweeps.live
+    }
+}
+
+impl Group {
+    /// Does only the checkpoint still need an old version of the machine? Binaries cannot drop it until the next one.
+    fn has_released_a_version(&self) -> bool {
+        let oldest = |live: &LiveSet| live.operations().map(|it| it.oldest_version).min();
+        let (_, in_force) = self.machine.host.machine();
+        let needed = self.machine.host.live().and_then(oldest);
+        oldest(&self.kept.sweeps.live).is_some_and(|it| it < needed.unwrap_or(in_force))
+    }
+
+    /// The replica starts from a checkpoint with this live set, if this binary can read it.
+    pub(crate) fn on_live_set_found<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        live: Option<LiveSet>,
+    ) {
+        let sweeps = &mut self.kept.sweeps;
+        sweeps.is_unknown = live.is_none();
+        sweeps.live = live.unwrap_or_default();
+        sweeps.resume_until_ns = context.now_ns + STREAM_RESUME_NS;
+        self.sweep_again(context);
+    }
+
+    /// The pointer of a checkpoint with this live set was written. The machine had released so many bytes then.
+    pub(crate) fn on_live_set_written<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        live: LiveSet,
+        released_bytes: u64,
+    ) {
+        let sweeps = &mut self.kept.sweeps;
+        let before = std::mem::replace(&mut sweeps.live, live);
+        (sweeps.is_unknown, sweeps.released_bytes) = (false, released_bytes);
+        sweeps.resume_until_ns = 0;
+        context.drop_live_set(before);
+        self.sweep_again(context);
+    }
+
+    /// Asks for a sweep, once the checkpoint and the copies that are written now are covered.
+    pub(crate) fn sweep_again<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let has_any = context.log.last_kept(self.id()).is_some();
+        if has_any || self.is_being_refilled() {
+            self.kept.sweeps.after = Some(context.log.newest_for_kept(self.id()));
+            self.kept.sweeps.is_wanted = true;
+            context.clean(self.id());
+        }
+    }
+
+    /// What only a pinned checkpoint needed can go when its pin has ended.
+    pub(super) fn look_at_pins<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let newest = self.checkpoints.index();
+        let pinned = self.pinned_live_sets(&context.pins).map(|(at, _)| at);
+        let pinned: Vec<Index> = pinned.filter(|at| *at < newest).collect();
+        let before = std::mem::replace(&mut self.kept.sweeps.pinned, pinned);
+        if before
+            .iter()
+            .any(|at| !self.kept.sweeps.pinned.contains(at))
+        {
+            self.sweep_again(context);
+        }
+    }
+
+    /// Sweeps some pages, unless another group has done so in this step.
+    pub(super) fn step_sweep<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        may_sweep: &mut bool,
+    ) -> Next {
+        let (group, log) = (self.id(), &context.log);
+        let is_being_refilled = self.is_being_refilled();
+        let sweeps = &mut self.kept.sweeps;
+        if !sweeps.are_pending() {
+            return Next::Never;
+        }
+        if is_being_refilled {
+            sweeps.resume_until_ns = context.now_ns + STREAM_RESUME_NS;
+            return Next::Later;
+        }
+        let may_resume = context.now_ns < sweeps.resume_until_ns
+            && log.last_kept(group) > Some(log.last(group).index)
+            && log.room() == Room::Free;
+        if may_resume {
+            return Next::Later;
+        }
+        if sweeps.after <= Some(log.covered()) && std::mem::take(may_sweep) {
+            let first = sweeps.next.unwrap_or_else(|| {
+                sweeps.is_wanted = false;
+                EntryId::default()
+            });
+            self.look_at_pins(context);
+            if self.kept.sweeps.after <= Some(context.log.covered()) {
+                self.kept.sweeps.next = self.sweep_from(context, first);
+            }
+        }
+        Next::Soon
+    }
+
+    fn sweep_from<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        first: EntryId,
+    ) -> Option<EntryId> {
+        let (group, newest) = (self.id(), &self.kept.sweeps.live);
+        let none = LiveSet::default();
+        let newest = match self.machine.host.live() {
+            Some(now) if mutant::is(Mutant::ReleaseActedOnEarly) => now,
+            Some(_) if mutant::is(Mutant::KeptEntryReclaimed) => &none,
+            Some(_) | None => newest,
+        };
+        let tail = self.checkpoints.index().next()..=context.log.last(group).index;
+        let needed = self
+            .pinned_live_sets(&context.pins)
+            .map(|(_, live)| live)
+            .chain([newest]);
+        let needed = needed.map(|live| live.from(first.index).map(id_of).peekable());
+        let mut needed: Vec<_> = needed.collect();
+        let mut is_needed = |id: EntryId| {
+            tail.contains(&id.index)
+                || needed.iter_mut().any(|live| {
+                    while live.next_if(|it| *it < id).is_some() {}
+                    live.peek() == Some(&id)
+                })
+        };
+        (0..SWEEP_PAGES_PER_STEP)
+            .try_fold(first, |at, _| context.log.sweep(group, at, &mut is_needed))
+    }
+
+    /// The bytes that the machine has released since the newest checkpoint. Only the next one frees them.
+    pub(super) fn unswept_bytes(&self) -> u64 {
+        let released = self.machine.host.released_bytes();
+        released.saturating_sub(self.kept.sweeps.released_bytes)
+    }
+}
+
+impl<S: Seams> ShardContext<S> {
+    /// Drops a live set, on another thread if it is large.
+    pub(crate) fn drop_live_set(&self, live: LiveSet) {
+        let bytes = live.count() * SET_BYTES_PER_ENTRY;
+        self.drop_aside(live, bytes);
+    }
+}
+
+/// The groups that should take a checkpoint, because they have released much, or the last entry of a version. One
+/// small command can release gigabytes, so the bytes that were appended do not tell.
+pub(crate) fn releasers<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+) -> impl Iterator<Item = GroupId> {
+    let log = &context.log;
+    let is_short = log.room() > Room::Free;
+    log.keeping_groups().filter(move |id| {
+        let group = groups.get(id).filter(|it| !it.is_writing_checkpoint());
+        let group = group.filter(|it| it.can_take_checkpoint(log.upkeep_bytes_left()));
+        group.is_some_and(|group| {
+            let bytes = group.unswept_bytes();
+            let cost = group.checkpoints.bytes() * CHECKPOINT_TRIGGER_FACTOR;
+            (group.is_leading() && bytes > log.segment_bytes().max(cost))
+                || (group.is_leading() && group.has_released_a_version())
+                || (is_short && bytes >= log.segment_bytes() / 4)
+                || (bytes > 0 && context.cleaner.copier.waits_for(*id))
+        })
+    })
+}
+
+/// The entries that live at the newest checkpoint of a group, and are not in the log. For simulators.
+pub(crate) fn absent_entries<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    group: GroupId,
+) -> Vec<Index> {
+    let live = groups.get(&group).into_iter();
+    let live = live.flat_map(|it| it.kept.live_at_checkpoint().from(Index::ZERO));
+    let absent = live.filter(|it| context.log.kept_bytes(group, id_of(*it)).is_none());
+    absent.map(|it| it.index).collect()
+}

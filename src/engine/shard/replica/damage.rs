@@ -1,0 +1,29 @@
+//! Marks the segments that could not be read, so that the log writes their contents again.
+
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::replica::context::ShardContext;
+use crate::storage::{SegmentName, StorageError};
+
+impl<S: Seams> ShardContext<S> {
+    /// Something was read for other reasons, and could not be.
+    pub(crate) fn on_unread(&mut self, error: &StorageError) {
+        if let Some(segment) = self.log.newly_damaged(error) {
+            self.on_damaged_segment(segment);
+        }
+    }
+
+    /// Kept entries in these segments could not be read.
+    pub(crate) fn doubt_segments(&mut self, segments: &[SegmentName]) {
+        for segment in segments {
+            if !self.log.is_doubtful(*segment) {
+                self.on_damaged_segment(*segment);
+            }
+        }
+    }
+
+    pub(crate) fn on_damaged_segment(&mut self, segment: SegmentName) {
+        self.news.tell(News::of_damaged_segment(segment));
+        self.log.doubt(segment);
+    }
+}

@@ -1,0 +1,474 @@
+//! Finds replicas that produced different results from the same entries, and stops the minority.
+//!
+//! ```text
+//!   follower   idle, or past a multiple of 4,096 ── Mine(index, chain) ──> leader
+//!   leader     the chain differs from its own: asks the others ── WhatIsYours ──> all
+//!                a majority has one chain     members with another one receive NotYours and stop; so does the leader
+//!                no chain has a majority      all stop, once all have answered or the leader has waited long enough
+//! ```
+//!
+//! A chain covers all earlier entries. If two replicas have equal chains at some index, they were equal at every
+//! earlier one, and a replica that has diverged never becomes equal again. So it is not necessary to compare every
+//! index.
+//!
+//! Equal chains prove that all outputs were equal, so this needs no work from authors of machines. It costs forty bytes
+//! when a group becomes idle, and the same from time to time while it is busy.
+
+mod chains;
+mod witnesses;
+
+use crate::shard::parts::error::ShardError;
+use crate::shard::parts::links::address::PeerId;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::group::members::Routing;
+use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::upkeep::Task;
+use chains::{Chain, Difference, Verdict};
+use margay_machine::{Host, StopReason};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
+use margay_wire::peer::{ChainSays, ChainWord, chains};
+use witnesses::Witnesses;
+
+pub(crate) use chains::ChainReports;
+
+/// A group with a trickle of entries is far from the next multiple of 4,096, and its leader has moved on before a
+/// report of the last entry arrives. So a multiple of 64 is reported this often.
+const TRICKLE_NS: u64 = 10_000_000_000;
+
+/// What a replica knows about the effect chain of its machine.
+#[derive(Debug, Default)]
+pub(crate) struct OwnChain {
+    /// The last index whose chain was reported to the leader.
+    reported: Index,
+    /// When a multiple of 64 was last reported.
+    sampled_ns: u64,
+    /// The applied index at the last check. If it is the same at the next check, the group is idle.
+    checked: Index,
+    /// Did the machine stop because most replicas have a different chain?
+    is_outvoted: bool,
+    /// `None` also after a restart, until they are recalled from the hard state.
+    witnesses: Option<Witnesses>,
+}
+
+impl OwnChain {
+    fn awaited(&self) -> &[ReplicaNumber] {
+        self.witnesses.as_ref().map_or(&[], Witnesses::awaited)
+    }
+}
+
+/// A follower reports its chain, and a leader decides about the differences that it has heard of.
+impl Task for OwnChain {
+    fn is_due<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
+        group.owes_chain()
+            || group.must_save_witnesses()
+            || group.reaches_witness(context)
+            || group.has_divergence()
+            || group.must_split(context)
+    }
+
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        group.ask_witnesses(context);
+        group.report_chain(context);
+        group.settle_divergence(context);
+        group.split_if_mixed(context);
+    }
+}
+
+impl Group {
+    /// Has this follower applied entries that it has not reported to its leader?
+    fn owes_chain(&self) -> bool {
+        !self.is_leading()
+            && !self.awaits_witness()
+            && self.machine.state.is_running()
+            && self.machine.host.rules() > Rules::FIRST
+            && self.machine.host.applied_index() > self.machine.chain.reported
+    }
+
+    /// Reports the chain to the leader: at the newest multiple in the history, and at the very last entry once the
+    /// group is idle. Entries in between are not reported, because the leader moves on and would not remember its
+    /// own chain there.
+    fn report_chain<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if !self.owes_chain() {
+            return;
+        }
+        let applied = self.machine.host.applied_index();
+        let is_idle =
+            applied == self.replica.commit_index() && applied == self.machine.chain.checked;
+        self.machine.chain.checked = applied;
+        let leader = self.replica.leader();
+        if context.now_ns >= self.machine.chain.sampled_ns + TRICKLE_NS
+            && let Some((to, (index, chain))) = leader.zip(self.machine.host.recent_chains().last())
+        {
+            self.machine.chain.sampled_ns = context.now_ns;
+            self.routing()
+                .send_chain(context, to, index, chain, ChainSays::Mine);
+        }
+        let newest = self.machine.host.chain_history().last();
+        let (index, chain) = match newest.filter(|(at, _)| *at > self.machine.chain.reported) {
+            _ if is_idle => (applied, self.machine.host.chain()),
+            Some(sample) => sample,
+            None => return,
+        };
+        if leader.is_some_and(|to| {
+            self.routing()
+                .send_chain(context, to, index, chain, ChainSays::Mine)
+        }) {
+            self.machine.chain.reported = index;
+        }
+    }
+
+    /// Has this replica passed on a state that is not confirmed yet? Until it is, its chain counts for nothing.
+    pub(crate) fn awaits_witness(&self) -> bool {
+        let is_unconfirmed = match &self.machine.chain.witnesses {
+            Some(witnesses) => witnesses.copied_to(),
+            None => self.replica.hard_state().copied_to,
+        };
+        self.machine.state.is_running() && is_unconfirmed.is_some()
+    }
+
+    /// Do the hard state and the witnesses differ? A stopped machine passes its checkpoint on, too, but recalls nobody.
+    fn must_save_witnesses(&self) -> bool {
+        let saved = self.replica.hard_state().copied_to;
+        match &self.machine.chain.witnesses {
+            Some(witnesses) => witnesses.copied_to() != saved,
+            None => saved.is_some() && self.machine.state.is_running(),
+        }
+    }
+
+    /// After a restart, it is not known who had confirmed which checkpoint. So the newest one needs a whole majority.
+    fn recall_witnesses(&mut self) {
+        if self.machine.chain.witnesses.is_none()
+            && let Some(copied_to) = self.replica.hard_state().copied_to
+        {
+            let voters = &self.replica.configuration().voters;
+            let others = voters
+                .iter()
+                .map(|it| it.number)
+                .filter(|it| *it != self.replica.number());
+            let witnesses = Witnesses::new(
+                copied_to,
+                self.checkpoints.newest(),
+                others.collect(),
+                voters.len() / 2,
+            );
+            self.machine.chain.witnesses = Some(witnesses);
+        }
+    }
+
+    /// Is there a witness to ask, or one to forget?
+    fn reaches_witness<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        let is_reached = |voter: &ReplicaNumber| {
+            let node = self.routing().node_of(*voter);
+            node.is_none_or(|node| context.peers.is_up(node, self.id()))
+        };
+        self.awaits_witness() && self.machine.chain.awaited().iter().any(is_reached)
+    }
+
+    /// Asks the awaited voters for their chains, since they report to a leader only.
+    fn ask_witnesses<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let is_running = self.machine.state.is_running();
+        if is_running {
+            self.recall_witnesses();
+        }
+        let Some(witnesses) = &mut self.machine.chain.witnesses else {
+            return;
+        };
+        let members = self.replica.configuration();
+        witnesses.retain(|voter| members.is_voter(voter));
+        let copied_to = witnesses.copied_to();
+        if copied_to.is_none() {
+            self.machine.chain.witnesses = None;
+        }
+        if copied_to != self.replica.hard_state().copied_to {
+            self.step(context, |replica, effects| {
+                replica.save_copied_to(copied_to, effects)
+            });
+        }
+        if !is_running {
+            return;
+        }
+        let (index, chain) = (self.machine.host.applied_index(), self.machine.host.chain());
+        for voter in self.machine.chain.awaited() {
+            self.routing()
+                .send_chain(context, *voter, index, chain, ChainSays::WhatIsYours);
+        }
+    }
+
+    /// The connection to a node is new. If the leader is there, the last report may be lost, so it is sent again.
+    pub(crate) fn report_chain_again<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        node: NodeId,
+    ) {
+        if self.routing().leader_node() == Some(node) {
+            (self.machine.chain.reported, self.machine.chain.checked) = (Index::ZERO, Index::ZERO);
+        }
+        if self.routing().leader_node() == Some(node) || self.awaits_witness() {
+            self.arrange_upkeep(context);
+        }
+    }
+
+    /// Another member sent a message about its chain, or about this replica's.
+    fn on_chain<S: Seams>(&mut self, context: &mut ShardContext<S>, word: &ChainWord) {
+        let from = word.envelope.from;
+        let own = chain_at(context, self.id(), &self.machine.host, word.index);
+        self.recall_witnesses();
+        let is_witness = self.machine.chain.awaited().contains(&from);
+        match word.says {
+            ChainSays::Mine if is_witness => match own {
+                Some(own) if own == word.chain => {
+                    if let Some(witnesses) = &mut self.machine.chain.witnesses {
+                        witnesses.confirm(from, word.index);
+                    }
+                    if let Some(mut leader) = self.as_leader() {
+                        leader.on_report(word, Some(own), context.now_ns);
+                    }
+                }
+                Some(_) => {
+                    self.stop_with_others(context, word.index);
+                    self.hand_over_if_stopped(context);
+                }
+                None => {}
+            },
+            ChainSays::Mine => {
+                let Some(mut leader) = self.as_leader() else {
+                    return;
+                };
+                leader.on_report(word, own, context.now_ns);
+                self.settle_divergence(context);
+            }
+            ChainSays::WhatIsYours => {
+                let newest = || self.machine.host.chain_history().last();
+                let known = own.map(|own| (word.index, own)).or_else(newest);
+                let has_vote = self.machine.state.is_running() && !self.awaits_witness();
+                if let Some((index, chain)) = known.filter(|_| has_vote) {
+                    self.routing()
+                        .send_chain(context, from, index, chain, ChainSays::Mine);
+                }
+            }
+            ChainSays::NotYours => {
+                if own != Some(word.chain) {
+                    self.stop_outvoted(context, word.index);
+                }
+            }
+            ChainSays::Nobodys => self.stop_with_others(context, word.index),
+        }
+        // Other members may still have to be asked, although nothing more is applied.
+        self.arrange_upkeep(context);
+    }
+
+    /// Are there chains to compare, or is a difference not decided yet?
+    fn has_divergence(&self) -> bool {
+        let state = self.leader_state();
+        state.is_some_and(|state| !state.chains.early.is_empty() || state.chains.is_disputed())
+    }
+
+    /// Decides which replicas must stop, once enough is known.
+    fn settle_divergence<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if !self.has_divergence() {
+            return;
+        }
+        let Some((verdict, known)) = self.as_leader().and_then(|mut it| it.judge(context)) else {
+            return;
+        };
+        match verdict {
+            Verdict::Most(right) if right != known.own => self.stop_outvoted(context, known.index),
+            Verdict::Nobody => self.stop_with_others(context, known.index),
+            Verdict::Most(_) | Verdict::Wait => {}
+        }
+        self.hand_over_if_stopped(context);
+    }
+
+    fn stop_outvoted<S: Seams>(&mut self, context: &mut ShardContext<S>, index: Index) {
+        self.machine.chain.is_outvoted = true;
+        let message = format!("its results up to entry {index} differ from those of most replicas");
+        self.stop_diverged(context, message);
+    }
+
+    /// One of the replicas may be right, but it is not known which.
+    fn stop_with_others<S: Seams>(&mut self, context: &mut ShardContext<S>, index: Index) {
+        let message = format!(
+            "the results up to entry {index} differ between the replicas, and none has a majority"
+        );
+        self.stop_diverged(context, message);
+    }
+
+    fn stop_diverged<S: Seams>(&mut self, context: &mut ShardContext<S>, message: String) {
+        if !self.machine.state.is_running() {
+            return;
+        }
+        let stopped = self.machine.host.stop_by(StopReason::Diverged, message);
+        self.on_stopped(context, stopped);
+        self.touch(context);
+    }
+}
+
+/// Compares the chains that a peer sent with those of the replicas here.
+pub(crate) fn on_chains<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    peer: PeerId,
+    body: &[u8],
+) {
+    let Ok(words) = chains(body) else { return };
+    for word in words {
+        let id = word.envelope.group;
+        let Some(group) = groups.get_mut(&id) else {
+            continue;
+        };
+        if group.accepts(&word.envelope, peer.node) {
+            group.on_chain(context, &word);
+        }
+    }
+    end_if_outvoted(groups, context);
+}
+
+/// What this node knows about the cluster comes from its replica of group 0. If that replica diverged from the
+/// majority, nothing here can be relied on.
+pub(crate) fn end_if_outvoted<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+    let system = groups.get(&GroupId::SYSTEM);
+    if system.is_some_and(|system| system.machine.chain.is_outvoted) {
+        context.fail(ShardError::Diverged);
+    }
+}
+
+impl Leader<'_> {
+    /// A member reported its chain. `own` is the chain here at the same index, if it is known.
+    fn on_report(&mut self, word: &ChainWord, own: Option<Chain>, now_ns: u64) {
+        let (from, chains) = (word.envelope.from, &mut self.state.chains);
+        if let Some(own) = own {
+            chains.compare(from, word.index, word.chain, own, now_ns);
+        } else if word.index > self.machine.host.applied_index() {
+            chains.early.retain(|(member, ..)| *member != from);
+            chains.early.push((from, word.index, word.chain));
+        }
+    }
+
+    /// Decides about a difference, and tells the members that must stop. If too few chains are known, it asks for the
+    /// others and returns `None`.
+    fn judge<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Option<(Verdict, Difference)> {
+        self.compare_early(context);
+        let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
+        let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
+        let verdict = self.state.chains.judge(own, &voters, context.now_ns);
+        if verdict == Verdict::Wait && !self.state.chains.take_turn_to_ask(context.now_ns) {
+            return None;
+        }
+        let known = self.state.chains.difference.as_ref()?;
+        let others = voters.into_iter().filter(|voter| *voter != own);
+        let mut send_chain = |to, chain, says| {
+            self.routing()
+                .send_chain(context, to, known.index, chain, says);
+        };
+        match verdict {
+            Verdict::Wait => {
+                for voter in others.filter(|voter| !known.has(*voter)) {
+                    send_chain(voter, known.own, ChainSays::WhatIsYours);
+                }
+                return None;
+            }
+            Verdict::Most(right) => {
+                for (member, _) in known.others.iter().filter(|(_, chain)| *chain != right) {
+                    send_chain(*member, right, ChainSays::NotYours);
+                }
+            }
+            Verdict::Nobody => {
+                others.for_each(|voter| send_chain(voter, known.own, ChainSays::Nobodys))
+            }
+        }
+        Some((verdict, self.state.chains.difference.take()?))
+    }
+
+    /// Compares the chains that arrived before their entry was applied here.
+    fn compare_early<S: Seams>(&mut self, context: &ShardContext<S>) {
+        let applied = self.machine.host.applied_index();
+        let early = &mut self.state.chains.early;
+        let due: Vec<_> = early
+            .extract_if(.., |(_, index, _)| *index <= applied)
+            .collect();
+        for (from, index, chain) in due {
+            if let Some(own) = chain_at(context, self.id(), &self.machine.host, index) {
+                self.state
+                    .chains
+                    .compare(from, index, chain, own, context.now_ns);
+            }
+        }
+    }
+
+    /// Returns whether the checkpoint `at` may be sent to a member. Most voters must have the results that led to it:
+    /// if this machine is wrong, it would soon have a majority. If they are overdue, the state goes without their word,
+    /// and this replica gives up its vote until they have spoken.
+    pub(crate) fn seek_vouchers<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        at: Index,
+        is_overdue: bool,
+    ) -> bool {
+        let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
+        let numbers = voters.iter().map(|member| member.number);
+        let silent: Vec<ReplicaNumber> = numbers
+            .filter(|voter| *voter != own && !self.state.chains.is_equal(*voter, at))
+            .collect();
+        let missing_count = (voters.len() / 2 + 1).saturating_sub(voters.len() - silent.len());
+        let chain = context.log.chain_of_checkpoint(self.id(), at);
+        let Some(chain) = chain.filter(|_| missing_count > 0) else {
+            return !self.state.chains.is_disputed();
+        };
+        for voter in &silent {
+            self.routing()
+                .send_chain(context, *voter, at, chain, ChainSays::WhatIsYours);
+        }
+        if !is_overdue || self.state.chains.is_disputed() {
+            return false;
+        }
+        let witnesses = Witnesses::new(to, at, silent, missing_count);
+        let is_saved =
+            witnesses.copied_to().is_none() || self.replica.durable_copied_to().is_some();
+        self.machine.chain.witnesses = Some(witnesses);
+        if !is_saved {
+            context.upkeep.add(self.id());
+        }
+        is_saved
+    }
+}
+
+impl Routing<'_> {
+    /// Sends a message about a chain to another member. Returns whether that was possible.
+    fn send_chain<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        index: Index,
+        chain: Chain,
+        says: ChainSays,
+    ) -> bool {
+        let word = ChainWord {
+            envelope: self.envelope(to),
+            index,
+            chain,
+            says,
+        };
+        let node = self.node_of(to);
+        node.is_some_and(|node| context.peers.send_chain(node, word, &mut context.outbox))
+    }
+}
+
+/// The chain of a replica at an index, if it is still remembered.
+fn chain_at<S: Seams>(
+    context: &ShardContext<S>,
+    group: GroupId,
+    host: &Host,
+    index: Index,
+) -> Option<Chain> {
+    if index == host.applied_index() {
+        return Some(host.chain());
+    }
+    if let Some(chain) = context.log.chain_of_checkpoint(group, index) {
+        return Some(chain);
+    }
+    let mut history = host.chain_history().chain(host.recent_chains());
+    history.find(|(at, _)| *at == index).map(|(_, chain)| chain)
+}

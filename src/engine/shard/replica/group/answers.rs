@@ -1,0 +1,212 @@
+//! Translates the answers of a machine's host to the wire protocol, and sends them to the requests that wait.
+
+use crate::limits::OVERLOADED_RETRY_MS;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::attachments::Attachment;
+use crate::shard::parts::requests::requester::{Purpose, Requester};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::duplicates::Duplicate;
+use crate::shard::replica::group::leader::Leader;
+use margay_machine::{Answers, Code, Host, HostAnswer, Outcome, Recipient};
+use margay_types::{ClientId, Index, SequenceNumber, SessionId};
+use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
+use margay_wire::refusal::Refusal;
+
+/// Was the command not applied when its turn came, so that its sequence number must be sent again? Then the numbers
+/// that were counted when it and the later commands were appended are wrong.
+fn leaves_number_free(code: Code) -> bool {
+    match code {
+        Code::NotNext | Code::WindowFull | Code::CacheFull => true,
+        Code::Output
+        | Code::OutputTooLarge
+        | Code::Skipped
+        | Code::SkippedByClient
+        | Code::OutputGone
+        | Code::UnknownSession
+        | Code::SessionClosed
+        | Code::SessionExpired
+        | Code::SessionReplaced
+        | Code::AttemptPassed
+        | Code::SessionsFull => false,
+    }
+}
+
+/// Sends one answer of the machine's host.
+pub(super) fn respond<S: Seams>(
+    context: &mut ShardContext<S>,
+    to: Requester,
+    head: ResponseHead,
+    answer: &HostAnswer<'_>,
+) {
+    match refusal_of(answer.code, answer.output) {
+        None => context.answer(to, head, answer.output),
+        Some(refusal) => context.refuse(to, head, &refusal),
+    }
+}
+
+/// The refusal for a code of the machine's host. `None` if the output itself is the answer.
+pub(crate) fn refusal_of(code: Code, output: &[u8]) -> Option<Refusal> {
+    Some(match code {
+        Code::Output => return None,
+        Code::OutputTooLarge => Refusal::OutputTooLarge,
+        Code::Skipped | Code::SkippedByClient => Refusal::Skipped,
+        Code::OutputGone => Refusal::OutputGone,
+        Code::NotNext => {
+            let next = output
+                .first_chunk()
+                .map_or(0, |bytes| u64::from_le_bytes(*bytes));
+            Refusal::NextIs {
+                sequence: SequenceNumber::new(next),
+            }
+        }
+        Code::WindowFull => Refusal::WindowFull,
+        Code::CacheFull => Refusal::Overloaded {
+            retry_after_ms: OVERLOADED_RETRY_MS,
+        },
+        Code::UnknownSession => Refusal::UnknownSession,
+        Code::SessionClosed => Refusal::SessionClosed,
+        Code::SessionExpired => Refusal::SessionExpired,
+        Code::SessionReplaced => Refusal::SessionReplaced,
+        Code::AttemptPassed => Refusal::AttemptTooLow,
+        Code::SessionsFull => Refusal::TooManySessions,
+    })
+}
+
+/// What a client receives when an entry has opened its session. The attachment number is set later, when the session is
+/// attached to the connection.
+fn opened(host: &Host, session: SessionId, incarnation: u32) -> Attached {
+    let applied = host.session(session).map(|view| view.applied);
+    Attached {
+        session,
+        next: applied.unwrap_or(SequenceNumber::new(0)).next(),
+        attachment: AttachmentNumber::NONE,
+        incarnation,
+        window: u32::from(host.limits().window),
+    }
+}
+
+impl Leader<'_> {
+    /// Sends the answers of the entry at `index` to the requests that wait for them here.
+    pub(super) fn route_answers<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        index: Index,
+        answers: &Answers,
+    ) {
+        let term = self.replica.term();
+        let appended_ns = self.state.waiters.oldest_ns();
+        let mut requester = self.state.waiters.take_appended(index, |_| {
+            unreachable!("every appended entry that somebody waits for is applied in order")
+        });
+        if let (Some(Purpose::Output), Some(appended_ns)) =
+            (requester.map(|to| to.purpose), appended_ns)
+        {
+            context.meters.on_command(context.now_ns - appended_ns);
+        }
+        for answer in answers.iter() {
+            let head = ResponseHead {
+                term,
+                index: answer.index,
+                events: answer.event_counter,
+            };
+            match answer.recipient {
+                Recipient::Command { session, sequence } => {
+                    let may_wait = !answers.events().is_empty() || answer.index != index;
+                    let waits = may_wait && self.machine.host.awaited(session, sequence).is_some();
+                    let name = (session, sequence);
+                    match requester {
+                        Some(to) if waits => self.answer_when_received(context, to, name),
+                        Some(to) => respond(context, to, head, &answer),
+                        None => {}
+                    }
+                    for (to, digest) in self.state.waiters.take_attached(name) {
+                        let duplicate = Duplicate { to, name, digest };
+                        self.answer_attached(context, duplicate, head, &answer);
+                    }
+                    if leaves_number_free(answer.code) {
+                        self.forget_numbers(context, session, head);
+                    }
+                }
+                Recipient::WithoutSession => {
+                    if let Some(to) = requester {
+                        respond(context, to, head, &answer);
+                    }
+                }
+                Recipient::Opening {
+                    client, session, ..
+                } => {
+                    let Some(to) = requester else { continue };
+                    let Some(session) = session else {
+                        respond(context, to, head, &answer);
+                        continue;
+                    };
+                    if self.is_of_another(context, to, session) {
+                        context.refuse(to, head, &Refusal::DENIED);
+                        continue;
+                    }
+                    self.attach_opened(context, to, head, (client, session));
+                }
+                Recipient::Ended { session } => {
+                    self.state.sequencing.forget(session);
+                    for to in self.state.waiters.take_attached_of(session) {
+                        respond(context, to, head, &answer);
+                    }
+                    if let Some(to) = requester.take_if(|to| to.purpose == Purpose::Close) {
+                        context.answer(to, head, &[]);
+                    }
+                }
+            }
+        }
+    }
+
+    fn attach_opened<S: Seams>(
+        &self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        head: ResponseHead,
+        (client, session): (ClientId, SessionId),
+    ) {
+        let attachment = Attachment {
+            group: self.id(),
+            session,
+            client,
+        };
+        let incarnation = self.identity.created().recovery_number;
+        let attached = opened(&self.machine.host, session, incarnation);
+        context.attach(to, head, attachment, attached);
+    }
+
+    #[cold]
+    fn answer_attached<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        duplicate: Duplicate,
+        head: ResponseHead,
+        answer: &HostAnswer<'_>,
+    ) {
+        let (session, sequence) = duplicate.name;
+        if let Outcome::Decided { index, .. } = self.machine.host.outcome(session, sequence) {
+            self.check_duplicate(context, index, duplicate);
+        } else {
+            respond(context, duplicate.to, head, answer);
+        }
+    }
+
+    /// A command was not applied when its turn came. The later ones of its session that were counted are not applied
+    /// either, and some may be in no log.
+    #[cold]
+    #[inline(never)]
+    fn forget_numbers<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        session: SessionId,
+        head: ResponseHead,
+    ) {
+        self.state.sequencing.forget(session);
+        let applied = self.machine.host.session(session).map(|view| view.applied);
+        let next = applied.unwrap_or(SequenceNumber::new(0)).next();
+        for to in self.state.waiters.take_attached_of(session) {
+            context.refuse(to, head, &Refusal::NextIs { sequence: next });
+        }
+    }
+}

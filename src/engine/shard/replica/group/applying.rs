@@ -1,0 +1,411 @@
+//! Applies committed entries to the machine, in order, and sends the answers to the waiting requests.
+//!
+//! Applying only computes. An answer is sent only if a request waits for it here, in this process life. So followers
+//! send no answers, and neither does a replay after a restart.
+//!
+//! A turn applies a limited number of bytes, for a limited time. Heartbeats then leave in time, however slow a machine
+//! is. A machine may also pause inside an entry, which ends its turn.
+
+use crate::limits::APPLY_BYTES_PER_TURN;
+use crate::shard::parts::links::clock::Clock;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::cold::{ColdDone, LoadFor};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::backlog::Backlog;
+use crate::shard::replica::slow_machine::BUDGET_NS;
+use crate::storage::record::{self, RecordKind, RecordView};
+use crate::storage::{Disk, Lent, Loaded, StorageError};
+use margay_machine::{
+    Answers, CommandView, Host, Input, InputError, KeepingEntry, Recipient, Stopped,
+};
+use margay_raft::{Configuration, EntryKind, Position};
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, ReplicaNumber};
+use std::cell::Cell;
+
+/// Whether a read of committed entries from disk is under way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loading {
+    /// No: the next entries are in memory, or there is nothing to apply.
+    No,
+    /// Yes, or it waits for a place. Applying continues when the entries arrive.
+    UnderWay,
+    /// No, and nothing is applied until there is memory again.
+    Paused,
+    /// No, but the machine must get its kept entries first.
+    Rebuilding,
+}
+
+impl<S: Seams> ShardContext<S> {
+    /// Reads some of these entries from disk. The caller has taken a place among the loads.
+    pub(crate) fn load(
+        &mut self,
+        (group, replica): (GroupId, ReplicaNumber),
+        first: Index,
+        last: Index,
+        purpose: LoadFor,
+    ) {
+        let load = self.log.load(group, first, last, APPLY_BYTES_PER_TURN);
+        let inbox = self.cold.clone();
+        self.log.disk().spawn(Box::pin(async move {
+            let result = load.await;
+            inbox.push(ColdDone::Loaded {
+                group,
+                replica,
+                purpose,
+                result,
+            });
+        }));
+    }
+}
+
+impl Group {
+    /// Are there committed entries that the machine has not applied, and can it apply them now?
+    pub(super) fn can_apply(&self) -> bool {
+        self.machine.state.is_running()
+            && self.loading == Loading::No
+            && self.machine.host.applied_index() < self.replica.commit_index()
+    }
+
+    /// Applies committed entries, as far as this turn allows, and answers the queries that waited for them.
+    pub(crate) fn apply_committed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let memory = &context.memory;
+        if ((memory.is_exhausted() && self.must_wait_for_memory(memory))
+            || (memory.slows(self.id) && !self.is_leading()))
+            && self.can_apply()
+        {
+            self.loading = Loading::Paused;
+        }
+        if self.can_apply() {
+            self.apply_some(context);
+            // Timers that did not fit into these entries get the next one at once.
+            if self.machine.are_sessions_dirty && !self.can_apply() {
+                self.append_due_tick(context);
+            }
+        }
+        if self.machine.backlog != Backlog::None {
+            self.follow_backlog(context);
+        }
+        if self.listeners.has_readers() {
+            self.tend_readers(context);
+        }
+        let term = self.replica.term();
+        let are_answered =
+            self.is_being_built() || self.reads.answer_ready(&self.machine.host, term, context);
+        context.deferred.note_blocked(self.id);
+        if self.can_apply() || !are_answered {
+            self.will_apply(context);
+        }
+    }
+
+    fn apply_some<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if let Some(loaded) = self.machine.loaded.take() {
+            return self.apply_loaded(context, loaded);
+        }
+        let (first, last) = (
+            self.machine.host.applied_index().next(),
+            self.replica.commit_index(),
+        );
+        match context
+            .log
+            .entries(self.id(), first, last, APPLY_BYTES_PER_TURN)
+        {
+            Lent::Memory(lent) => {
+                for piece in lent.pieces() {
+                    if self.apply_records(context, piece) < piece.len() {
+                        break;
+                    }
+                }
+            }
+            Lent::OnDisk => self.load_committed(context, first, last),
+            Lent::Absent => unreachable!("entry {first} is not applied, and yet released"),
+        }
+    }
+
+    fn load_committed<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        first: Index,
+        last: Index,
+    ) {
+        self.loading = Loading::UnderWay;
+        if !context.loads.try_begin() {
+            context.loads.wait(self.id());
+            return;
+        }
+        context.load(
+            (self.id(), self.replica.number()),
+            first,
+            last,
+            LoadFor::Apply,
+        );
+    }
+
+    /// A place for a read may be free now, so the machine tries again.
+    pub(crate) fn on_load_place<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.loading = Loading::No;
+        self.touch(context);
+    }
+
+    /// There is memory again.
+    pub(crate) fn resume_applying<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if self.loading == Loading::Paused {
+            self.on_load_place(context);
+        }
+    }
+
+    /// Something was read from the log for this replica.
+    pub(crate) fn on_loaded<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        purpose: LoadFor,
+        result: Result<Loaded, StorageError>,
+    ) {
+        match (purpose, result) {
+            (LoadFor::Skips, result) => self.on_skips_loaded(context, result),
+            (LoadFor::Duplicates(first), result) => {
+                let records = result.map(|it| it.bytes).unwrap_or_default();
+                self.on_duplicates_loaded(context, first, &records);
+            }
+            (LoadFor::Apply, Ok(records)) => {
+                self.on_committed_loaded(context, records.bytes);
+            }
+            (LoadFor::Append { to, append }, Ok(records)) => {
+                if let Some(mut leader) = self.as_leader() {
+                    leader.on_piece_loaded(context, to, append, &records);
+                }
+            }
+            (LoadFor::Stream { to, number }, result) => {
+                self.on_chunk_loaded(context, to, number, result);
+            }
+            (LoadFor::Apply, Err(error)) => self.on_unreadable(context, &error),
+            (LoadFor::Append { to, append }, Err(_)) => {
+                self.on_piece_unreadable(context, to, &append);
+            }
+        }
+    }
+
+    /// Committed entries have been read from disk.
+    fn on_committed_loaded<S: Seams>(&mut self, context: &mut ShardContext<S>, records: Vec<u8>) {
+        self.loading = Loading::No;
+        self.apply_loaded(context, (records, 0));
+        self.touch(context);
+    }
+
+    /// Applies entries that were read from disk, starting at the offset `from`. If the turn has no time for all of
+    /// them, the rest is kept for the next turn.
+    fn apply_loaded<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        (records, from): (Vec<u8>, usize),
+    ) {
+        let applied = self.apply_records(context, &records[from..]);
+        if from + applied < records.len() && self.machine.state.is_running() {
+            self.machine.loaded = Some((records, from + applied));
+        }
+    }
+
+    /// Applies whole records up to the commit index, while the turn has time. The records may begin at or before the
+    /// applied index; applied ones are skipped. Returns the bytes of the records that are done.
+    fn apply_records<S: Seams>(&mut self, context: &mut ShardContext<S>, bytes: &[u8]) -> usize {
+        let mut answers = context.answers.take().unwrap_or_default();
+        let (mut applied_bytes, mut since_ns) = (0, context.budget.begin_timing(&context.clock));
+        let mut shown_bytes = 0;
+        for entry in record::lent_records(bytes) {
+            if entry.index() > self.replica.commit_index()
+                || !self.machine.state.is_running()
+                || context.budget.is_spent()
+            {
+                break;
+            }
+            if entry.index() > self.machine.host.applied_index() {
+                if applied_bytes >= shown_bytes && entry.index() < self.replica.commit_index() {
+                    shown_bytes = look_ahead(&self.machine.host, bytes, applied_bytes);
+                }
+                answers.clear();
+                self.apply_one(context, &entry, &mut answers);
+                let now_ns = context.clock.now_ns();
+                let took_ns = now_ns.saturating_sub(since_ns);
+                since_ns = now_ns;
+                context.meters.on_applied(took_ns);
+                context.budget.ns_left = context.budget.ns_left.saturating_sub(took_ns);
+                if took_ns >= BUDGET_NS {
+                    self.on_applied_in(context, &entry, took_ns);
+                    since_ns = context.budget.measured_ns;
+                }
+                if self.machine.host.is_paused() {
+                    break;
+                }
+            }
+            let entry_bytes = entry.bytes().len();
+            applied_bytes += entry_bytes;
+            context.budget.bytes_left = context.budget.bytes_left.saturating_sub(entry_bytes);
+            if context.budget.ns_left == 0 {
+                context.budget.bytes_left = 0;
+            }
+        }
+        context.answers = Some(answers);
+        applied_bytes
+    }
+
+    fn apply_one<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        entry: &RecordView<'_>,
+        answers: &mut Answers,
+    ) {
+        let view = entry.entry().expect("the log lends entries");
+        let log_time = entry.log_time().expect("an entry has a log time");
+        let (index, term) = (entry.index(), entry.term());
+        let was_paused = self.machine.host.is_paused();
+        let applied = match Input::decode(view.kind.number(), view.payload) {
+            Ok(Input::Command(_))
+                if mutant::is(Mutant::MarkDecidesAtApply) && context.memory.is_full() =>
+            {
+                self.machine
+                    .host
+                    .apply(index, log_time, term, Input::Tick, answers)
+            }
+            Ok(input) => self
+                .machine
+                .host
+                .apply_until_pause(index, log_time, term, input, answers),
+            Err(_) => apply_keeping(&mut self.machine.host, entry, answers),
+        };
+        if was_paused || self.machine.host.is_paused() {
+            self.time_pause(context);
+        }
+        match applied {
+            Ok(()) if self.machine.host.is_paused() => {}
+            Ok(()) => {
+                if let Some(mut leader) = self.as_leader() {
+                    leader.route_answers(context, index, answers);
+                }
+                self.end_attachments(context, answers);
+                for (session, _) in answers.events() {
+                    self.send_events(context, *session);
+                }
+                self.machine.are_sessions_dirty |= answers.has_changed_timers();
+                if view.kind != EntryKind::CommandPlain {
+                    self.after_apply(context, entry.position(), view.kind, view.payload);
+                }
+            }
+            Err(stopped) => self.on_stopped(context, stopped),
+        }
+    }
+
+    /// Log time stands still while an entry or a backlog takes several turns, so that no lease or session ends for it.
+    #[cold]
+    pub(super) fn time_pause<S: Seams>(&mut self, context: &ShardContext<S>) {
+        let is_paused = self.machine.host.is_paused() && self.machine.state.is_running();
+        let is_paused = is_paused || self.applies_backlog();
+        self.machine.are_sessions_dirty = true;
+        if let Some(leader) = self.as_leader() {
+            leader.state.clock.set_stopped(is_paused, context.observed);
+        }
+    }
+
+    /// Does what an entry requires of the replica, besides its machine.
+    #[cold]
+    #[inline(never)]
+    fn after_apply<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        at: Position,
+        kind: EntryKind,
+        payload: &[u8],
+    ) {
+        match kind {
+            EntryKind::Checkpoint => self.begin_checkpoint(context, at),
+            EntryKind::Configuration => {
+                let configuration = Configuration::decode(payload);
+                let configuration = configuration.expect("the core took it into force");
+                let before = self.machine.applied_configuration.1.history.recoveries();
+                let recoveries = configuration.history.recoveries().len();
+                let recoveries = recoveries.saturating_sub(before.len());
+                self.machine.host.on_recovered(recoveries);
+                self.note_members(context, at.index, &configuration);
+                self.machine.applied_configuration = (at.index, configuration);
+            }
+            // A corrected binary would carry out the skipped callback, if it had to apply that entry again.
+            EntryKind::Skip => self.machine.triggers.on_skip(),
+            // Commands only postpone the expiry of their session, so they never make the upkeep due earlier.
+            EntryKind::CommandPlain | EntryKind::CommandKeeping => return,
+            EntryKind::NoOp => {
+                if let Some(mut leader) = self.as_leader() {
+                    leader.on_term_applied(context);
+                }
+            }
+            EntryKind::Expire | EntryKind::Refresh => {
+                if let Some(mut leader) = self.as_leader() {
+                    leader.answer_renewals(context);
+                }
+            }
+            EntryKind::Open | EntryKind::Close | EntryKind::Tick => {}
+            EntryKind::Settings => {
+                self.checkpoints.on_raised();
+                self.note_versions(context, at.index);
+            }
+        }
+        self.machine.are_sessions_dirty = true;
+    }
+
+    /// Detaches ended sessions from the connections of this node, whether or not it leads: a client may have attached
+    /// its session here before it went to another leader.
+    fn end_attachments<S: Seams>(&mut self, context: &mut ShardContext<S>, answers: &Answers) {
+        for answer in answers.iter() {
+            if let Recipient::Ended { session } = answer.recipient {
+                context.attachments.on_ended(self.id(), session);
+                self.listeners.forget(session);
+                if let Some(mut leader) = self.as_leader() {
+                    leader.end_waits_for(context, session, u64::MAX);
+                }
+            }
+        }
+    }
+}
+
+/// Shows the machine the commands in these records, from the offset `from` on. Returns the offset up to which it has
+/// looked; the end, if it does not care.
+#[inline(never)]
+fn look_ahead(host: &Host, records: &[u8], from: usize) -> usize {
+    let (ahead, seen_bytes) = (&records[from..], Cell::new(None));
+    host.look_ahead(&|offset| {
+        record::lent_records(&ahead[*offset..]).find_map(|record| {
+            *offset += record.bytes().len();
+            seen_bytes.set(seen_bytes.get().max(Some(*offset)));
+            let is_command = record.kind() == RecordKind::Entry(EntryKind::CommandPlain);
+            is_command.then(|| CommandView::decode(record.payload()).ok())?
+        })
+    });
+    from + seen_bytes.get().unwrap_or(ahead.len())
+}
+
+/// Applies an entry that is no [`Input`]: one that may be kept, or one of a later version.
+#[inline(never)]
+fn apply_keeping(
+    host: &mut Host,
+    entry: &RecordView<'_>,
+    answers: &mut Answers,
+) -> Result<(), Stopped> {
+    match keeping_entry(entry) {
+        Ok(entry) => host.apply_keeping(&entry, answers),
+        Err(_) => Err(host.stop_unfit(entry.index())),
+    }
+}
+
+/// Decodes an entry that may be kept.
+pub(crate) fn keeping_entry<'a>(record: &RecordView<'a>) -> Result<KeepingEntry<'a>, InputError> {
+    let kind = record.kind();
+    let time = record
+        .log_time()
+        .filter(|_| kind == RecordKind::Entry(EntryKind::CommandKeeping));
+    let place = (
+        record.index(),
+        time.ok_or(InputError::Kind(kind.number()))?,
+        record.term(),
+    );
+    let bytes = u32::try_from(record.bytes().len()).expect("a record is small");
+    KeepingEntry::decode(place, (record.checksum(), bytes), record.payload())
+}

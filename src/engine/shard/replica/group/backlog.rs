@@ -1,0 +1,100 @@
+//! The entries that a new machine, or a new leader, must apply before it can serve.
+//!
+//! Meanwhile no client is heard, so a leader's log time stands still. It runs while the entries wait for a quorum or
+//! for memory, because only timers may be able to free the room.
+
+use crate::codes::Code;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::applying::Loading;
+use margay_raft::MemberProgress;
+use margay_types::{Index, Rules};
+use margay_wire::peer::KeptSays;
+
+/// Up to where a machine must apply, and why.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Backlog {
+    None,
+    /// It was made from a checkpoint or a creation, and the log has entries behind that.
+    Replay(Index),
+    /// Its replica was elected.
+    Term(Index),
+}
+
+impl Backlog {
+    pub(super) const fn on_elected(&mut self, term_start: Index) {
+        *self = match self {
+            Self::Replay(_) => Self::Replay(term_start),
+            Self::None | Self::Term(_) => Self::Term(term_start),
+        };
+    }
+
+    /// That of a machine which has applied so much of a log.
+    pub(super) fn of_new_machine(applied: Index, last: Index) -> Self {
+        match applied < last {
+            true => Self::Replay(last),
+            false => Self::None,
+        }
+    }
+}
+
+impl Group {
+    /// Is the machine at work on its backlog?
+    pub(super) fn applies_backlog(&self) -> bool {
+        self.machine.backlog != Backlog::None
+            && self.machine.state.is_running()
+            && matches!(self.loading, Loading::No | Loading::UnderWay)
+            && self.machine.host.applied_index() < self.replica.commit_index()
+    }
+
+    pub(crate) fn is_replaying(&self) -> bool {
+        matches!(self.machine.backlog, Backlog::Replay(_)) && self.applies_backlog()
+    }
+
+    /// Called after the machine has had its turn. A follower must also work off what has come meanwhile.
+    #[cold]
+    pub(super) fn follow_backlog<S: Seams>(&mut self, context: &ShardContext<S>) {
+        if let Backlog::Replay(end) | Backlog::Term(end) = self.machine.backlog
+            && self.machine.host.applied_index() >= end.min(self.tail.last)
+            && (self.is_leading() || !self.is_far_behind(self.replica.commit_index()))
+        {
+            self.machine.backlog = Backlog::None;
+        }
+        self.time_pause(context);
+    }
+
+    /// Periodic: keeps leadership away from a replica that replays, or writes a lost segment again.
+    pub(super) fn avoid_leading<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let is_rewriting = context.log.has_doubtful() && self.machine.state.is_running();
+        if !(self.is_replaying() || is_rewriting) || context.versions.rules() < Rules::KEEPING {
+            return;
+        }
+        if let Some(leader) = self.replica.leader() {
+            self.send_kept(context, leader, &KeptSays::Rebuilds(u64::MAX));
+        }
+        if self.is_replaying() && !self.tenure.is_new(context.alarms.tick()) {
+            let ready = self
+                .replica
+                .progress()
+                .filter(|it| self.can_serve(it, context.now_ns));
+            let ready: Vec<_> = ready.map(|it| it.number).collect();
+            self.hand_over(context, |it| ready.contains(&it.number));
+        }
+    }
+
+    /// Would this member serve at once as the next leader?
+    pub(crate) fn can_serve(&self, member: &MemberProgress, now_ns: u64) -> bool {
+        let state = self.leader_state();
+        member.applies && state.is_some_and(|it| !it.kept.is_rebuilding(member.number, now_ns))
+    }
+
+    pub(crate) fn news_of_replay(&self) -> Option<News> {
+        self.is_replaying().then(|| News {
+            code: Code::MemberBehind,
+            group: Some(self.id()),
+            text: "its machine replays the log".to_owned(),
+        })
+    }
+}

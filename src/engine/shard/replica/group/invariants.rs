@@ -1,0 +1,163 @@
+//! Invariants of a replica that hold between two turns.
+
+use crate::limits::{WAITERS_MAX, WAITING_READS_MAX};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::applying::Loading;
+
+impl Group {
+    pub(crate) fn check<S: Seams>(&self, context: &ShardContext<S>) {
+        self.replica.check();
+        self.machine.host.check();
+        self.check_indexes();
+        self.check_leader();
+        self.check_agenda(context);
+        self.check_alarm(context);
+        self.check_upkeep(context);
+        self.check_lease(context);
+        self.check_lineage();
+        self.check_stamps();
+        self.check_cleaning(context);
+        assert!(
+            self.reads.count() <= WAITING_READS_MAX,
+            "{} reads of group {} wait",
+            self.reads.count(),
+            self.id()
+        );
+    }
+
+    fn check_indexes(&self) {
+        let group = self.id();
+        let (applied, commit) = (
+            self.machine.host.applied_index(),
+            self.replica.commit_index(),
+        );
+        assert!(
+            applied <= commit,
+            "group {group} applied {applied}, and {commit} is committed"
+        );
+        assert!(
+            self.tail.last == self.replica.last_index(),
+            "the log of group {group} ends at {}, and its core says {}",
+            self.tail.last,
+            self.replica.last_index()
+        );
+        assert!(
+            self.machine.host.log_time() <= self.tail.time_max,
+            "the machine of group {group} is at {}, behind all entries",
+            self.machine.host.log_time()
+        );
+        assert!(
+            self.machine.applied_configuration.0 <= applied,
+            "the configuration at {} of group {group} is not applied",
+            self.machine.applied_configuration.0
+        );
+        assert!(
+            self.replica.log_floor().index <= applied,
+            "entries of group {group} went that are not applied"
+        );
+    }
+
+    fn check_leader(&self) {
+        let group = self.id();
+        let led = self.replica.is_leader().then(|| self.replica.term());
+        assert!(
+            self.leader_state().map(|state| state.term) == led,
+            "group {group} is led in {led:?}, and has no state of a leader"
+        );
+        let Some(state) = &self.leader else { return };
+        assert!(
+            state.waiters.count() <= WAITERS_MAX,
+            "{} requests wait for entries of group {group}",
+            state.waiters.count()
+        );
+        if self.machine.state.is_running() {
+            let mut sessions = state.waiters.sessions();
+            let ended = sessions.find(|session| self.machine.host.session(*session).is_none());
+            assert!(
+                ended.is_none(),
+                "somebody waits for a command of session {ended:?} of group {group}, which has ended"
+            );
+        }
+        assert!(
+            state.housekeeping <= self.tail.last,
+            "the housekeeping of group {group} is at {}, behind its log",
+            state.housekeeping
+        );
+        let (Some(first), Some(last)) = (state.waiters.first(), state.waiters.last()) else {
+            return;
+        };
+        assert!(
+            last <= self.tail.last,
+            "somebody waits for entry {last} of group {group}, which is not there"
+        );
+        assert!(
+            first > self.machine.host.applied_index(),
+            "entry {first} of group {group} was applied, and somebody waits for it"
+        );
+    }
+
+    /// Work that can continue is on the agenda.
+    fn check_agenda<S: Seams>(&self, context: &ShardContext<S>) {
+        let group = self.id();
+        assert!(
+            !self.can_apply() || self.on_agenda.applies(),
+            "group {group} has committed entries, and nobody applies them"
+        );
+        assert!(
+            !self.is_loading() || context.loads.count() > 0,
+            "group {group} waits for entries that nobody reads"
+        );
+        assert!(
+            (self.loading == Loading::Rebuilding) == self.is_rebuilding(),
+            "group {group} is {:?}, and its rebuild says otherwise",
+            self.loading
+        );
+    }
+
+    /// The alarm rings no later than the core is due.
+    fn check_alarm<S: Seams>(&self, context: &ShardContext<S>) {
+        if self.on_agenda.sends() || self.is_set_aside() {
+            return;
+        }
+        let (group, now) = (self.id(), context.alarms.tick());
+        if self.quiescence.is_quiescent() {
+            let is_calm = self.replica.last_index() == self.replica.commit_index();
+            assert!(
+                is_calm,
+                "group {group} is quiescent, and has entries to commit"
+            );
+            return;
+        }
+        assert!(
+            self.alarm_tick > now && self.alarm_tick != u64::MAX,
+            "the alarm of group {group} is set to {}, and it is {now}",
+            self.alarm_tick
+        );
+        let due = self.counted_tick + u64::from(self.replica.ticks_until_due());
+        assert!(
+            self.alarm_tick <= due,
+            "the alarm of group {group} is set to {}, and its core is due at {due}",
+            self.alarm_tick
+        );
+    }
+
+    /// Upkeep that is due is scheduled.
+    fn check_upkeep<S: Seams>(&self, context: &ShardContext<S>) {
+        if self.on_agenda.applies() || self.machine.host.applied_index() < self.tail.last {
+            return;
+        }
+        let group = self.id();
+        let due_ns = self.sessions_due(context.observed.ns());
+        assert!(
+            self.upkeep_ns <= due_ns,
+            "sessions of group {group} are due at {due_ns} ns, and looked at {}",
+            self.upkeep_ns
+        );
+        assert!(
+            !self.needs_upkeep(context) || context.upkeep.contains(group),
+            "group {group} has a due task, and is not visited"
+        );
+    }
+}

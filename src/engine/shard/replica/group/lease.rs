@@ -1,0 +1,164 @@
+//! The clock of a leader's lease. The core says on which rounds a lease rests; this file says when they started.
+//!
+//! ```text
+//!   leader     round starts ───────────────── lease ─────────────────┤ drift
+//!   follower        └──> hears it, and elects nobody for its election timeout ──┤
+//! ```
+//!
+//! A start is noted before the round leaves, by the time of the turn, so it is never too late. A lease is judged by a
+//! reading of the clock after the request was taken, so a process that was stopped in between finds it ended.
+//!
+//! Starts are noted from the first read of a term that could use them. Other groups pay nothing.
+
+use crate::limits::{LEASE_PERCENT, TICK_NS};
+use crate::shard::parts::links::clock::Clock;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use margay_raft::Round;
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, Ticks};
+use std::collections::VecDeque;
+
+/// A follower may count this many ticks at once after it has heard its leader: one of that turn, and two that are late.
+const LEASE_EARLY_TICKS: u32 = 3;
+/// Most starts of rounds that a leader knows. The oldest is forgotten, when its lease has ended anyway.
+/// Test: `many_rounds_share_few_starts_and_none_is_too_late`.
+const LEASE_STARTS_MAX: usize = 32;
+
+/// When the recent rounds of a term started.
+#[derive(Debug, Default)]
+pub(super) struct RoundStarts {
+    /// No round from this one on started before this time. Ascending in both.
+    starts: VecDeque<(Round, u64)>,
+}
+
+impl RoundStarts {
+    /// Round `next` has not started at `now_ns`. Rounds within `spacing_ns` share the start of the first.
+    fn note(&mut self, next: Round, now_ns: u64, spacing_ns: u64) {
+        match self.starts.back_mut() {
+            Some((round, at_ns)) if *round == next => *at_ns = now_ns,
+            Some((_, at_ns)) if now_ns < *at_ns + spacing_ns => {}
+            Some(_) | None => {
+                if self.starts.len() == LEASE_STARTS_MAX {
+                    self.starts.pop_front();
+                }
+                self.starts.push_back((next, now_ns));
+            }
+        }
+    }
+
+    /// Until when a member that confirmed `round` elects nobody else; 0 if the start of the round is not known.
+    fn promise_end_ns(&self, round: Round, honoured: Ticks) -> u64 {
+        let start = self.starts.iter().rfind(|(first, _)| *first <= round);
+        let ticks = u64::from(honoured.number().saturating_sub(LEASE_EARLY_TICKS));
+        start.map_or(0, |(_, at_ns)| {
+            at_ns + ticks * TICK_NS / 100 * LEASE_PERCENT
+        })
+    }
+}
+
+impl Group {
+    /// The index that a linearizable read must see, if a lease proves it. Call it after the request was taken.
+    pub(super) fn index_by_lease<S: Seams>(&mut self, context: &ShardContext<S>) -> Option<Index> {
+        if !context.timing.has_leases() {
+            return None;
+        }
+        self.note_round_start(context);
+        let starts = &self.leader.as_ref()?.round_starts;
+        let promise_end_ns = |round, honoured| starts.promise_end_ns(round, honoured);
+        let end_ns = self.replica.lease_end(promise_end_ns);
+        let now_ns = context.clock.now_ns();
+        let now_ns = match mutant::is(Mutant::LeaseByOldClock) {
+            true => context.now_ns,
+            false => now_ns,
+        };
+        (now_ns < end_ns).then(|| self.replica.commit_index())
+    }
+
+    /// A round may be about to begin. It renews the lease, if anybody has asked for one.
+    pub(super) fn prepare_lease<S: Seams>(&mut self, context: &ShardContext<S>) {
+        let leader = self.leader.as_ref().filter(|_| context.timing.has_leases());
+        if leader.is_some_and(|it| !it.round_starts.starts.is_empty()) {
+            self.note_round_start(context);
+        }
+    }
+
+    fn note_round_start<S: Seams>(&mut self, context: &ShardContext<S>) {
+        if let (Some(leader), Some(next)) = (&mut self.leader, self.replica.next_round()) {
+            let spacing_ns = context.timing.election_ticks() * TICK_NS / LEASE_STARTS_MAX as u64;
+            leader.round_starts.note(next, context.now_ns, spacing_ns);
+        }
+    }
+
+    /// What no leader may do: an answer moves the start of its round to now.
+    pub(super) fn restart_round(&mut self, message: &margay_raft::Message, now_ns: u64) {
+        if let margay_raft::Message::HeartbeatResponse(answer) = message
+            && let Some(leader) = &mut self.leader
+            && mutant::is(Mutant::LeaseFromEndOfRound)
+        {
+            let starts = leader.round_starts.starts.iter_mut();
+            let answered = starts.filter(|(round, _)| *round <= answer.round);
+            answered.for_each(|(_, at_ns)| *at_ns = now_ns);
+        }
+    }
+
+    /// No start of a round is noted too late, or the lease would outlast the promises that it rests on.
+    pub(super) fn check_lease<S: Seams>(&self, context: &ShardContext<S>) {
+        let Some(leader) = &self.leader else { return };
+        let (group, starts) = (self.id(), &leader.round_starts.starts);
+        assert!(
+            starts.len() <= LEASE_STARTS_MAX,
+            "group {group} keeps too many starts of rounds: {starts:?}"
+        );
+        assert!(
+            starts.iter().is_sorted_by(|a, b| a.0 < b.0),
+            "the rounds of group {group} do not ascend: {starts:?}"
+        );
+        assert!(
+            starts.iter().is_sorted_by(|a, b| a.1 <= b.1),
+            "a round of group {group} started after a later one: {starts:?}"
+        );
+        let Some((round, at_ns)) = starts.back() else {
+            return;
+        };
+        assert!(
+            Some(*round) <= self.replica.next_round(),
+            "group {group} has a start for {round:?}, which is beyond its next round"
+        );
+        assert!(
+            *at_ns <= context.now_ns,
+            "{round:?} of group {group} starts in the future, at {at_ns} ns"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: u64 = 1_000_000;
+
+    #[test]
+    fn a_promise_is_shortened_by_early_ticks_and_by_drift() {
+        let mut starts = RoundStarts::default();
+        starts.note(Round(4), 1_000 * MS, MS);
+        for (round, ticks, end_ms) in [(3, 30, 0), (4, 30, 1_243), (9, 5, 1_018), (4, 2, 1_000)] {
+            let end_ns = starts.promise_end_ns(Round(round), Ticks::new(ticks));
+            assert_eq!(end_ns, end_ms * MS);
+        }
+    }
+
+    #[test]
+    fn many_rounds_share_few_starts_and_none_is_too_late() {
+        let mut starts = RoundStarts::default();
+        for round in 1..=1_000 {
+            starts.note(Round(round), round * MS, 10 * MS);
+        }
+        assert_eq!(starts.starts.len(), LEASE_STARTS_MAX);
+        for round in 1..=1_000 {
+            let start_ms = starts.promise_end_ns(Round(round), Ticks::new(0)) / MS;
+            assert!(start_ms <= round && (round < 700 || round < start_ms + 10));
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! How a client's command becomes an entry in the log: who may append, and in which order.
+//!
+//! ```text
+//!   Command ─> attached here? ─> leading? ─> sequence known? ─┬─ next    ─> admitted? ─> decodes? ─> append, wait
+//!                                                             ├─ earlier ─> answer, or wait with the first request
+//!                                                             └─ gap     ─> refuse, with the next sequence number
+//! ```
+//!
+//! A refusal uses no sequence number and leaves no state behind. The client sends the command again, in order.
+
+use crate::limits::{
+    COMMAND_BYTES_MAX, GROWTH_UNCHECKED_BYTES_MAX, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX,
+    WAITERS_MAX,
+};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::attachments::Attachment;
+use crate::shard::parts::requests::digest::CommandDigest;
+use crate::shard::parts::requests::requester::Requester;
+use crate::shard::parts::requests::sequencing::Place;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::duplicates::Duplicate;
+use crate::shard::replica::group::leader::Leader;
+use crate::storage::record;
+use margay_machine::{CommandView, Outcome, SKIP};
+use margay_raft::{EntryKind, ProposeError};
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, Rules, SequenceNumber, SessionId};
+use margay_wire::refusal::Refusal;
+
+impl Group {
+    /// A command of an attached session.
+    pub(crate) fn on_command<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        attachment: &Attachment,
+        payload: &[u8],
+    ) {
+        if let Err(refusal) = self.try_command(context, to, attachment, payload) {
+            self.on_heard(context, attachment.session);
+            context.refuse(to, self.head(), &refusal);
+        }
+    }
+
+    fn try_command<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        attachment: &Attachment,
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        let mut leader = self.serving()?;
+        let header = header_of(payload)?;
+        if header.session != Some(attachment.session) {
+            return Err(Refusal::BadRequest);
+        }
+        let (session, sequence) = (attachment.session, header.sequence);
+        match leader.place_of(session, sequence)? {
+            Place::Earlier if mutant::is(Mutant::DuplicateExecuted) => {
+                leader.append_command(context, to, session, &header, payload)
+            }
+            Place::Next => leader.append_command(context, to, session, &header, payload),
+            Place::Earlier => {
+                self.on_heard(context, session);
+                self.serving()?.on_duplicate(context, to, session, &header)
+            }
+            Place::Gap { next } => Err(Refusal::NextIs { sequence: next }),
+        }
+    }
+}
+
+impl Leader<'_> {
+    /// A command of level `None`. It is appended as often as it arrives.
+    pub(crate) fn try_loose_command<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        let header = header_of(payload)?;
+        if header.session.is_some() {
+            return Err(Refusal::BadRequest);
+        }
+        self.admit(context, &header, payload.len())?;
+        let checked = self.machine.host.check_with_growth(&header).ok();
+        let (_, growth_bytes) = checked
+            .filter(|_| self.machine.host.takes_loose_commands())
+            .ok_or(Refusal::BadOperation)?;
+        self.append_growing(context, to, self.kind_of(&header)?, (payload, growth_bytes))?;
+        self.state.door.on_taken();
+
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn place_of(&mut self, session: SessionId, sequence: SequenceNumber) -> Result<Place, Refusal> {
+        let has_applied_own_term = self.has_applied_own_term();
+        let applied = self.machine.host.applied_index();
+        let host = &self.machine.host;
+
+        let not_ready = Refusal::NotReady {
+            retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
+        };
+        if !self.state.sequencing.is_ready(applied) {
+            return Err(not_ready);
+        }
+        let place = self.state.sequencing.place(session, sequence, || {
+            host.session(session).map(|view| view.applied)
+        });
+        match place {
+            Some(place) => Ok(place),
+            None if has_applied_own_term => Err(self.machine.why_missing(session)),
+            None => Err(not_ready),
+        }
+    }
+
+    fn append_command<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        session: SessionId,
+        header: &CommandView<'_>,
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        // Admission comes before the machine decodes the command: an overloaded leader must not do that work, too. A
+        // skip is admitted like upkeep, because it releases the commands that wait after it.
+        if header.operation == SKIP {
+            self.admit_upkeep(context, payload.len())?;
+        } else {
+            self.admit(context, header, payload.len())?;
+        }
+        let (command, growth_bytes) = self
+            .machine
+            .host
+            .check_with_growth(header)
+            .map_err(|_| Refusal::BadOperation)?;
+        let limits = self.machine.host.limits();
+        if !limits.is_in_window(command.sequence, command.acknowledged_below) {
+            return Err(Refusal::WindowFull);
+        }
+        self.admit_output(session, &command, context.now_ns)?;
+        self.append_growing(context, to, self.kind_of(header)?, (payload, growth_bytes))?;
+        let output_bytes_max = command.cached_bytes_max;
+        self.state
+            .sequencing
+            .count(session, command.sequence, output_bytes_max);
+        self.state.door.on_taken();
+
+        Ok(())
+    }
+
+    /// The kind of a command's entry. Members with older rules could not keep one.
+    #[inline]
+    fn kind_of(&self, command: &CommandView<'_>) -> Result<EntryKind, Refusal> {
+        let host = &self.machine.host;
+        match host.keeps(command.operation) {
+            false => Ok(EntryKind::CommandPlain),
+            true if host.rules() >= Rules::KEEPING => Ok(EntryKind::CommandKeeping),
+            true => Err(Refusal::BadOperation),
+        }
+    }
+
+    /// Appends an entry, and answers the request when it is applied.
+    pub(crate) fn append_for<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        kind: EntryKind,
+        payload: &[u8],
+    ) -> Result<(), Refusal> {
+        self.append_growing(context, to, kind, (payload, 0))
+    }
+
+    /// The same for a command that counts as so much larger while it is under way.
+    #[inline(always)]
+    fn append_growing<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        kind: EntryKind,
+        (payload, growth_bytes): (&[u8], usize),
+    ) -> Result<(), Refusal> {
+        if growth_bytes > GROWTH_UNCHECKED_BYTES_MAX
+            && !context.memory.has_room_for(growth_bytes as u64)
+        {
+            return Err(Refusal::NoSpace {
+                retry_after_ms: crate::limits::NO_SPACE_RETRY_MS,
+            });
+        }
+        let growth_bytes = growth_bytes.min(PROPOSAL_BYTES_MAX);
+        if growth_bytes > 0 && !context.memory.take_growth(growth_bytes as u64) {
+            return Err(self.overloaded(context.now_ns));
+        }
+        let index = self.append(context, kind, payload)?;
+
+        let bytes = payload.len() + growth_bytes;
+        self.state.waiters.push(index, to, bytes, context.now_ns);
+        Ok(())
+    }
+
+    /// Appends an entry, in this turn. Every entry that a shard proposes passes here, so a hold needs no other check.
+    pub(crate) fn append<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        kind: EntryKind,
+        payload: &[u8],
+    ) -> Result<Index, Refusal> {
+        if self.state.hold.bars_entries(context.now_ns) {
+            return Err(Refusal::NotReady {
+                retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
+            });
+        }
+        let size_bytes = u32::try_from(record::record_bytes(payload.len()))
+            .expect("payloads are far below 4 GiB");
+        let proposed = self
+            .replica
+            .propose(kind, size_bytes)
+            .map_err(|error| match error {
+                ProposeError::NotLeader { .. } => self.routing().not_leader(),
+                ProposeError::Transferring => Refusal::NotReady {
+                    retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
+                },
+            })?;
+        self.store(context, proposed, kind, &[payload]);
+        let group = self.id();
+        self.on_agenda.will_send(group, &mut context.agenda);
+        Ok(proposed.position.index)
+    }
+
+    /// A command whose sequence number was used before. The client gets the output, or waits together with the first
+    /// request. Nothing is logged twice.
+    #[cold]
+    fn on_duplicate<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        session: SessionId,
+        command: &CommandView<'_>,
+    ) -> Result<(), Refusal> {
+        let (has_applied_own_term, sequence) = (self.has_applied_own_term(), command.sequence);
+        // Under an idempotency key, the first output answers any command.
+        let digest = match self.machine.host.is_keyed(session) {
+            true => CommandDigest::ANY,
+            false => CommandDigest::of(command),
+        };
+        match self.machine.host.outcome(session, sequence) {
+            Outcome::Decided { index, .. } => {
+                let name = (session, sequence);
+                self.check_duplicate(context, index, Duplicate { to, name, digest });
+                Ok(())
+            }
+            Outcome::Gone if has_applied_own_term => Err(Refusal::OutputGone),
+            Outcome::NotYet => {
+                if self.state.waiters.count() >= WAITERS_MAX {
+                    return Err(Refusal::Overloaded {
+                        retry_after_ms: OVERLOADED_RETRY_MS,
+                    });
+                }
+                self.state.waiters.attach((session, sequence), to, digest);
+                Ok(())
+            }
+            Outcome::NoSession(_) if has_applied_own_term => Err(self.machine.why_missing(session)),
+            Outcome::Gone | Outcome::NoSession(_) => {
+                self.refuse_not_ready(context, to);
+                Ok(())
+            }
+        }
+    }
+}
+
+#[inline(always)]
+fn header_of(payload: &[u8]) -> Result<CommandView<'_>, Refusal> {
+    if payload.len() > COMMAND_BYTES_MAX {
+        let bytes_max = u32::try_from(COMMAND_BYTES_MAX).expect("a limit below 4 GiB");
+        return Err(Refusal::CommandTooLarge { bytes_max });
+    }
+    CommandView::decode(payload).map_err(|_| Refusal::BadOperation)
+}

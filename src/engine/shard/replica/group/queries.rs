@@ -1,0 +1,248 @@
+//! Queries to the machine: the index that an answer must reflect, and the queries that wait for it.
+//!
+//! ```text
+//!   Causal         applied >= the index that the client has seen           any replica
+//!   Sequential     ... and the session's earlier commands are applied      any replica
+//!   Linearizable   ... and an index that a quorum confirmed after arrival  the leader, or a follower that asks it
+//! ```
+//!
+//! A bound on staleness needs an index that a quorum has confirmed within that time. If there is none, the query asks
+//! for one like a linearizable one, and the next queries share it.
+//!
+//! A query may also ask for an entry that does not exist yet. Its answer then leaves with that of the next command, so
+//! a client follows a machine without polling and without events.
+//!
+//! A query is answered from the current state as soon as its index is applied. A query that waits too long is refused,
+//! so that the client can try another node.
+
+use crate::limits::{
+    LATER_QUERY_MS, MAP_CONFIRMATION_MS, MAP_CONFIRMATION_MS_MAX, OVERLOADED_RETRY_MS,
+    WAITING_READ_MS,
+};
+use crate::shard::parts::links::clock::Clock;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::requester::{Purpose, Requester};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::reads::Question;
+use margay_raft::{ReadId, Standing};
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, SequenceNumber, SessionId};
+use margay_wire::client::{Identity, Query, QueryLevel};
+use margay_wire::refusal::Refusal;
+
+/// What this node's clock may show for each millisecond of a bound on staleness. The rest allows for a slow clock.
+const AGE_NS_PER_MS: u64 = 900_000;
+
+/// What a query wants of the state, besides its level.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Wish {
+    Nothing,
+    /// It must have all that was committed so many milliseconds ago.
+    Recent(u32),
+    /// It should have an entry after this one.
+    Later(Index),
+}
+
+impl Group {
+    /// A query. If it has a session, that was checked when the session was attached.
+    pub(crate) fn on_query<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        session: Option<SessionId>,
+        query: &Query<'_>,
+        wish: Wish,
+    ) {
+        if !self.reads.has_room(query.payload.len()) {
+            let refusal = Refusal::Overloaded {
+                retry_after_ms: OVERLOADED_RETRY_MS,
+            };
+            context.refuse(to, self.head(), &refusal);
+            return;
+        }
+        if self.replica.standing() != Standing::Whole {
+            // What this replica has applied may be older than what was answered here before.
+            let refusal = self.routing().not_leader();
+            context.refuse(to, self.head(), &refusal);
+            return;
+        }
+        if session.is_some()
+            && !self.is_leading()
+            && let Err(refusal) = self.check_readers()
+        {
+            return context.refuse(to, self.head(), &refusal);
+        }
+        let seen = query.seen;
+        let seen = if mutant::is(Mutant::QuerySeesLess) {
+            Index::ZERO
+        } else {
+            seen
+        };
+        let wait_ms = context.timing.wait_ms(WAITING_READ_MS);
+        let (age_ms_max, after, wait_ms) = match wish {
+            Wish::Nothing => (None, None, wait_ms),
+            Wish::Recent(age_ms) => (Some(age_ms), None, wait_ms),
+            Wish::Later(index) => (None, Some(index), LATER_QUERY_MS),
+        };
+        let question = Question {
+            to,
+            session,
+            operation: query.operation,
+            payload: query.payload.to_vec(),
+            index: seen,
+            after,
+            issued: match query.level {
+                QueryLevel::Causal => SequenceNumber::new(0),
+                QueryLevel::Sequential
+                | QueryLevel::BoundedLinearizable
+                | QueryLevel::Linearizable => query.issued,
+            },
+            arrived_ns: context.now_ns,
+            deadline_ns: context.now_ns + wait_ms * 1_000_000,
+        };
+        self.reads.bytes += question.payload.len();
+        match query.level {
+            QueryLevel::Causal | QueryLevel::Sequential => {
+                self.answer_locally(context, question, age_ms_max);
+            }
+            QueryLevel::BoundedLinearizable => match self.index_by_lease(context) {
+                Some(index) => {
+                    let index = index.max(question.index);
+                    self.answer_locally(context, Question { index, ..question }, None);
+                }
+                None => self.ask_index(context, question),
+            },
+            QueryLevel::Linearizable => self.ask_index(context, question),
+        }
+    }
+
+    /// Answers without a quorum, if the bound on staleness allows that.
+    fn answer_locally<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        mut question: Question,
+        age_ms_max: Option<u32>,
+    ) {
+        if let Some(age_ms) = age_ms_max {
+            // The turn's time will not do: the process may have been stopped since.
+            let now_ns = context.clock.now_ns();
+            let since_ns = now_ns.saturating_sub(u64::from(age_ms) * AGE_NS_PER_MS);
+            match self.reads.index_at(since_ns) {
+                Some(index) => question.index = question.index.max(index),
+                None => return self.ask_index(context, question),
+            }
+        }
+        if question.session.is_none() && question.index > self.replica.commit_index() {
+            self.fetch_commit(context);
+        }
+        let read = self.reads.next_id();
+        self.reads
+            .confirmed
+            .insert((question.first_index(), read), question);
+        self.touch(context);
+    }
+
+    /// Asks the leader what is committed. It tells that by itself only to replicas at which sessions listen.
+    pub(super) fn fetch_commit<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let read = self.reads.next_id();
+        self.ask_core(context, |core, effects| core.read(read, effects));
+    }
+
+    /// A client asks to which history this replica belongs, and whether that has reached an index.
+    pub(crate) fn on_identify<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        index: Index,
+    ) -> Result<(), Refusal> {
+        let (_, stamp) = self.identity.description().origin();
+        let host = &self.machine.host;
+        let payload = Identity::new(stamp, self.recovery_number(), host.type_name()).encode();
+        self.machine.state.demand_running()?;
+        if index <= host.applied_index() {
+            context.answer(to, self.head(), &payload);
+            return Ok(());
+        }
+        if !self.reads.has_room(payload.len()) {
+            let retry_after_ms = OVERLOADED_RETRY_MS;
+            return Err(Refusal::Overloaded { retry_after_ms });
+        }
+        self.reads.bytes += payload.len();
+        let purpose = Purpose::Identity;
+        let to = Requester { purpose, ..to };
+        let question = Question::plain(to, context.now_ns, context.timing.wait_ms(WAITING_READ_MS));
+        self.ask_index(
+            context,
+            Question {
+                payload,
+                ..question
+            },
+        );
+        Ok(())
+    }
+
+    /// A client wants the map. This replica of group 0 first catches up with the group. If the group has no leader, or
+    /// the leader does not answer, the map is answered from the state here.
+    pub(crate) fn confirm_map<S: Seams>(&mut self, context: &mut ShardContext<S>, to: Requester) {
+        if !self.reads.has_room(0) {
+            context.deferred.maps.push(to);
+            return;
+        }
+        let wait_ms = context.timing.wait_ms(MAP_CONFIRMATION_MS);
+        let question = Question::plain(to, context.now_ns, wait_ms.min(MAP_CONFIRMATION_MS_MAX));
+        self.ask_index(context, question);
+    }
+
+    /// Asks the core for the index that the answer must reflect.
+    fn ask_index<S: Seams>(&mut self, context: &mut ShardContext<S>, question: Question) {
+        let read = self.reads.next_id();
+        self.reads.unconfirmed.insert(read, question);
+        self.ask_core(context, |core, effects| core.read(read, effects));
+    }
+
+    /// Asks again for the maps that found no leader. A node that has just started knows no leader yet, and its map may
+    /// be old.
+    pub(super) fn ask_for_maps<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let waiting = std::mem::take(&mut self.reads.leaderless);
+        if waiting.is_empty() {
+            return;
+        }
+        for question in waiting {
+            if question.deadline_ns <= context.now_ns {
+                context.deferred.maps.push(question.to);
+                continue;
+            }
+            self.ask_index(context, question);
+        }
+        self.touch(context);
+    }
+
+    /// Refuses all queries that wait, because the replica or its machine ends.
+    pub(crate) fn end_reads<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.reads.end(self.head(), context);
+    }
+
+    /// The core cannot confirm a read now.
+    pub(super) fn on_read_refused<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        read: ReadId,
+    ) {
+        if let Some(question) = self.reads.unconfirmed.remove(&read) {
+            if question.to.purpose.is_map() {
+                self.reads.leaderless.push(question);
+                return;
+            }
+            self.reads.bytes -= question.payload.len();
+            // A leader refuses a read only if too many wait. It must not redirect the client to itself.
+            let refusal = match self.leader {
+                Some(_) => Refusal::Overloaded {
+                    retry_after_ms: OVERLOADED_RETRY_MS,
+                },
+                None => self.routing().not_leader(),
+            };
+            context.refuse(question.to, self.head(), &refusal);
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! What operators ask of the sessions of a group: a page of them, or the end of one.
+
+use crate::limits::{NOT_READY_RETRY_MS, SESSIONS_PER_PAGE_MAX};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::requester::{Purpose, Requester};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::leader::Leader;
+use margay_machine::{ListedSession, SessionNumber};
+use margay_raft::EntryKind;
+use margay_types::Rules;
+use margay_wire::admin::{SessionExpire, SessionListRequest, SessionPage, SessionRow};
+use margay_wire::refusal::Refusal;
+use zerocopy::IntoBytes;
+
+const NS_PER_MS: u64 = 1_000_000;
+
+impl Leader<'_> {
+    /// One page of the open sessions.
+    pub(crate) fn list_sessions<S: Seams>(
+        &self,
+        context: &ShardContext<S>,
+        asked: &SessionListRequest,
+    ) -> Result<SessionPage, Refusal> {
+        self.demand_all_sessions()?;
+        let count = (asked.count_max as usize).clamp(1, SESSIONS_PER_PAGE_MAX);
+        let mut sessions = self.machine.host.sessions_from(asked.from);
+        let rows = sessions.by_ref().take(count);
+        let rows = rows.map(|it| self.row_of(context, &it)).collect();
+        let next = sessions.next().map(|it| it.id);
+        Ok(SessionPage::new(self.machine.host.rules(), rows, next))
+    }
+
+    /// Appends the revocation of a session. The operator is answered when it is applied.
+    pub(crate) fn expire_session<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+        asked: &SessionExpire,
+    ) -> Result<(), Refusal> {
+        self.demand_all_sessions()?;
+        if self.machine.host.rules() < Rules::RESTORING {
+            return Err(Refusal::BadRequest);
+        }
+        match self.machine.host.listed_session(asked.session) {
+            Some(known) if known.view.client == asked.client => {}
+            Some(_) => return Err(Refusal::UnknownSession),
+            None => return Err(self.machine.why_missing(asked.session)),
+        }
+        let to = Requester {
+            purpose: Purpose::Close,
+            ..to
+        };
+        let payload = SessionNumber::revocation(asked.session);
+        self.append_for_session(context, to, EntryKind::Expire, payload.as_bytes())
+    }
+
+    /// A new leader may not have applied all openings yet.
+    fn demand_all_sessions(&self) -> Result<(), Refusal> {
+        let retry_after_ms = NOT_READY_RETRY_MS;
+        self.has_applied_own_term()
+            .then_some(())
+            .ok_or(Refusal::NotReady { retry_after_ms })
+    }
+
+    fn row_of<S: Seams>(&self, context: &ShardContext<S>, listed: &ListedSession) -> SessionRow {
+        let (view, now) = (listed.view, self.state.clock.now(context.observed));
+        let unlogged = self.state.keep_alives.heard_at(listed.id);
+        let heard = unlogged.map_or(listed.heard, |it| it.max(listed.heard));
+        let end = view.refreshed.plus_ns(view.timeout_ns);
+        let mut connections = context.attachments.connections_of(self.id(), listed.id);
+        let mut row = SessionRow::default();
+        row.session = listed.id;
+        row.client = view.client;
+        row.address = connections
+            .find_map(|it| context.origins.of(it))
+            .map(str::to_owned);
+        row.timeout_ms = view.timeout_ns / NS_PER_MS;
+        row.silent_ms = now.number().saturating_sub(heard.number()) / NS_PER_MS;
+        row.pending_events = view.event_counter - view.events_received;
+        row.pending_outputs = view.applied.next().number() - view.acknowledged_below.number();
+        let left_ns = end.number().saturating_sub(now.number());
+        row.ends_in_ms = listed.is_revoked.then_some(left_ns.div_ceil(NS_PER_MS));
+        row
+    }
+}

@@ -1,0 +1,42 @@
+//! A group gets the shard's ticks only when it is visited, so idle groups cost nothing.
+
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+
+impl Group {
+    /// Lets the core count the ticks since its last input. This must come before every other input, so that the core
+    /// behaves as if it had received each tick in time.
+    #[inline]
+    pub(crate) fn advance_ticks<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        if self.counted_tick != context.alarms.tick() || self.quiescence.is_quiescent() {
+            self.catch_up_ticks(context);
+        }
+    }
+
+    #[inline(never)]
+    fn catch_up_ticks<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let tick = context.alarms.tick();
+        if self.is_set_aside() {
+            self.counted_tick = tick;
+            return;
+        }
+        if self.quiescence.is_quiescent() {
+            self.wake(context);
+        }
+        let behind = tick - self.counted_tick;
+        if behind == 0 {
+            return;
+        }
+        self.counted_tick = tick;
+        let mut effects = std::mem::take(&mut context.effects);
+        let behind = u32::try_from(behind).expect("alarms ring long before");
+        self.replica.advance(behind, &mut effects);
+        if effects.is_empty() {
+            // Nothing was due, so the alarm is still right.
+            context.effects = effects;
+        } else {
+            self.execute_and_see(context, effects, &[]);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Keeps the journal from filling the log, and says what that has cost.
+
+use crate::codes::Code;
+use crate::limits::{JOURNAL_LINES_MAX, JOURNAL_WINDOW_NS};
+use crate::shard::parts::news::{News, Notices};
+use crate::shard::replica::journal::Moment;
+use margay_types::GroupId;
+use std::collections::BTreeMap;
+
+/// A longer text is cut: it may contain names from the network.
+const LINE_CHARACTERS_MAX: usize = 600;
+
+/// The lines of one code in this window.
+#[derive(Debug, Default)]
+struct Counts {
+    told: u32,
+    left_out: u64,
+}
+
+/// The lines of the present window.
+#[derive(Debug, Default)]
+pub(super) struct Lines {
+    since_ns: u64,
+    counts: BTreeMap<Code, Counts>,
+}
+
+impl Lines {
+    pub(super) fn tell(
+        &mut self,
+        code: Code,
+        group: Option<GroupId>,
+        text: &str,
+        news: &mut Notices,
+    ) {
+        let counts = self.counts.entry(code).or_default();
+        if counts.told >= JOURNAL_LINES_MAX {
+            counts.left_out += 1;
+            return;
+        }
+        counts.told += 1;
+        // A line end in a name would forge a line.
+        let printable = |it: char| {
+            if it.is_control() {
+                char::REPLACEMENT_CHARACTER
+            } else {
+                it
+            }
+        };
+        let text = text
+            .chars()
+            .take(LINE_CHARACTERS_MAX)
+            .map(printable)
+            .collect();
+        news.tell(News { code, group, text });
+    }
+
+    pub(super) fn told(&self, code: Code) -> usize {
+        self.counts.get(&code).map_or(0, |it| it.told as usize)
+    }
+
+    pub(super) fn leave_out(&mut self, code: Code) {
+        self.counts.entry(code).or_default().left_out += 1;
+    }
+
+    /// Begins another window if it is time, and says what was left out.
+    pub(super) fn end_window(&mut self, now_ns: u64, moment: Moment, news: &mut Notices) {
+        if now_ns < self.since_ns + JOURNAL_WINDOW_NS && moment == Moment::Running {
+            return;
+        }
+        self.since_ns = now_ns;
+        for (of, Counts { left_out, .. }) in std::mem::take(&mut self.counts) {
+            if left_out > 0 {
+                let noun = if left_out == 1 { "line" } else { "lines" };
+                let text = format!("left out {left_out} {noun} with code {of}");
+                let (code, group) = (Code::LinesLeftOut, None);
+                news.tell(News { code, group, text });
+            }
+        }
+    }
+}

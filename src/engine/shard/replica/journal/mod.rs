@@ -1,0 +1,86 @@
+//! The history in the node's log: what has happened, and is no problem that `health` would still show.
+//!
+//! ```text
+//!   groups     leaders, members, versions ──> summed up ──┐
+//!   commands   of operators, with their outcomes ─────────┼──> lines: at most so many ──> news
+//!   others     the bootstrap, nodes, slow writes ─────────┘
+//! ```
+//!
+//! Nothing depends on the journal, and it holds no keys, values or options of machines.
+
+mod commands;
+mod groups;
+mod lines;
+mod wording;
+
+use crate::codes::Code;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
+use commands::Commands;
+use groups::{Leaderless, Sums};
+use lines::Lines;
+use margay_wire::admin::NodeRow;
+use margay_wire::admin::audit::AuditRecord;
+
+pub(crate) use commands::{
+    has_commands_to_tell, has_many_commands, note_command, note_handled, note_number, note_proposed,
+};
+pub(crate) use groups::GroupJournal;
+
+/// What a shard has to tell, and has told lately.
+#[derive(Debug, Default)]
+pub(crate) struct Journal {
+    lines: Lines,
+    sums: Sums,
+    leaderless: Leaderless,
+    commands: Commands,
+}
+
+/// Is it worth waiting for more to say in the same line?
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Moment {
+    Running,
+    /// The shard ends after this turn.
+    Last,
+}
+
+/// Periodic: writes the lines that are due.
+pub(crate) fn write<S: Seams>(
+    groups: &Groups,
+    context: &mut ShardContext<S>,
+    records: &mut Vec<AuditRecord>,
+    moment: Moment,
+) {
+    commands::tell_commands(context, records, moment);
+    groups::look_at_leaderless(groups, context);
+    groups::tell_sums(context, moment);
+    context
+        .journal
+        .lines
+        .end_window(context.now_ns, moment, &mut context.news);
+}
+
+impl<S: Seams> ShardContext<S> {
+    /// Writes a line, unless there were too many of its code.
+    pub(crate) fn record(&mut self, code: Code, text: &str) {
+        self.journal.lines.tell(code, None, text, &mut self.news);
+    }
+}
+
+/// What has changed between two lists of nodes. One that came and went unseen is old history.
+pub(crate) fn node_changes(before: &[NodeRow], after: &[NodeRow]) -> Vec<String> {
+    let in_words = |row: &NodeRow| {
+        let end = row.end.map(|end| format!(": {end}")).unwrap_or_default();
+        let (node, address, incarnation) = (row.node, &row.address, row.incarnation);
+        format!(
+            "node {node} ({address}, incarnation {incarnation}) is {}{end}",
+            row.state
+        )
+    };
+    let is_new = |row: &&NodeRow| match before.iter().find(|it| it.incarnation == row.incarnation) {
+        Some(known) => (&known.address, known.state) != (&row.address, row.state),
+        None => !row.is_gone(),
+    };
+    after.iter().filter(is_new).map(in_words).collect()
+}

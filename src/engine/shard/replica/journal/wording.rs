@@ -1,0 +1,333 @@
+//! The requests of operators and their answers, in words.
+//!
+//! A request gets a line unless it is named here as one that changes nothing, or is only a step. One that is not
+//! named at all gets a line with the name of its type.
+
+use crate::shard::parts::node_states::NodeStates;
+use margay_types::{GroupId, Incarnation, NodeId};
+use margay_wire::admin::backup::BackupAction;
+use margay_wire::admin::{
+    ClusterSetting, Intent, KeyspaceCreate, NodeAddress, NodeChange, NodeChangeRequest,
+    NodeReplace, OperatorRequest, Order, RecoverStep, RecoveryAction, Request, UpgradeRequest,
+    read_answer,
+};
+use margay_wire::genesis::Genesis;
+use std::fmt::{self, Debug, Display};
+
+/// Most things that a list names. The others are counted.
+const NAMED_MAX: usize = 12;
+
+/// What a request asks for, and how its answer is read.
+#[derive(Debug)]
+pub(super) struct Wording {
+    text: String,
+    outcome: fn(&[u8]) -> Option<String>,
+}
+
+impl Wording {
+    /// For a request whose answer is an enum: the names of its variants say what happened.
+    fn of<R: Request<Answer: Debug>>(_: &R, text: String) -> Self {
+        let outcome = |output: &[u8]| Some(variant_in_words(&read_answer::<R>(output).ok()?));
+        Self { text, outcome }
+    }
+
+    /// For a request that is done unless it is refused.
+    fn plain(text: String) -> Self {
+        let outcome = |_: &[u8]| Some("done".to_owned());
+        Self { text, outcome }
+    }
+
+    pub(super) fn outcome(&self, output: &[u8]) -> String {
+        (self.outcome)(output).unwrap_or_else(|| "answered".to_owned())
+    }
+}
+
+impl Display for Wording {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
+/// `None` if the request changes nothing.
+#[expect(clippy::too_many_lines, reason = "a table: one arm for each request")]
+pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Option<Wording> {
+    use OperatorRequest as Asked;
+    let group = request.group();
+    let unless_planned = |intent: Intent| (intent == Intent::Begin).then_some(());
+    Some(match request {
+        Asked::Map(_)
+        | Asked::NodeInfo(_)
+        | Asked::Claim(_)
+        | Asked::KeyspaceDetails(_)
+        | Asked::KeyspaceList(_)
+        | Asked::Status(_)
+        | Asked::KnownNodes(_)
+        | Asked::ChangeList(_)
+        | Asked::Timing(_)
+        | Asked::Io(_)
+        | Asked::Logs(_)
+        | Asked::Kept(_)
+        | Asked::Chain(_)
+        | Asked::RestoreStep(_)
+        | Asked::AccessList(_)
+        | Asked::Audit(_)
+        | Asked::Security(_)
+        | Asked::Callers(_)
+        | Asked::BackupTimes(_)
+        | Asked::Diagnosis(_)
+        | Asked::Quorums(_)
+        | Asked::Usage(_)
+        | Asked::Types(_)
+        | Asked::MovesConfirm(_)
+        | Asked::HoldStep(_)
+        | Asked::SessionList(_) => return None,
+        Asked::AccessChange(it) => Wording::of(
+            it,
+            match it.role {
+                Some(role) => format!("grant {role} on {} to {}", it.keyspaces, it.principal),
+                None => format!("revoke the role of {} on {}", it.principal, it.keyspaces),
+            },
+        ),
+        Asked::Bootstrap(it) => {
+            let genesis = Genesis::decode(&it.genesis);
+            let name = genesis.as_ref().map_or("?", Genesis::name);
+            Wording::of(it, format!("bootstrap cluster {name}"))
+        }
+        Asked::KeyspaceCreate(it) => Wording::of(it, creation(it)),
+        Asked::KeyspaceCreateSpread(it) => Wording::of(it, creation(&it.asked)),
+        Asked::KeyspaceRestore(it) => {
+            unless_planned(it.intent)?;
+            Wording::of(it, format!("restore keyspace {}", it.asked.name))
+        }
+        Asked::BackupStep(it) => {
+            // A backup begins with a pin of group 0. It asks for that many times, and releases it once.
+            (it.group == GroupId::SYSTEM && it.action == BackupAction::Release).then_some(())?;
+            // Without the run, two backups would pass for a request that is repeated.
+            Wording::plain(format!("begin a backup, run {:x}", it.run >> 40))
+        }
+        Asked::BackupFinished(it) => {
+            let keyspaces = listed("keyspace", it.keyspaces.iter().map(|(name, _)| name));
+            Wording::plain(format!("finish a backup of {keyspaces}"))
+        }
+        Asked::KeyspaceDelete(it) => Wording::of(it, format!("delete keyspace {}", it.name)),
+        Asked::Upgrade(it) => raise(it)?,
+        Asked::NodeReplace(it) => Wording::of(it, replacement(it)),
+        Asked::NodeChange(it) => {
+            let NodeChangeRequest::Make(change) = it else {
+                return None;
+            };
+            Wording::of(it, node_change(change, nodes))
+        }
+        Asked::AddressesSet(it) => Wording::of(it, addresses(&it.0)),
+        Asked::ChangeOrder(it) => {
+            unless_planned(it.intent)?;
+            Wording::of(it, order(&it.order))
+        }
+        Asked::Settings(it) => match it.put.as_ref()? {
+            (name, Some(value)) => {
+                Wording::of(it, format!("set {name} to {}", setting(name, *value)))
+            }
+            (name, None) => Wording::of(it, format!("set {name} to its default")),
+        },
+        Asked::GroupTransfer(it) => {
+            unless_planned(it.intent)?;
+            Wording::of(it, format!("transfer group {group} to node {}", it.to))
+        }
+        Asked::ReplicaReplace(it) => {
+            unless_planned(it.intent)?;
+            Wording::of(
+                it,
+                format!("replace the replica of group {group} on node {}", it.node),
+            )
+        }
+        Asked::GroupSkip(it) => {
+            unless_planned(it.intent)?;
+            Wording::of(
+                it,
+                format!("skip a call at entry {} of group {group}", it.callback.0),
+            )
+        }
+        Asked::Options(it) => {
+            it.change.as_ref().filter(|it| !it.is_plan)?;
+            Wording::of(it, format!("alter the options of group {group}"))
+        }
+        Asked::GroupAcknowledge(_) => {
+            Wording::plain(format!("acknowledge the losses of group {group}"))
+        }
+        Asked::ReplicaRecover(it) => {
+            Wording::of(it, format!("recover group {group}, {}", step(&it.step)?))
+        }
+        Asked::RecoveryStep(it) => {
+            let action = if let RecoveryAction::Step(asked)
+            | RecoveryAction::StepWithout(_, asked) = &it.action
+            {
+                step(asked)?
+            } else {
+                variant_in_words(&it.action)
+            };
+            Wording::of(it, format!("recover group {group}, {action}"))
+        }
+        Asked::RecoveryPromise(_) => Wording {
+            text: "begin a forced recovery".to_owned(),
+            outcome: |_| None,
+        },
+        Asked::RecoveryRestart(it) => Wording::of(it, format!("start group {} again, empty", it.1)),
+        Asked::GroupsCountOn(it) => Wording::plain(format!("number new groups above {}", it.1)),
+        Asked::SessionExpire(it) => Wording::plain(format!(
+            "expire session {group}/{} of client {}",
+            it.session, it.client
+        )),
+        // Clippy names a request that has no arm.
+        _ => Wording {
+            text: variant_in_words(request),
+            outcome: |_| None,
+        },
+    })
+}
+
+fn creation(asked: &KeyspaceCreate) -> String {
+    format!(
+        "create keyspace {} with machine {}",
+        asked.name, asked.machine
+    )
+}
+
+fn setting(name: &str, value: u64) -> String {
+    match ClusterSetting::named(name).and_then(|it| it.word(value)) {
+        Some(word) => word.to_owned(),
+        None if value == ClusterSetting::NEVER => "never".to_owned(),
+        None => format!("{value} ms"),
+    }
+}
+
+fn replacement(asked: &NodeReplace) -> String {
+    match asked {
+        NodeReplace::Replace { new, .. } => format!("replace node {} by {}", new.node, new.address),
+        NodeReplace::Join(it) => format!("become node {} of cluster {}", it.node, it.name),
+    }
+}
+
+fn raise(asked: &UpgradeRequest) -> Option<Wording> {
+    let raise = asked.raise.as_ref()?;
+    let machines = raise
+        .machines
+        .iter()
+        .map(|(name, version)| format!(", {name} {version}"));
+    let outcome = |output: &[u8]| {
+        let lacking: Vec<NodeId> = read_answer::<UpgradeRequest>(output).ok()?.lacking;
+        Some(match lacking.is_empty() {
+            true => "accepted".to_owned(),
+            false => format!("refused because of {}", listed("node", lacking.iter())),
+        })
+    };
+    let text = format!(
+        "upgrade to rules {}{}",
+        raise.rules,
+        machines.collect::<String>()
+    );
+    Some(Wording { text, outcome })
+}
+
+fn node_change(change: &NodeChange, nodes: &NodeStates) -> String {
+    let name = |node: &Incarnation| match nodes.row_of(*node) {
+        Some(row) => format!("node {} ({})", row.node, row.address),
+        None => format!("the node with incarnation {node}"),
+    };
+    match change {
+        NodeChange::Join { address, .. } => format!("join {address}"),
+        NodeChange::Move(moved) => addresses(moved),
+        NodeChange::Zone(node, zone) => {
+            format!("put {} into zone {zone}", name(node))
+        }
+        NodeChange::Activate(node)
+        | NodeChange::Drain(node)
+        | NodeChange::Undrain(node)
+        | NodeChange::Leave(node)
+        | NodeChange::Release(node)
+        | NodeChange::Remove(node) => format!("{} {}", variant_in_words(change), name(node)),
+        NodeChange::Merge { .. } => "settle the nodes after a recovery".to_owned(),
+        _ => variant_in_words(change),
+    }
+}
+
+fn addresses(moved: &[NodeAddress]) -> String {
+    let addresses = moved.iter().map(|it| &it.address);
+    format!("set the addresses of {}", listed("node", addresses))
+}
+
+fn order(order: &Order) -> String {
+    match order {
+        Order::Move { group, from, to } => {
+            format!("move group {group} from node {from} to node {to}")
+        }
+        Order::Alter {
+            keyspace,
+            replicas,
+            passive,
+        } => {
+            let counts = [("replicas", replicas), ("passive", passive)].into_iter();
+            let counts = counts.filter_map(|(name, count)| Some(format!(", {name} {}", (*count)?)));
+            format!("alter keyspace {keyspace}{}", counts.collect::<String>())
+        }
+        Order::Rebalance => "rebalance".to_owned(),
+        Order::Cancel(cause) => format!("cancel the change {cause}"),
+        _ => variant_in_words(order),
+    }
+}
+
+fn step(step: &RecoverStep) -> Option<String> {
+    (*step != RecoverStep::Look).then(|| variant_in_words(step))
+}
+
+/// The name of a variant, and nothing of its fields: `refused: bad name` for `Refused(BadName)`.
+fn variant_in_words(value: &impl Debug) -> String {
+    let mut words = String::new();
+    for part in format!("{value:?}").split('(') {
+        match part
+            .split(|it: char| !it.is_ascii_alphanumeric())
+            .next()
+            .unwrap_or_default()
+        {
+            "Answered" | "Step" => {}
+            "Err" | "Refused" => words.push_str("refused: "),
+            "Ok" => return "accepted".to_owned(),
+            name => {
+                for (at, letter) in name.char_indices() {
+                    words.extend((at > 0 && letter.is_uppercase()).then_some(' '));
+                    words.push(letter.to_ascii_lowercase());
+                }
+                break;
+            }
+        }
+    }
+    words
+}
+
+/// `group 1`, `groups 1 2 3`, or the first few and how many more there are.
+pub(super) fn listed(noun: &str, all: impl ExactSizeIterator<Item: Display>) -> String {
+    let count = all.len();
+    let named: String = all.take(NAMED_MAX).map(|it| format!(" {it}")).collect();
+    match count {
+        1 => format!("{noun}{named}"),
+        ..=NAMED_MAX => format!("{noun}s{named}"),
+        _ => format!("{noun}s{named} and {} more", count - NAMED_MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_wire::admin::{ChangeRefusal, KeyspaceCreated, KeyspaceRefusal, SpreadCreated};
+
+    #[test]
+    fn an_answer_is_told_by_its_names_alone() {
+        let refused = KeyspaceCreated::Refused(KeyspaceRefusal::BadGroupCount { max: 3 });
+        assert_eq!(
+            variant_in_words(&SpreadCreated::Answered(refused)),
+            "refused: bad group count"
+        );
+        let refused: Result<u8, _> = Err(ChangeRefusal::NoSuchKeyspace("a(b".to_owned()));
+        assert_eq!(variant_in_words(&refused), "refused: no such keyspace");
+        assert_eq!(variant_in_words(&Ok::<_, ()>(["secret"])), "accepted");
+    }
+}

@@ -1,0 +1,352 @@
+//! Every group has a preferred leader, so that the leaders of many groups spread evenly over nodes and shards.
+//!
+//! * It depends only on the group's id, its voters and their shards, so all members agree on it.
+//! * In the first election of a group, it campaigns first (`Replica::prefer`).
+//! * Any member can win later elections. Another leader hands over once the group has been stable for a while:
+//!
+//! ```text
+//!   elected, or the preferred one restarts        the wait is over        a shard hands over one group at a time
+//!        ├─────────────────── 30 s ────────────────────┤ · · · · · · · · · ├ transfer
+//!        └─ if leadership soon returns, the next wait is twice as long, and so on
+//! ```
+//!
+//! A transfer costs the group a new term and a short time without proposals. So there is none while the node stops,
+//! while members change, or if the preferred leader is behind, silent, full, draining, leaving or does not apply.
+//! A leader that an operator has chosen stays for its term.
+
+use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, NOT_READY_RETRY_MS};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::{Group, Groups};
+use margay_raft::{Member, Way};
+use margay_types::{GroupId, ReplicaNumber, Rules};
+use margay_wire::admin::{GroupTransfer, Intent, Transferred};
+use margay_wire::refusal::Refusal;
+
+/// Such members report twice in this time.
+const REPORTS_WAIT_TICKS: u64 = 100;
+
+/// How long a replica has led in place of the preferred leader, and how long it waits before it hands over.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tenure {
+    elected_tick: u64,
+    since_tick: u64,
+    doublings: u32,
+    /// An operator wants this replica to lead.
+    is_chosen: bool,
+    /// When it last handed over leadership.
+    given_tick: Option<u64>,
+}
+
+impl Tenure {
+    /// This replica becomes leader. If leadership returns soon after it was handed over, the preferred leader could not
+    /// keep it, and the longer wait stays.
+    pub(crate) fn begin(&mut self, tick: u64, patience_ticks: u64) {
+        let soon = 2 * self.wait_ticks(patience_ticks);
+        if self.given_tick.is_none_or(|given| tick - given > soon) {
+            self.doublings = 0;
+        }
+        self.is_chosen = false;
+        (self.elected_tick, self.since_tick) = (tick, tick);
+    }
+
+    /// The preferred leader was not fit to lead, so the wait starts again.
+    pub(crate) fn restart(&mut self, tick: u64) {
+        self.since_tick = tick;
+    }
+
+    /// Leadership is being handed over. The transfer may fail, or leadership may return soon, so the next wait is twice
+    /// as long.
+    fn give(&mut self, tick: u64) {
+        self.since_tick = tick;
+        self.given_tick = Some(tick);
+        self.doublings = (self.doublings + 1).min(HOMING_DOUBLINGS_MAX);
+    }
+
+    fn wait_ticks(&self, patience_ticks: u64) -> u64 {
+        patience_ticks << self.doublings
+    }
+
+    /// Has the leader not had the time yet to hear which members build their machines, or replay?
+    pub(crate) const fn is_new(&self, tick: u64) -> bool {
+        tick - self.elected_tick < REPORTS_WAIT_TICKS
+    }
+
+    pub(crate) fn is_over(&self, tick: u64, patience_ticks: u64) -> bool {
+        !self.is_chosen && tick - self.since_tick >= self.wait_ticks(patience_ticks)
+    }
+}
+
+/// The preferred leader of a group among its voters, which have this many shards each. The groups of one shard take
+/// turns by the digit sum of their rank there, in a base equal to the number of voters. So leaders are spread evenly
+/// even if the voters themselves were chosen by the id. Each shard begins at another voter.
+pub(crate) fn preferred_position(group: GroupId, voter_count: usize, shard_count: usize) -> usize {
+    let id = usize::try_from(group.number()).expect("32 bits fit");
+    let (mut rest, mut sum) = (id / shard_count, id % shard_count);
+    while voter_count > 1 && rest > 0 {
+        sum += rest % voter_count;
+        rest /= voter_count;
+    }
+    sum % voter_count.max(1)
+}
+
+/// The number of shards that all voters have. It is 1 if they differ, and while older binaries may take part: two
+/// replicas that prefer each other would hand over for ever.
+pub(crate) fn common_shard_count(rules: Rules, mut counts: impl Iterator<Item = usize>) -> usize {
+    let first = counts.next().filter(|_| rules >= Rules::TRUST).unwrap_or(1);
+    if counts.all(|it| it == first) {
+        first.max(1)
+    } else {
+        1
+    }
+}
+
+fn preferred_among(group: GroupId, voters: &[Member], shard_count: usize) -> Option<ReplicaNumber> {
+    let preferred = voters.get(preferred_position(group, voters.len(), shard_count));
+    preferred.map(|member| member.number)
+}
+
+impl Group {
+    /// An operator wants a node to lead a group. Commands wait during a transfer, so it begins only when the node has
+    /// nearly everything.
+    pub(crate) fn transfer<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        asked: GroupTransfer,
+    ) -> Result<Transferred, Refusal> {
+        let leader = self.leading()?;
+        if asked.to == context.node {
+            self.tenure.is_chosen |= asked.intent == Intent::Begin;
+            return Ok(Transferred::Done);
+        }
+        let mut voters = leader.replica.configuration().voters.iter();
+        let number = voters.find(|it| it.node == asked.to).map(|it| it.number);
+        let Some(member) = leader
+            .replica
+            .progress()
+            .find(|it| Some(it.number) == number)
+        else {
+            return Ok(Transferred::NoVoter);
+        };
+        if member.silent >= leader.replica.election_timeout() {
+            return Ok(Transferred::Silent);
+        }
+        if member.is_fenced || (member.honoured.is_some() && !member.applies) {
+            return Ok(Transferred::Unfit);
+        }
+        if asked.intent == Intent::Plan {
+            return Ok(Transferred::Possible(context.node));
+        }
+        let is_close = member.way == Way::Replicate && !leader.state.is_behind(member.match_index);
+        if is_close
+            && self.can_serve(&member, context.now_ns)
+            && context.peers.is_up(asked.to, asked.group)
+        {
+            self.hand_over(context, |it| it.number == member.number);
+        }
+        Err(Refusal::NotReady {
+            retry_after_ms: NOT_READY_RETRY_MS,
+        })
+    }
+
+    /// The member that should lead. `None` if the replica does not know the voters yet.
+    pub(crate) fn preferred_leader<S: Seams>(
+        &self,
+        context: &ShardContext<S>,
+    ) -> Option<ReplicaNumber> {
+        let voters = &self.replica.configuration().voters;
+        let shards_of = |it: &Member| match it.node == context.node {
+            true => usize::from(context.facts.shard_count),
+            false => usize::from(context.peers.shard_count(it.node)),
+        };
+        preferred_among(
+            self.id(),
+            voters,
+            common_shard_count(self.machine.host.rules(), voters.iter().map(shards_of)),
+        )
+    }
+
+    /// Hands leadership to the preferred leader, if this replica has led long enough and the other is fit. Returns
+    /// whether a transfer has begun.
+    fn hand_over_to_preferred<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+        let tick = context.alarms.tick();
+        let is_due = self.is_leading() && self.tenure.is_over(tick, context.facts.homing_ticks);
+        let Some(preferred) = self
+            .preferred_leader(context)
+            .filter(|preferred| *preferred != self.replica.number())
+        else {
+            return false;
+        };
+        if !is_due || !self.is_settled() {
+            return false;
+        }
+        self.advance_ticks(context);
+        let member = self
+            .replica
+            .progress()
+            .find(|member| member.number == preferred);
+        let Some(member) = member else { return false };
+        let is_unfit = self.routing().node_of(preferred).is_some_and(|node| {
+            context.peers.has_room(node, self.id()) == Some(false)
+                || context.nodes.is_shedding(node)
+        });
+        if member.silent.number() >= self.replica.election_timeout().number() * 2 / 5
+            || !self.can_serve(&member, context.now_ns)
+            || member.is_fenced
+            || is_unfit
+        {
+            self.tenure.restart(tick);
+            return false;
+        }
+        let is_close =
+            member.way == Way::Replicate && member.match_index >= self.replica.commit_index();
+        if !is_close {
+            return false;
+        }
+        self.tenure.give(tick);
+        self.tick_before_hand_over(context);
+        let begun = self.ask_core(context, |core, effects| core.transfer(preferred, effects));
+        begun.is_ok()
+    }
+}
+
+/// Goes round the groups of a shard, and looks for one that is led here and should not be.
+#[derive(Debug)]
+pub(crate) struct Balancer {
+    /// The last group that was considered.
+    last: GroupId,
+}
+
+impl Default for Balancer {
+    fn default() -> Self {
+        Self {
+            last: GroupId::SYSTEM,
+        }
+    }
+}
+
+impl Balancer {
+    /// Every [`HOMING_PAUSE_TICKS`], hands over one group that is led here but should be led on another node.
+    pub(crate) fn balance<S: Seams>(&mut self, groups: &mut Groups, context: &mut ShardContext<S>) {
+        if !context.alarms.tick().is_multiple_of(HOMING_PAUSE_TICKS) {
+            return;
+        }
+        let behind = groups.from(self.last).map(|(id, _)| id);
+        let behind = behind.filter(|id| *id != self.last);
+        let before = groups.keys().take_while(|id| *id <= self.last);
+        let next: Vec<GroupId> = behind.chain(before).take(HOMING_LOOKS).collect();
+        for id in next {
+            self.last = id;
+            if let Some(group) = groups.get_mut(&id)
+                && group.hand_over_to_preferred(context)
+            {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patience_doubles_each_time_that_leadership_comes_back_soon() {
+        let mut tenure = Tenure::default();
+        tenure.begin(0, 100);
+        assert!(!tenure.is_over(99, 100));
+        assert!(tenure.is_over(100, 100));
+        tenure.give(100);
+        tenure.begin(150, 100);
+        assert!(!tenure.is_over(349, 100));
+        assert!(tenure.is_over(350, 100));
+        tenure.give(350);
+        tenure.begin(360, 100);
+        assert!(!tenure.is_over(759, 100));
+        tenure.give(760);
+        tenure.begin(760 + 1_601, 100);
+        assert!(tenure.is_over(760 + 1_701, 100), "it stayed away for long");
+    }
+
+    #[test]
+    fn a_transfer_that_is_not_taken_makes_patient_too() {
+        let mut tenure = Tenure::default();
+        tenure.begin(0, 100);
+        for _ in 0..20 {
+            tenure.give(0);
+        }
+        let longest = 100 << HOMING_DOUBLINGS_MAX;
+        assert!(!tenure.is_over(longest - 1, 100));
+        assert!(tenure.is_over(longest, 100));
+    }
+
+    use margay_types::NodeId;
+
+    fn voters(nodes: impl Iterator<Item = u16>) -> Vec<Member> {
+        let mut nodes: Vec<u16> = nodes.collect();
+        nodes.sort_unstable();
+        let member = |(number, node)| Member {
+            number: ReplicaNumber::new(number),
+            node: NodeId::new(node),
+        };
+        (1..).zip(nodes).map(member).collect()
+    }
+
+    /// Chooses members as group 0 does: consecutive nodes, starting with a different one for each group.
+    #[test]
+    fn preferred_leaders_are_spread_evenly() {
+        for (node_count, replicas) in [(3, 3), (4, 3), (5, 3), (5, 5), (6, 3), (9, 3), (2, 1)] {
+            let mut homes = vec![0_u32; node_count];
+            for group in 1..=1_000_u16 {
+                let count = u16::try_from(node_count).unwrap();
+                let members = voters((0..replicas).map(|place| (group + place) % count));
+                let preferred =
+                    preferred_among(GroupId::new(u32::from(group)), &members, 1).unwrap();
+                let member = members
+                    .iter()
+                    .find(|member| member.number == preferred)
+                    .unwrap();
+                homes[usize::from(member.node.number())] += 1;
+            }
+            let (least, most) = (homes.iter().min().unwrap(), homes.iter().max().unwrap());
+            let is_everywhere = usize::from(replicas) == node_count;
+            let bound = if is_everywhere { 2 } else { most / 4 };
+            assert!(
+                most - least <= bound,
+                "{node_count} nodes, {replicas} replicas: {homes:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn each_shard_of_each_node_leads_its_share_of_eight_groups_a_shard() {
+        for shards in 1..=64 {
+            let mut leaders = vec![[0; 3]; shards];
+            for id in 1..=8 * shards {
+                let group = GroupId::new(u32::try_from(id).unwrap());
+                leaders[id % shards][preferred_position(group, 3, shards)] += 1;
+            }
+            assert!(
+                leaders.as_flattened().iter().all(|it| (2..=3).contains(it)),
+                "{leaders:?}"
+            );
+            let of_nodes = [0, 1, 2].map(|node| leaders.iter().map(|it| it[node]).sum::<usize>());
+            assert!(
+                of_nodes.iter().all(|it| it.abs_diff(8 * shards / 3) <= 2),
+                "{of_nodes:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn shards_count_only_if_all_voters_have_as_many_and_know_the_rule() {
+        assert_eq!(common_shard_count(Rules::TRUST, [4, 4, 4].into_iter()), 4);
+        assert_eq!(common_shard_count(Rules::TRUST, [4, 8, 4].into_iter()), 1);
+        assert_eq!(common_shard_count(Rules::ACCESS, [4, 4, 4].into_iter()), 1);
+    }
+
+    #[test]
+    fn a_group_without_voters_has_no_preferred_leader() {
+        assert_eq!(preferred_among(GroupId::new(7), &[], 1), None);
+    }
+}

@@ -1,0 +1,463 @@
+//! A leader changes the members of its group, step by step, and reports each committed configuration to group 0.
+//!
+//! ```text
+//!   step ──> wishes, kept until they are fulfilled ──> next_step ──> core      learners are invited
+//!   a configuration is committed ──> report, repeated until it is noted        those who left get the proof
+//! ```
+//!
+//! The wishes end with the term; group 0 repeats them. The configuration keeps only their version, so that older ones
+//! are refused for good.
+
+use crate::limits::{INVITATION_PAUSE_NS, TICK_NS};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::members::next_step::{Fitness, Next, Situation, are_valid};
+use crate::shard::replica::upkeep::Task;
+use margay_raft::{ChangeError, Intent, Member, MemberProgress, Target};
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Revision, Rules};
+use margay_wire::peer::{Filling, Hold, Report, StepWord, Wishes};
+
+/// For this long after an invitation, a leader calls the new replica in each tick instead of with its heartbeats.
+const NEWBORN_HURRY_NS: u64 = 20 * TICK_NS;
+/// For this many ticks after a step, a leader looks in each tick whether the next one is possible.
+/// Test: `an_empty_group_moves_in_a_few_round_trips`.
+const CHANGE_HURRY_TICKS: u64 = 100;
+/// Ticks between two reports of a configuration that group 0 has not noted.
+const REPORT_PAUSE_TICKS: u64 = 100;
+/// A configuration with all members and the longest histories is smaller than this.
+const CONFIGURATION_BYTES_MAX: usize = 9 << 10;
+/// What an entry counts for in the progress of a new replica. A leader does not know the sizes of old ones.
+const ENTRY_BYTES_GUESSED: u64 = 256;
+
+/// What a leader has to do about its members. Most have nothing.
+#[derive(Debug, Default)]
+pub(crate) struct Reconfiguration(Option<Box<Change>>);
+
+#[derive(Debug, Default)]
+struct Change {
+    wishes: Option<Wishes>,
+    /// When they came. Earlier answers of a renewed node may be from its lost data directory.
+    wished_tick: u64,
+    /// Group 0 may lack the configuration in force.
+    is_unnoted: bool,
+    /// The configuration that was last reported, and when.
+    reported: Option<(Index, u64)>,
+    /// When nodes were last asked to create the learners of this configuration.
+    invited_ns: Option<u64>,
+    /// The nodes that had a member when the change began.
+    former: Vec<NodeId>,
+}
+
+/// How far the wishes are.
+#[derive(Default)]
+struct Outcome {
+    /// Their version, if they are fulfilled.
+    settled: Option<Revision>,
+    hold: Option<Hold>,
+}
+
+impl Task for Reconfiguration {
+    // Each visit wakes the group anyway.
+    const PREVENTS_QUIESCENCE: bool = false;
+
+    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+        group
+            .leader_state()
+            .is_some_and(|it| it.reconfiguration.0.is_some())
+    }
+
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        if Self::is_due(group, context) {
+            group.advance_change(context, None);
+        }
+    }
+}
+
+impl Group {
+    /// This replica has another role or another configuration.
+    pub(crate) fn on_members_changed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let Some(mut leader) = self.as_leader() else {
+            return;
+        };
+        let is_plain = leader.replica.configuration().is_plain();
+        if is_plain && leader.replica.configuration_index() == Index::ZERO {
+            return;
+        }
+        let is_known = !is_plain || context.versions.rules() >= Rules::MEMBERS;
+        let former = leader.replica.committed_configuration().members();
+        let former: Vec<NodeId> = former.map(|it| it.node).filter(|_| is_known).collect();
+        let id = leader.id();
+        let change = leader.change(context);
+        change.former.extend(former);
+        change.is_unnoted = is_known && id != GroupId::SYSTEM;
+        change.invited_ns = None;
+        context
+            .steps
+            .hurry(id, context.alarms.tick() + CHANGE_HURRY_TICKS);
+    }
+
+    /// A node with these members is connected again. A passive one may have to be created there.
+    pub(crate) fn on_members_back<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        members: &[ReplicaNumber],
+    ) {
+        let configuration = self.replica.configuration();
+        if members.iter().any(|it| configuration.is_passive(*it))
+            && let Some(mut leader) = self.as_leader()
+        {
+            leader.change(context).invited_ns = None;
+            self.advance_ticks(context);
+        }
+    }
+
+    /// A step of group 0 has reached this leader. Before it has committed in its term, it cannot tell what is actual.
+    pub(crate) fn on_step<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        from: NodeId,
+        wishes: Option<Wishes>,
+    ) {
+        let leader = self.as_leader();
+        let Some(mut leader) = leader.filter(|it| it.replica.has_committed_in_term()) else {
+            return;
+        };
+        match wishes.map_or(Ok(()), |wishes| leader.take_wishes(context, from, wishes)) {
+            Ok(()) => self.advance_change(context, Some(from)),
+            Err(hold) => {
+                let (settled, hold) = (None, Some(hold));
+                leader.report(context, Some(from), Outcome { settled, hold });
+            }
+        }
+    }
+
+    /// Group 0 has this configuration.
+    pub(crate) fn on_noted(&mut self, actual: &Revision) {
+        if let Some(leader) = self.as_leader()
+            && *actual == leader.actual()
+            && actual.index == leader.replica.configuration_index()
+            && let Some(change) = &mut leader.state.reconfiguration.0
+        {
+            change.is_unnoted = false;
+        }
+    }
+
+    /// Called in each tick for a short time, so that a small group moves in a few round trips. Returns whether it is
+    /// still needed.
+    pub(crate) fn hurry_change<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+        let state = self.leader_state();
+        let Some(change) = state.and_then(|it| it.reconfiguration.0.as_deref()) else {
+            return false;
+        };
+        let (has_wishes, invited_ns) = (change.wishes.is_some(), change.invited_ns);
+        let index = self.replica.configuration_index();
+        let is_unreported = change.is_unnoted && change.reported.is_none_or(|it| it.0 != index);
+        self.advance_ticks(context);
+        if has_wishes {
+            if invited_ns.is_some_and(|it| context.now_ns < it + NEWBORN_HURRY_NS) {
+                self.ask_core(context, margay_raft::Replica::call_newcomers);
+            }
+            self.advance_change(context, None);
+        } else if let Some(mut leader) = self.as_leader().filter(|it| it.is_report_due(context)) {
+            leader.report(context, None, Outcome::default());
+        }
+        has_wishes || is_unreported
+    }
+
+    /// Takes the next step if the last one is committed. Reports if somebody has asked, or there is news.
+    fn advance_change<S: Seams>(&mut self, context: &mut ShardContext<S>, asker: Option<NodeId>) {
+        let Some(mut leader) = self.as_leader() else {
+            return;
+        };
+        let mut outcome = Outcome::default();
+        match leader.next_step(context) {
+            None => {}
+            Some(Next::Done) => {
+                outcome.settled = leader.change(context).wishes.take().map(|it| it.wanted_at);
+                leader.invite_if_due(context);
+            }
+            Some(Next::Wait(hold)) => {
+                outcome.hold = hold;
+                leader.invite_if_due(context);
+            }
+            // If the change cannot begin now, the next visit tries again.
+            Some(Next::Change(target)) => drop(self.change_to(context, target)),
+            Some(Next::HandOver(fit)) => self.make_way(context, |it| fit.contains(&it)),
+        }
+        let Some(mut leader) = self.as_leader() else {
+            return;
+        };
+        if asker.is_some() || outcome.settled.is_some() || leader.is_report_due(context) {
+            leader.report(context, asker, outcome);
+        }
+        if !leader.has_change_left(context) {
+            leader.state.reconfiguration.0 = None;
+        }
+    }
+
+    /// Lets one of these lead. If the machine here has stopped, any of them leads as well as this replica does.
+    pub(super) fn make_way<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        is_fit: impl Fn(ReplicaNumber) -> bool,
+    ) {
+        let is_stopped = !self.machine.state.is_running();
+        self.hand_over(context, |it| it.applies && is_fit(it.number));
+        self.hand_over(context, |it| is_stopped && is_fit(it.number));
+    }
+
+    pub(super) fn change_to<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        target: Target,
+    ) -> Result<(), ChangeError> {
+        if self.is_holding(context) {
+            return Err(ChangeError::TooEarly);
+        }
+        // A full node needs this to get rid of its replicas, so it may use the reserve.
+        let (log, bytes) = (&mut context.log, 2 * CONFIGURATION_BYTES_MAX);
+        if !log.make_room(bytes) && !log.make_room_for_upkeep(bytes) {
+            return Err(ChangeError::TooEarly);
+        }
+        let expected = self.replica.configuration_index();
+        let changed = self.ask_core(context, |core, effects| {
+            core.change_members(expected, target, effects)
+        });
+        changed.map(|_| ())
+    }
+}
+
+impl Leader<'_> {
+    /// The state of the change, which has the group visited from now on.
+    fn change<S: Seams>(&mut self, context: &mut ShardContext<S>) -> &mut Change {
+        context.upkeep.add(self.id());
+        self.state.reconfiguration.0.get_or_insert_default()
+    }
+
+    fn wishes(&self) -> Option<&Wishes> {
+        self.state.reconfiguration.0.as_ref()?.wishes.as_ref()
+    }
+
+    fn actual(&self) -> Revision {
+        let history = self.replica.committed_configuration().history.clone();
+        Revision::new(history, self.replica.committed_configuration_index())
+    }
+
+    /// Is the configuration in force committed, and the end of its change?
+    fn is_between_steps(&self) -> bool {
+        self.replica.has_committed_in_term()
+            && self.replica.configuration_index() <= self.replica.commit_index()
+            && !self.replica.configuration().is_joint()
+    }
+
+    fn take_wishes<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        from: NodeId,
+        wishes: Wishes,
+    ) -> Result<(), Hold> {
+        let written = &self.replica.configuration().plan().wanted_at;
+        let taken = self.wishes().map_or(written, |it| &it.wanted_at);
+        let own = context.nodes.revision().history.number();
+        let is_current = match self.id() {
+            // Whoever else believes that it leads group 0 is wrong.
+            GroupId::SYSTEM => from == context.node,
+            // A node obeys only its own history of group 0, or a descendant.
+            _ if wishes.wanted_at.history.recoveries_since(own).is_none() => false,
+            _ => match wishes.wanted_at.partial_cmp(taken) {
+                Some(order) => order.is_ge(),
+                // Forks of group 0 have no order, and the one that wished before may be gone for good.
+                None => wishes.expected == self.actual(),
+            },
+        };
+        let is_current = is_current || mutant::is(Mutant::OlderStepTaken);
+        if !is_current {
+            return Err(Hold::Outdated);
+        }
+        let actual = self.actual();
+        let is_repeated = wishes.wanted_at == *taken && wishes.expected.history == actual.history;
+        let (id, tick) = (self.id(), context.alarms.tick());
+        let change = self.change(context);
+        // What was wanted before is not wanted any more, whatever becomes of these.
+        let before = change.wishes.take();
+        if !are_valid(&wishes) {
+            return Err(Hold::Invalid);
+        }
+        if wishes.expected != actual && !is_repeated {
+            return Err(Hold::Unexpected);
+        }
+        if before.is_none_or(|before| before.renew != wishes.renew) {
+            change.wished_tick = tick;
+        }
+        if !is_repeated || change.wished_tick == tick {
+            context.steps.hurry(id, tick + CHANGE_HURRY_TICKS);
+        }
+        change.wishes = Some(wishes);
+        Ok(())
+    }
+
+    /// `None` while the last step is under way.
+    fn next_step<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Option<Next> {
+        let mut wishes = self.wishes().cloned();
+        let is_allowed = wishes.is_none() || context.format.demand(Rules::MEMBERS);
+        if !self.is_between_steps() || !is_allowed {
+            return None;
+        }
+        let change = self.change(context);
+        let (mut former, wished_tick) = (std::mem::take(&mut change.former), change.wished_tick);
+        former.sort_unstable();
+        former.dedup();
+        former.iter().for_each(|it| self.send_proof(context, *it));
+        let configuration = self.replica.configuration();
+        // No step for group 0 is late, and an entry of its own would make the next wishes newer still.
+        if let Some(wishes) = wishes.as_mut().filter(|_| self.id() == GroupId::SYSTEM) {
+            wishes.wanted_at = configuration.plan().wanted_at.clone();
+        }
+        let renew = wishes.as_ref().map_or(&[][..], |it| &it.renew);
+        let since_ticks = context.alarms.tick() - wished_tick;
+        let fitness = |member: Member| {
+            let is_doubted = renew.contains(&member.node);
+            self.fitness_of(
+                member.number,
+                if is_doubted { since_ticks } else { u64::MAX },
+            )
+        };
+        let situation = Situation {
+            configuration,
+            leader: self.replica.number(),
+            fitness: &fitness,
+        };
+        Some(situation.next_step(wishes.as_ref()))
+    }
+
+    /// Only answers of the last `since_ticks` make a member up to date.
+    fn fitness_of(&self, number: ReplicaNumber, since_ticks: u64) -> Fitness {
+        let Some(member) = self.replica.progress().find(|it| it.number == number) else {
+            return Fitness::UpToDate;
+        };
+        let configuration = self.replica.configuration();
+        // A voter that cannot run the machine could never lead.
+        let runs = member.applies
+            || self.machine.has_stopped()
+            || configuration.intent_of(number).is_none();
+        let is_filled = member.match_index >= self.replica.configuration_index() && runs;
+        let is_fit = self.is_up_to_date(&member)
+            && !member.is_fenced
+            && u64::from(member.silent.number()) < since_ticks
+            && (configuration.is_voter(number) || is_filled);
+        let is_fit = is_fit
+            || mutant::is(Mutant::PromotedTooEarly)
+                && member.match_index >= self.replica.configuration_index();
+        match is_fit {
+            true => Fitness::UpToDate,
+            false if member.silent >= self.replica.election_timeout() => Fitness::Silent,
+            false => Fitness::Behind,
+        }
+    }
+
+    /// Asks nodes to create the learners that do not answer.
+    fn invite_if_due<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let now_ns = context.now_ns;
+        let invited_ns = self.change(context).invited_ns;
+        if invited_ns.is_none_or(|it| now_ns >= it + INVITATION_PAUSE_NS)
+            && self.invite_all(context)
+        {
+            self.change(context).invited_ns = Some(now_ns);
+        }
+    }
+
+    fn has_change_left<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        let configuration = self.replica.configuration();
+        let is_awaited = |learner: &Member| match configuration.intent_of(learner.number) {
+            None | Some(Intent::Vote) => true,
+            Some(Intent::Demoted) => false,
+            Some(Intent::Passive) => {
+                let is_unproven = |it: MemberProgress| {
+                    it.number == learner.number && it.match_index == Index::ZERO
+                };
+                context.peers.is_up(learner.node, self.id())
+                    && self.replica.progress().any(is_unproven)
+            }
+        };
+        let is_open = |it: &Change| it.wishes.is_some() || it.is_unnoted || !it.former.is_empty();
+        self.state.reconfiguration.0.as_deref().is_some_and(is_open)
+            || !self.is_between_steps()
+            || configuration.learners.iter().any(is_awaited)
+    }
+
+    fn is_report_due<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        let is_recent = |(index, tick): (Index, u64)| {
+            index == self.replica.configuration_index()
+                && context.alarms.tick() < tick + REPORT_PAUSE_TICKS
+        };
+        let is_due = |it: &Change| it.is_unnoted && !it.reported.is_some_and(is_recent);
+        self.state.reconfiguration.0.as_deref().is_some_and(is_due) && self.is_between_steps()
+    }
+
+    /// Reports to the node that has asked, or else to the leader of group 0.
+    fn report<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Option<NodeId>,
+        outcome: Outcome,
+    ) {
+        let configuration = self.replica.committed_configuration();
+        let mut report = Report::default();
+        report.group = self.id();
+        report.stamp = self.identity.description().stamp;
+        report.actual = self.actual();
+        report.leader = context.node;
+        report.is_joint = configuration.is_joint();
+        report.is_settled = outcome.settled.is_some();
+        let written = || configuration.plan().wanted_at.clone();
+        report.wanted_at = outcome.settled.unwrap_or_else(written);
+        report.hold = outcome.hold;
+        for member in configuration.members() {
+            if configuration.is_voter(member.number) {
+                report.voters.push((member.number, member.node));
+            } else if configuration.is_passive(member.number) {
+                report.passive.push((member.number, member.node));
+            } else {
+                report.learners.push(self.filling_of(member));
+            }
+        }
+        if let Some(change) = &mut self.state.reconfiguration.0 {
+            change.reported = Some((report.actual.index, context.alarms.tick()));
+        }
+        context.steps.send(to, StepWord::Report(report));
+    }
+
+    fn filling_of(&self, member: Member) -> Filling {
+        let known = self
+            .replica
+            .progress()
+            .find(|it| it.number == member.number);
+        let has = known.map_or(Index::ZERO, |it| it.match_index);
+        let floor = self.replica.log_floor().index;
+        let live_bytes = self.kept.live_at_checkpoint().bytes();
+        let state_bytes = match floor > Index::ZERO {
+            true => self.checkpoints.bytes() + live_bytes,
+            false => 0,
+        };
+        let bytes_up_to = |index: Index| {
+            state_bytes + index.number().saturating_sub(floor.number()) * ENTRY_BYTES_GUESSED
+        };
+        let mut filling = Filling::default();
+        (filling.replica, filling.node) = (member.number, member.node);
+        // Entries bring a replica no nearer while it cannot apply them.
+        let runs = known.is_some_and(|it| it.applies) || self.machine.has_stopped();
+        filling.done_bytes = match has >= floor && runs {
+            true => bytes_up_to(has),
+            false => {
+                self.streamed_bytes(member.number)
+                    + self.state.kept.done_bytes(member.number, live_bytes)
+            }
+        };
+        let all_bytes = bytes_up_to(self.replica.commit_index());
+        filling.left_bytes = all_bytes.saturating_sub(filling.done_bytes);
+        filling
+    }
+}

@@ -1,0 +1,446 @@
+//! Replaces a replica that is damaged, has stopped or is lost by a new one on the same node.
+//!
+//! ```text
+//!   operator ─> leader: the new one is a learner ── invitation ─> its node: the old one ends, the new one is created
+//!                         ├─ sends it the log, or the state and the log from there ─> stores, acknowledges
+//!                         └─ once it has everything: one joint step. The new one votes, and the old one does not.
+//! ```
+//!
+//! The configuration itself says what is wanted: a learner on the node of a voter takes the place of that voter. So any
+//! leader continues where the last one ended, whether or not the operator still waits. Otherwise a group could stay
+//! with a dead voter because somebody closed a terminal.
+//!
+//! A new replica gets the next number of the configuration. No node creates a replica before the entry that names it
+//! is committed. A learner is replaced at once, and its successor has its intent.
+
+use crate::limits::NOT_READY_RETRY_MS;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::members::next_step::number_after;
+use margay_raft::{
+    ChangeError, Configuration, Intent as Purpose, Member, MemberProgress, Target, Way,
+};
+use margay_types::mutant::{self, Mutant};
+use margay_types::{Index, NodeId, ReplicaNumber, Rules};
+use margay_wire::admin::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
+use margay_wire::peer::Invitation;
+use margay_wire::refusal::Refusal;
+
+const NOT_READY: Refusal = Refusal::NotReady {
+    retry_after_ms: NOT_READY_RETRY_MS,
+};
+
+/// A new replica, and the voter on the same node whose place it takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Exchange {
+    /// `None` if an operator let the group continue without it.
+    old: Option<Member>,
+    new: Member,
+}
+
+impl Exchange {
+    /// The exchanges that a configuration contains. There is only one at a time, unless a second voter was lost
+    /// meanwhile, or an operator let the group continue with one replica.
+    fn all_of(configuration: &Configuration) -> Vec<Self> {
+        let (from, to) = if configuration.is_joint() {
+            (&configuration.outgoing_voters, &configuration.voters)
+        } else {
+            (&configuration.voters, &configuration.learners)
+        };
+        let new = to.iter().filter(|new| !from.contains(new)).copied();
+        let new = new.filter(|new| configuration.intent_of(new.number).is_none());
+        let exchanges = new.map(|new| Self {
+            old: from.iter().find(|old| old.node == new.node).copied(),
+            new,
+        });
+        exchanges.collect()
+    }
+
+    /// The one that concerns a node.
+    fn at(configuration: &Configuration, node: NodeId) -> Option<Self> {
+        let all = Self::all_of(configuration);
+        all.into_iter().find(|exchange| exchange.new.node == node)
+    }
+
+    fn old_number(&self) -> ReplicaNumber {
+        self.old.map_or(ReplicaNumber::default(), |old| old.number)
+    }
+}
+
+/// Must this learner wait for a newer one before it may end the voter on its node?
+pub(crate) fn is_overtaken(configuration: &Configuration, learner: ReplicaNumber) -> bool {
+    let all = Exchange::all_of(configuration);
+    let is_it = |it: &Exchange| it.new.number == learner && it.old.is_some();
+    all.iter().any(is_it) && all.iter().any(|it| it.new.number > learner)
+}
+
+/// What a leader makes of a request to replace a replica.
+enum Plan {
+    Answer(Replacement),
+    Begin(Exchange),
+}
+
+impl Group {
+    /// An operator wants the replica on a node replaced, or asks how far that is.
+    pub(crate) fn replace<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        asked: &ReplicaReplace,
+    ) -> Result<Replacement, Refusal> {
+        match self.leading()?.plan_replacement(context, asked)? {
+            Plan::Answer(answer) => Ok(answer),
+            Plan::Begin(exchange) => self.begin_replacing(context, exchange),
+        }
+    }
+
+    /// A node says that its replica of this group is damaged. If this replica leads and does not hear from that one, it
+    /// begins to replace it. Refusals do not matter: the node asks again.
+    pub(crate) fn replace_damaged<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        node: NodeId,
+        replica: Option<ReplicaNumber>,
+    ) {
+        if self
+            .as_leader()
+            .is_some_and(|leader| leader.is_silent_at(node))
+        {
+            // The number in a damaged log may be out of date. Only a learner keeps its number as long as it exists.
+            let learners = &self.replica.configuration().learners;
+            let replica = replica.filter(|it| learners.iter().any(|learner| learner.number == *it));
+            let asked = ReplicaReplace {
+                group: self.id(),
+                node,
+                replica,
+                intent: Intent::Begin,
+            };
+            let _ = self.replace(context, &asked);
+        }
+    }
+
+    fn begin_replacing<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        exchange: Exchange,
+    ) -> Result<Replacement, Refusal> {
+        if exchange.old_number() == self.replica.number() {
+            self.make_way(context, |_| true);
+            return Err(NOT_READY);
+        }
+        let configuration = self.replica.configuration();
+        let (mut target, old) = (Target::of(configuration), exchange.old_number());
+        if !configuration.is_voter(old) {
+            target.remove(old);
+        }
+        let purpose = configuration.intent_of(old).map(|purpose| match purpose {
+            Purpose::Vote => Purpose::Vote,
+            Purpose::Passive | Purpose::Demoted => Purpose::Passive,
+        });
+        target.set_learner(exchange.new, purpose);
+        match self.change_to(context, target) {
+            Ok(()) => Ok(self.leading()?.progress_of(exchange)),
+            Err(ChangeError::Invalid(_)) => {
+                Ok(Replacement::Refused(ReplaceRefusal::TooManyMembers))
+            }
+            Err(_) => Err(NOT_READY),
+        }
+    }
+}
+
+impl Leader<'_> {
+    fn plan_replacement<S: Seams>(
+        &self,
+        context: &ShardContext<S>,
+        asked: &ReplicaReplace,
+    ) -> Result<Plan, Refusal> {
+        let configuration = self.replica.configuration();
+        let exchange = Exchange::at(configuration, asked.node);
+        // The new one may need to be replaced, too.
+        let is_meant = |exchange: &Exchange| match asked.replica {
+            Some(replica) => replica < exchange.new.number,
+            None => !self.must_go_first(exchange),
+        };
+        if let Some(exchange) = exchange.filter(is_meant) {
+            return Ok(Plan::Answer(self.progress_of(exchange)));
+        }
+        let last = exchange.map(|exchange| exchange.new);
+        let member = || configuration.members().find(|it| it.node == asked.node);
+        let old = last.or_else(member);
+        let old = match old.map(|old| (old, asked.replica.unwrap_or(old.number))) {
+            Some((old, wanted)) if wanted == old.number => old,
+            Some((old, wanted)) if wanted < old.number => {
+                let replica = old.number;
+                return Ok(Plan::Answer(Replacement::Done { replica }));
+            }
+            Some(_) | None => {
+                return Ok(Plan::Answer(Replacement::Refused(
+                    ReplaceRefusal::NoReplica,
+                )));
+            }
+        };
+        if let Err(refusal) = self.check_replaceable(context, asked.node)? {
+            return Ok(Plan::Answer(Replacement::Refused(refusal)));
+        }
+        let Some(number) = number_after(configuration.greatest()) else {
+            return Ok(Plan::Answer(Replacement::Refused(
+                ReplaceRefusal::TooManyMembers,
+            )));
+        };
+        let new = Member {
+            number,
+            node: old.node,
+        };
+        if asked.intent == Intent::Plan {
+            let (old, new) = (old.number, number);
+            return Ok(Plan::Answer(Replacement::Possible { old, new }));
+        }
+        let old = Some(old);
+        Ok(Plan::Begin(Exchange { old, new }))
+    }
+
+    /// Does it wait for a newer one, although its own voter is lost by now? Then it needs the newest number.
+    fn must_go_first(&self, exchange: &Exchange) -> bool {
+        let is_lost = |old: Member| !self.is_counted(&old, Index::ZERO);
+        is_overtaken(self.replica.configuration(), exchange.new.number)
+            && self.step_of(*exchange) == ReplaceStep::Birth
+            && exchange.old.is_some_and(is_lost)
+    }
+
+    fn is_silent_at(&self, node: NodeId) -> bool {
+        self.replica.progress().any(|member| {
+            let is_there = self.routing().node_of(member.number) == Some(node);
+            is_there && member.silent >= self.replica.election_timeout()
+        })
+    }
+
+    /// Checks that the group can do without the voter on this node until a new one has its place.
+    fn check_replaceable<S: Seams>(
+        &self,
+        context: &ShardContext<S>,
+        node: NodeId,
+    ) -> Result<Result<(), ReplaceRefusal>, Refusal> {
+        let configuration = self.replica.configuration();
+        if context.versions.rules() < Rules::HEALING {
+            return Ok(Err(ReplaceRefusal::RulesNeeded(Rules::HEALING)));
+        }
+        // A voter that still answers cannot be replaced while another one is lost. So the lost one goes first.
+        let can_wait = |learner: &Member| {
+            let mut voters = configuration.voters.iter();
+            self.is_silent_at(node)
+                && voters.any(|it| it.node == learner.node && self.is_counted(it, Index::ZERO))
+        };
+        let has_purpose = |it: &&Member| configuration.intent_of(it.number).is_some();
+        let mut learners = configuration.learners.iter().filter(has_purpose);
+        if learners.any(|it| it.node == node) && !configuration.is_joint() {
+            return Ok(Ok(()));
+        }
+        let others = configuration.learners.iter().filter(|it| !has_purpose(it));
+        let mut others = others.filter(|it| it.node != node);
+        if !others.all(can_wait) || configuration.is_joint() {
+            return Ok(Err(ReplaceRefusal::ChangeUnderWay));
+        }
+        // A leader that has just been elected does not know yet who answers.
+        let is_unheard = |member: MemberProgress| {
+            member.honoured.is_none()
+                && member.silent < self.replica.election_timeout()
+                && configuration.intent_of(member.number).is_none()
+        };
+        if self.replica.progress().any(is_unheard) {
+            return Err(NOT_READY);
+        }
+        let (others, needed) = self.voters_without(node, Index::ZERO);
+        if mutant::is(Mutant::ReplacedWithoutQuorum) {
+            return Ok(Ok(()));
+        }
+        if others >= needed {
+            return Ok(Ok(()));
+        }
+        // A voter that answers is behind only for a while, for example during a slow write.
+        let voters = configuration.voters.iter().filter(|it| it.node != node);
+        let heard = voters.filter(|voter| {
+            let mut progress = self.replica.progress();
+            let found = progress.find(|it| it.number == voter.number);
+            found.is_none_or(|it| !it.is_fenced && it.silent < self.replica.election_timeout())
+        });
+        match heard.count() >= usize::from(needed) {
+            true => Err(NOT_READY),
+            false => Ok(Err(ReplaceRefusal::QuorumLost { others, needed })),
+        }
+    }
+
+    fn has_voter_at(&self, node: NodeId) -> bool {
+        let voters = &self.replica.configuration().voters;
+        voters.iter().any(|voter| voter.node == node)
+    }
+
+    /// Does this voter answer, is it up to date, and has it the entry at `index`?
+    fn is_counted(&self, voter: &Member, index: Index) -> bool {
+        let mut progress = self.replica.progress();
+        let found = progress.find(|it| it.number == voter.number && !it.is_fenced);
+        voter.number == self.replica.number()
+            || found.is_some_and(|it| it.match_index >= index && self.is_up_to_date(&it))
+    }
+
+    /// The number of such voters without the one on this node, and the number that the group needs.
+    fn voters_without(&self, node: NodeId, index: Index) -> (u16, u16) {
+        let voters = &self.replica.configuration().voters;
+        let others = voters.iter().filter(|voter| voter.node != node);
+        let count = |count: usize| u16::try_from(count).expect("a group has few voters");
+        (
+            count(others.filter(|it| self.is_counted(it, index)).count()),
+            count(voters.len() / 2 + 1),
+        )
+    }
+
+    /// Does this member answer, and has it everything but the newest entries?
+    pub(super) fn is_up_to_date(&self, member: &MemberProgress) -> bool {
+        member.honoured.is_some()
+            && member.silent < self.replica.election_timeout()
+            && member.way == Way::Replicate
+            && !self.state.is_behind(member.match_index)
+    }
+
+    fn progress_of(&self, exchange: Exchange) -> Replacement {
+        let mut progress = self.replica.progress();
+        let found = progress.find(|member| member.number == exchange.new.number);
+        Replacement::UnderWay {
+            old: exchange.old_number(),
+            new: exchange.new.number,
+            step: self.step_of(exchange),
+            match_index: found.map_or(Index::ZERO, |member| member.match_index),
+            commit: self.replica.commit_index(),
+        }
+    }
+
+    /// How far a replacement is, if there is one.
+    pub(crate) fn replacement_in_words(&self) -> Option<String> {
+        let all = Exchange::all_of(self.replica.configuration());
+        let exchange = *all.first()?;
+        let Exchange { old, new } = exchange;
+        let how = match self.step_of(exchange) {
+            ReplaceStep::Birth => "its node has not created it yet",
+            ReplaceStep::Filling => "it receives the log",
+            ReplaceStep::Voters => "it has the log, and is about to vote",
+        };
+        let whose = match old {
+            Some(old) => format!("takes the place of replica {}", old.number),
+            None => "joins the group".to_owned(),
+        };
+        Some(format!(
+            "replica {} on node {} {whose}: {how}",
+            new.number, new.node
+        ))
+    }
+
+    fn step_of(&self, exchange: Exchange) -> ReplaceStep {
+        let mut progress = self.replica.progress();
+        let found = progress.find(|member| member.number == exchange.new.number);
+        let is_there = |member: &MemberProgress| {
+            member.honoured.is_some() && member.silent < self.replica.election_timeout()
+        };
+        let has_entry =
+            |member: &MemberProgress| member.match_index >= self.replica.configuration_index();
+        match found {
+            _ if self.replica.configuration().is_joint() => ReplaceStep::Voters,
+            Some(member) if !is_there(&member) => ReplaceStep::Birth,
+            Some(member) if has_entry(&member) && self.is_up_to_date(&member) => {
+                ReplaceStep::Voters
+            }
+            Some(_) | None => ReplaceStep::Filling,
+        }
+    }
+
+    /// Asks nodes to create the learners that do not answer. Returns whether there are any.
+    pub(super) fn invite_all<S: Seams>(&self, context: &mut ShardContext<S>) -> bool {
+        let configuration = self.replica.configuration();
+        let is_missing = |new: &&Member| {
+            let exchange = Exchange {
+                old: None,
+                new: **new,
+            };
+            self.step_of(exchange) == ReplaceStep::Birth
+                && configuration.intent_of(new.number) != Some(Purpose::Demoted)
+                // Only one voter ends at a time.
+                && !is_overtaken(configuration, new.number)
+        };
+        let missing = configuration.learners.iter().filter(is_missing);
+        let missing: Vec<Member> = missing.copied().collect();
+        missing.iter().for_each(|new| self.invite(context, *new));
+        !missing.is_empty()
+    }
+
+    /// Asks the node to create the new replica. If that ends a voter, the others must be a quorum.
+    fn invite<S: Seams>(&self, context: &mut ShardContext<S>, new: Member) {
+        let node = new.node;
+        // The old one may have helped to commit the change, just after another voter died.
+        let (others, needed) = self.voters_without(node, self.replica.configuration_index());
+        if others < needed && self.has_voter_at(node) {
+            return;
+        }
+        let created = self.identity.created();
+        let invitation = Invitation {
+            envelope: self.routing().envelope(new.number),
+            recovery_number: created.recovery_number,
+            configuration: self.replica.configuration_index(),
+            machine: &created.machine,
+            description: &created.description,
+        };
+        context.peers.invite(node, &invitation, &mut context.outbox);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn members(members: &[(u16, u16)]) -> Vec<Member> {
+        let member = |(number, node): &(u16, u16)| Member {
+            number: ReplicaNumber::new(*number),
+            node: NodeId::new(*node),
+        };
+        members.iter().map(member).collect()
+    }
+
+    /// A new leader knows nothing else.
+    #[test]
+    fn the_configuration_says_which_replica_takes_whose_place() {
+        let voters = members(&[(1, 1), (2, 2), (3, 3)]);
+        let learners = members(&[(4, 3)]);
+        let exchange = Exchange {
+            old: Some(voters[2]),
+            new: learners[0],
+        };
+        let mut configuration = Configuration {
+            voters: voters.clone(),
+            ..Configuration::default()
+        };
+        assert_eq!(Exchange::all_of(&configuration), []);
+        configuration.learners = learners;
+        assert_eq!(Exchange::all_of(&configuration), [exchange]);
+        let joint = Configuration {
+            voters: members(&[(1, 1), (2, 2), (4, 3)]),
+            outgoing_voters: voters,
+            learners: Vec::new(),
+            ..Configuration::default()
+        };
+        assert_eq!(Exchange::all_of(&joint), [exchange]);
+        assert_eq!(Exchange::all_of(&joint.without_outgoing()), []);
+    }
+
+    #[test]
+    fn after_a_recovery_new_replicas_join_one_after_the_other() {
+        let mut configuration = Configuration {
+            voters: members(&[(1, 1)]),
+            learners: members(&[(4, 2), (5, 3)]),
+            ..Configuration::default()
+        };
+        let first = Exchange::at(&configuration, NodeId::new(2)).unwrap();
+        assert_eq!(first.old, None);
+        configuration.voters.push(first.new);
+        configuration.learners.remove(0);
+        assert_eq!(configuration.voters, members(&[(1, 1), (4, 2)]));
+        assert_eq!(Exchange::all_of(&configuration).len(), 1);
+    }
+}

@@ -1,0 +1,439 @@
+//! A node refuses growth before the kernel ends it.
+//!
+//! ```text
+//!   80 %  low         `health` has a reason
+//!   90 %  full        as on a full disk: leaders hand over, or refuse what grows the state (`space`, `admission`)
+//!   94 %  exhausted   followers apply nothing; if that lasts, the node's largest state is dropped (`unloading`)
+//!   97 %  critical    so do leaders
+//! ```
+//!
+//! No mark changes what an entry comes to: it is refused before it is appended, or applied later. Group 0 is exempt,
+//! so keyspaces can always be deleted.
+
+mod copies;
+mod reserve;
+mod unloading;
+
+use crate::codes::Code;
+use crate::limits::{
+    GROWTH_REMEMBERED_TICKS, GROWTH_UNSEEN_TICKS, HOUSE_TICKS, MEMORY_CRITICAL_PERCENT,
+    MEMORY_FULL_PERCENT, MEMORY_TIGHT_PERCENT, MemoryMark, MemoryUse, PROPOSAL_BYTES_MAX,
+    SHRINK_TICKS, UNLOAD_TICKS,
+};
+use crate::shard::capacity::copies::Pace;
+use crate::shard::capacity::dropping::{Candidates, Largest, is_tiny};
+use crate::shard::capacity::{holes, marks};
+use crate::shard::parts::links::message::Word;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::leader::LeaderState;
+use crate::shard::replica::group::{Group, Groups};
+use crate::storage::Disk;
+use copies::Copies;
+use margay_raft::Replica;
+use margay_types::{GroupId, ReplicaNumber, ShardId};
+use reserve::Reserve;
+
+pub(crate) use unloading::Unloading;
+
+/// A command is heavy if it takes this share of the limit.
+const HEAVY_SHARE: u64 = 1_000;
+/// A state that has lost this share of the node's limit is worth a checkpoint.
+const SHRUNK_SHARE: u64 = 20;
+
+/// What a shard knows of the memory of its process.
+#[derive(Debug)]
+pub(crate) struct Memory {
+    mark: MemoryMark,
+    under_way_bytes_max: usize,
+    usage: Option<MemoryUse>,
+    /// While memory is exhausted: the tick at which the next state is unloaded.
+    unload_tick: Option<u64>,
+    /// Does a group that is led here have a state which too few members hold?
+    has_lone_holder: bool,
+    /// What the last heavy command would take, and the ticks since it was admitted.
+    heavy: Option<(u64, u64)>,
+    reserve: Reserve,
+    copies: Copies,
+    candidates: Candidates,
+}
+
+impl Default for Memory {
+    fn default() -> Self {
+        Self {
+            mark: MemoryMark::Free,
+            under_way_bytes_max: PROPOSAL_BYTES_MAX,
+            usage: None,
+            unload_tick: None,
+            has_lone_holder: false,
+            heavy: None,
+            reserve: Reserve::default(),
+            copies: Copies::default(),
+            candidates: Candidates::default(),
+        }
+    }
+}
+
+impl Memory {
+    pub(crate) fn is_full(&self) -> bool {
+        self.mark >= MemoryMark::Full
+    }
+
+    /// May a group that is led here refuse commands for lack of memory, though no peer says that it is full?
+    pub(crate) fn holds_up_a_group(&self) -> bool {
+        self.is_full() || self.has_lone_holder
+    }
+
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.mark == MemoryMark::Exhausted
+    }
+
+    pub(crate) fn is_tight(&self) -> bool {
+        let heavy_bytes = self.heavy.map_or(0, |(bytes, _)| bytes);
+        self.usage
+            .is_some_and(|it| it.room_bytes(MEMORY_TIGHT_PERCENT) <= heavy_bytes)
+    }
+
+    /// Returns whether a command may take so much more than its own size now. Near the marks, a heavy one waits until
+    /// the last one shows in the measure.
+    #[cold]
+    pub(crate) fn take_growth(&mut self, bytes: u64) -> bool {
+        let Some(usage) = self
+            .usage
+            .filter(|it| bytes >= it.limit_bytes / HEAVY_SHARE)
+        else {
+            return true;
+        };
+        let must_wait = self.heavy.is_some_and(|(unseen_bytes, ticks)| {
+            ticks < GROWTH_UNSEEN_TICKS
+                && usage.room_bytes(MEMORY_FULL_PERCENT) < unseen_bytes + bytes
+        });
+        if !must_wait {
+            self.heavy = Some((bytes, 0));
+        }
+        !must_wait
+    }
+
+    /// Would the node stay below the full mark with so much more?
+    #[cold]
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        self.usage
+            .is_none_or(|it| it.room_bytes(MEMORY_FULL_PERCENT) >= bytes)
+    }
+
+    /// A group has frozen its state.
+    pub(crate) fn on_checkpoint(&mut self, group: GroupId, state_bytes: u64) {
+        if let Some(usage) = self
+            .usage
+            .filter(|it| group != GroupId::SYSTEM && !is_tiny(state_bytes, it.limit_bytes))
+        {
+            self.copies.begin(
+                group,
+                MemoryUse::new(usage.used_bytes + self.reserve.bytes(), usage.limit_bytes),
+            );
+        }
+    }
+
+    pub(crate) fn hurries(&self, group: GroupId) -> bool {
+        self.mark > MemoryMark::Free || self.copies.pace(group) > Pace::Usual
+    }
+
+    /// Has the checkpoint of this group taken all the memory that it may?
+    #[inline]
+    pub(crate) fn slows(&self, group: GroupId) -> bool {
+        self.copies.slows(group)
+    }
+
+    /// Returns whether such a group may take a command that grows its state.
+    #[cold]
+    pub(crate) fn take_slowed(
+        &mut self,
+        group: GroupId,
+        payload_bytes: usize,
+        now_ns: u64,
+    ) -> bool {
+        self.copies.take(group, payload_bytes, now_ns)
+    }
+
+    pub(crate) fn on_largest_states(&mut self, sibling: ShardId, largest: Largest) {
+        self.candidates.set(sibling, largest);
+    }
+
+    fn is_above(&self, percent: u64) -> bool {
+        self.usage.is_some_and(|it| it.room_bytes(percent) == 0)
+    }
+
+    /// The most bytes that the commands under way in one group may have.
+    pub(crate) fn under_way_bytes_max(&self) -> usize {
+        self.under_way_bytes_max
+    }
+
+    /// As of the last tick.
+    pub(crate) fn usage(&self) -> Option<MemoryUse> {
+        self.usage
+    }
+
+    /// What operators should know. The memory is that of the whole node, so only its first shard tells.
+    pub(crate) fn news(&self, shard: ShardId) -> Option<News> {
+        let (code, effect) = match self.mark {
+            MemoryMark::Free => return None,
+            MemoryMark::Low => (
+                Code::LittleMemory,
+                format!("at {MEMORY_FULL_PERCENT} % it refuses to grow"),
+            ),
+            MemoryMark::Full => (
+                Code::MemoryFull,
+                "commands that grow the state are refused, unless a quorum has room".to_owned(),
+            ),
+            MemoryMark::Exhausted if self.is_above(MEMORY_CRITICAL_PERCENT) => {
+                (Code::MemoryFull, "its replicas apply nothing".to_owned())
+            }
+            MemoryMark::Exhausted => (Code::MemoryFull, "its followers apply nothing".to_owned()),
+        };
+        let text = format!("{}; {effect}", self.figures());
+        (shard == ShardId::FIRST).then_some(News {
+            code,
+            group: None,
+            text,
+        })
+    }
+
+    /// `it uses 470 of 512 MiB (91 %)`.
+    fn figures(&self) -> String {
+        let MemoryUse {
+            used_bytes,
+            limit_bytes,
+            ..
+        } = self.usage.unwrap_or(MemoryUse::new(0, 0));
+        let percent = (used_bytes * 100).checked_div(limit_bytes).unwrap_or(0);
+        let reserve = match self.reserve.bytes() >> 20 {
+            0 => String::new(),
+            mib => format!(
+                ", and keeps {mib} MiB free for timers, such as the expiry of a large lease"
+            ),
+        };
+        let holes = self.usage.filter(|it| holes::are_many(*it));
+        let holes = holes.map_or_else(String::new, |it| {
+            format!(", of which {} MiB are holes", it.hole_bytes >> 20)
+        });
+        format!(
+            "it uses {} of {} MiB of memory ({percent} %){holes}{reserve}",
+            used_bytes >> 20,
+            limit_bytes >> 20
+        )
+    }
+
+    /// Returns whether the mark has changed.
+    fn measure(&mut self, usage: MemoryUse) -> bool {
+        let mark = marks::next_mark(self.mark, usage, self.reserve.bytes());
+        self.heavy = self
+            .heavy
+            .map(|(bytes, ticks)| (bytes, ticks + 1))
+            .filter(|(_, ticks)| *ticks < GROWTH_REMEMBERED_TICKS);
+        self.under_way_bytes_max = marks::under_way_bytes_max(usage);
+        self.usage = Some(usage);
+        std::mem::replace(&mut self.mark, mark) != mark
+    }
+}
+
+/// What a leader knows of whether a quorum has the state of its group in memory.
+#[derive(Debug, Default)]
+pub(crate) struct Holders {
+    /// The looks in a row that have found too few. One alone may have met a restart.
+    misses: u8,
+    /// Does a member that drops the state gain much room?
+    is_large: bool,
+    /// The members that were making their machines at the last look. They have dropped nothing.
+    builders: Vec<ReplicaNumber>,
+}
+
+impl Holders {
+    pub(crate) const fn are_too_few(&self) -> bool {
+        self.misses > 1
+    }
+
+    /// Has the member dropped a large state? Then it has room again, but not for this group.
+    pub(crate) fn lack(&self, replica: &Replica, number: ReplicaNumber) -> bool {
+        self.is_large && has_no_machine(replica, number) && !self.builders.contains(&number)
+    }
+
+    fn on_look(&mut self, replica: &Replica, is_building: impl Fn(ReplicaNumber) -> bool) {
+        let members = replica.progress().map(|it| it.number);
+        self.builders = members.filter(|it| is_building(*it)).collect();
+        let is_alone = !replica.is_true_of_quorum(|number| !self.lack(replica, number));
+        self.misses = if is_alone {
+            self.misses.saturating_add(1)
+        } else {
+            0
+        };
+    }
+}
+
+fn has_no_machine(leader: &Replica, number: ReplicaNumber) -> bool {
+    number != leader.number()
+        && leader
+            .progress()
+            .any(|it| it.number == number && !it.applies && it.honoured.is_some())
+}
+
+/// Each tick: looks at the memory, and acts on its marks.
+pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    let Some(usage) = context.log.disk().memory() else {
+        return;
+    };
+    let (tick, shard) = (context.alarms.tick(), context.facts.shard);
+    let was_critical = context.memory.is_above(MEMORY_CRITICAL_PERCENT);
+    context
+        .memory
+        .reserve
+        .on_tick(tick, groups, context.log.disk());
+    if context.memory.measure(usage) {
+        let text = format!("there is enough memory again: {}", context.memory.figures());
+        let relief = (shard == ShardId::FIRST).then_some(News {
+            code: Code::LittleMemory,
+            group: None,
+            text,
+        });
+        if let Some(news) = context.memory.news(shard).or(relief) {
+            context.news.tell(news);
+        }
+    }
+    let used_bytes = usage.used_bytes + context.memory.reserve.bytes();
+    for id in context.memory.copies.on_tick(groups, used_bytes) {
+        if context.memory.slows(id) {
+            context.news.tell(News::of_slowing(id));
+        } else if let Some(group) = groups.get_mut(&id) {
+            group.resume_applying(context);
+        }
+    }
+    let is_relieved = !context.memory.is_exhausted() && context.memory.unload_tick.take().is_some();
+    if is_relieved {
+        tell_largest(context, Largest::default());
+    } else if context.memory.is_exhausted() {
+        unload_largest(groups, context, usage);
+    }
+    // Leaders go on below their own mark. Followers that must still wait pause again.
+    if is_relieved || (was_critical && !context.memory.is_above(MEMORY_CRITICAL_PERCENT)) {
+        groups
+            .values_mut()
+            .for_each(|group| group.resume_applying(context));
+    }
+    if tick.is_multiple_of(SHRINK_TICKS) {
+        context.memory.has_lone_holder = false;
+        groups
+            .values_mut()
+            .for_each(|group| note_size(group, context, usage));
+    }
+}
+
+/// Drops the largest state of this shard, when that has been the choice of the node for a while. So what another shard
+/// has just dropped shows first.
+fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, usage: MemoryUse) {
+    let tick = context.alarms.tick();
+    let is_due = *context
+        .memory
+        .unload_tick
+        .get_or_insert(tick + UNLOAD_TICKS)
+        <= tick;
+    if !is_due && !tick.is_multiple_of(HOUSE_TICKS) {
+        return;
+    }
+    let states = groups.values().filter(|it| it.id() != GroupId::SYSTEM);
+    let bytes = states.map(|it| it.memory_bytes()).max().unwrap_or(0);
+    let is_writing = groups.values().any(|it| it.is_writing_checkpoint());
+    let waiting = groups.values_mut().filter(|it| {
+        it.machine.state.is_running()
+            && !it.is_set_aside()
+            && it.must_wait_for_memory(&context.memory)
+    });
+    let largest = waiting.max_by_key(|it| it.memory_bytes());
+    tell_largest(
+        context,
+        Largest::new(
+            bytes,
+            largest.as_ref().map_or(0, |it| it.memory_bytes()),
+            is_writing,
+        ),
+    );
+    let is_chosen = context.memory.candidates.choose(usage) == Some(context.facts.shard);
+    if let Some(largest) = largest.filter(|_| is_chosen) {
+        if !is_due || !largest.unload(context) {
+            return;
+        }
+        context.news.tell(News::of_misfit(largest.id()));
+    }
+    context.memory.unload_tick = Some(tick + UNLOAD_TICKS);
+}
+
+fn tell_largest<S: Seams>(context: &mut ShardContext<S>, largest: Largest) {
+    if context.memory.candidates.set(context.facts.shard, largest) {
+        context.tell_siblings(|| Word::LargestStates(largest));
+    }
+}
+
+/// The checkpoint of a state that has shrunk is renewed. Otherwise a restart would need the memory of the old state,
+/// and a member that has no room for that would never be offered the new one.
+fn note_size<S: Seams>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
+    group.weigh_state(&context.memory);
+    if let Some(leader) = group.as_leader() {
+        let LeaderState { holders, kept, .. } = &mut *leader.state;
+        holders.on_look(&leader.replica, |it| kept.is_rebuilding(it, context.now_ns));
+        context.memory.has_lone_holder |= leader.state.holders.are_too_few();
+    }
+    let is_awaited = group.is_leading()
+        && group
+            .replica
+            .progress()
+            .any(|it| !it.applies && it.honoured.is_some());
+    let worth_bytes = if is_awaited {
+        1
+    } else {
+        usage.limit_bytes / SHRUNK_SHARE
+    };
+    if group.state_bytes() >= worth_bytes
+        && !group.is_rebuilding()
+        && let Some(fullness) = group.machine.host.fullness()
+    {
+        group
+            .machine
+            .triggers
+            .on_size(fullness.state_bytes, worth_bytes);
+        group.arrange_visit(context);
+    }
+}
+
+impl Group {
+    /// Does exhausted memory hold up this replica? A leader goes on to the last mark, because somebody must serve
+    /// the deletions. A new one, too: to read a state in takes a little more than to hold it.
+    pub(crate) fn must_wait_for_memory(&self, memory: &Memory) -> bool {
+        self.id() != GroupId::SYSTEM
+            && (!self.is_leading() || memory.is_above(MEMORY_CRITICAL_PERCENT))
+    }
+
+    /// A new leader is held up only by the last mark.
+    pub(crate) fn review_memory_as_leader<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.weigh_state(&context.memory);
+        self.resume_applying(context);
+    }
+
+    fn weigh_state(&mut self, memory: &Memory) {
+        let is_large = self.is_leading()
+            && memory
+                .usage
+                .is_some_and(|it| self.memory_bytes() >= it.limit_bytes / SHRUNK_SHARE);
+        if let Some(leader) = self.as_leader() {
+            leader.state.holders.is_large = is_large;
+        }
+    }
+
+    /// About the memory of its state. A machine that is being rebuilt has only a part of that yet.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let fullness = self
+            .machine
+            .host
+            .fullness()
+            .filter(|_| !self.is_rebuilding());
+        fullness.map_or_else(|| self.state_bytes(), |it| it.state_bytes)
+    }
+}

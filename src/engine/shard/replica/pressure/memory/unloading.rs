@@ -1,0 +1,279 @@
+//! A replica whose state does not fit votes and stores, but has no machine. Its group can be moved or deleted, and the
+//! other groups of the node have the memory.
+//!
+//! ```text
+//!   exhausted memory, a start, a refill ──> unloaded ─┬─ there is room ───────────> reads its own checkpoint
+//!                                                     └─ the leader's state fits ─> is refilled
+//! ```
+//!
+//! Only reading a state tells what it needs: small keys take many times their encoded size. So a replica tries, gives
+//! up at the mark, and tries again only with clearly more room for each byte, or after a pause that grows.
+
+use crate::codes::Code;
+use crate::limits::RELOAD_PAUSE_NS;
+use crate::shard::capacity::attempt::Attempt;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::replica::checkpoint::{DecodedState, NotRead};
+use crate::shard::replica::cold::ColdDone;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::machine_state::MachineState;
+use crate::shard::replica::upkeep::Task;
+use crate::storage::room_for_states;
+use margay_machine::Host;
+use margay_raft::Configuration;
+use margay_types::Index;
+
+/// How a replica gets back a state that it has dropped.
+#[derive(Debug, Default)]
+pub(crate) struct Unloading {
+    /// Only from when the state is dropped, until it has caught up again.
+    attempts: Option<Box<Attempts>>,
+}
+
+impl Unloading {
+    pub(crate) fn has_begun(&self) -> bool {
+        self.attempts.is_some()
+    }
+
+    /// An offered state was too large, or is installed and may yet turn out to be. A stream that ends for another
+    /// reason says nothing about the memory.
+    pub(crate) fn on_offer_tried(&mut self, state_bytes: u64, room_bytes: u64, at_ns: u64) {
+        if room_bytes < u64::MAX {
+            Attempt::new(state_bytes, room_bytes, at_ns)
+                .follow(&mut self.attempts.get_or_insert_default().offered);
+        }
+    }
+}
+
+/// What a replica has tried in order to get a machine again.
+#[derive(Debug, Default)]
+struct Attempts {
+    /// With its own checkpoint.
+    own: Option<Attempt>,
+    /// With a state of the leader.
+    offered: Option<Attempt>,
+    again_ns: u64,
+    is_reading: bool,
+}
+
+/// An unloaded replica reads its checkpoint when that may fit. One that has caught up forgets its attempts.
+impl Task for Unloading {
+    const PREVENTS_QUIESCENCE: bool = false;
+
+    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+        group.unloading.attempts.is_some()
+    }
+
+    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+        if group.unloading.attempts.is_none() || group.is_being_refilled() {
+            return;
+        }
+        if group.is_unloaded() {
+            return group.reload(context);
+        }
+        let commit = group.replica.commit_index();
+        let has_caught_up = group.machine.host.applied_index() == commit
+            && commit >= group.leader_commit()
+            && group.replica.leader().is_some();
+        if has_caught_up
+            && group.machine.state.is_running()
+            && !group.is_rebuilding()
+            && !context.memory.is_exhausted()
+        {
+            group.unloading.attempts = None;
+        }
+    }
+}
+
+impl Group {
+    pub(crate) fn is_unloaded(&self) -> bool {
+        matches!(self.machine.state, MachineState::Unloaded(_))
+    }
+
+    /// Drops the machine, without a line in the log. Returns false while entries are read for it.
+    pub(crate) fn unload<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+        if self.is_loading() {
+            return false;
+        }
+        let host = Host::without_memory(
+            &self.identity.created().machine,
+            self.machine.host.applied_index(),
+        );
+        self.drop_machine(context, host);
+        true
+    }
+
+    /// Drops the machine, to be built from the newest checkpoint as after a start.
+    pub(crate) fn drop_for_build<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        assert!(
+            !self.is_leading() && !self.is_writing_checkpoint(),
+            "group {} needs its machine",
+            self.id()
+        );
+        let host = Host::being_built(&self.identity.created().machine, self.checkpoints.index());
+        self.drop_machine(context, host);
+        self.touch(context);
+    }
+
+    fn drop_machine<S: Seams>(&mut self, context: &mut ShardContext<S>, host: Host) {
+        let stopped = host.stopped().cloned().expect("it has no machine");
+        // The checkpoint has a share in the state.
+        self.give_up_checkpoint(context);
+        self.end_reads(context);
+        self.replace_host(context, host, self.machine.applied_configuration.clone());
+        self.stop_serving(context, MachineState::of(stopped));
+    }
+
+    /// The replica has no machine for lack of memory.
+    pub(crate) fn on_unloaded<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        self.unloading.attempts.get_or_insert_default().again_ns = context.now_ns + RELOAD_PAUSE_NS;
+        self.arrange_visit(context);
+    }
+
+    /// Is a state of the leader worth its transfer?
+    pub(crate) fn may_offered_state_fit<S: Seams>(
+        &self,
+        context: &ShardContext<S>,
+        state_bytes: u64,
+    ) -> bool {
+        self.attempt(context, state_bytes)
+            .is_promising(self.unloading.attempts.as_ref().and_then(|it| it.offered))
+    }
+
+    /// Is the own checkpoint worth reading, or is it being read?
+    pub(crate) fn may_own_state_fit<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        let (attempt, before) = (
+            self.attempt(context, self.state_bytes_at_checkpoint()),
+            self.unloading.attempts.as_ref(),
+        );
+        before.is_some_and(|it| it.is_reading) || attempt.is_promising(before.and_then(|it| it.own))
+    }
+
+    /// Puts off reading the own checkpoint, which would be in the way of a state that the replica cannot do without.
+    pub(crate) fn delay_reload<S: Seams>(&mut self, context: &ShardContext<S>) {
+        if let Some(unloading) = &mut self.unloading.attempts {
+            unloading.again_ns = context.now_ns + RELOAD_PAUSE_NS;
+        }
+    }
+
+    fn attempt<S: Seams>(&self, context: &ShardContext<S>, state_bytes: u64) -> Attempt {
+        Attempt::new(
+            state_bytes,
+            room_for_states(context.log.disk(), self.id()),
+            context.now_ns,
+        )
+    }
+
+    fn reload<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let attempt = self.attempt(context, self.state_bytes_at_checkpoint());
+        let is_writing = self.is_writing_checkpoint();
+        let unloading = self.unloading.attempts.get_or_insert_default();
+        if is_writing
+            || unloading.is_reading
+            || context.now_ns < unloading.again_ns
+            || !attempt.is_promising(unloading.own)
+        {
+            return;
+        }
+        let (group, replica) = (self.identity.group(), self.replica.number());
+        if self.checkpoints.index() == Index::ZERO {
+            attempt.follow(&mut unloading.own);
+            let description = self.identity.description();
+            let host = description
+                .host_of(&context.registry, self.identity.created())
+                .ok();
+            let members = description.configuration().map(|it| (Index::ZERO, it));
+            self.load_host(context, host.zip(members));
+        } else if let Some(chunks) = context.log.read_newest_checkpoint(group) {
+            attempt.follow(&mut unloading.own);
+            unloading.is_reading = true;
+            context.decode_checkpoint(group, chunks, move |result| ColdDone::Reloaded {
+                group,
+                replica,
+                result,
+            });
+        }
+    }
+
+    /// The own checkpoint was read. The state of the leader may have come first.
+    pub(crate) fn on_reloaded<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        result: Result<Box<DecodedState>, NotRead>,
+    ) {
+        if let Some(unloading) = &mut self.unloading.attempts {
+            unloading.is_reading = false;
+        }
+        self.delay_reload(context);
+        let base = match result {
+            Ok(state) if state.is_at(self.checkpoints.index()) => state
+                .restore(&context.registry)
+                .map_err(|it| it.to_string()),
+            Err(NotRead::Bad(reason)) => Err(reason),
+            Err(NotRead::Unfit(error)) => Err(error.to_string()),
+            Err(NotRead::NoMemory) => return,
+            Ok(_) | Err(NotRead::GivenUp) => {
+                return self.unloading.attempts.get_or_insert_default().own = None;
+            }
+        };
+        match base {
+            Ok(base) if self.is_unloaded() && !self.is_set_aside() => {
+                self.load_host(context, Some(base))
+            }
+            Ok((host, _)) => context.drop_apart(host, self.state_bytes()),
+            Err(reason) => context
+                .news
+                .tell(News::of_useless_state(self.id(), &reason)),
+        }
+    }
+
+    /// Goes on with a machine that was made from the own checkpoint.
+    pub(crate) fn load_host<S: Seams>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        base: Option<(Host, (Index, Configuration))>,
+    ) {
+        let Some((host, configuration)) = base.filter(|(host, _)| host.stopped().is_none()) else {
+            return;
+        };
+        // A start that left the checkpoint on disk has not seen which entries it keeps.
+        self.on_live_set_found(context, Some(host.live().cloned().unwrap_or_default()));
+        self.replace_host(context, host, configuration);
+        self.resume_log_time(context);
+        if let Some(mut leader) = self.as_leader() {
+            leader.wait_for_replay();
+        }
+        self.touch(context);
+    }
+
+    /// What operators should know of an unloaded replica.
+    pub(crate) fn news_of_memory<S: Seams>(&self, context: &ShardContext<S>) -> Option<News> {
+        let (keyspace, figures) = (
+            self.identity.description().keyspace(),
+            context.memory.figures(),
+        );
+        let (code, text) = match self.is_being_refilled() {
+            true => (
+                Code::MemberBehind,
+                "it receives the state of its leader".to_owned(),
+            ),
+            false => (
+                Code::StateDoesNotFit,
+                format!(
+                    "its replica of keyspace {keyspace} votes and stores, but does not apply; \
+                     without that state {figures}"
+                ),
+            ),
+        };
+        let is_meant = self.is_unloaded()
+            || (self.unloading.attempts.is_some()
+                && matches!(self.machine.state, MachineState::AwaitingState(_)));
+        is_meant.then(|| News {
+            code,
+            group: Some(self.id()),
+            text,
+        })
+    }
+}

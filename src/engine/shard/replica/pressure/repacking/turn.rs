@@ -1,0 +1,149 @@
+//! The way of one replica to where it may drop its machine.
+
+use crate::limits::{REPACK_PATIENCE_NS, STREAM_REPEAT_NS};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::pressure::repacking::consent::{self, Consent};
+use crate::storage::{ChunkReader, Disk, StorageError};
+use margay_types::{GroupId, Index};
+use margay_wire::peer::{KeptSays, Repack};
+use std::cell::OnceCell;
+use std::rc::Rc;
+
+/// A leader takes its own turn when no follower has asked for this long.
+const FOLLOWERS_FIRST_NS: u64 = 1_000_000_000;
+
+/// The outcome of reading a checkpoint back.
+type Verified = Rc<OnceCell<Result<(), StorageError>>>;
+
+#[derive(Debug)]
+pub(super) struct Turn {
+    group: GroupId,
+    /// The replay behind an older checkpoint would make the same holes again.
+    checkpoint_min: Index,
+    verified: Option<(Index, Verified)>,
+    /// When anything last went on.
+    progress_ns: u64,
+    /// Until then, a leader waits for its followers.
+    yields_until_ns: u64,
+    /// The leader keeps others from repacking for longer than this.
+    admitted_until_ns: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Wait,
+    Drop,
+    Skip,
+}
+
+impl Turn {
+    pub(super) const fn new(group: GroupId, checkpoint_min: Index, now_ns: u64) -> Self {
+        Self {
+            group,
+            checkpoint_min,
+            verified: None,
+            progress_ns: now_ns,
+            yields_until_ns: now_ns + FOLLOWERS_FIRST_NS,
+            admitted_until_ns: 0,
+        }
+    }
+
+    pub(super) const fn group(&self) -> GroupId {
+        self.group
+    }
+
+    pub(super) const fn checkpoint_min(&self) -> Index {
+        self.checkpoint_min
+    }
+
+    pub(super) fn on_word(&mut self, word: Repack, now_ns: u64) {
+        match word {
+            Repack::Asks(_) => self.yields_until_ns = now_ns + FOLLOWERS_FIRST_NS,
+            Repack::Admitted(asked_ns) if asked_ns <= now_ns => {
+                self.admitted_until_ns = asked_ns + 2 * STREAM_REPEAT_NS
+            }
+            Repack::Later => self.progress_ns = now_ns,
+            Repack::Admitted(_) | _ => {}
+        }
+    }
+
+    pub(super) fn step<S: Seams>(
+        &mut self,
+        group: &mut Group,
+        context: &mut ShardContext<S>,
+    ) -> Step {
+        let now_ns = context.now_ns;
+        if now_ns - self.progress_ns > REPACK_PATIENCE_NS
+            || !consent::serves(group, context)
+            || !consent::is_possible(group, context)
+        {
+            return Step::Skip;
+        }
+        // The machine goes back to the checkpoint, and the members that it has applied stay.
+        self.checkpoint_min = self
+            .checkpoint_min
+            .max(group.machine.applied_configuration.0);
+        if group.is_writing_checkpoint() {
+            self.on_progress(now_ns);
+        } else if group.checkpoints.index() < self.checkpoint_min {
+            group.want_checkpoint(context);
+        } else if let Some(verified) = self.verify(group, context) {
+            match verified.get() {
+                None => self.on_progress(now_ns),
+                Some(Ok(())) => return self.ask(group, context),
+                Some(Err(error)) => {
+                    context.on_unread(error);
+                    return Step::Skip;
+                }
+            }
+        }
+        Step::Wait
+    }
+
+    const fn on_progress(&mut self, now_ns: u64) {
+        (self.progress_ns, self.yields_until_ns) = (now_ns, now_ns + FOLLOWERS_FIRST_NS);
+    }
+
+    /// The checkpoint was decoded on trial when it was written, so its hash tells whether it can be read.
+    fn verify<S: Seams>(&mut self, group: &Group, context: &ShardContext<S>) -> Option<Verified> {
+        let newest = group.checkpoints.index();
+        if self.verified.as_ref().is_none_or(|it| it.0 != newest) {
+            let (chunks, verified) = (
+                context.log.read_newest_checkpoint(self.group)?,
+                Verified::default(),
+            );
+            self.verified = Some((newest, Rc::clone(&verified)));
+            context.log.disk().spawn(Box::pin(async move {
+                let result = read_all(chunks).await;
+                verified.get_or_init(|| result);
+            }));
+        }
+        self.verified.as_ref().map(|it| Rc::clone(&it.1))
+    }
+
+    fn ask<S: Seams>(&mut self, group: &mut Group, context: &mut ShardContext<S>) -> Step {
+        let (now_ns, own) = (context.now_ns, group.replica.number());
+        match group.replica.leader() {
+            Some(leader) if leader == own => match consent::ask(group, context, own) {
+                Consent::Given if now_ns >= self.yields_until_ns => {
+                    group.hand_over(context, |it| it.applies)
+                }
+                Consent::Later if !group.replica.is_transferring() => self.progress_ns = now_ns,
+                Consent::Given | Consent::Later | Consent::Refused => {}
+            },
+            Some(_) if now_ns < self.admitted_until_ns && !group.is_loading() => return Step::Drop,
+            Some(leader) => {
+                group.send_kept(context, leader, &KeptSays::Repack(Repack::Asks(now_ns)))
+            }
+            None => {}
+        }
+        Step::Wait
+    }
+}
+
+async fn read_all<D: Disk>(mut chunks: ChunkReader<D>) -> Result<(), StorageError> {
+    while chunks.next().await.transpose()?.is_some() {}
+    Ok(())
+}

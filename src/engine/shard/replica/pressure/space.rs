@@ -1,0 +1,263 @@
+//! Shards report to each other whether they accept commands, so that groups can avoid full logs and full memory.
+//!
+//! ```text
+//!   the leader's log is full        a member with space takes over, if a quorum has space
+//!   no quorum has space             commands are refused at once, because they could not be committed
+//! ```
+//!
+//! Before rules 2, nodes do not exchange these reports, and a leader considers only its own log.
+
+use crate::codes::Code;
+use crate::limits::{FULL_MEMORY_HAND_OVER_NS, LATELY_FULL_NS};
+use crate::shard::parts::links::address::PeerId;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::parts::reason::{HOLDERS_NAMED_MAX, entries, reason};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::group::{Group, Groups};
+use crate::shard::stored::recovery::DamagedGroup;
+use crate::storage::record::{RecordKind, RecordView};
+use crate::storage::{Disk, Log, Room};
+use margay_raft::{EntryKind, MemberProgress};
+use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
+use margay_wire::admin::HealthReason;
+use margay_wire::peer::room;
+
+/// What a shard has last told its peers about its log.
+#[derive(Debug)]
+pub(crate) struct Space {
+    is_free: bool,
+    has_memory: bool,
+    /// When that last changed.
+    changed_ns: Option<u64>,
+}
+
+impl Default for Space {
+    fn default() -> Self {
+        Self {
+            is_free: true,
+            has_memory: true,
+            changed_ns: None,
+        }
+    }
+}
+
+impl Space {
+    /// Did the log accept commands at the last check?
+    pub(crate) fn is_free(&self) -> bool {
+        self.is_free
+    }
+
+    /// Did the memory, too?
+    pub(crate) fn takes_commands(&self) -> bool {
+        self.is_free && self.has_memory
+    }
+
+    /// Checks whether the log has become full, or has space again. Informs peers and operators of a change. While the
+    /// log is full, leaders here hand over to nodes with space.
+    pub(crate) fn check<S: Seams>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+        damaged: &[DamagedGroup],
+    ) {
+        let has_space = takes_commands(&context.log);
+        let before = (self.is_free, self.has_memory);
+        (self.is_free, self.has_memory) = (has_space, !context.memory.is_full());
+        if before != (self.is_free, self.has_memory) {
+            self.changed_ns = Some(context.now_ns);
+            self.send(context, None);
+        }
+        if has_space != before.0 {
+            context.news.tell(News {
+                code: Code::LittleSpace,
+                group: None,
+                text: match little_space(groups, context, damaged) {
+                    Some(reason) => reason.text,
+                    None => "there is enough space again: commands are accepted".to_owned(),
+                },
+            });
+        }
+        // Replicas have the same state, so memory fills on all of them at about the same time.
+        let is_lasting = self
+            .changed_ns
+            .is_none_or(|it| context.now_ns - it >= FULL_MEMORY_HAND_OVER_NS);
+        if (!self.is_free || (!self.has_memory && is_lasting)) && context.peers.is_any_free() {
+            for group in groups.values_mut() {
+                if group.is_leading() {
+                    group.hand_over_if_full(context);
+                }
+            }
+        }
+    }
+
+    /// Is the log full, or was it a moment ago? On a full disk it has room whenever it reuses a segment.
+    pub(crate) fn was_lately_full<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        let is_recent = |at_ns: u64| context.now_ns - at_ns < LATELY_FULL_NS;
+        let is_full = !self.takes_commands() || !takes_commands(&context.log);
+        is_full || self.changed_ns.is_some_and(is_recent)
+    }
+
+    /// Tells one peer, or all, whether the log here accepts commands.
+    pub(crate) fn send<S: Seams>(&self, context: &mut ShardContext<S>, to: Option<PeerId>) {
+        if context.versions.rules() > Rules::FIRST {
+            context
+                .peers
+                .tell_room(to, self.takes_commands(), &mut context.outbox);
+        }
+    }
+}
+
+/// Does the log accept commands?
+fn takes_commands<D: Disk>(log: &Log<D>) -> bool {
+    log.room() == Room::Free
+}
+
+impl Group {
+    /// Has the node reported that its log accepts commands of this group?
+    fn has_reported_space<S: Seams>(&self, context: &ShardContext<S>, node: NodeId) -> bool {
+        context.peers.has_room(node, self.id()) == Some(true)
+    }
+
+    /// Hands over leadership because this log is full, if the group can continue without it.
+    fn hand_over_if_full<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+        let lacks_state = |number| {
+            self.leader_state()
+                .is_some_and(|it| it.holders.lack(&self.replica, number))
+        };
+        let has_space: Vec<ReplicaNumber> = self
+            .replica
+            .configuration()
+            .members()
+            .filter(|member| self.has_reported_space(context, member.node))
+            .map(|member| member.number)
+            .filter(|number| !lacks_state(*number))
+            .collect();
+        if self
+            .replica
+            .is_true_of_quorum(|number| has_space.contains(&number))
+        {
+            let is_fit =
+                |member: &MemberProgress| member.applies && has_space.contains(&member.number);
+            self.hand_over(context, is_fit);
+        }
+    }
+}
+
+/// A peer reported whether its log accepts commands.
+pub(crate) fn on_peer_space<S: Seams>(context: &mut ShardContext<S>, peer: PeerId, body: &[u8]) {
+    if let Ok(has_space) = room(body) {
+        context.peers.on_room(peer, has_space);
+    }
+}
+
+impl<S: Seams> ShardContext<S> {
+    /// Makes space for entries from a leader. Returns whether they may be accepted. At the hard mark, the rest of the
+    /// log is reserved for the writes that free space. Entries of group 0 count as such: they can delete keyspaces.
+    pub(crate) fn make_space_for_append(
+        &mut self,
+        group: GroupId,
+        records: &[RecordView<'_>],
+    ) -> bool {
+        let bytes = records.iter().map(|record| record.bytes().len()).sum();
+        let log = &mut self.log;
+        let has_space = records.is_empty()
+            || (log.room() < Room::Hard && log.make_room(bytes))
+            || (group == GroupId::SYSTEM && log.make_room_for_upkeep(bytes));
+        let is_plain =
+            |it: &RecordView<'_>| matches!(it.kind(), RecordKind::Entry(EntryKind::CommandPlain));
+        has_space && (records.iter().all(is_plain) || self.knows_format_of(records))
+    }
+}
+
+impl Leader<'_> {
+    /// Is there space for a command in this log and in the logs of a quorum? Full members do not matter while the
+    /// others are a quorum.
+    #[inline(always)]
+    pub(crate) fn has_space_for_commands<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+        if !takes_commands(&context.log)
+            || context.memory.is_full()
+            || self.state.holders.are_too_few()
+        {
+            return false;
+        }
+        // If no log is full, only the reachability of a quorum would remain to be checked, and that is not done here.
+        !context.peers.is_any_full()
+            || self.replica.is_true_of_quorum(|number| {
+                number == self.replica.number() || self.may_have_space(context, number)
+            })
+    }
+
+    /// Is the member reachable, and has it not reported a full log?
+    fn may_have_space<S: Seams>(&self, context: &ShardContext<S>, number: ReplicaNumber) -> bool {
+        self.routing().node_of(number).is_some_and(|node| {
+            let is_up = context.peers.is_up(node, self.id());
+            is_up
+                && context.peers.has_room(node, self.id()) != Some(false)
+                && !self.state.holders.lack(&self.replica, number)
+        })
+    }
+}
+
+/// Why the log has no space: the groups that hold its oldest segment, and the member that each of them waits for.
+/// While a group is damaged, no segment is freed, whatever the other groups need.
+pub(crate) fn little_space<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    damaged: &[DamagedGroup],
+) -> Option<HealthReason> {
+    let mark = match context.log.room() {
+        Room::Free => return None,
+        Room::Soft => "ordinary commands are refused",
+        Room::Hard => "appends are refused",
+        Room::Reserve => "only the reserve is left",
+    };
+    let mut holders = context.log.oldest_holders();
+    holders.extend(context.log.oldest_keepers());
+    holders.sort_unstable();
+    holders.dedup();
+    let damaged = damaged.iter().map(|damaged| damaged.group);
+    let damaged = damaged
+        .take(HOLDERS_NAMED_MAX)
+        .map(|id| format!("group {id}, which is damaged"));
+    let holding = holders.iter().take(HOLDERS_NAMED_MAX).map(|id| {
+        let group = groups.get(id);
+        let keyspace = group
+            .map(|it| it.identity.description().keyspace())
+            .filter(|it| !it.is_empty());
+        let keyspace = keyspace
+            .map(|it| format!(" of keyspace {it}"))
+            .unwrap_or_default();
+        match group.and_then(|group| laggard(group)) {
+            Some(member) => format!("group {id} ({member}){keyspace}"),
+            None => format!("group {id}{keyspace}"),
+        }
+    });
+    let holding: Vec<String> = damaged.chain(holding).collect();
+    let used = context.log.used_bytes() >> 20;
+    let mut text = format!("{mark}; the log uses {used} MiB");
+    let reserved = context.log.checkpoint_reserve_bytes() >> 20;
+    if reserved > 0 {
+        text += &format!(", and keeps {reserved} MiB for the next checkpoints");
+    }
+    if !holding.is_empty() {
+        text += &format!(
+            "; its oldest segment is still needed by {}",
+            holding.join(", ")
+        );
+    }
+    Some(reason(context.facts.shard, Code::LittleSpace, None, text))
+}
+
+/// The member that is furthest behind. Known only if this replica leads.
+fn laggard(group: &Group) -> Option<String> {
+    let least = group
+        .replica
+        .progress()
+        .filter(|member| !group.replica.configuration().is_passive(member.number))
+        .min_by_key(|member| member.match_index)?;
+    let node = group.routing().node_of(least.number)?;
+    let behind = group.replica.last_index().since(least.match_index);
+    (behind > 0).then(|| format!("node {node} is {} behind", entries(behind)))
+}

@@ -1,0 +1,60 @@
+//! What the layers above ask a replica.
+
+use crate::codes::Code;
+use crate::shard::parts::news::News;
+use crate::shard::replica::group::Group;
+use margay_machine::LiveSet;
+use margay_types::Index;
+use margay_wire::admin::system::SystemQuery;
+use margay_wire::refusal::Refusal;
+
+impl Group {
+    /// Has this replica applied all that it knows its present leader to have committed?
+    pub(crate) fn has_caught_up(&self) -> bool {
+        let (replica, host) = (&self.replica, &self.machine.host);
+        let told = (!replica.is_leader()).then(|| self.leader_commit());
+        // Before its first heartbeat, a follower does not know how much it lacks.
+        replica.leader().is_some()
+            && told != Some(Index::ZERO)
+            && host.term() == replica.term()
+            && host.applied_index() >= replica.commit_index().max(told.unwrap_or_default())
+    }
+
+    /// Sends a query to this replica, which is of group 0.
+    pub(crate) fn ask_as_system<Q: SystemQuery>(&self, query: &Q) -> Result<Q::Output, Refusal> {
+        let (mut payload, mut output) = (Vec::new(), Vec::new());
+        margay_wire::admin::encode(&mut payload, query).map_err(|_| Refusal::BadRequest)?;
+        self.machine
+            .host
+            .answer(Q::OPERATION, &payload, None, &mut output)
+            .map_err(|_| Refusal::StoppedMachine)?;
+        margay_wire::admin::decode("answer of group 0", &output)
+            .map_err(|_| Refusal::StoppedMachine)
+    }
+
+    /// The oldest version that a start would have to reinstate. That begins with the live set of the checkpoint.
+    pub(crate) fn oldest_live_version(&self) -> Option<u32> {
+        let sets = self.machine.host.live().into_iter();
+        let sets = sets.chain([self.kept.live_at_checkpoint()]);
+        let operations = sets.flat_map(LiveSet::operations);
+        operations.map(|it| it.oldest_version).min()
+    }
+
+    /// Says that the replica cannot serve yet, although nothing is wrong with it.
+    pub(crate) fn news_of_rebuilding(&self) -> Option<News> {
+        (self.is_rebuilding() && self.machine.state.is_running()).then(|| News {
+            code: Code::MemberBehind,
+            group: Some(self.id()),
+            text: "its machine is being rebuilt from the entries that it keeps".to_owned(),
+        })
+    }
+
+    /// What operators should know if others do not count on this replica.
+    pub(crate) fn news_of_standing(&self) -> Option<News> {
+        let by = self
+            .replica
+            .evidence()
+            .and_then(|it| self.routing().node_of(it.by));
+        News::of_standing(self.id(), &self.replica, by)
+    }
+}

@@ -1,0 +1,165 @@
+//! Gives each group that has work its share of a turn. The order of these steps is in `turn::shard`.
+
+use crate::limits::{GROUPS_AT_ONCE, TICK_NS};
+use crate::shard::parts::links::clock::Clock;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::cold::ColdDone;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::pressure::memory;
+use crate::shard::replica::pressure::space::Space;
+use crate::shard::replica::{catch_up, quiescence};
+use crate::storage::Sequence;
+use margay_types::GroupId;
+use std::time::Duration;
+
+/// A read of entries ended: the machines that wait for a place get their turn, and then the followers.
+pub(crate) fn give_load_places<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    for id in context.loads.end() {
+        if let Some(group) = groups.get_mut(&id) {
+            group.on_load_place(context);
+        }
+    }
+    catch_up::give_places_to_followers(groups, context);
+}
+
+/// Lets machines apply, up to the limits of a turn. Groups that got no share come first in the next turn, before
+/// groups that had one and want more. So no group starves, and heartbeats are never delayed for long.
+/// Returns whether group 0 had its share.
+pub(crate) fn apply_groups<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) -> bool {
+    let to_apply = context.agenda.take_to_apply();
+    let mut served: usize = 0;
+    for id in &to_apply {
+        if context.budget.is_spent() {
+            break;
+        }
+        if served.is_multiple_of(GROUPS_AT_ONCE) {
+            let end = to_apply.len().min(served + GROUPS_AT_ONCE);
+            groups.prefetch_for_apply(context, &to_apply[served..end]);
+        }
+        served += 1;
+        if let Some(group) = groups.get_mut(id) {
+            group.take_apply();
+            group.apply_committed(context);
+            group.write_checkpoint(context);
+            group.arrange_upkeep(context);
+        }
+    }
+    let (served, left) = to_apply.split_at(served);
+    context.agenda.put_first(left);
+    let is_system_served = served.contains(&GroupId::SYSTEM);
+    context.agenda.give_back(to_apply);
+    is_system_served
+}
+
+pub(crate) fn submit<S: Seams>(context: &mut ShardContext<S>) {
+    let submitted = context.log.submit();
+    context.fail_on_error(submitted);
+    if let Some(newest) = context.log.newest_submitted() {
+        let now_ns = context.now_ns;
+        context.pacer.on_write_submitted(newest, now_ns);
+        context.meters.on_write_submitted(newest, now_ns);
+    }
+}
+
+/// Sends what the turn made possible. If the log refused a write, nothing is sent, because the entry does not
+/// exist.
+pub(crate) fn flush_groups<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    if context.failure.is_some() {
+        return;
+    }
+    let to_send = context.agenda.take_to_send();
+    for id in &to_send {
+        if let Some(group) = groups.get_mut(id) {
+            group.take_send();
+            group.flush(context);
+        }
+    }
+    context.agenda.give_back(to_send);
+}
+
+/// Alarms ring, and sessions are refreshed or expire.
+pub(crate) fn tick<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, space: &Space) {
+    memory::watch(groups, context);
+    for id in context.alarms.advance() {
+        if let Some(group) = groups.get_mut(&id) {
+            group.on_alarm(context);
+        }
+    }
+    quiescence::beat(groups, context, space);
+    for id in context.deferred.take_blocked() {
+        if let Some(group) = groups.get_mut(&id) {
+            group.will_apply(context);
+        }
+    }
+    for id in context.upkeep.take_due(context.observed.ns()) {
+        if let Some(group) = groups.get_mut(&id) {
+            group.maintain_sessions(context);
+        }
+    }
+    let idle = Duration::from_nanos(TICK_NS);
+    let told = context.log.on_idle(idle);
+    context.fail_on_error(told);
+}
+
+/// Sends and applies before the end of the turn, if many groups wait. Returns whether group 0 had its share.
+#[inline]
+pub(crate) fn serve_if_many<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) -> bool {
+    let (to_send, to_apply) = context.agenda.counts();
+    if to_send >= GROUPS_AT_ONCE {
+        flush_groups(groups, context);
+    }
+    to_apply >= GROUPS_AT_ONCE
+        && !context.budget.is_spent()
+        && context.failure.is_none()
+        && apply_groups(groups, context)
+}
+
+/// What holds for all replicas between two turns.
+pub(crate) fn check_invariants<S: Seams>(groups: &Groups, context: &ShardContext<S>) {
+    assert!(context.effects.is_empty(), "effects were not executed");
+    let group = || groups.values().map(|group| &**group);
+    let (sends, applies) = context.agenda.counts();
+    let flagged = |is: fn(&Group) -> bool| group().filter(|group| is(group)).count();
+    assert!(
+        sends == flagged(|group| group.on_agenda().sends())
+            && applies == flagged(|group| group.on_agenda().applies()),
+        "{sends} groups are to send and {applies} to apply, and others believe they are"
+    );
+    for group in group() {
+        group.check(context);
+    }
+    context.cleaner.check_invariants();
+}
+
+impl<S: Seams> ShardContext<S> {
+    /// Sets the time of a turn, and its budget.
+    pub(crate) fn begin_turn(&mut self) {
+        self.now_ns = self.clock.now_ns().max(self.now_ns);
+        self.observed.observe(self.now_ns);
+        self.budget.renew();
+    }
+
+    /// Entries from disk have a budget of their own. Otherwise they would starve the entries in memory.
+    pub(crate) fn next_cold_result(&mut self) -> Option<ColdDone<S::Disk>> {
+        if !self.budget.is_spent()
+            && let Some(done) = self.cold.take()
+        {
+            return Some(done);
+        }
+        self.budget.renew();
+        None
+    }
+
+    /// Returns the last durable batch.
+    pub(crate) fn on_write_completed(&mut self) -> Sequence {
+        let durable = self.log.durable();
+        self.pacer.on_write_completed(durable, self.now_ns);
+        self.meters.on_write_completed(durable, self.now_ns);
+        durable
+    }
+
+    pub(crate) fn has_work(&self) -> bool {
+        !self.agenda.is_empty() || !self.cold.is_empty()
+    }
+}

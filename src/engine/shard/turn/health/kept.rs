@@ -1,0 +1,87 @@
+//! What operators see of kept entries: those of one replica, and the versions that all of a node still need.
+
+use crate::limits::KEPT_IDS_MAX;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
+use crate::shard::replica::pressure::space::Space;
+use margay_machine::LiveOperation;
+use margay_types::GroupId;
+use margay_wire::admin::{KeptReport, KeptRequest, LiveCommands, LogsReport};
+use margay_wire::refusal::Refusal;
+
+/// What the replica of a group keeps, even if it is set aside.
+pub(crate) fn report_kept<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    asked: KeptRequest,
+) -> Result<KeptReport, Refusal> {
+    let group = groups.get(&asked.group);
+    let group = group.ok_or_else(|| context.inventory.refusal_of(asked.group))?;
+    let host = &group.machine.host;
+    let mut report = KeptReport::default();
+    report.live = host.live().map(|it| it.operations().map(told).collect());
+    report.rebuilding_at = host.next_to_reinstate().map(|it| it.index);
+    report.is_stopped = !group.machine.state.is_running();
+    report.applied = host.applied_index();
+    report.lost = group.lost_entries(context.now_ns);
+    report.may_lack_more = report.lost.len() >= KEPT_IDS_MAX;
+    report.held = asked.sought;
+    report.held.retain(|index| group.holds(context, *index));
+    report.written_bytes = context.log.written_bytes();
+    report.copied_bytes = context.log.copied_bytes();
+    Ok(report)
+}
+
+/// The state of this shard's log.
+pub(super) fn logs_part<S: Seams>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    space: &Space,
+) -> LogsReport {
+    let mut part = LogsReport::default();
+    if space.was_lately_full(context) {
+        part.lately_full.push(context.facts.shard);
+    }
+    for (id, group) in groups.iter() {
+        let (machine, _) = group.machine.host.machine();
+        if let Some(version) = group.oldest_live_version() {
+            note_version(&mut part, machine, (version, id));
+        }
+    }
+    part
+}
+
+/// Merges the states of the shards' logs into that of the node.
+pub(super) fn merge_logs<S: Seams>(
+    context: &ShardContext<S>,
+    parts: Vec<LogsReport>,
+) -> LogsReport {
+    let (mut all, registry) = (LogsReport::default(), &context.registry);
+    let keeps = |name: &&str| registry.keeps(name, u32::MAX);
+    all.keeping_machines = registry.names().filter(keeps).map(str::to_owned).collect();
+    all.is_partial = parts.len() < usize::from(context.facts.shard_count);
+    for part in parts {
+        all.lately_full.extend(part.lately_full);
+        for (machine, version, group) in part.oldest_versions {
+            note_version(&mut all, &machine, (version, group));
+        }
+    }
+    all
+}
+
+pub(crate) fn told(live: LiveOperation) -> LiveCommands {
+    let mut told = LiveCommands::default();
+    told.operation = live.operation.number();
+    (told.count, told.bytes) = (live.count, live.bytes);
+    (told.oldest, told.oldest_version) = (live.oldest, live.oldest_version);
+    told
+}
+
+fn note_version(report: &mut LogsReport, machine: &str, needed: (u32, GroupId)) {
+    let versions = &mut report.oldest_versions;
+    match versions.iter_mut().find(|(name, ..)| name == machine) {
+        Some((_, version, group)) => (*version, *group) = needed.min((*version, *group)),
+        None => versions.push((machine.to_owned(), needed.0, needed.1)),
+    }
+}

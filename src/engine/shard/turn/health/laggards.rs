@@ -1,0 +1,144 @@
+//! Members that are connected but lack entries that were committed a while ago: a node that was away catches up, or a
+//! slow one falls behind. Their groups are less protected than they seem, so `health` reports what they lack, and for
+//! how long.
+
+use crate::codes::Code;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::reason::{reason, seconds_at_pace, spoken};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
+use crate::shard::turn::health::Health;
+use margay_types::NodeId;
+use margay_wire::admin::HealthReason;
+use std::collections::BTreeMap;
+
+/// The interval between two checks of all groups, of which there may be thousands. A member that lacks entries from
+/// before the last check is really behind: newer ones may still be on their way.
+pub(super) const PAUSE_NS: u64 = 1_000_000_000;
+
+/// The entries that one node lacks, over all groups that are led here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Lacking {
+    entries: u64,
+    pub(super) groups: usize,
+}
+
+/// The result of the last check.
+#[derive(Debug, Default)]
+pub(super) struct Laggards {
+    pub(super) looked_ns: Option<u64>,
+    lacking: BTreeMap<NodeId, Lacking>,
+}
+
+impl Laggards {
+    /// How many seconds a node needs to catch up at its pace since the last check. `None` if it does not gain on the
+    /// log.
+    pub(super) fn seconds_left(&self, now_ns: u64, node: NodeId, lacking: Lacking) -> Option<u64> {
+        let watched_ns = now_ns.saturating_sub(self.looked_ns?);
+        let before = self.lacking.get(&node)?.entries;
+        let gained = before.checked_sub(lacking.entries)?;
+        seconds_at_pace(lacking.entries, gained, watched_ns)
+    }
+
+    /// The nodes that are behind, each with an estimate of how long it will take.
+    pub(super) fn reasons<S: Seams>(
+        &self,
+        groups: &Groups,
+        context: &ShardContext<S>,
+    ) -> Vec<HealthReason> {
+        let lacking = lacking(groups, context).into_iter();
+        let reasons = lacking.map(|(node, lacks)| {
+            let Lacking { entries, groups } = lacks;
+            let left = self
+                .seconds_left(context.now_ns, node, lacks)
+                .map_or_else(String::new, |seconds| {
+                    format!("; it will catch up in about {}", spoken(seconds))
+                });
+            let noun = if groups == 1 { "group" } else { "groups" };
+            let entries = crate::shard::parts::reason::entries(entries);
+            let text = format!("node {node} is {entries} behind in {groups} {noun}{left}");
+            reason(context.facts.shard, Code::MemberBehind, None, text)
+        });
+        reasons.collect()
+    }
+}
+
+/// A member that is silent for this long counts as away. Another reason reports that, and the entries that it has are
+/// unknown.
+const SILENT_TICKS: u32 = 200;
+
+impl Health {
+    /// Checks at intervals how far the members of the groups led here have come.
+    pub(super) fn check_laggards<S: Seams>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+    ) {
+        let now_ns = context.now_ns;
+        let looked_ns = self.laggards.looked_ns;
+        if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
+            return;
+        }
+        self.laggards = Laggards {
+            looked_ns: Some(now_ns),
+            lacking: lacking(groups, context),
+        };
+        for group in groups.values_mut() {
+            if let Some(mut leader) = group.as_leader() {
+                leader.note_commit();
+            }
+        }
+        let mut lasting: Vec<HealthReason> = self.forecast.reason(context).into_iter().collect();
+        lasting.extend(self.disk_watch.reason(context));
+        lasting.extend(self.headroom.reason(context));
+        if !self.laggards.lacking.is_empty() {
+            lasting.extend(self.laggards.reasons(groups, context));
+        }
+        context.news.tell_lasting(&lasting);
+    }
+}
+
+/// The connected nodes that lack old entries.
+fn lacking<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> BTreeMap<NodeId, Lacking> {
+    let mut lacking: BTreeMap<NodeId, Lacking> = BTreeMap::new();
+    for (id, group) in groups.iter() {
+        let Some(state) = group.leader_state() else {
+            continue;
+        };
+        for member in group.replica.progress() {
+            let is_silent = member.silent.number() >= SILENT_TICKS;
+            if is_silent || !state.is_behind(member.match_index) {
+                continue;
+            }
+            let node = group.routing().node_of(member.number);
+            if let Some(node) = node.filter(|node| context.peers.is_up(*node, id)) {
+                let commit = group.replica.commit_index();
+                let lacks = lacking.entry(node).or_default();
+                lacks.entries += commit.since(member.match_index);
+                lacks.groups += 1;
+            }
+        }
+    }
+    lacking
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_follows_from_what_was_gained() {
+        let node = NodeId::new(3);
+        let lacking = |entries| Lacking { entries, groups: 1 };
+        let seen = Laggards {
+            looked_ns: Some(0),
+            lacking: BTreeMap::from([(node, lacking(1_000))]),
+        };
+        let left = |entries| seen.seconds_left(2_000_000_000, node, lacking(entries));
+        assert_eq!(left(900), Some(18));
+        assert_eq!(left(1_000), None, "it gains nothing");
+        assert_eq!(left(1_100), None, "it falls behind");
+        let other = NodeId::new(2);
+        assert_eq!(seen.seconds_left(1, other, lacking(9)), None);
+    }
+}

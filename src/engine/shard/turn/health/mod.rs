@@ -1,0 +1,206 @@
+//! What operators see of a shard: `status`, the reasons of `health`, and the lines in the node's log.
+//!
+//! ```text
+//!   over time    hung_disk, space_forecast, laggards                   warn before anything stops
+//!   on request   surveys ─> status of each shard ─> one for the node
+//!                kept                                                  live entries, and the versions that they need
+//!                samples                                               the numbers behind a node's metrics
+//! ```
+//!
+//! The texts name the group, the range and the member.
+
+mod hung_disk;
+pub(crate) mod kept;
+mod laggards;
+mod quorums;
+mod samples;
+mod space_forecast;
+mod status;
+mod surveys;
+mod usage;
+
+use crate::codes::Code;
+use crate::limits::FULL_RATIO;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::parts::reason::reason;
+use crate::shard::repair::Repairs;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::journal::{self, Moment};
+use crate::shard::replica::pressure::headroom::Headroom;
+use crate::shard::replica::pressure::space::little_space;
+use crate::shard::turn::shard::Shard;
+use crate::storage::{Disk, Log};
+use hung_disk::DiskWatch;
+use laggards::Laggards;
+use margay_types::{GroupId, ReplicaNumber, ShardId};
+use margay_wire::admin::HealthReason;
+use quorums::LinkWatch;
+use space_forecast::SpaceForecast;
+use surveys::Surveys;
+
+pub(crate) use kept::report_kept;
+pub use samples::{Inventory, KeyspaceInventory, Pulse};
+
+/// What a shard has observed about itself, and the questions to its siblings that are under way.
+#[derive(Debug, Default)]
+pub(crate) struct Health {
+    started_ns: u64,
+    disk_watch: DiskWatch,
+    forecast: SpaceForecast,
+    headroom: Headroom,
+    laggards: Laggards,
+    links: LinkWatch,
+    surveys: Surveys,
+    is_asking_disk: bool,
+    /// What the disk has answered last.
+    disk_room_bytes: Option<u64>,
+}
+
+impl Health {
+    pub(crate) fn new(started_ns: u64) -> Self {
+        Self {
+            started_ns,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn headroom(&self) -> &Headroom {
+        &self.headroom
+    }
+
+    /// The log can grow by this many bytes.
+    pub(crate) fn on_free_bytes<D: Disk>(&mut self, log: &mut Log<D>, bytes: u64) {
+        log.on_free_bytes(bytes);
+        self.forecast.free_bytes = Some(bytes);
+        self.headroom.on_free_bytes(bytes);
+    }
+
+    /// Periodic: takes the observations that are due.
+    pub(crate) fn watch<S: Seams>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+        repairs: &Repairs,
+    ) {
+        self.headroom.look(groups, context);
+        self.disk_watch.check(groups, context);
+        self.forecast.update(groups, context, repairs);
+        self.check_laggards(groups, context);
+        self.links.check(context);
+    }
+}
+
+impl<S: Seams> Shard<S> {
+    /// All problems of this shard. Empty if there are none.
+    fn health_reasons(&mut self) -> Vec<HealthReason> {
+        let mut reasons: Vec<HealthReason> = Vec::new();
+        let own = self.context.facts.shard;
+        let stopped = self.groups.iter().filter_map(|(id, group)| {
+            group
+                .news_of_memory(&self.context)
+                .or_else(|| group.news_of_restore())
+                .or_else(|| group.machine.state.news(id))
+        });
+        let now_ns = self.context.now_ns;
+        let slow = self.groups.values();
+        let slow = slow.filter_map(|group| group.machine.slow.reason(now_ns).cloned());
+        let damaged = self.repairs.damaged().iter().map(News::of_damaged);
+        let damaged = damaged.chain(self.history_problems());
+        let forgot = self.groups.values();
+        let forgot = forgot.filter_map(|group| group.news_of_standing());
+        let forgot = forgot.chain(self.groups.values().flat_map(|it| it.news_of_losses()));
+        let forgot = forgot.chain(self.context.older_disk.news(&self.groups));
+        let lost = self.groups.values().filter_map(|it| {
+            it.news_of_lost_entries(now_ns)
+                .or_else(|| it.news_of_rebuilding())
+                .or_else(|| it.news_of_replay())
+        });
+        for news in damaged
+            .chain(lost)
+            .chain(stopped)
+            .chain(slow)
+            .chain(forgot)
+            .chain(self.context.memory.news(own))
+            .chain(self.repacking.advice(self.context.memory.usage()))
+            .chain(self.context.news.passing(now_ns))
+        {
+            reasons.push(reason(own, news.code, news.group, news.text));
+        }
+        if self.is_stopping() {
+            reasons.push(reason(own, Code::NodeStopping, None, String::new()));
+        }
+        if self.repairs.is_rewriting(&self.context) {
+            let text =
+                "segments of its log are damaged or deleted; what they held is being written again"
+                    .to_owned();
+            reasons.push(reason(own, Code::DamageFound, None, text));
+        }
+        reasons.extend(self.health.disk_watch.reason(&self.context));
+        reasons.extend(
+            little_space(&self.groups, &self.context, self.repairs.damaged())
+                .or_else(|| self.health.forecast.reason(&self.context)),
+        );
+        reasons.extend(self.health.headroom.reason(&self.context));
+        reasons.extend(self.health.laggards.reasons(&self.groups, &self.context));
+        reasons.extend(self.twins.reasons(&self.context));
+        reasons.extend(self.changes.stuck());
+        reasons.extend(self.changes.short_groups());
+        reasons.extend(self.groups.values().filter_map(|it| full(own, it)));
+        reasons.extend(self.groups.values().filter_map(|it| stalled(own, it)));
+        for (code, text) in self.access.problems(!self.context.cluster.is_zero()) {
+            reasons.push(reason(own, code, None, text));
+        }
+        for (id, group) in self.groups.iter_mut() {
+            let text = group.as_leader().and_then(|it| it.replacement_in_words());
+            reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));
+        }
+        reasons
+    }
+
+    /// Every group that has a replica on this shard: intact, damaged or being created. Or one that it has removed:
+    /// group 0 learns of that a little later. Those come with the number of their tombstone.
+    fn known_groups(&self) -> Vec<(GroupId, Option<ReplicaNumber>)> {
+        let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
+        let intact = self.groups.keys();
+        let here = intact.chain(damaged).map(|group| (group, None));
+        let left = self.tombstones.left_groups();
+        let left = left.map(|(group, greatest)| (group, Some(greatest)));
+        left.chain(here).collect()
+    }
+}
+
+/// That a machine is at its limit. Only the leader says so.
+fn full(shard: ShardId, group: &Group) -> Option<HealthReason> {
+    let is_known = group.is_leading() && !group.is_rebuilding();
+    let ratio = is_known.then(|| group.machine.host.fullness()?.ratio)??;
+    (ratio >= FULL_RATIO).then(|| {
+        let (keyspace, percent) = (group.identity.description().keyspace(), ratio * 100.0);
+        let text = format!(
+            "keyspace {keyspace} uses {percent:.0} % of its limit, and refuses to grow beyond it"
+        );
+        reason(shard, Code::KeyspaceFull, Some(group.id()), text)
+    })
+}
+
+/// That a group commits nothing, whatever the cause. Only the leader says so.
+fn stalled(shard: ShardId, group: &Group) -> Option<HealthReason> {
+    let state = group.leader_state()?;
+    state.is_stalled_at(group.replica.commit_index()).then(|| {
+        let text = "its entries wait for a quorum to store them".to_owned();
+        reason(shard, Code::CommitsNothing, Some(group.id()), text)
+    })
+}
+
+impl<S: Seams> Shard<S> {
+    /// Takes the events since the last call, for the node's log.
+    pub fn take_news(&mut self) -> Vec<News> {
+        if self.has_failed() || self.is_ready_to_stop() {
+            self.audit.collect(&mut self.context, |context, records| {
+                journal::write(&self.groups, context, records, Moment::Last);
+            });
+        }
+        self.context.news.take()
+    }
+}

@@ -1,0 +1,206 @@
+//! The state of a shard and of its node, as `status` and `health` show it.
+//!
+//! Replicas are reported in pages, because a node may have many. A page of the node is merged from the pages of its
+//! shards, and leaves out no replica.
+
+use crate::limits::{GROUPS_PER_STATUS_MAX, TICK_NS};
+use crate::shard::control::SystemGroup;
+use crate::shard::parts::links::clock::Clock;
+use crate::shard::parts::links::question::StatusPart;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::turn::shard::Shard;
+use crate::storage::Room;
+use margay_raft::{Role, Standing};
+use margay_types::Ticks;
+use margay_wire::admin::{
+    GroupStatus, HealthReason, MemberStatus, MemberType, ReplicaRole, ShardStatus, SpaceMark,
+    Status, StatusRequest,
+};
+
+impl<S: Seams> Shard<S> {
+    /// The state of this shard, with one page of its replicas.
+    pub(super) fn status_part(&mut self, asked: &StatusRequest) -> StatusPart {
+        let count_max = page_size(asked);
+        let mut page = self.groups.from(asked.from_group);
+        let groups: Vec<GroupStatus> = page
+            .by_ref()
+            .take(count_max)
+            .map(|(_, group)| group_status(&self.context, group))
+            .collect();
+        let more_from = page.next().map(|(id, _)| id);
+        drop(page);
+        StatusPart {
+            groups,
+            more_from,
+            shard: self.shard_status(),
+            health: self.health_reasons(),
+            known: self.known_groups(),
+        }
+    }
+
+    /// Merges the states of the shards into the state of the node.
+    pub(super) fn merge_status(
+        &mut self,
+        asked: &StatusRequest,
+        parts: Vec<StatusPart>,
+        silent: Vec<HealthReason>,
+    ) -> Status {
+        let known = parts.iter().flat_map(|part| part.known.iter().copied());
+        let answered = parts.iter().map(|part| part.shard.shard).collect();
+        let lost = self.membership.lost_replicas(
+            &mut SystemGroup::of(&mut self.groups, &mut self.context),
+            &known.collect(),
+            &answered,
+        );
+        // The next page starts at the first replica that any shard has after its page, so none is left out.
+        let mut more_from = parts.iter().filter_map(|part| part.more_from).min();
+        let (mut shards, mut groups, mut health) = (Vec::new(), Vec::new(), silent);
+        for part in parts {
+            shards.push(part.shard);
+            groups.extend(part.groups);
+            health.extend(part.health);
+        }
+        health.extend(lost);
+        groups.sort_by_key(|status| status.group);
+        groups.retain(|status| more_from.is_none_or(|next| status.group < next));
+        if let Some(next) = groups.get(page_size(asked)) {
+            more_from = Some(next.group);
+            groups.truncate(page_size(asked));
+        }
+        let up_ns = self
+            .context
+            .clock
+            .now_ns()
+            .saturating_sub(self.health.started_ns);
+        Status {
+            version: self.context.facts.version.clone(),
+            incarnation: self.context.facts.incarnation,
+            life: self.context.facts.life,
+            formation: self.manifest.formation(),
+            address: self.context.facts.address.clone(),
+            up_ms: up_ns / 1_000_000,
+            shards,
+            groups,
+            more_from,
+            health,
+        }
+    }
+
+    fn shard_status(&self) -> ShardStatus {
+        let leads = self
+            .groups
+            .values()
+            .filter(|group| group.replica.is_leader());
+        let (mut led, mut sessions) = (0_u32, 0_usize);
+        for group in leads {
+            led += 1;
+            sessions += group.machine.host.session_count();
+        }
+        ShardStatus {
+            shard: self.context.facts.shard,
+            replicas: u32::try_from(self.groups.len()).unwrap_or(u32::MAX),
+            leads: led,
+            sessions: u32::try_from(sessions).unwrap_or(u32::MAX),
+            connections: u32::try_from(self.context.attachments.connection_count())
+                .unwrap_or(u32::MAX),
+            hopped_requests: self.siblings.hopped_requests(),
+            requests: self.requests,
+            turns: self.turns,
+            space: match self.context.log.room() {
+                Room::Free => SpaceMark::Free,
+                Room::Soft => SpaceMark::Soft,
+                Room::Hard | Room::Reserve => SpaceMark::Hard,
+            },
+            durability: self.context.facts.durability,
+            io: self.context.facts.io.clone(),
+        }
+    }
+}
+
+fn group_status<S: Seams>(context: &ShardContext<S>, group: &Group) -> GroupStatus {
+    let replica = &group.replica;
+    let configuration = replica.configuration();
+    let is_voter = configuration.is_voter(replica.number());
+    let members = configuration.members().map(|member| {
+        let known = replica
+            .progress()
+            .find(|progress| progress.number == member.number);
+        MemberStatus {
+            node: member.node,
+            replica: member.number,
+            member_type: if configuration.is_voter(member.number) {
+                MemberType::Active
+            } else {
+                MemberType::Passive
+            },
+            match_index: known.map(|progress| progress.match_index),
+            silent_ms: known.map(|progress| milliseconds(progress.silent)),
+        }
+    });
+    GroupStatus {
+        group: group.id(),
+        replica: replica.number(),
+        keyspace: group.identity.description().keyspace().to_owned(),
+        shard: context.facts.shard,
+        role: if group.machine.has_stopped() || replica.standing() != Standing::Whole {
+            ReplicaRole::Inactive
+        } else {
+            role(replica.role(), is_voter)
+        },
+        term: replica.term(),
+        leader: group.routing().leader_node(),
+        commit: replica.commit_index(),
+        applied: group.machine.host.applied_index(),
+        last: replica.last_index(),
+        durable: replica.durable_index(),
+        checkpoint: group.checkpoints.index(),
+        sessions: u32::try_from(group.machine.host.session_count()).unwrap_or(u32::MAX),
+        members: members.collect(),
+        stopped: group
+            .machine
+            .state
+            .stopped()
+            .map(|it| match group.is_being_built() {
+                true => it.message.clone(),
+                false => format!("{:?} at index {}: {}", it.reason, it.index, it.message),
+            }),
+    }
+}
+
+/// The number of groups on one page.
+fn page_size(asked: &StatusRequest) -> usize {
+    let wanted = usize::try_from(asked.groups_max).unwrap_or(usize::MAX);
+    wanted.min(GROUPS_PER_STATUS_MAX)
+}
+
+fn milliseconds(ticks: Ticks) -> u64 {
+    u64::from(ticks.number()) * (TICK_NS / 1_000_000)
+}
+
+fn role(role: Role, is_voter: bool) -> ReplicaRole {
+    match role {
+        Role::Follower if is_voter => ReplicaRole::Follower,
+        Role::Follower => ReplicaRole::Passive,
+        Role::PreCandidate => ReplicaRole::PreCandidate,
+        Role::Candidate => ReplicaRole::Candidate,
+        Role::Leader => ReplicaRole::Leader,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::GroupId;
+
+    #[test]
+    fn a_page_has_so_many_groups_whatever_is_asked() {
+        let asked = |groups_max| StatusRequest {
+            from_group: GroupId::SYSTEM,
+            groups_max,
+        };
+        assert_eq!(page_size(&asked(3)), 3);
+        assert_eq!(page_size(&asked(u32::MAX)), GROUPS_PER_STATUS_MAX);
+    }
+}

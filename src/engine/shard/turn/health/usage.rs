@@ -1,0 +1,90 @@
+//! What a node uses of its memory and its disk, and how full its groups are.
+
+use super::Health;
+use crate::shard::parts::links::question::Question;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::requester::Requester;
+use crate::shard::replica::cold::ColdDone;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::{Group, Groups};
+use crate::storage::Disk;
+use margay_types::GroupId;
+use margay_wire::admin::{GroupUsage, UsageReport};
+
+impl Health {
+    /// Asks the disk for its room; the shards are asked after its answer. A disk that hangs is asked only once: then
+    /// the question for the shards is returned now.
+    pub(crate) fn ask_disk<S: Seams>(
+        &mut self,
+        context: &ShardContext<S>,
+        to: Requester,
+    ) -> Option<Question> {
+        if std::mem::replace(&mut self.is_asking_disk, true) {
+            return Some(Question::Usage(self.disk_room_bytes));
+        }
+        let (room, inbox) = (context.log.bytes_before_soft_mark(), context.cold.clone());
+        context.log.disk().spawn(Box::pin(async move {
+            let (in_log, on_disk) = room.await;
+            inbox.push(ColdDone::DiskRoom(to, in_log.saturating_add(on_disk)));
+        }));
+        None
+    }
+
+    /// Returns the question for the shards.
+    pub(crate) fn on_disk_room(&mut self, bytes: u64) -> Question {
+        (self.is_asking_disk, self.disk_room_bytes) = (false, Some(bytes));
+        Question::Usage(Some(bytes))
+    }
+}
+
+/// What this shard uses.
+pub(super) fn usage_part<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> UsageReport {
+    let is_whole = |it: &&Group| {
+        it.id() != GroupId::SYSTEM && it.machine.state.is_running() && !it.is_rebuilding()
+    };
+    let mut part = UsageReport::default();
+    part.memory_bytes = context
+        .memory
+        .usage()
+        .map(|it| (it.used_bytes, it.limit_bytes));
+    part.log_bytes = context.log.used_bytes();
+    part.groups = groups
+        .values()
+        .map(|it| &**it)
+        .filter(is_whole)
+        .map(usage_of)
+        .collect();
+    part
+}
+
+pub(super) fn merge_usage(
+    parts: impl Iterator<Item = UsageReport>,
+    disk_room_bytes: Option<u64>,
+) -> UsageReport {
+    let mut all = UsageReport::default();
+    all.disk_room_bytes = disk_room_bytes;
+    for part in parts {
+        all.memory_bytes = all.memory_bytes.or(part.memory_bytes);
+        all.log_bytes += part.log_bytes;
+        all.groups.extend(part.groups);
+    }
+    all
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "a cast from a float saturates"
+)]
+fn usage_of(group: &Group) -> GroupUsage {
+    let host = &group.machine.host;
+    let fullness = host.fullness();
+    let mut usage = GroupUsage::default();
+    usage.group = group.id();
+    usage.state_bytes =
+        fullness.map_or_else(|| group.state_bytes_at_checkpoint(), |it| it.state_bytes);
+    usage.percent = fullness
+        .and_then(|it| it.ratio)
+        .map(|it| (it * 100.0) as u16);
+    usage.options_hash = crc32c::crc32c(host.options());
+    usage
+}

@@ -1,0 +1,318 @@
+//! Frames from clients. Each is for one session or one group. A bad frame is refused at once.
+
+use crate::shard::parts::links::address::ConnectionId;
+use crate::shard::parts::links::principal::{Origin, Principal};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::requests::askers::Asked;
+use crate::shard::parts::requests::attachments::Attachment;
+use crate::shard::parts::requests::requester::{Purpose, Requester};
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::group::events::listeners::Way;
+use crate::shard::replica::group::queries::Wish;
+use crate::shard::replica::journal;
+use crate::shard::turn::shard::Shard;
+use margay_types::{GroupId, Overflow, Term};
+use margay_wire::admin::security::SecurityReport;
+use margay_wire::client::{
+    Attach, Attachment as AttachmentNumber, ClientRequest, Close, Command, Detached, Identify,
+    Listen, LooseCommand, Open, Query, Receipt, Renew, ResponseHead, keep_alive, write_detached,
+};
+use margay_wire::code::Code;
+use margay_wire::frame::{AnyFrame, AnyKind, Frame};
+use margay_wire::refusal::Refusal;
+
+impl<S: Seams> Shard<S> {
+    /// A client connected.
+    pub fn on_client_open(&mut self, connection: ConnectionId) {
+        self.context.attachments.on_open(connection);
+    }
+
+    /// An operator connected. The functions for clients are used for operators, too, unless they say otherwise.
+    pub fn on_operator_open(&mut self, connection: ConnectionId) {
+        self.operators.on_open(connection);
+        self.on_client_open(connection);
+    }
+
+    /// The address from which an open connection comes.
+    pub fn on_client_origin(&mut self, connection: ConnectionId, address: String) {
+        let principal = None;
+        let origin = Origin { address, principal };
+        self.context.origins.on_open(connection, origin);
+    }
+
+    /// The principal of an open connection, after its origin and before its first frame. A connection without one may
+    /// do everything.
+    pub fn on_client_principal(&mut self, connection: ConnectionId, principal: Principal) {
+        let origins = &mut self.context.origins;
+        let address = origins.of(connection).unwrap_or_default().to_owned();
+        let principal = Some(principal);
+        origins.on_open(connection, Origin { address, principal });
+    }
+
+    /// A client disconnected.
+    pub fn on_client_closed(&mut self, connection: ConnectionId) {
+        self.operators.on_closed(connection);
+        self.context.origins.on_closed(connection);
+        self.context.attachments.on_closed(connection);
+        self.on_hopper_gone(connection);
+    }
+
+    /// A frame from a client or an operator arrived. It may belong to any shard of this node.
+    pub fn on_client_frame(
+        &mut self,
+        connection: ConnectionId,
+        frame: &Frame<'_, impl Copy + Into<AnyKind>>,
+    ) {
+        if let Err(refusal) = self.route_client_frame(connection, &frame.any()) {
+            let to = Requester {
+                connection,
+                request: frame.request,
+                purpose: Purpose::Output,
+            };
+            self.audit.collect(&mut self.context, |context, records| {
+                journal::note_number(context, records, (connection, frame.request));
+            });
+            self.context.refuse(to, ResponseHead::default(), &refusal);
+        }
+    }
+
+    /// Decodes a frame, and handles it unless it belongs to another shard.
+    fn route_client_frame(
+        &mut self,
+        connection: ConnectionId,
+        frame: &AnyFrame<'_>,
+    ) -> Result<(), Refusal> {
+        if !self.operators.asker(connection).may_send(frame.kind) {
+            return Err(Refusal::BadRequest);
+        }
+        let asked = Asked::decode(frame);
+        if !self.hop(connection, frame, &asked)? {
+            self.take_client_frame(connection, frame, asked);
+            self.go_on_if_many();
+        }
+        Ok(())
+    }
+
+    /// Returns a group that clients may use. Group 0 belongs to the cluster: operators use it through frames of their
+    /// own, whose contents are checked first.
+    fn group_of_clients(
+        &mut self,
+        group: GroupId,
+    ) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
+        if group == GroupId::SYSTEM {
+            return Err(Refusal::BadRequest);
+        }
+        let (group, context) = self.enter(group)?;
+        if group.machine.host.is_closed() {
+            return Err(group.refusal_while_closed());
+        }
+        Ok((group, context))
+    }
+
+    /// Handles a frame that belongs to this shard, wherever its socket is. No request gets past this.
+    pub(crate) fn take_client_frame(
+        &mut self,
+        connection: ConnectionId,
+        frame: &AnyFrame<'_>,
+        asked: Asked<'_>,
+    ) {
+        self.requests += 1;
+        let purpose = if frame.kind == AnyKind::Open {
+            Purpose::Open
+        } else if frame.kind == AnyKind::Close {
+            Purpose::Close
+        } else {
+            Purpose::Output
+        };
+        let to = Requester {
+            connection,
+            request: frame.request,
+            purpose,
+        };
+        if self.context.origins.has_limited() {
+            self.audit.collect(&mut self.context, |context, records| {
+                journal::note_number(context, records, (connection, frame.request));
+            });
+            if let Err(refusal) =
+                self.access
+                    .check(&self.groups, &mut self.context, connection, &asked)
+            {
+                return self.context.refuse(to, ResponseHead::default(), &refusal);
+            }
+        }
+        let taken = match asked {
+            Asked::Client(request) => match request {
+                ClientRequest::Command(command) => self.on_command(to, command),
+                ClientRequest::Listen(listen) => self.on_listen(to, Way::Leader, listen),
+                ClientRequest::LooseCommand(command) => {
+                    let group = command.group;
+                    let taken = self.on_loose_command(to, command);
+                    taken.map_err(|refusal| self.tombstones.send_on(group, refusal))
+                }
+                ClientRequest::Query(query) => self.on_query(to, query, Wish::Nothing),
+                ClientRequest::Open(open, overflow) => self.on_open(to, open, overflow),
+                ClientRequest::Attach(attach) => self.on_attach(to, attach),
+                ClientRequest::KeepAlive(items) => self.on_keep_alive(to, items),
+                ClientRequest::Close(close) => self.on_close(to, close),
+                ClientRequest::Renew(renew) => self.on_renew(to, renew),
+                ClientRequest::ReaderAttach(attach) => self.on_reader_attach(to, attach),
+                ClientRequest::ReaderListen(listen) => self.on_listen(to, Way::Reader, listen),
+                ClientRequest::Receipt(receipt) => self.on_receipt(to, receipt),
+                ClientRequest::RecentQuery(it) => {
+                    self.on_query(to, it.query, Wish::Recent(it.age_ms_max))
+                }
+                ClientRequest::LaterQuery(it) => self.on_query(to, it.query, Wish::Later(it.after)),
+                ClientRequest::Identify(identify) => self.on_identify(to, identify),
+                // Clippy names a request that has no arm.
+                _ => Err(Refusal::BadRequest),
+            },
+            Asked::Operator(request) => {
+                let taken = self.on_operator_frame(to, *request);
+                taken.inspect(|()| journal::note_handled(&mut self.context, to))
+            }
+            Asked::Malformed => Err(Refusal::BadRequest),
+        };
+        if let Err(refusal) = taken {
+            self.context.refuse(to, ResponseHead::default(), &refusal);
+        }
+    }
+
+    /// The session that has this number on the requester's connection.
+    fn attached(&self, to: Requester, number: AttachmentNumber) -> Result<Attachment, Refusal> {
+        let found = self.context.attachments.find(to.connection, number.0);
+        found.ok_or(Refusal::UnknownAttachment)
+    }
+
+    fn on_command(&mut self, to: Requester, command: Command<'_>) -> Result<(), Refusal> {
+        let attachment = self.attached(to, command.attachment)?;
+        self.groups
+            .prefetch_for_command(&self.context, attachment.group);
+        let (group, context) = self.enter(attachment.group)?;
+        group.on_command(context, to, &attachment, command.payload);
+        Ok(())
+    }
+
+    fn on_loose_command(
+        &mut self,
+        to: Requester,
+        command: LooseCommand<'_>,
+    ) -> Result<(), Refusal> {
+        let (group, context) = self.group_of_clients(command.group)?;
+        group
+            .serving()?
+            .try_loose_command(context, to, command.payload)
+    }
+
+    fn on_listen(&mut self, to: Requester, way: Way, listen: Listen) -> Result<(), Refusal> {
+        let attachment = self.attached(to, listen.attachment)?;
+        let (group, context) = self.enter(attachment.group)?;
+        group.on_listen(context, to, way, attachment.session, &listen)
+    }
+
+    fn on_receipt(&mut self, to: Requester, receipt: Receipt) -> Result<(), Refusal> {
+        let attachment = self.attached(to, receipt.listen.attachment)?;
+        let (group, context) = self.enter(attachment.group)?;
+        group.on_receipt(context, to, attachment.session, &receipt)
+    }
+
+    fn on_renew(&mut self, to: Requester, renew: Renew) -> Result<(), Refusal> {
+        let attachment = self.attached(to, renew.attachment)?;
+        let (group, context) = self.enter(attachment.group)?;
+        group.on_renew(context, to, attachment.session, renew)
+    }
+
+    fn on_reader_attach(&mut self, to: Requester, attach: Attach) -> Result<(), Refusal> {
+        let (group, context) = self.group_of_clients(attach.group)?;
+        group.on_reader_attach(context, to, &attach)
+    }
+
+    fn on_identify(&mut self, to: Requester, identify: Identify) -> Result<(), Refusal> {
+        let (group, context) = self.group_of_clients(identify.group)?;
+        group.on_identify(context, to, identify.index)
+    }
+
+    fn on_query(&mut self, to: Requester, query: Query<'_>, wish: Wish) -> Result<(), Refusal> {
+        let taken = self.try_query(to, query, wish);
+        taken.map_err(|refusal| self.tombstones.send_on(query.group, refusal))
+    }
+
+    fn try_query(&mut self, to: Requester, query: Query<'_>, wish: Wish) -> Result<(), Refusal> {
+        let session = if query.attachment == AttachmentNumber::NONE {
+            None
+        } else {
+            let attachment = self.attached(to, query.attachment)?;
+            (attachment.group == query.group)
+                .then_some(Some(attachment.session))
+                .ok_or(Refusal::BadRequest)?
+        };
+        let (group, context) = self.group_of_clients(query.group)?;
+        context.meters.on_query();
+        group.on_query(context, to, session, &query, wish);
+        if let Some(session) = session {
+            group.on_heard(context, session);
+        }
+        Ok(())
+    }
+
+    fn on_open(&mut self, to: Requester, open: Open, overflow: Overflow) -> Result<(), Refusal> {
+        let (group, context) = self.group_of_clients(open.group)?;
+        group.on_open(context, to, &open, overflow);
+        Ok(())
+    }
+
+    fn on_attach(&mut self, to: Requester, attach: Attach) -> Result<(), Refusal> {
+        let (group, context) = self.group_of_clients(attach.group)?;
+        group.on_attach(context, to, &attach);
+        Ok(())
+    }
+
+    fn on_close(&mut self, to: Requester, close: Close) -> Result<(), Refusal> {
+        let attachment = self.attached(to, close.attachment)?;
+        let (group, context) = self.enter(attachment.group)?;
+        group.on_close(context, to, &attachment);
+        Ok(())
+    }
+
+    fn on_keep_alive(&mut self, to: Requester, body: &[u8]) -> Result<(), Refusal> {
+        let mut detached: Vec<Detached> = Vec::new();
+        for item in keep_alive(body) {
+            let item = item.map_err(|_| Refusal::BadRequest)?;
+            let known = self
+                .context
+                .attachments
+                .find(to.connection, item.attachment.0);
+            let Some(attachment) = known else {
+                detached.push(Detached {
+                    attachment: item.attachment,
+                    code: Code::UnknownAttachment,
+                    leader: None,
+                    term: Term::ZERO,
+                });
+                continue;
+            };
+            let (group, context) = self.enter(attachment.group)?;
+            if let Err(code) = group.on_keep_alive(context, &attachment, &item) {
+                detached.push(Detached {
+                    attachment: item.attachment,
+                    code,
+                    leader: group.routing().leader_node(),
+                    term: group.replica.term(),
+                });
+            }
+        }
+        let mut frame = Vec::new();
+        write_detached(&mut frame, to.request, detached.into_iter());
+        self.context.send_client(to.connection, &frame);
+        Ok(())
+    }
+
+    /// The driver tells the first shard how the node protects its connections.
+    pub fn on_security(
+        &mut self,
+        report: SecurityReport,
+        problems: Vec<(crate::codes::Code, String)>,
+    ) {
+        self.access.on_security(report, problems);
+    }
+}

@@ -1,0 +1,294 @@
+//! Frames from other nodes, and the connections to them.
+
+use crate::shard::control::twins::Caller;
+use crate::shard::control::{SystemGroup, audit, nodes};
+use crate::shard::parts::links::address::{PeerId, Places};
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::repair;
+use crate::shard::repair::forced_recovery::Replicas;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
+use crate::shard::replica::history::lineages;
+use crate::shard::replica::members::stamps;
+use crate::shard::replica::pressure::space;
+use crate::shard::replica::{cleaning, divergence, quiescence};
+use crate::shard::turn::shard::Shard;
+use crate::storage::record::{self, RecordView};
+use margay_raft::AppendEntries;
+use margay_types::{Incarnation, ProcessLife, Rules};
+use margay_wire::AnyCode;
+use margay_wire::admin::NodeTable;
+use margay_wire::frame::{AnyFrame, AnyKind, Frame};
+use margay_wire::hello::Counts;
+use margay_wire::peer::{Envelope, NodeWord, PeerFrame, StreamWord};
+use smallvec::SmallVec;
+
+impl<S: Seams> Shard<S> {
+    /// Decides whether this process may connect as a peer.
+    ///
+    /// # Errors
+    /// The code with which its hello is refused.
+    pub fn admit_peer(
+        &mut self,
+        peer: PeerId,
+        life: ProcessLife,
+        counts: Counts,
+    ) -> Result<(), AnyCode> {
+        let is_doubtful = nodes::is_doubtful(&self.context, peer.node, counts);
+        self.twins.judge(
+            &mut self.context,
+            peer,
+            Caller::new(life, counts.moves, is_doubtful),
+        )?;
+        let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
+        self.nodes.learn_move(
+            system,
+            &self.manifest,
+            &self.repairs,
+            peer.node,
+            counts.moves,
+        );
+        Ok(())
+    }
+
+    /// What the driver must know to keep two processes of one node apart. It asks now and then.
+    pub fn places(&self) -> Places {
+        nodes::places(&self.context, &self.twins)
+    }
+
+    /// This process answers at the address of a node that is contested, or was given up.
+    pub fn on_probed(&mut self, incarnation: Incarnation, life: ProcessLife) {
+        if let Some(row) = self.context.nodes.given_up_row(incarnation) {
+            self.twins
+                .on_given_up_answered(row, self.context.alarms.tick());
+        }
+        if let Some(row) = self.context.nodes.row_of(incarnation) {
+            self.twins.on_probed(&self.context, row.node, life);
+        }
+    }
+
+    /// A connection to a peer is established. It concerns the groups that live on exactly that shard of the other node.
+    pub fn on_peer_up(&mut self, peer: PeerId, life: ProcessLife) {
+        let (groups, context) = (&mut self.groups, &mut self.context);
+        quiescence::wake_groups_with(groups, context, peer);
+        context.peers.on_up(peer, context.alarms.tick());
+        // Nothing about a group may leave before its stamp.
+        stamps::send_stamps_to(groups, context, self.repairs.damaged(), peer);
+        self.space.send(context, Some(peer));
+        self.nodes.send_places(context, peer);
+        self.nodes.send_table(context, peer);
+        self.tombstones.doubt_leaders();
+        for (id, group) in groups.iter_mut() {
+            if context.peers.peer_of(peer.node, id) == peer && !group.is_set_aside() {
+                group.remind(&mut context.peers, peer.node, life);
+            }
+        }
+        // Any other message could teach a member the term that it has forgotten, and so hide the proof.
+        context.flush_peers();
+        for (id, group) in groups.iter_mut() {
+            if context.peers.peer_of(peer.node, id) == peer {
+                group.on_peer_up(context, peer.node, life);
+            }
+        }
+    }
+
+    /// The connection to a peer is closed.
+    pub fn on_peer_down(&mut self, peer: PeerId) {
+        quiescence::wake_groups_with(&mut self.groups, &mut self.context, peer);
+        self.context.peers.on_down(peer);
+        self.context
+            .peers
+            .note_lost(peer.node, self.context.alarms.tick());
+    }
+
+    /// Has an append with a damaged record arrived since the last call? It was dropped, and its connection should end.
+    pub fn take_damaged_append(&mut self) -> bool {
+        self.context.peers.take_damaged_append()
+    }
+
+    /// A frame from a peer arrived. One that is malformed, or that peers do not send, is ignored.
+    pub fn on_peer_frame(&mut self, peer: PeerId, frame: &Frame<'_, impl Copy + Into<AnyKind>>) {
+        let Ok(frame) = PeerFrame::decode(&frame.any()) else {
+            return;
+        };
+        let (groups, context, repairs) = (&mut self.groups, &mut self.context, &mut self.repairs);
+        match frame {
+            PeerFrame::Append(envelope, append, records) => {
+                self.on_peer_append(peer, envelope, &append, records);
+            }
+            PeerFrame::Messages(messages) => {
+                let mut messages = messages.map_while(Result::ok).peekable();
+                while let Some((envelope, message)) = messages.next() {
+                    if let Some((next, _)) = messages.peek() {
+                        self.groups.prefetch_for_step(next.group);
+                    }
+                    let Some(group) = self.groups.get_mut(&envelope.group) else {
+                        continue;
+                    };
+                    if group.accepts(&envelope, peer.node)
+                        && self.context.peers.peer_of(peer.node, envelope.group) == peer
+                    {
+                        let from = envelope.from;
+                        let from = group.counted_as(from);
+                        group.on_message(&mut self.context, from, message);
+                        self.go_on_if_many();
+                    } else if group.must_ask(&envelope, peer.node) {
+                        stamps::ask_for_stamp(
+                            &self.groups,
+                            &mut self.context,
+                            self.repairs.damaged(),
+                            peer,
+                            envelope.group,
+                        );
+                    } else if envelope.to > group.replica.number()
+                        && group.stamps.is_same(peer.node)
+                    {
+                        self.repairs.on_outdated(envelope.group);
+                    }
+                }
+            }
+            PeerFrame::Chains(body) => divergence::on_chains(groups, context, peer, body),
+            PeerFrame::Room(body) => space::on_peer_space(context, peer, body),
+            PeerFrame::Rest(body) => quiescence::on_peer_beat(groups, context, peer, body),
+            PeerFrame::Invitation(body) => self.on_invitation(peer, body),
+            PeerFrame::Stamps(body) => {
+                stamps::on_peer_stamps(groups, context, repairs.damaged(), peer, body)
+            }
+            PeerFrame::History(body) => self.on_peer_history(peer, body),
+            PeerFrame::Stream(word) => on_peer_stream(groups, context, peer, &word),
+            PeerFrame::Pleas(body) => repair::on_replacement_requests(groups, context, peer, body),
+            PeerFrame::Nodes(body) => self.on_node_word(peer, body),
+            PeerFrame::Places(body) => {
+                let system = &mut SystemGroup::of(groups, context);
+                self.nodes.on_places(system, &self.manifest, repairs, body);
+            }
+            PeerFrame::Steps(body) => self.on_peer_step_word(peer.node, body),
+            PeerFrame::Removals(body) => self.on_removal_word(peer, body),
+            PeerFrame::Lineage(body) => lineages::on_lineage(groups, context, peer, body),
+            PeerFrame::Missing(body) => repairs.on_missing(groups, context, peer, body),
+            PeerFrame::Kept(body) => {
+                if let Some(word) = cleaning::on_kept_word(groups, context, peer, body) {
+                    self.repacking.on_word(groups, context, word);
+                }
+            }
+            PeerFrame::Audit(body) => {
+                audit::on_peer_records(&mut SystemGroup::of(groups, context), body)
+            }
+            // Clippy names a frame that has no arm.
+            _ => {}
+        }
+    }
+
+    fn on_peer_history(&mut self, peer: PeerId, body: &[u8]) {
+        let (groups, context, repairs) = (&mut self.groups, &mut self.context, &mut self.repairs);
+        if let Some(told) = stamps::on_peer_history(groups, context, repairs.damaged(), peer, body)
+        {
+            let replicas = &mut Replicas::of(groups, context, repairs);
+            self.histories.compare(replicas, peer.node, &told);
+        }
+    }
+
+    fn on_peer_append(
+        &mut self,
+        peer: PeerId,
+        envelope: Envelope,
+        append: &AppendEntries,
+        records: &[u8],
+    ) {
+        // The group's memory arrives while the records are checked.
+        self.groups
+            .prefetch_for_append(&self.context, envelope.group);
+        let Some(records) = checked_records(records, append.last.since(append.previous.index))
+        else {
+            self.context.peers.on_damaged_append();
+            return;
+        };
+        let Some(group) = self.groups.receiver_of(&self.context, peer, &envelope) else {
+            return;
+        };
+        let context = &mut self.context;
+        if records
+            .iter()
+            .all(|record| record.group() == envelope.group)
+        {
+            group.on_append(context, envelope.from, append, &records);
+            self.go_on_if_many();
+        }
+    }
+
+    /// A peer says something about the nodes.
+    fn on_node_word(&mut self, from: PeerId, body: &[u8]) {
+        let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
+        match NodeWord::decode(body) {
+            Ok(NodeWord::Table(table)) => self.on_table(table),
+            Ok(NodeWord::Empty(revision)) => {
+                nodes::on_node_empty(system, &self.changes, from.node, &revision)
+            }
+            Ok(NodeWord::Machines(offers)) => self.changes.on_machine_offers(from.node, offers),
+            Ok(_) | Err(_) => {}
+        }
+    }
+
+    fn on_table(&mut self, table: NodeTable) {
+        let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
+        let promised = self.promise.ballot();
+        self.nodes
+            .on_table(system, &self.manifest, &self.repairs, promised, table);
+    }
+
+    /// What to send to a node of this cluster that is refused, or has refused this one. It may be nothing.
+    pub fn introduction(&self) -> Vec<u8> {
+        self.nodes.introduction(&self.context)
+    }
+
+    /// The [`Shard::introduction`] of such a node has arrived.
+    pub fn on_introduction(&mut self, frame: &AnyFrame<'_>) {
+        if frame.kind == AnyKind::PeerNodes
+            && let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
+        {
+            self.on_table(table);
+        }
+    }
+
+    /// The same from a node that has dialed this one. Unlike one that answers at an address of the table, it may be any
+    /// copy.
+    pub fn on_introduction_of_caller(&mut self, frame: &AnyFrame<'_>) {
+        if let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
+            && let Some(node) = nodes::recovered_copy(&self.context, &table)
+        {
+            return self.twins.on_successor(&mut self.context, node);
+        }
+        self.on_introduction(frame);
+    }
+
+    /// The newest rules that a peer knows. Called before the peer is up.
+    pub fn on_peer_offer(&mut self, peer: PeerId, newest: Rules) {
+        self.context.peers.on_offer(peer.node, newest);
+    }
+}
+
+fn on_peer_stream<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    peer: PeerId,
+    word: &StreamWord<'_>,
+) {
+    let id = word.envelope.group;
+    if let Some(group) = groups.get_mut(&id)
+        && group.accepts(&word.envelope, peer.node)
+        && context.peers.peer_of(peer.node, id) == peer
+    {
+        group.on_stream(context, word);
+    }
+}
+
+/// The records of an append that announces `count` of them; `None` if one is damaged.
+fn checked_records(bytes: &[u8], count: u64) -> Option<SmallVec<[RecordView<'_>; 1]>> {
+    let count_max = bytes.len() / record::RECORD_HEADER_BYTES;
+    let count = usize::try_from(count).map_or(count_max, |count| count.min(count_max));
+    let mut records = SmallVec::with_capacity(count);
+    for record in record::records(bytes) {
+        records.push(record.ok()?);
+    }
+    Some(records)
+}

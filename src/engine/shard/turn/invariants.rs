@@ -1,0 +1,53 @@
+//! Invariants that hold between any two turns of a shard. Only tests and simulators check them, because the check
+//! visits every group.
+
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::schedule;
+use crate::shard::turn::shard::Shard;
+
+impl<S: Seams> Shard<S> {
+    /// Checks that the state of this shard is consistent. A shard that has failed promises nothing any more, and is not
+    /// checked.
+    ///
+    /// # Panics
+    /// If the state is inconsistent, which is a bug.
+    pub fn check(&self) {
+        if self.has_failed() {
+            return;
+        }
+        assert!(
+            self.pending_ticks == 0,
+            "{} ticks were told to nobody",
+            self.pending_ticks
+        );
+        schedule::check_invariants(&self.groups, &self.context);
+        self.check_attachments();
+        self.check_subjects();
+    }
+
+    /// Each subject asserts its own invariants.
+    fn check_subjects(&self) {
+        let (groups, context, repairs) = (&self.groups, &self.context, &self.repairs);
+        self.manifest.check_invariants(context);
+        context.nodes.check_invariants();
+        self.membership
+            .check_invariants(groups, repairs, &self.tombstones);
+        self.take_overs.check_invariants(groups, repairs);
+        self.histories
+            .check_invariants(groups, repairs, |id| self.membership.has_invited_of(id));
+        context
+            .timing
+            .check_invariants(self.manifest.kept_timeout());
+    }
+
+    /// Every attached session is open: a session that ends leaves no attachment.
+    fn check_attachments(&self) {
+        for (id, session) in self.context.attachments.sessions() {
+            let host = self.groups.get(&id).map(|group| &group.machine.host);
+            assert!(
+                host.is_some_and(|host| host.stopped().is_some() || host.session(session).is_some()),
+                "session {session} of group {id} is attached, and not open"
+            );
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Creates replicas that the leader of their group asks for.
+//!
+//! ```text
+//!   invitation ──> greater than the number here? ──> old replica ends ──> `created` record durable ──> first message
+//!                   no: ignored                       └── one batch has both ──┘
+//! ```
+//!
+//! No number is created twice. The log keeps a replica of the group or its tombstone, and only a greater number takes
+//! its place. So an invitation that is repeated, late, or from a leader that was deposed long ago changes nothing.
+
+use crate::shard::parts::links::address::PeerId;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::repair::forced_recovery::Succession;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::members::replica_replacement::is_overtaken;
+use crate::shard::replica::members::stamps::ask_for_stamp;
+use crate::shard::stored::identity::NewReplica;
+use crate::shard::turn::shard::Shard;
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, History, Index, ReplicaNumber, Rules, Stamp};
+use margay_wire::admin::Standing;
+use margay_wire::peer::{StepWord, invitation};
+
+impl<S: Seams> Shard<S> {
+    /// A leader asks for a replica on this node. If that is not possible now, it asks again.
+    pub(crate) fn on_invitation(&mut self, peer: PeerId, body: &[u8]) {
+        let Ok(invitation) = invitation(body) else {
+            return;
+        };
+        let group = invitation.envelope.group;
+        let is_its_way = self.context.peers.peer_of(peer.node, group) == peer;
+        if !is_its_way || (self.context.is_leaving() && group != GroupId::SYSTEM) {
+            return;
+        }
+        // Leaders invite under later rules only. A node that has just joined does not know them yet.
+        let rules = match History::number_of(invitation.recovery_number) {
+            0 => Rules::HEALING,
+            _ => Rules::MEMBERS,
+        };
+        let new_replica = NewReplica::of_invitation(&invitation, self.context.facts.incarnation);
+        let first = new_replica.as_ref().map(|it| it.description.rules());
+        if !self
+            .context
+            .format
+            .demand(rules.max(first.unwrap_or(rules)))
+        {
+            return;
+        }
+        let new_replica = new_replica.filter(|new_replica| self.admit_invited(peer, new_replica));
+        if new_replica.is_some() && !self.has_slot_for(group) && self.rules() >= Rules::MEMBERS {
+            self.context.steps.send(None, StepWord::NoSlot(group));
+        }
+        let Some(new_replica) = new_replica.filter(|new_replica| self.make_space_for(new_replica))
+        else {
+            return;
+        };
+        self.repairs.on_replaced(group);
+        self.take_overs.forget(group);
+        if let Some(ended) = self.groups.remove(&group) {
+            ended.end(&mut self.context);
+        }
+        match self.tombstones.log_replica(&mut self.context, &new_replica) {
+            Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
+            Err(error) => self.context.fail(error.into()),
+        }
+    }
+
+    /// Returns whether an invited replica may be created now. If a later invitation could succeed, prepares for that.
+    fn admit_invited(&mut self, peer: PeerId, invited: &NewReplica) -> bool {
+        let (groups, context, repairs) = (&self.groups, &mut self.context, &self.repairs);
+        let histories = &mut self.histories;
+        match histories.succession_of(groups, context, repairs, peer.node, invited) {
+            succession @ (Succession::Same | Succession::Descendant) => {
+                return self.is_replaced_by(invited, succession);
+            }
+            Succession::Namesake => _ = self.discard_replica(invited.group),
+            Succession::Unknown => {
+                ask_for_stamp(groups, context, repairs.damaged(), peer, invited.group)
+            }
+            Succession::Barred => {}
+        }
+        false
+    }
+
+    /// May this replica take the place of the one that this node has, or had? Not while one is being created.
+    fn is_replaced_by(&self, new_replica: &NewReplica, succession: Succession) -> bool {
+        let (id, number) = (new_replica.group, new_replica.created.replica);
+        if self.membership.pending.has(id) || self.membership.pending.is_interrupted(id) {
+            return false;
+        }
+        let damaged = self.repairs.find(id);
+        let intact = self.groups.get(&id);
+        // A replica of another group by this number may have the only copy of its data.
+        let origin = new_replica.description.origin();
+        let known = intact.map(|group| group.identity.description().origin());
+        let known = known.or_else(|| damaged?.origin);
+        if known.is_some_and(|known| known != origin) {
+            return false;
+        }
+        if succession == Succession::Descendant {
+            return true;
+        }
+        // A late invitation must not end a voter that the replacement of another one counts on.
+        if let Some(group) = intact
+            && is_overtaken(group.replica.configuration(), number)
+        {
+            return false;
+        }
+        // Nor must it end one whose replacement was cancelled.
+        if let Some(group) = intact
+            && group.recovery_number() == new_replica.created.recovery_number
+            && !group.replica.configuration().is_member(number)
+            && group.replica.configuration().greatest() >= number
+        {
+            return false;
+        }
+        // If the number of the last one is lost, any may follow: only learners are invited, and what a learner promised
+        // counts for nothing.
+        let known = match (intact, damaged) {
+            (Some(group), _) => group.replica.number(),
+            (None, Some(damaged)) => damaged.replica.unwrap_or_default(),
+            // Group 0 has not created the first replica yet, and would do it later.
+            (None, None)
+                if new_replica.description.created > self.manifest.current().created_up_to
+                    && new_replica
+                        .description
+                        .has_first_member_at(self.context.node) =>
+            {
+                return false;
+            }
+            (None, None) if self.tombstones.bars(new_replica) => return false,
+            // An old leader may ask for a replica of a deleted group.
+            (None, None) if !is_living(&self.context, id, origin) => return false,
+            (None, None) => ReplicaNumber::default(),
+        };
+        if mutant::is(Mutant::BornTwice) {
+            return number >= known;
+        }
+        number > known
+    }
+
+    /// The records of invited replicas are durable, so they may act.
+    pub(crate) fn start_invited(&mut self) {
+        for new_replica in self
+            .membership
+            .pending
+            .take_invited(self.context.log.durable())
+        {
+            if let Err(error) = self.start_replica(&new_replica) {
+                self.context.fail(error);
+            }
+        }
+        if self.repairs.damaged().is_empty() && !self.membership.pending.has_invited() {
+            self.context.log.let_go_of_damage();
+        }
+    }
+
+    /// Creates the first replica of a new history, unless this node has one of the group.
+    pub(crate) fn create_empty(&mut self, new_replica: NewReplica) {
+        let id = new_replica.group;
+        let pending = &self.membership.pending;
+        let is_here = self.groups.contains_key(&id) || self.repairs.is_damaged(id);
+        if is_here || pending.has(id) || pending.is_interrupted(id) {
+            return;
+        }
+        if self.context.format.demand(Rules::MEMBERS) && self.make_space_for(&new_replica) {
+            match self.tombstones.log_replica(&mut self.context, &new_replica) {
+                Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
+                Err(error) => self.context.fail(error.into()),
+            }
+        }
+    }
+}
+
+fn is_living<S: Seams>(context: &ShardContext<S>, group: GroupId, origin: (Index, Stamp)) -> bool {
+    group == GroupId::SYSTEM
+        || context.inventory.standing_of(group, origin) == Some(Standing::Living)
+}

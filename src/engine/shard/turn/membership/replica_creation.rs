@@ -1,0 +1,302 @@
+//! Creates replicas, as the genesis or an entry of group 0 orders.
+//!
+//! ```text
+//!   creation ──> `created` record durable ──> index in the node's manifest ──> first message of the replica
+//!                (a batch of the log)         (a cold write)
+//! ```
+//!
+//! This order ensures that no replica is created twice. Entries of group 0 at or below the index in the manifest create
+//! nothing, and a creation is done once its `created` record is in a log. Several creations share one write of the
+//! manifest.
+
+use super::restart::seed_of;
+use crate::codes::Code;
+use crate::shard::control::SystemGroup;
+use crate::shard::parts::error::ShardError;
+use crate::shard::parts::links::message::Word;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::group::Group;
+use crate::shard::replica::older_disk;
+use crate::shard::stored::identity::NewReplica;
+use crate::shard::turn::shard::Shard;
+use crate::storage::manifest::ManifestFiles;
+use crate::storage::node_manifest::NodeManifest;
+use crate::storage::{StorageError, record};
+use margay_machine::Host;
+use margay_raft::Replica;
+use margay_types::mutant::{self, Mutant};
+use margay_types::{GroupId, Index, LogTime, ShardId};
+use margay_wire::admin::system::{BirthSettings, Creations};
+use margay_wire::genesis::Genesis;
+use std::sync::Arc;
+
+impl<S: Seams> Shard<S> {
+    /// Appends the record of a creation to the log.
+    pub(super) fn log_creation(&mut self, new_replica: NewReplica) {
+        let written = match self.tombstones.has(new_replica.group) {
+            true => self.tombstones.log_replica(&mut self.context, &new_replica),
+            false => self
+                .context
+                .log
+                .create_group(new_replica.group, &new_replica.created),
+        };
+        match written {
+            Ok(sequence) => self.membership.pending.on_logging(sequence, new_replica),
+            Err(error) => self.context.fail(error.into()),
+        }
+    }
+
+    /// Makes space for a creation. Returns whether it can be carried out now. A group that this binary cannot run is
+    /// created, too, as a stopped one that the status names: other groups must not wait for it.
+    pub(super) fn make_space_for(&mut self, new_replica: &NewReplica) -> bool {
+        let bytes = record::record_bytes(new_replica.created.encode().len());
+        let has_slot = self.has_slot_for(new_replica.group);
+        // The end of a damaged replica frees segments, so it may use the reserve.
+        let frees_room = self.repairs.is_damaged(new_replica.group);
+        let log = &mut self.context.log;
+        has_slot && (log.make_room(bytes) || (frees_room && log.make_room_for_upkeep(bytes)))
+    }
+
+    /// Can the log hold this group? A tombstone takes a slot, too.
+    pub(super) fn has_slot_for(&self, group: GroupId) -> bool {
+        let log = &self.context.log;
+        self.groups.contains_key(&group)
+            || self.tombstones.has(group)
+            || log.group_count() < log.groups_max()
+    }
+
+    /// Creates this node's replicas of the groups that group 0 has added. If there is no space for one, it and
+    /// those after it are tried again in a later turn.
+    pub(super) fn carry_out_creations(&mut self) {
+        let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
+            return;
+        };
+        let applied = system.machine.host.applied_index();
+        if applied <= self.membership.pending.taken_up_to || self.membership.barred.is_some() {
+            return;
+        }
+        let above = self.membership.pending.taken_up_to;
+        let Ok(list) = self.system().ask(&Creations { above }) else {
+            return;
+        };
+        self.membership.pending.is_stalled = false;
+        let mut elsewhere = Vec::new();
+        let mut settings: Option<(String, Option<Vec<u8>>)> = None;
+        for creation in list.creations {
+            let is_here = self.groups.contains_key(&creation.group)
+                || self.repairs.is_damaged(creation.group)
+                || self.membership.pending.has(creation.group);
+            if is_here || self.membership.pending.resume(creation.group) {
+                continue;
+            }
+            let new_replica = NewReplica::of_creation(&creation, self.context.node);
+            // An earlier data directory may have had the number of this node.
+            let is_own = |it: &NewReplica| it.created.incarnation == self.context.facts.incarnation;
+            let Some(mut new_replica) = new_replica.filter(is_own) else {
+                continue;
+            };
+            new_replica.stamp(self.context.inventory.stamp_of(new_replica.group));
+            if self.tombstones.bars(&new_replica) {
+                continue;
+            }
+            let keyspace = creation.keyspace;
+            match &settings {
+                Some((known, settings)) if *known == keyspace => new_replica.put_in_force(settings),
+                Some(_) | None => {
+                    let asked = BirthSettings { keyspace };
+                    let found = self.system().ask(&asked).unwrap_or_default();
+                    new_replica.put_in_force(&found);
+                    settings = Some((asked.keyspace, found));
+                }
+            }
+            if self.context.home_of(new_replica.group) != self.context.facts.shard {
+                elsewhere.push(new_replica);
+            } else if self.make_space_for(&new_replica) {
+                self.log_creation(new_replica);
+            } else {
+                self.membership.pending.is_stalled = true;
+                break;
+            }
+        }
+        self.membership.send_creations(&mut self.context, elsewhere);
+        if !self.membership.pending.is_stalled {
+            self.membership.pending.taken_up_to = applied;
+            self.record_creations();
+        }
+    }
+
+    /// Writes the manifest once the records of all creations are durable.
+    pub(super) fn record_creations(&mut self) {
+        self.start_unrecorded();
+        if self.context.facts.shard != ShardId::FIRST {
+            self.membership.report_logged(&mut self.context);
+            return;
+        }
+        if !self.manifest.can_write() {
+            return;
+        }
+        let Some(created) = self.membership.pending.begin_recording() else {
+            return;
+        };
+        let stamp = self.context.inventory.stamp_at(created);
+        let system = SystemGroup::of(&mut self.groups, &mut self.context);
+        self.manifest.write_creations(&system, created, stamp);
+    }
+
+    /// Breaks the rule on purpose: replicas act as soon as their records are durable, even before the manifest is
+    /// written.
+    fn start_unrecorded(&mut self) {
+        if !mutant::is(Mutant::ActsBeforeManifest) || self.manifest.forming().is_some() {
+            return;
+        }
+        for (_, new_replica) in self.membership.pending.logged.clone() {
+            if let Err(error) = self.start_replica(&new_replica) {
+                self.context.fail(error);
+            }
+        }
+    }
+
+    /// The manifest is durable, so the new replicas may act.
+    fn on_creations_recorded(&mut self, manifest: NodeManifest) {
+        let has_gone_back = self.manifest.current().created_history != manifest.created_history;
+        self.manifest.set(&mut self.context, manifest);
+        for new_replica in self.membership.pending.take_recorded() {
+            if let Err(error) = self.start_replica(&new_replica) {
+                self.context.fail(error);
+            }
+        }
+        self.membership.send_recorded(&mut self.context);
+        if !self.manifest.current().cluster.is_zero() {
+            if let Some(genesis) = self.manifest.end_forming() {
+                let (name, id, node) = (genesis.name(), genesis.cluster_id(), self.context.node);
+                let text = format!(
+                    "cluster {name} ({id}) is formed with rules {}; this is node {node}",
+                    genesis.rules()
+                );
+                self.context.record(Code::ClusterFormed, &text);
+                let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
+                self.nodes
+                    .update_peers(system, &self.manifest, &self.repairs);
+            }
+            self.founding.answer_founders(&mut self.context);
+        }
+        if has_gone_back {
+            self.follow_system();
+        }
+        self.record_creations();
+    }
+
+    pub(super) fn start_replica(&mut self, new_replica: &NewReplica) -> Result<(), ShardError> {
+        let id = new_replica.group;
+        if mutant::is(Mutant::ActsBeforeManifest) && self.groups.contains_key(&id) {
+            return Ok(());
+        }
+        let configuration = new_replica
+            .description
+            .configuration()
+            .ok_or(ShardError::Birth { group: id })?;
+        let host = new_replica
+            .description
+            .host_of(&self.context.registry, &new_replica.created);
+        let host = host.unwrap_or_else(|error| {
+            Host::refused(&new_replica.created.machine, Index::ZERO, &error)
+        });
+        let recovered = margay_raft::Recovered {
+            configurations: vec![(Index::ZERO, configuration.clone())],
+            ..margay_raft::Recovered::default()
+        };
+        let mut replica = Replica::new(
+            new_replica.created.replica,
+            Arc::clone(self.context.timing.options()),
+            recovered,
+            seed_of(&self.context, id),
+        );
+        replica.note_birth();
+        let group = Group::new(
+            new_replica.identity(),
+            replica,
+            host,
+            (Index::ZERO, configuration),
+            LogTime::ZERO,
+        );
+        self.add_group(group);
+        let description = &new_replica.description;
+        if description.is_first_member(new_replica.created.replica)
+            && let Some(group) = self.groups.get_mut(&id)
+        {
+            older_disk::on_created(group, &mut self.context, description.created);
+        }
+        Ok(())
+    }
+
+    /// Continues the formation of a cluster if the genesis became durable in an earlier life, but the manifest did not.
+    pub(crate) fn resume_bootstrap(&mut self) {
+        if !self.manifest.current().cluster.is_zero() {
+            return;
+        }
+        let Some(system) = self.groups.remove(&GroupId::SYSTEM) else {
+            return;
+        };
+        let options = &system.identity.description().options;
+        let Ok(genesis) = Genesis::decode(options) else {
+            return;
+        };
+        if let Some(new_replica) = NewReplica::of_genesis(
+            &genesis,
+            self.context.facts.incarnation,
+            &self.context.registry,
+        ) {
+            self.manifest.begin_forming(genesis);
+            let durable = self.context.log.durable();
+            self.membership.pending.on_logging(durable, new_replica);
+            self.membership.pending.on_durable(durable);
+            self.record_creations();
+        }
+    }
+
+    /// A write of the manifest has ended.
+    pub(crate) fn on_manifest_written(
+        &mut self,
+        files: ManifestFiles<S::Disk>,
+        manifest: NodeManifest,
+        result: Result<(), StorageError>,
+    ) {
+        self.manifest.on_write_ended(files);
+        match result {
+            Ok(()) => {
+                self.follow_format();
+                self.on_creations_recorded(manifest);
+            }
+            Err(error) => self.context.fail(error.into()),
+        }
+    }
+
+    /// Appends the creation of group 0 to the log, once older binaries refuse this directory: they would not know the
+    /// group's rules.
+    pub(crate) fn continue_bootstrap(&mut self) {
+        let Some(genesis) = self.manifest.forming() else {
+            return;
+        };
+        if !self.context.format.demand(genesis.rules()) {
+            return;
+        }
+        let incarnation = self.context.facts.incarnation;
+        let new_replica = NewReplica::of_genesis(genesis, incarnation, &self.context.registry);
+        if let Some(new_replica) =
+            new_replica.filter(|new_replica| !self.membership.pending.has(new_replica.group))
+        {
+            self.log_creation(new_replica);
+        }
+    }
+
+    /// The manifest is durable: records that waited for its format may be written.
+    pub(crate) fn follow_format(&mut self) {
+        let Some(written) = self.manifest.format() else {
+            return;
+        };
+        if self.context.format.on_written(written) {
+            self.context.tell_siblings(|| Word::FormatRaised(written));
+            self.continue_bootstrap();
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Replicas from an earlier life of the process. Each continues where it ended, or is refused by name.
+
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::news::News;
+use crate::shard::replica::cleaning::id_of;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::older_disk;
+use crate::shard::stored::identity::{Description, Identity, NewReplica, is_tombstone};
+use crate::shard::stored::recovery::{Base, RecoveredReplica, ReplicaError};
+use crate::shard::turn::shard::Shard;
+use crate::storage::payload::Created;
+use crate::storage::{EntryId, room_for_states};
+use margay_machine::{Host, HostError, LiveSet, Registry, Stream};
+use margay_raft::Replica;
+use margay_types::{GroupId, Index, Term};
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+
+impl<S: Seams> Shard<S> {
+    /// Adds a replica that recovery found on the disk.
+    pub(crate) fn add_recovered(&mut self, mut found: RecoveredReplica) {
+        let id = found.group;
+        if is_tombstone(&found.created) {
+            return self.tombstones.add(NewReplica {
+                group: id,
+                created: found.created,
+                description: found.description,
+            });
+        }
+        let is_first = found.description.is_first_member(found.created.replica);
+        let manifest = &self.manifest.current();
+        // The manifest has gone back with group 0, or the replica begins a history of its own.
+        let has_acted = manifest.created_history != 0 && found.raft.hard_state.term > Term::ZERO
+            || found.created.recovery_number != 0;
+        if is_first && found.description.created > manifest.created_up_to && !has_acted {
+            self.membership.pending.on_interrupted(NewReplica {
+                group: id,
+                created: found.created,
+                description: found.description,
+            });
+            return;
+        }
+        let (host, live) = recovered_host(&self.context, &mut found);
+        let checkpoint = host.applied_index();
+        let applied_configuration = found
+            .raft
+            .configurations
+            .iter()
+            .rfind(|(index, _)| *index <= checkpoint)
+            .cloned()
+            .unwrap_or_default();
+        let number = found.created.replica;
+        let options = Arc::clone(self.context.timing.options());
+        let replica = Replica::new(number, options, found.raft, seed_of(&self.context, id));
+        let identity = Identity::new(id, found.created, found.description);
+        let mut group = Group::new(
+            identity,
+            replica,
+            host,
+            applied_configuration,
+            found.log_time_max,
+        );
+        group
+            .checkpoints
+            .on_restored(checkpoint, found.checkpoint_bytes);
+        group.on_live_set_found(&mut self.context, live);
+        group.on_new_machine(&mut self.context);
+        self.add_group(group);
+        self.builds.on_recovered(id);
+        if found.is_built_later {
+            self.builds.add(id, found.checkpoint_bytes);
+        }
+    }
+
+    /// Adds a replica to the shard, and starts its time and its upkeep.
+    pub(super) fn add_group(&mut self, mut group: Group) {
+        group.follow_seed();
+        group.adopt_history();
+        self.histories.forget(group.id());
+        if let Some(stopped) = group.machine.host.stopped().cloned() {
+            group.on_stopped(&mut self.context, stopped);
+        }
+        group.count_ticks_from(self.context.alarms.tick());
+        if let Some(preferred) = group.preferred_leader(&self.context) {
+            group.replica.prefer(preferred);
+        }
+        group.begin_healing(&mut self.context);
+        group.set_alarm(&mut self.context);
+        if group.replica.commit_index() > group.machine.host.applied_index() {
+            group.touch(&mut self.context);
+        }
+        group.arrange_upkeep(&mut self.context);
+        self.membership.started.push(group.id());
+        self.groups.insert(group.id(), Box::new(group));
+    }
+
+    /// A replica that was repaired was read, and starts.
+    pub(crate) fn on_repaired(
+        &mut self,
+        id: GroupId,
+        result: Result<Box<RecoveredReplica>, ReplicaError>,
+    ) {
+        if !self.repairs.end_reading(id) {
+            return;
+        }
+        let take_over = self.take_overs.taken_over(id);
+        self.take_overs.forget(id);
+        let found = match result {
+            Ok(found) => found,
+            Err(error) => return self.repairs.on_unreadable(id, &error),
+        };
+        self.repairs.forget(id);
+        if take_over.is_none() {
+            self.context.news.tell(News::of_repaired(id));
+        }
+        self.add_recovered(*found);
+        if let Some(take_over) = take_over {
+            // A refusal is given when the request is repeated.
+            let _ = self
+                .take_overs
+                .take_over(&mut self.groups, &mut self.context, id, take_over);
+        } else if let Some(group) = self.groups.get_mut(&id) {
+            older_disk::on_repaired(group, &mut self.context);
+        }
+        connect_members(&mut self.groups, &mut self.context, id);
+    }
+}
+
+/// A random seed that is different for each replica of a group.
+pub(super) fn seed_of<S: Seams>(context: &ShardContext<S>, group: GroupId) -> u64 {
+    context.facts.seed ^ (u64::from(group.number()) << 32)
+}
+
+/// The host of a recovered replica, and its live set if that can be read. If this binary or the memory cannot run the
+/// group, only this group is refused. Its replica still stores entries and votes.
+fn recovered_host<S: Seams>(
+    context: &ShardContext<S>,
+    found: &mut RecoveredReplica,
+) -> (Host, Option<LiveSet>) {
+    let (id, pieces) = (found.group, found.host.take());
+    let spare = pieces
+        .as_ref()
+        .filter(|_| context.log.last_kept(id).is_some())
+        .cloned();
+    // How much a state needs shows only while it is read, so the reading ends at the mark.
+    let (is_cut, disk) = (Rc::new(Cell::new(found.is_cut)), context.log.disk().clone());
+    let was_cut = Rc::clone(&is_cut);
+    let has_room = move |_: &Vec<u8>| {
+        is_cut.set(is_cut.get() || room_for_states(&disk, id) == 0);
+        !is_cut.get()
+    };
+    let state = pieces.map(|it| Stream::new(it.into_iter().take_while(has_room)));
+    let (machine, commit) = (&found.created.machine, found.raft.commit_index);
+    let made = (!found.is_built_later)
+        .then(|| host_of(&context.registry, &found.created, &found.description, state));
+    let host = match made {
+        None => Host::being_built(machine, commit),
+        Some(_) if was_cut.get() => Host::without_memory(machine, commit),
+        Some(Ok(host)) => {
+            let live = host.live().cloned().unwrap_or_default();
+            return (host, Some(live));
+        }
+        Some(Err(error)) => Host::refused(machine, commit, &error),
+    };
+    // Without a machine, the replica must not free its entries.
+    (
+        host,
+        spare.and_then(|it| LiveSet::of_checkpoint(&mut Stream::new(it.into_iter())).ok()),
+    )
+}
+
+/// Makes the host of a replica from its checkpoint, or else from its creation.
+///
+/// # Errors
+/// If this binary cannot run the group.
+fn host_of(
+    registry: &Registry,
+    created: &Created,
+    description: &Description,
+    checkpoint: Option<Stream>,
+) -> Result<Host, HostError> {
+    match checkpoint {
+        Some(mut state) => Host::restore_from(registry, &mut state),
+        None => description.host_of(registry, created),
+    }
+}
+
+/// Why this binary would refuse an undamaged group, if it would, and the entries that live at its checkpoint.
+#[must_use]
+pub fn trial_of(
+    registry: &Registry,
+    group: GroupId,
+    created: Option<Created>,
+    checkpoint: Option<VecDeque<Vec<u8>>>,
+) -> (Option<String>, Vec<EntryId>) {
+    let base = match checkpoint {
+        Some(chunks) => Base::of_checkpoint(group, chunks),
+        None => Base::of_birth(group, created),
+    };
+    let base = match base {
+        Ok(base) if is_tombstone(&base.created) => return (None, Vec::new()),
+        Ok(base) => base,
+        Err(error) => return (Some(error.to_string()), Vec::new()),
+    };
+    let pieces = base.host.map(Arc::new);
+    // The set comes before the state, so only the first pieces are copied.
+    let live = pieces.clone().and_then(|pieces| {
+        let copies = (0..pieces.len()).map(move |at| pieces[at].clone());
+        LiveSet::of_checkpoint(&mut Stream::new(copies)).ok()
+    });
+    let live = live.iter().flat_map(|it| it.from(Index::ZERO)).map(id_of);
+    let host = host_of(
+        registry,
+        &base.created,
+        &base.description,
+        pieces.map(|it| Stream::new(Arc::unwrap_or_clone(it).into_iter())),
+    );
+    (host.err().map(|error| error.to_string()), live.collect())
+}
+
+/// The members of a replica that starts late are connected already.
+fn connect_members<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, id: GroupId) {
+    let Some(group) = groups.get_mut(&id) else {
+        return;
+    };
+    let members: Vec<_> = group.replica.configuration().members().collect();
+    for member in members {
+        if context.peers.is_up(member.node, id) {
+            group.on_connected(context, member.number);
+        }
+    }
+}

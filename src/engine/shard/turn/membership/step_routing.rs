@@ -1,0 +1,135 @@
+//! Carries steps from the leader of group 0 to the leader of a group, and reports back.
+//!
+//! ```text
+//!   shard 0 of group 0's leader <──> shard 0 of the member's node <──> the shard that has the group
+//! ```
+//!
+//! Any word may be lost. The leader of group 0 repeats its steps, and a group its reports.
+
+use crate::shard::control::SystemGroup;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::group::Groups;
+use crate::shard::turn::shard::Shard;
+use margay_types::{GroupId, NodeId, ShardId};
+use margay_wire::peer::{Hint, Step, StepWord, step_word, write_step_word};
+
+impl<S: Seams> Shard<S> {
+    /// Sends the words of this turn. What the own node answers waits for the next one, so that each turn ends.
+    #[inline]
+    pub(crate) fn flush_steps(&mut self) {
+        if let Some(outgoing) = self.context.steps.take_outgoing() {
+            for (to, word) in outgoing {
+                self.carry_step_word(to, word);
+            }
+        }
+    }
+
+    fn carry_step_word(&mut self, to: Option<NodeId>, word: StepWord) {
+        if self.context.facts.shard != ShardId::FIRST {
+            return self
+                .siblings
+                .hop_step_word(&mut self.context, ShardId::FIRST, to, word);
+        }
+        let system = self.groups.get(&GroupId::SYSTEM);
+        let Some(node) = to.or_else(|| system?.routing().leader_node()) else {
+            return;
+        };
+        if node == self.context.node {
+            return self.on_step_word(node, word);
+        }
+        let mut frame = Vec::new();
+        if write_step_word(&mut frame, &word).is_ok() {
+            let context = &mut self.context;
+            let peer = context.peers.peer_of(node, GroupId::SYSTEM);
+            context.peers.send_frame(peer, &frame, &mut context.outbox);
+        }
+    }
+
+    /// A word of another node has arrived.
+    pub(crate) fn on_peer_step_word(&mut self, from: NodeId, body: &[u8]) {
+        if let Ok(word) = step_word(body)
+            && self.context.facts.shard == ShardId::FIRST
+        {
+            self.on_step_word(from, word);
+        }
+    }
+
+    /// A word of another shard has arrived: on its way out to `node` if this is shard 0, and otherwise from `node`.
+    pub(crate) fn on_sibling_step_word(&mut self, node: Option<NodeId>, word: StepWord) {
+        match node.filter(|_| self.context.facts.shard != ShardId::FIRST) {
+            Some(from) => self.on_step_word(from, word),
+            None => self.context.steps.send(node, word),
+        }
+    }
+
+    fn on_step_word(&mut self, from: NodeId, word: StepWord) {
+        match word {
+            StepWord::Step(Step { group, .. }) | StepWord::Noted(group, _)
+                if self.context.home_of(group) != self.context.facts.shard =>
+            {
+                let home = self.context.home_of(group);
+                self.siblings
+                    .hop_step_word(&mut self.context, home, Some(from), word);
+            }
+            StepWord::Step(step) => deliver_step(&mut self.groups, &mut self.context, from, step),
+            StepWord::Noted(id, actual) => {
+                // Group 0 may turn to a fork later, and an operator may then drop that one.
+                if !self
+                    .histories
+                    .is_kept_for_its_entries(&self.groups, &self.context, id)
+                    && let Some(group) = self.groups.get_mut(&id)
+                {
+                    group.on_noted(&actual);
+                }
+            }
+            StepWord::Report(report)
+                if self.changes.on_group_report(
+                    &mut SystemGroup::of(&mut self.groups, &mut self.context),
+                    &report,
+                ) =>
+            {
+                let noted = StepWord::Noted(report.group, report.actual);
+                self.context.steps.send(Some(from), noted);
+            }
+            StepWord::Hint(hint) => self.changes.on_group_hint(&mut self.context, from, hint),
+            StepWord::NoSlot(group) => self.changes.on_no_slot(&self.context, from, group),
+            StepWord::Report(_) => {}
+            // Clippy names a word that has no arm.
+            _ => {}
+        }
+    }
+}
+
+/// A tick has passed.
+pub(crate) fn hurry_changes<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+    for (id, until_tick) in context.steps.take_hurried() {
+        if let Some(group) = groups.get_mut(&id)
+            && group.hurry_change(context)
+            && context.alarms.tick() < until_tick
+        {
+            context.steps.keep_hurrying(id, until_tick);
+        }
+    }
+}
+
+fn deliver_step<S: Seams>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    from: NodeId,
+    step: Step,
+) {
+    let group = groups.get_mut(&step.group);
+    let group = group.filter(|it| it.stamps.stamp() == step.stamp && !it.is_set_aside());
+    match group {
+        Some(group) if group.is_leading() => {
+            group.advance_ticks(context);
+            group.on_step(context, from, step.wishes);
+        }
+        other @ (Some(_) | None) => {
+            let leader = other.and_then(|group| group.routing().leader_node());
+            let hint = StepWord::Hint(Hint::new(step.group, leader));
+            context.steps.send(Some(from), hint);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The periodic work of a shard, in its order.
+
+use crate::limits::{HOUSE_TICKS, TICK_NS};
+use crate::shard::control::SystemGroup;
+use crate::shard::parts::links::seams::Seams;
+use crate::shard::replica::group::freeing;
+use crate::shard::replica::journal::{self, Moment};
+use crate::shard::replica::upkeep::visit;
+use crate::shard::replica::{checkpoint, cleaning, divergence, older_disk};
+use crate::shard::turn::shard::Shard;
+use std::time::Duration;
+
+impl<S: Seams> Shard<S> {
+    /// Does the periodic work of the shard and of its groups, if it is time. Each subject decides what of it is due.
+    pub(crate) fn run_upkeep(&mut self) {
+        if !self.context.alarms.tick().is_multiple_of(HOUSE_TICKS) {
+            return;
+        }
+        let may_repack = !self.is_stopping() && self.health.headroom().is_ample(&self.context.log);
+        let Self {
+            groups,
+            context,
+            repairs,
+            manifest,
+            ..
+        } = self;
+
+        self.stop.tend(groups, context, repairs);
+        self.space.check(groups, context, repairs.damaged());
+        freeing::clean_up_full_groups(groups, context);
+        self.health.watch(groups, context, repairs);
+        let have_all_started = self.siblings.ready_count() == context.siblings().count();
+        older_disk::tend(groups, context, have_all_started);
+        self.audit.collect(context, |context, records| {
+            journal::write(groups, context, records, Moment::Running);
+        });
+        self.audit.send(&mut SystemGroup::of(groups, context));
+        self.access.learn(groups, context);
+        repairs.request_replacements(context);
+        self.tombstones.ask_about_removals(groups, context, repairs);
+        manifest.persist_peers(&SystemGroup::of(groups, context));
+        self.timeouts.follow(groups, context, manifest);
+        self.nodes.persist(context);
+        let (system, changes) = (&mut SystemGroup::of(groups, context), &mut self.changes);
+        self.nodes.commit_addresses(system, changes, manifest);
+        self.leaving.follow_own_row(
+            groups,
+            context,
+            &self.nodes,
+            repairs,
+            self.membership.has_invited(),
+        );
+        changes.drive(&mut SystemGroup::of(groups, context));
+        repairs.scrub_if_due(context);
+        self.repacking
+            .tend(groups, context, &mut self.builds, may_repack);
+        self.builds.tend(groups, context);
+        checkpoint::end_pins(groups, context);
+        cleaning::look_at_kept_entries(groups, context);
+        self.visit_groups();
+        self.retry_removals();
+        let elapsed = Duration::from_nanos(HOUSE_TICKS * TICK_NS);
+        self.context.log.on_time(elapsed);
+        self.context.log.tend();
+        self.retry_creations();
+        self.end_late_surveys();
+        self.tend_stand_in();
+        divergence::end_if_outvoted(&self.groups, &mut self.context);
+    }
+
+    /// Visits the groups that have a due task, and those that keep the log from freeing a segment.
+    fn visit_groups(&mut self) {
+        let holders = checkpoint::mark_holders(
+            &mut self.groups,
+            &mut self.context,
+            (&self.space, self.health.headroom()),
+            |id| self.tombstones.has(id),
+        );
+        for id in holders.iter().filter(|id| !self.groups.contains_key(id)) {
+            self.tombstones.rewrite(&mut self.context, *id);
+        }
+        visit(&mut self.groups, &mut self.context, holders);
+    }
+
+    /// Reads the next segment of the log, and has it emptied if it is damaged.
+    pub fn check_next_segment(&mut self) {
+        self.repairs.scrub_next(&self.context);
+    }
+}

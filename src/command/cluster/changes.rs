@@ -4,14 +4,15 @@
 
 use super::choice::with_members;
 use super::fitting::Needs;
+use super::handle::Cluster;
 use super::map::read_map;
 use super::named_node::node_name;
-use super::operator_failure::{Named, operator_failure};
+use super::operator_failure::endpoint_failure;
 use super::unanswered::Unanswered;
 use super::usage::Usage;
 use crate::terminal::{Console, Globals, Outcome, Progress, counted, refused, rough_size, table};
 use clap::Args;
-use margay_client::operator::{Deadline, Question, ask_cluster};
+use margay_client::operator::{Deadline, Question};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::NodeId;
 use margay_wire::Refusal;
@@ -51,12 +52,11 @@ pub(crate) fn ask<T, Q: Question<Answer = Result<T, ChangeRefusal>>>(
     globals: &Globals,
     question: &Q,
 ) -> Result<Q::Answer, Failure> {
-    let deadline = Deadline::after(globals.timeout());
-    ask_cluster(&globals.addresses(), question, deadline).map_err(|error| {
+    Cluster::of(globals).try_ask(question).map_err(|error| {
         if error.refusal() == Some(&Refusal::BadRequest) {
             return Unanswered::NotUnderstood.into();
         }
-        operator_failure(error, Named::WithEndpoints)
+        endpoint_failure(error)
     })
 }
 

@@ -1,7 +1,7 @@
 //! Makes sure, before a verb begins, that its endpoints belong to one cluster, and to the one that the user expects.
 
 use super::map::read_map;
-use super::operator_failure::{Named, operator_failure};
+use super::operator_failure::endpoint_failure;
 use super::parallel::at_once;
 
 use crate::terminal::{Console, Globals, refused};
@@ -94,7 +94,7 @@ fn failure(error: ChoiceError, expected: &str) -> Failure {
         seen.iter().fold(failure, |all, it| all.with("node", it))
     };
     if let ChoiceError::Unanswered(error) = error {
-        return operator_failure(error, Named::WithEndpoints);
+        return endpoint_failure(error);
     }
     if let ChoiceError::Others(seen) = &error {
         let failure = Failure::new(Code::WrongCluster).with("expected", expected);

@@ -2,7 +2,7 @@
 
 use super::client_failure::{call_failure, client_failure};
 use super::machine_types::{machine_trouble, with_stop};
-use super::operator_failure::{Named, operator_failure};
+use super::operator_failure::endpoint_failure;
 use super::polling::{attempts, retry};
 use crate::terminal::{Console, Globals, refused};
 use margay_client::operator::{Deadline, PAUSE, keyspace_list, slot_map};
@@ -167,16 +167,15 @@ pub(crate) fn failure(
 /// Finds a map with a keyspace. A node may learn of a new keyspace a little after the cluster confirmed its
 /// creation, and one that is cut off never does. So this tries again, beginning with the next node.
 fn find(endpoints: &[String], name: &str, deadline: Deadline) -> Result<SlotMap, Failure> {
-    let failed = |error| operator_failure(error, Named::WithEndpoints);
     let (mut is_there, mut in_turn) = (false, endpoints.to_vec());
     for () in attempts(deadline, PAUSE) {
         let left = deadline.left().unwrap_or_default();
-        let known = slot_map(&in_turn, left).map_err(failed)?;
+        let known = slot_map(&in_turn, left).map_err(endpoint_failure)?;
         if known.slots_of(name).is_some() {
             return Ok(known);
         }
         if !is_there {
-            let list = keyspace_list(endpoints, left).map_err(failed)?;
+            let list = keyspace_list(endpoints, left).map_err(endpoint_failure)?;
             named(&list.keyspaces, name)?;
             is_there = true;
         }

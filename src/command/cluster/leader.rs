@@ -1,7 +1,7 @@
 //! Reaches the leader of a group through any one endpoint, and says why if there is none.
 
 use super::named_node::node_names;
-use super::operator_failure::{Named, operator_failure};
+use super::operator_failure::endpoint_failure;
 use super::restores::groups_being_restored;
 use super::unanswered::Unanswered;
 use crate::terminal::{Globals, refused};
@@ -43,7 +43,7 @@ fn unanswered(
         None => matches!(error, OperatorError::TimedOut { .. }),
     };
     if !is_leaderless {
-        return Unanswered::Failed(operator_failure(error, Named::WithEndpoints));
+        return Unanswered::Failed(endpoint_failure(error));
     }
     if is_being_restored() {
         let reason = format!("its keyspace is being restored ({})", Code::BeingRestored);

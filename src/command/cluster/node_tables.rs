@@ -2,7 +2,7 @@
 
 use super::changes;
 use super::named_node::node_at;
-use super::operator_failure::{Named, operator_failure};
+use super::operator_failure::{Named, endpoint_failure, operator_failure};
 use crate::terminal::refused;
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
 use margay_engine::admin::recovery::dropped_rows;
@@ -72,7 +72,7 @@ fn ask_for_change(
 ) -> Result<NodeChangeAnswer, Failure> {
     match ask_cluster(endpoints, request, deadline) {
         Err(error) if is_too_old(&error) => Ok(Err(NodeRefusal::RulesNeeded)),
-        answer => answer.map_err(|error| operator_failure(error, Named::WithEndpoints)),
+        answer => answer.map_err(endpoint_failure),
     }
 }
 

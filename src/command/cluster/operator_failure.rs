@@ -27,6 +27,11 @@ impl Named {
     }
 }
 
+/// [`operator_failure`] for nodes that were found through `--endpoints`.
+pub(crate) fn endpoint_failure(error: OperatorError) -> Failure {
+    operator_failure(error, Named::WithEndpoints)
+}
+
 /// The code of an error, with its facts and its remedy.
 pub(crate) fn operator_failure(error: OperatorError, named: Named) -> Failure {
     match error {

@@ -58,7 +58,7 @@ impl ReplicaPlace<'_> {
         let at_once = leader.map(|it| ask_on_line(&it.address, &asked, Deadline::after(LOOK_MAX)));
         match at_once {
             Some(Ok(answer)) if !matches!(answer, Replacement::Refused(_)) => Ok(answer),
-            Some(_) | None => self.ask(replica, intent, Deadline::after(self.globals.timeout())),
+            Some(_) | None => self.ask(replica, intent, self.globals.deadline()),
         }
     }
 
@@ -116,7 +116,7 @@ impl ReplicaPlace<'_> {
         let mut last = None;
         loop {
             // A repetition without time for its answer would turn a refusal into an unknown outcome.
-            let time = last.map_or(deadline, |_| Deadline::after(self.globals.timeout()));
+            let time = last.map_or(deadline, |_| self.globals.deadline());
             let answer = ask_leader(self.globals, self.map, self.group, &asked, time);
             let refusal = match (answer, last) {
                 (Ok(Replacement::Refused(refusal)), _) => refusal,

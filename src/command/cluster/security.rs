@@ -1,6 +1,6 @@
 //! How the nodes protect their connections, as `status` and `access` show it.
 
-use super::operator_failure::{Named, operator_failure};
+use super::operator_failure::endpoint_failure;
 use super::parallel::at_once;
 use super::survey::Survey;
 use crate::terminal::{Globals, counted, date, refused, time};
@@ -104,14 +104,14 @@ fn plain_line(node: u16, who: &PlainSpeaker) -> String {
     )
 }
 
-/// The failure of a request for grants or the audit, if the cluster does not know them yet.
-pub(crate) fn older_rules(error: &OperatorError, needed: Rules) -> Option<Failure> {
-    (error.refusal() == Some(&Refusal::BadRequest)).then(|| {
-        refused::because(format!(
-            "this needs rules {needed}, but older ones are in force"
-        ))
+/// The failure of a request for grants or the audit, which a cluster with older rules does not know yet.
+pub(crate) fn access_failure(error: OperatorError, needed: Rules) -> Failure {
+    if error.refusal() != Some(&Refusal::BadRequest) {
+        return endpoint_failure(error);
+    }
+    let reason = format!("this needs rules {needed}, but older ones are in force");
+    refused::because(reason)
         .remedy("margay upgrade finalize   puts them in force once all nodes run the new version")
-    })
 }
 
 /// Follows the grants, for a door or a gateway at which they hold for callers.
@@ -124,7 +124,7 @@ pub(crate) fn caller_roles(globals: &Globals) -> Result<Arc<Roles>, Failure> {
             true => {
                 refused::because("--caller-roles needs nodes of this version: upgrade them first")
             }
-            false => operator_failure(error, Named::WithEndpoints),
+            false => endpoint_failure(error),
         }
     })
 }

@@ -12,10 +12,11 @@
 //!
 //! A silent node uses up at most half of the remaining time, and does not delay the other nodes.
 
-use super::operator_failure::{Named, operator_failure};
+use super::operator_failure::{Named, endpoint_failure, operator_failure};
 use super::parallel::at_once;
 use super::rivals::{Rival, history_at, judge};
 use super::usage::Usage;
+use crate::terminal::Globals;
 use margay_client::operator::{Deadline, Line, OperatorError, ask, ask_cluster, locate};
 use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::{Code, Failure};
@@ -67,6 +68,11 @@ impl Survey {
         )
     }
 
+    /// [`Self::of`] with the endpoints and the whole timeout of a verb.
+    pub(crate) fn ask(globals: &Globals) -> Result<Self, Failure> {
+        Self::of(&globals.addresses(), globals.deadline())
+    }
+
     /// Asks the endpoints for the map, and then each node in it for its state.
     ///
     /// # Errors
@@ -97,8 +103,7 @@ impl Survey {
         deadline: Deadline,
         status: impl Fn(&str, Deadline) -> Result<Status, OperatorError> + Sync,
     ) -> Result<Self, Failure> {
-        let mut map = ask_cluster(endpoints, &MapRequest, deadline)
-            .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
+        let mut map = ask_cluster(endpoints, &MapRequest, deadline).map_err(endpoint_failure)?;
         let (mut seen, mut detours) = (BTreeMap::new(), BTreeMap::new());
         loop {
             let unseen = |node: &&MapNode| !seen.contains_key(&node.node);
@@ -165,10 +170,7 @@ impl Survey {
                     tables.extend(known);
                     self.quorums.extend(quorums.map(|it| (*node, it)));
                 }
-                Err(error) => drop(self.seen.insert(
-                    *node,
-                    Seen::Down(operator_failure(error, Named::WithEndpoints)),
-                )),
+                Err(error) => drop(self.seen.insert(*node, Seen::Down(endpoint_failure(error)))),
             }
         }
         self.table = (!tables.is_empty()).then(|| newest_table(&tables));
@@ -349,7 +351,7 @@ fn see(map: &Map, node: &MapNode, answer: Result<Status, OperatorError>) -> Seen
             Some(failure) => Seen::Down(failure),
             None => Seen::Up(Box::new(status)),
         },
-        Err(error) => Seen::Down(operator_failure(error, Named::WithEndpoints)),
+        Err(error) => Seen::Down(endpoint_failure(error)),
     }
 }
 

@@ -4,7 +4,7 @@ use super::argument_value;
 use super::tls::TlsOptions;
 use clap::{Args, ValueEnum};
 use margay_client::input::Endpoint;
-use margay_client::operator::ChosenCluster;
+use margay_client::operator::{ChosenCluster, Deadline};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -102,6 +102,11 @@ impl Globals {
     /// The timeout for requests to the cluster.
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout.unwrap_or(TIMEOUT_DEFAULT)
+    }
+
+    /// The end of a timeout that begins now.
+    pub(crate) fn deadline(&self) -> Deadline {
+        Deadline::after(self.timeout())
     }
 
     /// If no nodes were given, reads them from the environment. An empty variable counts as missing.

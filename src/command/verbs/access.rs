@@ -4,11 +4,11 @@
 //! not.
 
 use crate::cluster::{
-    Named, SecurityOverview, Survey, at_once, node_names, older_rules, operator_failure, retry,
+    Cluster, SecurityOverview, Survey, access_failure, at_once, node_names, retry,
 };
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused, table};
 use clap::{Args, Subcommand};
-use margay_client::operator::{Deadline, OperatorError, PAUSE, ask, ask_cluster};
+use margay_client::operator::{PAUSE, ask};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_types::{NodeId, Rules};
 use margay_wire::Refusal;
@@ -78,9 +78,9 @@ struct Report {
 
 impl Access {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
+        let survey = Survey::ask(globals)?;
         let (mut table, mut behind) = newest(&survey, globals, AccessRevision::default())?;
-        let security = SecurityOverview::all(&survey, Deadline::after(globals.timeout()));
+        let security = SecurityOverview::all(&survey, globals.deadline());
         let (principal, changes) = self.action.changes(&table)?;
         for change in &changes {
             table.revision = make(globals, change)?;
@@ -139,18 +139,14 @@ impl Action {
     }
 }
 
-fn failure(error: OperatorError, needed: Rules) -> Failure {
-    older_rules(&error, needed).unwrap_or_else(|| operator_failure(error, Named::WithEndpoints))
-}
-
 pub(super) fn make(globals: &Globals, change: &AccessChange) -> Result<AccessRevision, Failure> {
-    let deadline = Deadline::after(globals.timeout());
     let rules = if change.role == Some(Role::Backup) {
         Rules::TRUST
     } else {
         Rules::ACCESS
     };
-    match ask_cluster(&globals.addresses(), change, deadline).map_err(|it| failure(it, rules))? {
+    let answer = Cluster::of(globals).try_ask(change);
+    match answer.map_err(|it| access_failure(it, rules))? {
         Ok((_, revision)) => Ok(revision),
         Err(_) => Err(refused::because(format!(
             "the cluster has {GRANTS_MAX} grants, which is the limit"
@@ -165,8 +161,7 @@ fn newest(
     globals: &Globals,
     wanted: AccessRevision,
 ) -> Result<(AccessTable, Vec<NodeId>), Failure> {
-    let (nodes, deadline): (Vec<_>, _) =
-        (survey.up().collect(), Deadline::after(globals.timeout()));
+    let (nodes, deadline): (Vec<_>, _) = (survey.up().collect(), globals.deadline());
     let answers = at_once(&nodes, |(node, _)| {
         let attempt = || ask(survey.reach(node), &AccessListRequest::default(), deadline);
         let answer = retry(deadline, PAUSE, attempt, |answer| match answer {
@@ -181,7 +176,7 @@ fn newest(
         let error = answers.into_iter().find_map(|(_, it)| it.err());
         return Err(error.map_or_else(
             || Failure::new(Code::TimedOut),
-            |it| failure(it, Rules::ACCESS),
+            |it| access_failure(it, Rules::ACCESS),
         ));
     };
     let has_it = |node: &NodeId| {

@@ -1,9 +1,8 @@
 //! `margay audit`: shows who has done which operator's action, when and from where.
 
-use crate::cluster::{Named, older_rules, operator_failure};
+use crate::cluster::{Cluster, access_failure};
 use crate::terminal::{Console, Globals, Outcome, date, table};
 use clap::Args;
-use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::Exit;
 use margay_wire::admin::audit::{AuditRecord, AuditRequest};
 use serde::Serialize;
@@ -50,15 +49,8 @@ impl Audit {
         let (mut asked, mut actions) = (AuditRequest::default(), Vec::new());
         let count = self.count as usize;
         while actions.len() <= count {
-            let page = ask_cluster(
-                &globals.addresses(),
-                &asked,
-                Deadline::after(globals.timeout()),
-            );
-            let page = page.map_err(|error| {
-                older_rules(&error, margay_types::Rules::ACCESS)
-                    .unwrap_or_else(|| operator_failure(error, Named::WithEndpoints))
-            })?;
+            let page = Cluster::of(globals).try_ask(&asked);
+            let page = page.map_err(|error| access_failure(error, margay_types::Rules::ACCESS))?;
             let Some((oldest, _)) = page.last() else {
                 break;
             };

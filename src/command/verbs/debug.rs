@@ -4,7 +4,7 @@
 //! is named in the bundle, and delays nothing else: a bundle is wanted most when the cluster is unwell.
 
 use super::status;
-use crate::cluster::{Named, at_once, operator_failure};
+use crate::cluster::{at_once, endpoint_failure};
 use crate::terminal::{Console, Globals, Outcome, counted, date, rough_size, version};
 use clap::{Args, Subcommand};
 use margay_client::operator::{Deadline, OperatorError, Question, ask, ask_cluster};
@@ -190,7 +190,7 @@ fn of_cluster(globals: &Globals) -> Gathered {
 }
 
 fn of_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> Gathered {
-    let (mut all, deadline) = (Gathered::default(), Deadline::after(globals.timeout()));
+    let (mut all, deadline) = (Gathered::default(), globals.deadline());
     let file = |file: &str| format!("{name}/{file}");
     // The first shard answers these alone. So they come before those that wait for all shards.
     let info = ask(address, &NodeInfoRequest, deadline.share(2));
@@ -260,7 +260,7 @@ impl Gathered {
 
     fn miss(&mut self, name: &str, error: OperatorError) {
         if error.refusal() == Some(&Refusal::DENIED) {
-            self.denial = Some(operator_failure(error, Named::WithEndpoints));
+            self.denial = Some(endpoint_failure(error));
         } else if error.refusal() == Some(&Refusal::BadRequest) {
             self.missing
                 .push(format!("{name}: the node or its rules are too old to tell"));

@@ -64,7 +64,7 @@ impl Health {
 
     fn overview(&self, console: &Console, globals: &Globals) -> Result<Overview, Failure> {
         let addresses = globals.addresses_with_given_up();
-        let deadline = Deadline::after(globals.timeout());
+        let deadline = globals.deadline();
         let look = if self.wait {
             check_timeout(globals.timeout())
         } else {

@@ -9,7 +9,6 @@ use crate::cluster::{IoOverview, KeyspaceUsage, NodeUsage, backup_line, last_bac
 use crate::cluster::{NodeOverview, Overview, SecurityOverview, Survey, TimingOverview, rows};
 use crate::terminal::{Console, Globals, Outcome, Rounds, argument_value, columns, table};
 use clap::Args;
-use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_wire::admin::backup_times::LastBackup;
 use serde::Serialize;
@@ -86,7 +85,7 @@ pub(super) fn for_bundle(
 }
 
 fn ask_nodes(globals: &Globals) -> Result<(Report, Survey), Failure> {
-    let deadline = Deadline::after(globals.timeout());
+    let deadline = globals.deadline();
     let survey = Survey::of(&globals.addresses_with_given_up(), deadline)?;
     let usage = survey.usage();
     let mut report = Report {

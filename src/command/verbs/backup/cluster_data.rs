@@ -1,10 +1,10 @@
 //! What a backup has of the cluster itself: grants and settings. And what the cluster learns of a backup: its time.
 
 use super::manifest::{ClusterData, Manifest, SavedGrant};
-use crate::cluster::{Named, changes, operator_failure};
+use crate::cluster::{Cluster, changes, endpoint_failure};
 use crate::terminal::{Console, Globals, refused, time};
 use crate::verbs::access;
-use margay_client::operator::{Deadline, OperatorError, Question, ask_cluster};
+use margay_client::operator::{Deadline, OperatorError, Question};
 use margay_engine::codes::{Code, Failure};
 use margay_types::Index;
 use margay_wire::Refusal;
@@ -21,11 +21,7 @@ pub(super) enum Part {
 
 /// `None` from a cluster that is too old for the question.
 fn ask<Q: Question>(globals: &Globals, question: &Q) -> Result<Option<Q::Answer>, OperatorError> {
-    match ask_cluster(
-        &globals.addresses(),
-        question,
-        Deadline::after(globals.timeout()),
-    ) {
+    match Cluster::of(globals).try_ask(question) {
         Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(None),
         answer => answer.map(Some),
     }
@@ -33,8 +29,7 @@ fn ask<Q: Question>(globals: &Globals, question: &Q) -> Result<Option<Q::Answer>
 
 /// The grants and the settings as they are now.
 pub(super) fn read(globals: &Globals) -> Result<ClusterData, Failure> {
-    let failed = |error| operator_failure(error, Named::WithEndpoints);
-    let settings = ask(globals, &SettingsRequest::default()).map_err(failed)?;
+    let settings = ask(globals, &SettingsRequest::default()).map_err(endpoint_failure)?;
     // Any node tells the grants, and one may be behind.
     let tables = globals.addresses().into_iter().map(|it| {
         margay_client::operator::ask(
@@ -44,7 +39,7 @@ pub(super) fn read(globals: &Globals) -> Result<ClusterData, Failure> {
         )
     });
     let table: Option<AccessTable> = match tables.flatten().max_by_key(|it| it.revision) {
-        None => ask(globals, &AccessListRequest::default()).map_err(failed)?,
+        None => ask(globals, &AccessListRequest::default()).map_err(endpoint_failure)?,
         newest => newest,
     };
     let saved = |it: Grant| SavedGrant {

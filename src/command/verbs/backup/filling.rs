@@ -203,7 +203,7 @@ impl Filling<'_, '_> {
 
     /// One request, repeated while the member is busy. It is a setback if the member takes no more before the end.
     fn step(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, Setback> {
-        let deadline = Deadline::after(self.nodes.globals.timeout());
+        let deadline = self.nodes.globals.deadline();
         let step = RestoreStep::new(self.group, self.source.hash, action);
         let is_end = matches!(step.action, RestoreAction::End(_));
         loop {

@@ -6,9 +6,8 @@ use super::nodes::{Nodes, is_deleted};
 use super::pace::Pace;
 use super::plan::Found;
 use super::source::Source;
-use crate::cluster::{MachineOffers, Named, node_names, operator_failure};
+use crate::cluster::{Cluster, MachineOffers, endpoint_failure, node_names};
 use crate::terminal::{Globals, refused};
-use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, Rules};
 use margay_wire::Refusal;
@@ -91,11 +90,7 @@ impl Job {
             request.asked.replicas = self.replicas.unwrap_or(0);
             request.era = self.era_of_repeat;
         }
-        match ask_cluster(
-            &globals.addresses(),
-            &request,
-            Deadline::after(globals.timeout()),
-        ) {
+        match Cluster::of(globals).try_ask(&request) {
             Ok(KeyspaceRestored::Answered(
                 KeyspaceCreated::Created(it) | KeyspaceCreated::Existed(it),
             )) => Ok(Some(it)),
@@ -117,7 +112,7 @@ impl Job {
             Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
                 Err(self.rules_needed(Rules::RESTORING))
             }
-            Err(error) => Err(operator_failure(error, Named::WithEndpoints)),
+            Err(error) => Err(endpoint_failure(error)),
         }
     }
 

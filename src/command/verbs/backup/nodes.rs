@@ -40,11 +40,7 @@ impl Nodes {
     pub(super) fn find(globals: &Globals) -> Result<Self, Failure> {
         let (globals, map) = in_latest_history(&with_members(globals)?)?;
         let map = map.map_or_else(|| read_map(&globals), Ok)?;
-        let addresses = locate(
-            &globals.addresses(),
-            &map.nodes,
-            Deadline::after(globals.timeout()),
-        );
+        let addresses = locate(&globals.addresses(), &map.nodes, globals.deadline());
         Ok(Self {
             globals,
             map,
@@ -65,7 +61,7 @@ impl Nodes {
     pub(super) fn follow(&mut self, map: Map) {
         if map.cluster == self.map.cluster && map.version >= self.map.version {
             if map.nodes != self.map.nodes {
-                let deadline = Deadline::after(self.globals.timeout());
+                let deadline = self.globals.deadline();
                 self.addresses = locate(&self.globals.addresses(), &map.nodes, deadline);
             }
             self.map = map;
@@ -111,7 +107,7 @@ impl Nodes {
             .lines
             .remove(&node)
             .map_or_else(|| place.connect().map(|(line, _)| line), Ok);
-        let deadline = Deadline::after(self.globals.timeout());
+        let deadline = self.globals.deadline();
         let answer = line.and_then(|mut line| {
             let answer = line.ask(question, deadline);
             if answer

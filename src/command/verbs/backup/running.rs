@@ -8,9 +8,9 @@ use super::pace::{Pace, Setback};
 use super::saving::{ATTEMPTS_MAX, DELETED, Saving, demand_undeleted};
 use super::shards::Shards;
 use super::target::Target;
-use crate::cluster::{Named, attempts, groups_being_restored, keyspaces, operator_failure};
+use crate::cluster::{attempts, endpoint_failure, groups_being_restored, keyspaces};
 use crate::terminal::Globals;
-use margay_client::operator::{self, Deadline, PAUSE};
+use margay_client::operator::{self, PAUSE};
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::backup::BackupAnswer;
@@ -200,7 +200,7 @@ impl Backup<'_, '_> {
     /// Fails if a keyspace was created between the list and this entry of group 0. The next attempt has it.
     fn demand_all_at(&mut self, index: Index) -> Result<(), Obstacle> {
         let (globals, listed) = (&self.nodes.globals, self.listed);
-        let list = attempts(Deadline::after(globals.timeout()), PAUSE).find_map(|()| {
+        let list = attempts(globals.deadline(), PAUSE).find_map(|()| {
             let list = operator::keyspace_list(&globals.addresses(), globals.timeout());
             list.ok().filter(|it| it.index >= index)
         });
@@ -318,15 +318,14 @@ impl Backup<'_, '_> {
     /// How the keys of a keyspace are spread. The map is read again only if it lacks the keyspace.
     fn keys_of(&mut self, keyspace: &Keyspace) -> Result<Keys, Setback> {
         let globals = &self.nodes.globals;
-        let (mut endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
+        let (mut endpoints, deadline) = (globals.addresses(), globals.deadline());
         let knows_it = |slots: &&SlotMap| {
             slots.map.keyspace(&keyspace.name).map(|it| it.created) == Some(keyspace.created)
         };
         for () in attempts(deadline, PAUSE) {
             if self.slots.as_ref().filter(knows_it).is_none() {
                 let slots = operator::slot_map(&endpoints, globals.timeout());
-                self.slots =
-                    Some(slots.map_err(|error| operator_failure(error, Named::WithEndpoints))?);
+                self.slots = Some(slots.map_err(endpoint_failure)?);
             }
             if let Some(known) = self.slots.as_ref().filter(knows_it) {
                 return Keys::of(known.slots_of(&keyspace.name), &keyspace.groups).ok_or_else(

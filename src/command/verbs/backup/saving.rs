@@ -4,7 +4,7 @@ use super::manifest::SavedGroup;
 use super::nodes::{Nodes, is_deleted};
 use super::pace::{Pace, SHORT_PAUSE, Setback};
 use super::target::{GroupFiles, Target};
-use crate::cluster::{Named, operator_failure};
+use crate::cluster::endpoint_failure;
 use crate::terminal::Globals;
 use margay_client::operator::{Deadline, OperatorError, PAUSE, Question};
 use margay_engine::codes::{Code, Failure};
@@ -213,8 +213,7 @@ impl Saving<'_, '_> {
                 }
                 Err(error) if error.refusal() == Some(&Refusal::DENIED) => {
                     return Err(Setback::Final(
-                        operator_failure(error, Named::WithEndpoints)
-                            .remedy("a backup needs the role backup on '*'"),
+                        endpoint_failure(error).remedy("a backup needs the role backup on '*'"),
                     ));
                 }
                 // One member without a state may only be behind the others.
@@ -293,7 +292,7 @@ impl Saving<'_, '_> {
         node: NodeId,
         question: &Q,
     ) -> Result<Result<Q::Answer, OperatorError>, Failure> {
-        let (deadline, mut reconnects) = (Deadline::after(self.nodes.globals.timeout()), 0);
+        let (deadline, mut reconnects) = (self.nodes.globals.deadline(), 0);
         loop {
             match self.nodes.ask(node, question) {
                 Err(OperatorError::NotReached { .. }) if reconnects < RECONNECTS_MAX => {

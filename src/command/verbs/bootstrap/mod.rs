@@ -98,10 +98,9 @@ impl Bootstrap {
     }
 
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let deadline = Deadline::after(globals.timeout());
         let deadline = match globals.timeout {
-            Some(_) => deadline,
-            None => self.patience(console, deadline),
+            Some(_) => globals.deadline(),
+            None => self.patience(console, globals.deadline()),
         };
         let formed = self.form(console, deadline)?;
         report(console, &formed, deadline);

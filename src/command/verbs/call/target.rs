@@ -5,7 +5,6 @@ use crate::terminal::{Console, Globals, Writing, argument_value, refused, text_o
 use clap::Args;
 use futures_util::FutureExt;
 use margay_client::encoded::{AnyMachine, Until};
-use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Session};
 use margay_client::{ClientError, Fate, Options, QueryLevel, Refusal};
 use margay_doors::gateway::Paging;
@@ -53,7 +52,7 @@ impl Target {
         catalog: &Catalog,
         (kind, operation, input): (Kind, &str, &Value),
     ) -> Result<Connected, Failure> {
-        let (name, deadline) = (self.keyspace.as_str(), Deadline::after(globals.timeout()));
+        let (name, deadline) = (self.keyspace.as_str(), globals.deadline());
         let found = keyspaces::reach(console, globals, name, Options::default(), deadline);
         let ((client, _), endpoints) = (found?, globals.addresses());
         let find = || client.any_keyspace(name);

@@ -19,7 +19,7 @@ mod report;
 mod tls;
 
 use super::bootstrap::Bootstrap;
-use crate::cluster::{Named, Overview, Survey, operator_failure};
+use crate::cluster::{Overview, Survey, endpoint_failure};
 use crate::local::runtime_failure;
 use crate::terminal::{Console, Globals, Outcome, counted, refused, shell_word, version};
 use clap::Args;
@@ -251,8 +251,7 @@ impl Start<'_> {
     fn all_stages(mut self, folder: &DevFolder, catalog: &Catalog) -> Result<Report, Halt> {
         for endpoint in self.endpoints.clone() {
             self.insist(|_, attempt| {
-                ask(&endpoint, &NodeInfoRequest, attempt)
-                    .map_err(|error| operator_failure(error, Named::WithEndpoints))
+                ask(&endpoint, &NodeInfoRequest, attempt).map_err(endpoint_failure)
             })?;
         }
         self.stage(&format!(
@@ -382,9 +381,9 @@ fn create_keyspace(
     attempt: Deadline,
 ) -> Result<Option<&'static str>, Failure> {
     let (name, machine, groups) = (wanted.name, wanted.machine, wanted.groups);
-    let failed = |error| operator_failure(error, Named::WithEndpoints);
     // The first version would lack commands that the printed lines use, so a slow node is asked again.
-    let machine_version = match try_version_of_all(endpoints, machine, attempt).map_err(failed) {
+    let version = try_version_of_all(endpoints, machine, attempt);
+    let machine_version = match version.map_err(endpoint_failure) {
         Err(failure) if may_pass(&failure) => return Err(failure),
         version => version.unwrap_or(1),
     };
@@ -397,7 +396,7 @@ fn create_keyspace(
         replicas: 0,
     };
     let time = attempt.left().unwrap_or_default();
-    let answer = keyspace_create(endpoints, &request, time).map_err(failed)?;
+    let answer = keyspace_create(endpoints, &request, time).map_err(endpoint_failure)?;
     match answer {
         KeyspaceCreated::Created(_) | KeyspaceCreated::Existed(_) => Ok(Some(name)),
         // The user may have created it anew, in another way.

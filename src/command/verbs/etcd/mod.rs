@@ -15,7 +15,7 @@ use crate::terminal::{Console, Globals, Outcome, version};
 use crate::verbs::keyspace::alter_options;
 use clap::Args;
 use margay_client::ClientError;
-use margay_client::operator::{Deadline, PAUSE};
+use margay_client::operator::PAUSE;
 use margay_doors::etcd::{Door, Settings};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
@@ -148,7 +148,7 @@ pub(super) fn open(
         .then(|| caller_roles(globals))
         .transpose()?;
     let (cluster, endpoints) = globals.addresses_for_client();
-    let deadline = Deadline::after(globals.timeout());
+    let deadline = globals.deadline();
     loop {
         let mut settings = Settings::new(&endpoints.join(","), keyspace);
         settings.cluster = cluster.map(str::to_owned);

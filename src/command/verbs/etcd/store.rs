@@ -1,6 +1,6 @@
 //! Finds the keyspace of a door, and creates it if it is missing.
 
-use crate::cluster::{MachineOffers, Named, operator_failure, read_map};
+use crate::cluster::{MachineOffers, endpoint_failure, read_map};
 use crate::terminal::{Globals, counted, refused};
 use margay_client::operator::{keyspace_create, keyspace_list};
 use margay_engine::codes::{Code, Failure};
@@ -28,7 +28,6 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
             )));
     }
     let (endpoints, timeout) = (globals.addresses(), globals.timeout());
-    let failed = |error| operator_failure(error, Named::WithEndpoints);
     let offers = MachineOffers::ask(&map, &endpoints, timeout);
     let request = KeyspaceCreate {
         name: name.to_owned(),
@@ -38,7 +37,7 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
         groups: 1,
         replicas: 0,
     };
-    let refusal = match keyspace_create(&endpoints, &request, timeout).map_err(failed)? {
+    let refusal = match keyspace_create(&endpoints, &request, timeout).map_err(endpoint_failure)? {
         KeyspaceCreated::Created(_) => return Ok(true),
         KeyspaceCreated::Existed(_) => return Ok(false),
         KeyspaceCreated::Refused(refusal) => refusal,
@@ -47,7 +46,7 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
         return Err(not_offered(name, offers.names().contains(MACHINE)));
     }
     // Somebody else may have been faster, with other settings.
-    let list = keyspace_list(&endpoints, timeout).map_err(failed)?;
+    let list = keyspace_list(&endpoints, timeout).map_err(endpoint_failure)?;
     let fit = find(&list.keyspaces).ok_or_else(|| {
         refused::keyspace(name)
             .because("it is missing, and cannot be created")

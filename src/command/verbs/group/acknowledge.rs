@@ -1,9 +1,9 @@
 //! `margay group acknowledge`: ends the reasons in `health` that say what a replica may have lost.
 
-use crate::cluster::{Named, Survey, demand_known, node_names, operator_failure};
+use crate::cluster::{Survey, demand_known, endpoint_failure, node_names};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
-use margay_client::operator::{Deadline, ask};
+use margay_client::operator::ask;
 use margay_engine::codes::{Code, Exit};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{GroupAcknowledge, HealthReason};
@@ -36,7 +36,7 @@ struct Report {
 
 impl Acknowledge {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let (group, deadline) = (GroupId::new(self.group), Deadline::after(globals.timeout()));
+        let (group, deadline) = (GroupId::new(self.group), globals.deadline());
         let survey = Survey::of_group(&globals.addresses(), group, deadline)?;
         demand_known(group, &survey.map)?;
         let is_lasting = |reason: &HealthReason| {
@@ -46,7 +46,7 @@ impl Acknowledge {
         for (node, status) in survey.up() {
             if status.health.iter().any(is_lasting) {
                 ask(survey.reach(node), &GroupAcknowledge::new(group), deadline)
-                    .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
+                    .map_err(endpoint_failure)?;
                 nodes.push(node.node);
             }
         }

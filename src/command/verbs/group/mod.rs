@@ -12,7 +12,6 @@ mod transfer;
 use crate::cluster::{GroupOverview, GroupSummary, Survey, UNTOLD, keyspaces, leader_cell};
 use crate::terminal::{Console, Globals, Outcome, argument_value, table};
 use clap::{Args, Subcommand};
-use margay_client::operator::Deadline;
 use margay_engine::codes::{Exit, Failure};
 use replace::Replace;
 use serde::Serialize;
@@ -83,7 +82,7 @@ impl Group {
 
 impl List {
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
+        let survey = Survey::ask(globals)?;
         console.result(&self.report(&survey)?, text);
         Ok(Exit::Done)
     }

@@ -9,7 +9,6 @@ use crate::cluster::{
 };
 use crate::terminal::{Console, Globals, Outcome, columns, counted, table, time};
 use clap::Args;
-use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit};
 use margay_machine::Stopped;
 use margay_types::{GroupId, Index, NodeId};
@@ -76,7 +75,7 @@ struct Member {
 
 impl Show {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let deadline = Deadline::after(globals.timeout());
+        let deadline = globals.deadline();
         let group = GroupId::new(self.group);
         let survey = Survey::of_group(&globals.addresses(), group, deadline)?;
         demand_known(group, &survey.map)?;

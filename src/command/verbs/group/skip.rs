@@ -4,7 +4,7 @@ use super::kept::Kept;
 use crate::cluster::{Survey, ask_leader, demand_known, node_name, read_map};
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
-use margay_client::operator::{Deadline, PAUSE};
+use margay_client::operator::PAUSE;
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::{GroupSkip, Intent, Map, SkipState};
@@ -46,7 +46,7 @@ struct Report {
 
 impl Skip {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let deadline = Deadline::after(globals.timeout());
+        let deadline = globals.deadline();
         let (map, group) = (read_map(globals)?, GroupId::new(self.group));
         demand_known(group, &map)?;
         let ask = |callback, intent| {
@@ -55,8 +55,7 @@ impl Skip {
                 callback,
                 intent,
             };
-            let deadline = Deadline::after(globals.timeout());
-            ask_leader(globals, &map, group, &asked, deadline)
+            ask_leader(globals, &map, group, &asked, globals.deadline())
         };
         let plan = || self.with_rebuilds(ask((Index::ZERO, 0), Intent::Plan)?, globals);
         let mut state = plan()?;
@@ -103,7 +102,7 @@ impl Skip {
             && !self.force
             && unsure.is_empty()
         {
-            let (group, deadline) = (GroupId::new(self.group), Deadline::after(globals.timeout()));
+            let (group, deadline) = (GroupId::new(self.group), globals.deadline());
             let survey = Survey::of_group(&globals.addresses(), group, deadline)?;
             let told = Kept::of(&survey, group, deadline).0.into_iter();
             let rebuilt = told.filter(|(_, it)| it.rebuilding_at.is_some() && !it.is_stopped);

@@ -3,7 +3,6 @@
 use crate::cluster::{NamedNode, ask_leader, node_at, node_name, read_map};
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
-use margay_client::operator::Deadline;
 use margay_engine::codes::Exit;
 use margay_types::GroupId;
 use margay_wire::admin::{GroupTransfer, Intent, Transferred};
@@ -45,14 +44,13 @@ impl Transfer {
             false => Intent::Begin,
         };
         let asked = GroupTransfer::new(group, to.node, intent);
-        let deadline = Deadline::after(globals.timeout());
         let refused = |reason: &str| {
             refused::group(group)
                 .with("node", &name)
                 .because(reason)
                 .remedy(format!("margay group show {group}   lists the voters"))
         };
-        let (state, text) = match ask_leader(globals, map, group, &asked, deadline)? {
+        let (state, text) = match ask_leader(globals, map, group, &asked, globals.deadline())? {
             Transferred::Done => ("done", format!("{name} leads group {group}")),
             Transferred::Possible(leader) => {
                 let leader = node_name(map, leader);

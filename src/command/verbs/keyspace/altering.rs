@@ -4,7 +4,6 @@ use super::options;
 use crate::cluster::keyspaces::named;
 use crate::cluster::{Needs, Unanswered, Usage, ask_leader, at_once, attempts, read_map};
 use crate::terminal::{Console, Globals, refused};
-use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use margay_json::Catalog;
 use margay_machine::Registry;
@@ -165,13 +164,8 @@ pub(super) fn ask(
     group: GroupId,
     change: Option<OptionsChange>,
 ) -> Result<GroupOptions, Failure> {
-    match ask_leader(
-        globals,
-        map,
-        group,
-        &OptionsRequest::new(group, change),
-        Deadline::after(globals.timeout()),
-    ) {
+    let asked = OptionsRequest::new(group, change);
+    match ask_leader(globals, map, group, &asked, globals.deadline()) {
         Ok(answer) => answer.map_err(|reason| {
             refused::group(group)
                 .because(reason)
@@ -193,7 +187,7 @@ fn carry_out(
     plan: &OptionsChange,
 ) -> Result<(), Failure> {
     let change = OptionsChange::new(plan.from.clone(), plan.to.clone(), false);
-    for () in attempts(Deadline::after(globals.timeout()), LOOK_PAUSE) {
+    for () in attempts(globals.deadline(), LOOK_PAUSE) {
         match ask(globals, map, group, Some(change.clone()))? {
             now if now.bytes == change.to => return Ok(()),
             now if now != change.from => {

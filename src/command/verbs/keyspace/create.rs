@@ -2,12 +2,12 @@
 
 use super::options;
 use super::report::ReportKeyspace;
-use crate::cluster::{MachineOffers, Named, operator_failure, read_map};
+use crate::cluster::{MachineOffers, endpoint_failure, read_map};
 use crate::cluster::{Needs, Usage};
 use crate::cluster::{flawed, flaws_of};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
-use margay_client::operator;
+use margay_client::operator::{keyspace_create, keyspace_create_spread, slot_map};
 use margay_engine::codes::{Exit, Failure, program};
 use margay_engine::limits::GROUPS_PER_KEYSPACE_MAX;
 use margay_engine::limits::REPLICAS_DEFAULT;
@@ -153,11 +153,10 @@ impl Create {
 
     fn ask(&self, request: &KeyspaceCreate, globals: &Globals) -> Result<KeyspaceCreated, Failure> {
         let (endpoints, timeout) = (globals.addresses(), globals.timeout());
-        let failed = |error| operator_failure(error, Named::WithEndpoints);
         if !self.spread {
-            return operator::keyspace_create(&endpoints, request, timeout).map_err(failed);
+            return keyspace_create(&endpoints, request, timeout).map_err(endpoint_failure);
         }
-        match operator::keyspace_create_spread(&endpoints, request, timeout).map_err(failed)? {
+        match keyspace_create_spread(&endpoints, request, timeout).map_err(endpoint_failure)? {
             SpreadCreated::Answered(answer) => Ok(answer),
             SpreadCreated::RulesNeeded(rules) => Err(self.rules_needed("--spread", rules)),
         }
@@ -165,7 +164,7 @@ impl Create {
 
     /// The first setting in which the keyspace of this name differs, if a node tells.
     fn difference(&self, globals: &Globals) -> Option<String> {
-        let told = operator::slot_map(&globals.addresses(), globals.timeout()).ok()?;
+        let told = slot_map(&globals.addresses(), globals.timeout()).ok()?;
         let known = told.map.keyspaces.iter().find(|it| it.name == self.name)?;
         let is_spread = told.slots.iter().any(|it| it.keyspace == self.name);
         Some(if known.machine != self.machine {

@@ -1,7 +1,7 @@
 //! `margay keyspace delete`: deletes a keyspace with everything in it. Repeating it is safe.
 
 use super::report::ReportKeyspace;
-use crate::cluster::{Named, Survey, at_once, attempts, node_at, operator_failure};
+use crate::cluster::{Survey, at_once, attempts, endpoint_failure, node_at};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_client::operator::{self, Deadline, PAUSE, ask};
@@ -54,11 +54,10 @@ struct PendingNode {
 
 impl Delete {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let deadline = Deadline::after(globals.timeout());
+        let deadline = globals.deadline();
         let endpoints = globals.addresses();
         let left = || deadline.left().unwrap_or_default();
-        let failed = |error| operator_failure(error, Named::WithEndpoints);
-        let list = operator::keyspace_list(&endpoints, left()).map_err(failed)?;
+        let list = operator::keyspace_list(&endpoints, left()).map_err(endpoint_failure)?;
         let mut keyspaces = list.keyspaces.into_iter();
         let Some(keyspace) = keyspaces.find(|known| known.name == self.name) else {
             console.result(&Report::of_none(), |_| self.absent());
@@ -76,7 +75,7 @@ impl Delete {
             let then = "only a backup can bring its data back";
             return Err(refused::without_yes("would delete", &self.name, then));
         }
-        match operator::keyspace_delete(&endpoints, &request, left()).map_err(failed)? {
+        match operator::keyspace_delete(&endpoints, &request, left()).map_err(endpoint_failure)? {
             KeyspaceDeleted::Deleted(_) => {
                 report.deleted = true;
                 report.pending_nodes = pending(&survey, &groups, deadline.at_most(REMOVAL_TIME));

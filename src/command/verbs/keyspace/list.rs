@@ -1,11 +1,11 @@
 //! `margay keyspace list`: lists all keyspaces.
 
 use super::report::ReportKeyspace;
-use crate::cluster::{Named, operator_failure};
+use crate::cluster::Cluster;
 use crate::terminal::{Console, Globals, Outcome, table};
 use clap::Args;
-use margay_client::operator;
 use margay_engine::codes::Exit;
+use margay_wire::admin::KeyspaceListRequest;
 use serde::Serialize;
 
 /// List all keyspaces
@@ -25,8 +25,7 @@ impl List {
         reason = "a verb without options is a verb all the same"
     )]
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let list = operator::keyspace_list(&globals.addresses(), globals.timeout())
-            .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
+        let list = Cluster::of(globals).ask(&KeyspaceListRequest)?;
         let report = ListReport {
             index: list.index.number(),
             keyspaces: list.keyspaces.into_iter().map(Into::into).collect(),

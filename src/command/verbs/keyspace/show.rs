@@ -5,7 +5,7 @@
 
 use super::described;
 use super::options::shown;
-use crate::cluster::{GroupOverview, Named, Survey, keyspaces, leader_cell, operator_failure};
+use crate::cluster::{GroupOverview, Survey, endpoint_failure, keyspaces, leader_cell};
 use crate::cluster::{NodeUsage, UNTOLD, Usage, ask_leader, size_text};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, table};
 use clap::Args;
@@ -82,12 +82,12 @@ impl Show {
         globals: &Globals,
         catalog: &Catalog,
     ) -> Outcome {
-        let (endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
-        let failed = |error| operator_failure(error, Named::WithEndpoints);
+        let (endpoints, deadline) = (globals.addresses(), globals.deadline());
         let left = || deadline.left().unwrap_or_default();
-        let list = keyspace_list(&endpoints, left()).map_err(failed)?;
+        let list = keyspace_list(&endpoints, left()).map_err(endpoint_failure)?;
         let keyspace = keyspaces::named(&list.keyspaces, &self.name)?;
-        let details = self.details(&endpoints, deadline).map_err(failed)?;
+        let details = self.details(&endpoints, deadline);
+        let details = details.map_err(endpoint_failure)?;
         let survey = Survey::of(&endpoints, deadline)?;
         let in_force = in_force(globals, &survey, keyspace, deadline.share(4));
         let options = in_force
@@ -96,7 +96,7 @@ impl Show {
         let names = || self.machine_names(&endpoints, deadline.share(4));
         let named = options.and_then(|options| by_name(catalog, keyspace, options, names));
         let (named, lines) = named.unzip();
-        let slots = slot_map(&endpoints, left()).map_err(failed)?;
+        let slots = slot_map(&endpoints, left()).map_err(endpoint_failure)?;
         let slots = slots.slots_of(&self.name);
         let usage = survey.usage();
         let groups = report_groups(&keyspace.groups, slots.as_ref(), &survey, &usage);

@@ -44,7 +44,7 @@ impl Store {
     /// # Errors
     /// When no node answers, the keyspace does not exist, or it has another machine.
     pub(super) fn open(console: &Console, globals: &Globals, name: &str) -> Result<Self, Failure> {
-        let deadline = Deadline::after(globals.timeout());
+        let deadline = globals.deadline();
         let options = Options::default();
         let (client, slots, machine) =
             keyspaces::connect_to_any(console, globals, name, MACHINES, options, deadline)?;

@@ -117,7 +117,7 @@ impl Lock {
         if let Some(role) = self.helper {
             return self.help(role);
         }
-        let deadline = Deadline::after(globals.timeout());
+        let deadline = globals.deadline();
         let (client, locks) = self.connect(console, globals, deadline)?;
         if self.list {
             let listed = list::print(console, &locks, self.name());

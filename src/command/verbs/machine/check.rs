@@ -1,9 +1,9 @@
 //! `margay machine check`: tells before a roll-out whether the types of this binary fit the data.
 
-use crate::cluster::{Named, NodeTypes, flawed, operator_failure, unfit_replicas};
+use crate::cluster::{NodeTypes, endpoint_failure, flawed, unfit_replicas};
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
-use margay_client::operator::{Deadline, ask_cluster, locate};
+use margay_client::operator::{ask_cluster, locate};
 use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_machine::Registry;
 use margay_wire::admin::MapRequest;
@@ -184,9 +184,8 @@ fn ask(
     registry: &Registry,
     breaks: &mut BTreeSet<String>,
 ) -> Result<BTreeSet<Saved>, Failure> {
-    let (endpoints, deadline) = (globals.addresses(), Deadline::after(globals.timeout()));
-    let map = ask_cluster(&endpoints, &MapRequest, deadline)
-        .map_err(|it| operator_failure(it, Named::WithEndpoints))?;
+    let (endpoints, deadline) = (globals.addresses(), globals.deadline());
+    let map = ask_cluster(&endpoints, &MapRequest, deadline).map_err(endpoint_failure)?;
     let addresses = locate(&endpoints, &map.nodes, deadline);
     let told = NodeTypes::ask(
         addresses

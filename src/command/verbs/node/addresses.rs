@@ -16,7 +16,7 @@ use crate::cluster::{
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_client::input::Endpoint;
-use margay_client::operator::{Deadline, ask_cluster};
+use margay_client::operator::ask_cluster;
 use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::{Exit, Failure};
 use margay_wire::admin::{
@@ -196,7 +196,7 @@ impl Move {
             return Ok(found);
         }
         let set = AddressesSet([addresses(&found), addresses(&unlisted)].concat());
-        let deadline = Deadline::after(globals.timeout());
+        let deadline = globals.deadline();
         let tell = |address: &String| ask_cluster(std::slice::from_ref(address), &set, deadline);
         for told in at_once(&all, tell) {
             let told = told.map_err(|error| operator_failure(error, Named::Plainly))?;
@@ -215,7 +215,7 @@ impl Move {
 
 /// Who runs at an address, and what it knows.
 fn identify(globals: &Globals, address: &str) -> Result<KnownNodes, Failure> {
-    let known = fetch_table(address, Deadline::after(globals.timeout()))?;
+    let known = fetch_table(address, globals.deadline())?;
     known.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
 }
 

@@ -103,7 +103,7 @@ pub(super) fn wait_for_row(
     row: &NodeRow,
     passing: NodeState,
 ) -> Result<NodeRow, Failure> {
-    for () in attempts(Deadline::after(globals.timeout()), LOOK_PAUSE) {
+    for () in attempts(globals.deadline(), LOOK_PAUSE) {
         let now = row_of(&table(&globals.addresses(), globals)?, row.incarnation)?;
         if now.state != passing {
             return Ok(now);
@@ -126,7 +126,7 @@ pub(super) fn wait_for_row(
 
 /// The table of the cluster, which must have rules 6.
 pub(super) fn table(endpoints: &[String], globals: &Globals) -> Result<NodeTable, Failure> {
-    let table = leader_table(endpoints, Deadline::after(globals.timeout()))?;
+    let table = leader_table(endpoints, globals.deadline())?;
     table.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
 }
 
@@ -141,7 +141,7 @@ pub(super) fn ask(
         true => NodeChangeRequest::Plan(change),
         false => NodeChangeRequest::Make(change),
     };
-    change_table(endpoints, &request, Deadline::after(globals.timeout()))
+    change_table(endpoints, &request, globals.deadline())
 }
 
 pub(super) fn row_of(table: &NodeTable, node: Incarnation) -> Result<NodeRow, Failure> {
@@ -214,7 +214,7 @@ pub(super) fn demand_no_loss(
     node: NodeId,
     policy: LossPolicy<'_>,
 ) -> Result<Vec<Outage>, Failure> {
-    let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
+    let survey = Survey::ask(globals)?;
     let mut outages = outage(&survey, &GroupOverview::all(&survey), &[node], |_, _| true);
     outages.retain(|it| it.needs_recovery);
     let at_risk = outages.iter().filter(|it| it.may_lose_writes);
@@ -235,7 +235,7 @@ pub(super) fn demand_no_loss(
 
 /// Who runs at an address.
 pub(super) fn info_of(globals: &Globals, address: &str) -> Result<NodeInfo, Failure> {
-    let (deadline, addresses) = (Deadline::after(globals.timeout()), [address.to_owned()]);
+    let (deadline, addresses) = (globals.deadline(), [address.to_owned()]);
     let attempt = || operator::ask_cluster(&addresses, &NodeInfoRequest, deadline);
     // The name of a new host or pod may come after its node has started.
     let info = retry(deadline, LOOK_PAUSE, attempt, |it| {

@@ -5,7 +5,6 @@ use crate::cluster::node_tables::{LOOK_PAUSE, row_name};
 use crate::cluster::{Survey, attempts, with_members};
 use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
-use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::NodeId;
 use margay_wire::admin::{
@@ -52,8 +51,8 @@ impl Drain {
 /// Waits until a node has handed over what it can. Returns the number of groups that it still leads.
 fn wait(globals: &Globals, table: &NodeTable, row: &NodeRow) -> Result<usize, Failure> {
     let mut left = 0;
-    for () in attempts(Deadline::after(globals.timeout()), LOOK_PAUSE) {
-        let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
+    for () in attempts(globals.deadline(), LOOK_PAUSE) {
+        let survey = Survey::ask(globals)?;
         let may_lead = |node: NodeId| {
             let state = table.node(node).map(|row| row.state);
             state == Some(NodeState::Active) && survey.status(node).is_some()

@@ -9,11 +9,13 @@
 use super::change::{self, Report, wait_for_row};
 use crate::cluster::changes::{self, Pace};
 use crate::cluster::node_tables::{fetch_table, row_name};
-use crate::cluster::{Named, demand_one_machine, operator_failure, read_map, with_members};
+use crate::cluster::{
+    Named, demand_one_machine, endpoint_failure, operator_failure, read_map, with_members,
+};
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_client::input::Endpoint;
-use margay_client::operator::{Deadline, Question, ask_cluster};
+use margay_client::operator::{Question, ask_cluster};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::Index;
 use margay_wire::admin::{
@@ -84,8 +86,7 @@ impl Join {
     }
 
     fn ask<Q: Question>(&self, globals: &Globals, question: &Q) -> Result<Q::Answer, Failure> {
-        let deadline = Deadline::after(globals.timeout());
-        ask_cluster(&[self.address.to_string()], question, deadline)
+        ask_cluster(&[self.address.to_string()], question, globals.deadline())
             .map_err(|error| operator_failure(error, Named::Plainly))
     }
 
@@ -123,13 +124,9 @@ pub(super) fn demand_fit_binary(
     map: &Map,
     address: &str,
 ) -> Result<(), Failure> {
-    let deadline = Deadline::after(globals.timeout());
-    let cluster = ask_cluster(
-        &globals.addresses(),
-        &UpgradeRequest { raise: None },
-        deadline,
-    )
-    .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
+    let deadline = globals.deadline();
+    let asked = UpgradeRequest { raise: None };
+    let cluster = ask_cluster(&globals.addresses(), &asked, deadline).map_err(endpoint_failure)?;
     let new = fetch_table(address, deadline)?;
     let lack = match new.filter(|new| new.rules_newest >= cluster.rules_in_force) {
         Some(new) => lacking_machine(map, &cluster, &new.machines),

@@ -15,7 +15,6 @@ use crate::cluster::node_tables::fetch_table;
 use crate::cluster::{NodeOverview, Overview, Reason, Survey, UNTOLD, at_once};
 use crate::terminal::{Console, Globals, Outcome, table, time};
 use clap::{Args, Subcommand};
-use margay_client::operator::Deadline;
 use margay_engine::admin::recovery::newest_table;
 use margay_engine::codes::Exit;
 use margay_types::NodeId;
@@ -97,9 +96,9 @@ impl List {
         reason = "a verb without options is a verb all the same"
     )]
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let survey = Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))?;
+        let survey = Survey::ask(globals)?;
         let up: Vec<&str> = survey.up().map(|(node, _)| survey.reach(node)).collect();
-        let deadline = Deadline::after(globals.timeout());
+        let deadline = globals.deadline();
         let known = at_once(&up, |address| fetch_table(address, deadline));
         let known: Vec<_> = known.into_iter().flatten().flatten().collect();
         console.result(

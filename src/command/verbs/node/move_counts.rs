@@ -52,7 +52,7 @@ pub(super) fn confirm(
         return Ok(());
     };
     let (all, asked) = (table.members().collect::<Vec<_>>(), MovesConfirm(confirmed));
-    let deadline = Deadline::after(globals.timeout()).at_most(TELLING_TIME);
+    let deadline = globals.deadline().at_most(TELLING_TIME);
     let untold = at_once(&all, |row| {
         let counts = ask_cluster(from_ref(&row.address), &asked, deadline)
             .ok()
@@ -84,9 +84,9 @@ pub(super) fn demand_whole_copies(
     if copies.is_empty() {
         return Ok(());
     }
-    let mut survey = Survey::of(endpoints, Deadline::after(globals.timeout()))?;
+    let mut survey = Survey::of(endpoints, globals.deadline())?;
     for row in copies {
-        survey.see_at(row.node, &row.address, Deadline::after(globals.timeout()))?;
+        survey.see_at(row.node, &row.address, globals.deadline())?;
     }
     let groups = GroupOverview::all(&survey);
     copies.iter().try_for_each(|row| {
@@ -130,12 +130,8 @@ fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>
         info_of(globals, &row.address)?.life,
         row.move_count,
     );
-    let deadline = Deadline::after(globals.timeout());
-    let failure = match ask_cluster(
-        from_ref(&row.address),
-        &MovesConfirm(vec![confirmed]),
-        deadline,
-    ) {
+    let asked = MovesConfirm(vec![confirmed]);
+    let failure = match ask_cluster(from_ref(&row.address), &asked, globals.deadline()) {
         Ok(Some(counts)) if counts.of(row.incarnation) >= row.move_count => {
             return Ok(Some(confirmed));
         }
@@ -157,7 +153,7 @@ fn demand_no_quorum(
     moved: &[NodeRow],
     untold: &[NodeId],
 ) -> Result<(), Failure> {
-    let survey = Survey::of(&addresses(moved), Deadline::after(globals.timeout()))?;
+    let survey = Survey::of(&addresses(moved), globals.deadline())?;
     let could_split = |group: &GroupOverview<'_>| {
         let untold = group
             .voters()

@@ -194,7 +194,7 @@ impl<'a> Refill<'a> {
             from_group: group,
             groups_max: 1,
         };
-        let deadline = Deadline::after(self.globals.timeout());
+        let deadline = self.globals.deadline();
         let told = ask_on_line(self.address, &asked, deadline)
             .or_else(|_| ask_cluster(&[self.address.to_owned()], &asked, deadline));
         let told = told.map_err(|error| operator_failure(error, Named::Plainly))?;

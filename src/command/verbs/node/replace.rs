@@ -15,13 +15,13 @@ use super::refill::Refill;
 use crate::cluster::changes::{self, Pace};
 use crate::cluster::node_tables::{fetch_table, node_refused};
 use crate::cluster::{
-    LossPolicy, Named, NamedNode, Survey, demand_one_machine, node_at, operator_failure, read_map,
-    retry, with_members,
+    Cluster, LossPolicy, Named, NamedNode, Survey, demand_one_machine, node_at, operator_failure,
+    read_map, retry, with_members,
 };
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
 use margay_client::input::Endpoint;
-use margay_client::operator::{Deadline, ask_cluster};
+use margay_client::operator::ask_cluster;
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::Index;
 use margay_wire::admin::{
@@ -192,13 +192,8 @@ impl Replace {
 
     /// Checks for a preview what the cluster checks for the change: the old node may be silent only to this host.
     fn demand_unheard(&self, globals: &Globals, old: &MapNode) -> Result<(), Failure> {
-        let look = || {
-            Survey::of(&globals.addresses(), Deadline::after(globals.timeout()))
-                .map(|it| it.is_heard(old.node))
-        };
-        match retry(Deadline::after(globals.timeout()), LOOK, look, |it| {
-            matches!(it, Ok(true))
-        })? {
+        let look = || Survey::ask(globals).map(|it| it.is_heard(old.node));
+        match retry(globals.deadline(), LOOK, look, |it| matches!(it, Ok(true)))? {
             true => Err(self.refused(old, &NodeReplaced::Connected)),
             false => Ok(()),
         }
@@ -222,14 +217,11 @@ impl Replace {
                 shard_ports: Vec::new(),
             },
         };
-        let endpoints = globals.addresses();
-        let patience = Deadline::after(globals.timeout());
-        let attempt = || ask_cluster(&endpoints, &replace, Deadline::after(globals.timeout()));
+        let attempt = || Cluster::of(globals).ask(&replace);
         // The connections to a machine that has just failed take some seconds to end.
-        let replaced = retry(patience, LOOK, attempt, |it| {
+        let replaced = retry(globals.deadline(), LOOK, attempt, |it| {
             matches!(it, Ok(NodeReplaced::Connected))
-        });
-        let replaced = replaced.map_err(|error| operator_failure(error, Named::WithEndpoints))?;
+        })?;
         if is_there && matches!(replaced, NodeReplaced::OtherCluster { .. }) {
             // A founder that has lost its logs is a member, and lacks only its replicas.
             return Ok(());
@@ -238,7 +230,7 @@ impl Replace {
             return Err(self.refused(old, &replaced));
         };
         let join = NodeReplace::Join(welcome);
-        let joined = ask_cluster(&[address], &join, Deadline::after(globals.timeout()));
+        let joined = ask_cluster(&[address], &join, globals.deadline());
         let failure = match joined {
             Ok(NodeReplaced::Joined) => return Ok(()),
             Ok(answer) => self.refused(old, &answer),
@@ -289,11 +281,7 @@ fn with_obstacle(globals: &Globals, old: &MapNode, failure: Failure) -> Failure 
 fn any_table(globals: &Globals, map: &Map) -> Option<NodeTable> {
     let endpoints = globals.addresses();
     let mut known = endpoints.iter().filter_map(|address| {
-        fetch_table(
-            address,
-            Deadline::after(globals.timeout()).share(endpoints.len()),
-        )
-        .ok()?
+        fetch_table(address, globals.deadline().share(endpoints.len())).ok()?
     });
     Some(known.find(|known| known.cluster == map.cluster)?.table)
 }

@@ -13,7 +13,6 @@ use crate::cluster::{
 };
 use crate::terminal::{Console, Globals, Outcome, counted, table};
 use clap::Args;
-use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit};
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{LogsReport, NodeState, ReplicaRole, SpaceMark};
@@ -64,7 +63,7 @@ struct Stopping {
 
 impl StopCheck {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let look = || Survey::of(&globals.addresses(), Deadline::after(globals.timeout()));
+        let look = || Survey::ask(globals);
         let first = look()?;
         let nodes = self.nodes.iter().map(|it| it.resolve(&first.map));
         let nodes = nodes.map(|found| found.map(|it| it.node));
@@ -73,7 +72,7 @@ impl StopCheck {
         nodes.dedup();
         let commits = commits_of(&first);
         let up = first.up().map(|(node, _)| (node.node, first.reach(node)));
-        let logs = logs_of(up, Deadline::after(globals.timeout()));
+        let logs = logs_of(up, globals.deadline());
         let mut groups = stopping([&first, &first], &logs, &nodes, &commits);
         // A node of an older version does not remember that its log was full.
         if logs.len() < first.up().count() || groups.iter().any(|it| !it.lacking.is_empty()) {

@@ -2,7 +2,6 @@
 
 use crate::cluster::keyspaces;
 use crate::terminal::{Console, Globals, refused};
-use margay_client::operator::Deadline;
 use margay_client::sync::{Client, Keyspace};
 use margay_client::{Options, QueueError};
 use margay_engine::codes::{Code, Exit, Failure};
@@ -37,7 +36,7 @@ pub(super) fn queue_name(text: &str) -> Result<String, String> {
 
 impl<'a> Place<'a> {
     pub(super) fn connect(self) -> Result<Connected<'a>, Failure> {
-        let deadline = Deadline::after(self.globals.timeout());
+        let deadline = self.globals.deadline();
         let (console, globals, options) = (self.console, self.globals, Options::default());
         let found = keyspaces::connect(console, globals, self.keyspace, "queue", options, deadline);
         let (client, _) = found.map_err(|failure| match failure.exit() == Exit::Refused {

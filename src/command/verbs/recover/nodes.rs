@@ -1,7 +1,7 @@
 //! Finds the nodes of the cluster that answer, and the groups that they have no leader for.
 
 use crate::cluster::node_tables::fetch_table;
-use crate::cluster::{Named, NamedNode, at_once, operator_failure, retry};
+use crate::cluster::{NamedNode, at_once, endpoint_failure, retry};
 use crate::terminal::Globals;
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
 use margay_engine::admin::recovery::Nodes;
@@ -18,7 +18,7 @@ const BIRTHS_TIME: Duration = Duration::from_secs(2);
 
 /// A node with an expired certificate or another mode has its data, and may be part of a majority that goes on.
 fn alive_but_refusing(error: OperatorError) -> Option<Failure> {
-    let failure = operator_failure(error, Named::WithEndpoints);
+    let failure = endpoint_failure(error);
     let remedy = "a node runs there, so it is not lost: mend its TLS, or stop it";
     (failure.code() == Code::TlsRefused).then(|| failure.remedy(remedy))
 }
@@ -28,7 +28,7 @@ fn alive_but_refusing(error: OperatorError) -> Option<Failure> {
 /// # Errors
 /// If no member answers, or the TLS of a node that runs does not fit.
 pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
-    let deadline = Deadline::after(globals.timeout());
+    let deadline = globals.deadline();
     let endpoints = globals.addresses();
     let first = ask_cluster(&endpoints, &MapRequest, deadline.share(4));
     let mut nodes = Nodes::default();
@@ -67,7 +67,7 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
         .into_iter()
         .for_each(|(at, info)| nodes.add(at, &info));
     match first {
-        Err(error) if nodes.up.is_empty() => Err(operator_failure(error, Named::WithEndpoints)),
+        Err(error) if nodes.up.is_empty() => Err(endpoint_failure(error)),
         Ok(_) | Err(_) => Ok(nodes),
     }
 }
@@ -78,7 +78,7 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
 /// As for [`find`].
 pub(super) fn find_with_births(globals: &Globals) -> Result<Nodes, Failure> {
     let (nodes, patience) = (find(globals)?, Deadline::after(BIRTHS_TIME));
-    let deadline = Deadline::after(globals.timeout());
+    let deadline = globals.deadline();
     for (node, address) in &nodes.up {
         let mut groups = nodes.map.iter().flat_map(|map| &map.groups);
         // Groups are created in the order of their numbers.
@@ -142,8 +142,7 @@ pub(super) fn groups(
                 from_group,
                 groups_max: GROUPS_PER_PAGE,
             };
-            let status = ask(address, &asked, deadline)
-                .map_err(|error| operator_failure(error, Named::WithEndpoints))?;
+            let status = ask(address, &asked, deadline).map_err(endpoint_failure)?;
             for group in &status.groups {
                 *groups.entry(group.group).or_default() |= group.role == ReplicaRole::Leader;
             }

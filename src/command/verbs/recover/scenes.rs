@@ -2,7 +2,7 @@
 
 use super::nodes;
 use super::steps::{Runner, insist, rules_needed};
-use crate::cluster::{Named, at_once, demand_known, operator_failure};
+use crate::cluster::{at_once, demand_known, endpoint_failure};
 use margay_engine::admin::recovery::{LostEntries, Scene, Told};
 use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId, Stamp};
@@ -65,8 +65,7 @@ fn of(group: GroupId, runner: &Runner<'_>) -> Result<Scene, Failure> {
     let answers = at_once(&up, |at| runner.ask(at, group, Stamp::default(), look));
     let mut replicas = Vec::new();
     for answer in answers {
-        let failure = |error| operator_failure(error, Named::WithEndpoints).with("group", group);
-        let answer = answer.map_err(failure)?;
+        let answer = answer.map_err(|error| endpoint_failure(error).with("group", group))?;
         if let RecoveryAnswer::Step(ReplicaRecovered::RulesNeeded(rules)) = answer {
             return Err(rules_needed(rules));
         }
@@ -128,9 +127,7 @@ fn ask_replica(
         Ok(report) => Told::from(report),
         // It is too old to keep entries, or its replica has just ended.
         Err(error) if error.refusal().is_some() => Told::default(),
-        Err(error) => {
-            return Err(operator_failure(error, Named::WithEndpoints).with("group", asked.group));
-        }
+        Err(error) => return Err(endpoint_failure(error).with("group", asked.group)),
     };
     Ok((remains.node, told))
 }

@@ -1,6 +1,6 @@
 //! The requests of one run, and what their answers mean. A node of an older version gets them without the ballot.
 
-use crate::cluster::{Named, ask_on_line, at_once, operator_failure, retry};
+use crate::cluster::{ask_on_line, at_once, endpoint_failure, retry};
 use crate::terminal::refused;
 use margay_client::operator::{Deadline, OperatorError, Question};
 use margay_engine::admin::recovery::{Nodes, refused};
@@ -67,7 +67,7 @@ impl<'a> Runner<'a> {
         answers.try_fold(Ballot::default(), |greatest, answer| match answer {
             Ok(promised) => Ok(greatest.max(promised)),
             Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(greatest),
-            Err(error) => Err(operator_failure(error, Named::WithEndpoints)),
+            Err(error) => Err(endpoint_failure(error)),
         })
     }
 

@@ -4,7 +4,6 @@ use super::row::{Row, SessionName, table_of};
 use crate::cluster::{ask_leader, demand_known, read_map};
 use crate::terminal::{Console, Globals, Outcome, refused, time};
 use clap::Args;
-use margay_client::operator::Deadline;
 use margay_engine::codes::{Exit, Failure};
 use margay_types::Rules;
 use margay_wire::admin::{Map, SessionExpire, SessionListRequest, SessionRow};
@@ -42,13 +41,7 @@ impl Expire {
         let mut told = self.fetch_session(globals, &map)?;
         if self.yes && told.ends_in_ms.is_none() {
             let asked = SessionExpire::new(name.group, name.session, told.client);
-            ask_leader(
-                globals,
-                &map,
-                name.group,
-                &asked,
-                Deadline::after(globals.timeout()),
-            )?;
+            ask_leader(globals, &map, name.group, &asked, globals.deadline())?;
             told.ends_in_ms = Some(told.timeout_ms);
         }
         let report = Report {
@@ -76,13 +69,7 @@ impl Expire {
     fn fetch_session(&self, globals: &Globals, map: &Map) -> Result<SessionRow, Failure> {
         let SessionName { group, session } = self.name;
         let asked = SessionListRequest::new(group, session, 1);
-        let page = ask_leader(
-            globals,
-            map,
-            group,
-            &asked,
-            Deadline::after(globals.timeout()),
-        )?;
+        let page = ask_leader(globals, map, group, &asked, globals.deadline())?;
         let refused = refused::about("session", self.name);
         if page.rules < Rules::RESTORING {
             return Err(refused

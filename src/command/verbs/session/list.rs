@@ -6,7 +6,6 @@ use crate::cluster::{
 };
 use crate::terminal::{Console, Globals, Outcome, argument_value};
 use clap::Args;
-use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{GroupId, SessionId};
 use margay_wire::admin::{Map, SessionListRequest};
@@ -130,13 +129,7 @@ impl List {
                 break;
             }
             let asked = SessionListRequest::new(group, session, left);
-            let page = ask_leader(
-                globals,
-                map,
-                group,
-                &asked,
-                Deadline::after(globals.timeout()),
-            )?;
+            let page = ask_leader(globals, map, group, &asked, globals.deadline())?;
             report
                 .sessions
                 .extend(page.sessions.iter().map(|it| Row::new(map, group, it)));

@@ -6,8 +6,8 @@
 mod report;
 
 use crate::cluster::{
-    Named, NamedNode, NodeTypes, at_once, flawed, logs_of, node_name, node_names, operator_failure,
-    unfit_replicas,
+    Named, NamedNode, NodeTypes, at_once, endpoint_failure, flawed, logs_of, node_name, node_names,
+    operator_failure, unfit_replicas,
 };
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::{Args, Subcommand};
@@ -77,8 +77,7 @@ impl Upgrade {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         match &self.verb {
             Verb::Status(Status {}) => {
-                let deadline = Deadline::after(globals.timeout());
-                let survey = Survey::of(&globals.addresses(), &[], deadline)?;
+                let survey = Survey::of(&globals.addresses(), &[], globals.deadline())?;
                 console.result(&survey.report(), text);
                 Ok(Exit::Done)
             }
@@ -94,8 +93,7 @@ impl Survey {
         without: &[NamedNode],
         deadline: Deadline,
     ) -> Result<Self, Failure> {
-        let failed = |error| operator_failure(error, Named::WithEndpoints);
-        let map = ask_cluster(endpoints, &MapRequest, deadline).map_err(failed)?;
+        let map = ask_cluster(endpoints, &MapRequest, deadline).map_err(endpoint_failure)?;
         let without = without.iter().map(|named| Ok(named.resolve(&map)?.node));
         let without = without.collect::<Result<Vec<NodeId>, Failure>>()?;
         let addresses = locate(endpoints, &map.nodes, deadline);
@@ -296,7 +294,7 @@ fn report_node(seen: &Seen) -> ReportNode {
 
 impl Finalize {
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let deadline = Deadline::after(globals.timeout());
+        let deadline = globals.deadline();
         let endpoints = globals.addresses();
         let survey = Survey::of(&endpoints, &self.without, deadline)?;
         let behind = survey.behind();
@@ -341,7 +339,7 @@ impl Finalize {
         let mut has_begun = false;
         loop {
             let answer = ask_cluster(&endpoints, &request, deadline)
-                .map_err(|error| begun(operator_failure(error, Named::WithEndpoints)))?;
+                .map_err(|error| begun(endpoint_failure(error)))?;
             // After the raise has begun, a node that is briefly away does not stop it.
             if !answer.lacking.is_empty() && !has_begun {
                 return Err(survey.lacking(&answer.lacking));

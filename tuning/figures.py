@@ -272,9 +272,10 @@ def machine(host):
 def words_of_headline(it):
     put, get, watch = (it["loads"][name] for name in ("put", "get", "watch"))
     rates = (f"{round(put[side]['per_s'], -2):,.0f}" for side in ("margay", "etcd"))
+    delays = (f"{watch[side]['p50_us'] / 1e3:.1f} ms" for side in ("margay", "etcd"))
     return (f"**Through etcd's API, Margay handles {put['done/s'][0]:.1f} times as many puts as etcd {it['etcd']},** "
             f"{' a second against '.join(rates)}, and {get['done/s'][0]:.1f} times as many gets. A watcher has its "
-            f"event after {watch['p50'][0]:.1f} of etcd's time. One client asks both in turns, and servers and load "
+            f"event in {', against '.join(delays)}. One client asks both in turns, and servers and load "
             "share one host.")
 
 

@@ -21,7 +21,7 @@ fn extended(line: &str) -> Option<&str> {
 /// The types that have methods in another layer, each with that layer.
 fn strays(sources: &[Source]) -> Vec<(&str, &str)> {
     let is_at_home = |name: &str, layer: &str| {
-        let declared = ["struct", "enum"].map(|kind| format!("{kind} {name}"));
+        let declared = ["struct", "enum", "type"].map(|kind| format!("{kind} {name}"));
         let mut files = layered(sources).filter(|it| it.0 == layer);
         files.any(|(_, code)| declared.iter().any(|it| words(code, it).next().is_some()))
     };

@@ -30,7 +30,7 @@ use zerocopy::IntoBytes;
 #[derive(Debug, Default)]
 pub(crate) struct Skips {
     /// The callbacks that committed entries skip.
-    pub(super) found: BTreeSet<Callback>,
+    found: BTreeSet<Callback>,
     /// The log was searched up to here.
     searched: Index,
     /// Whether entries or the checkpoint are being read.

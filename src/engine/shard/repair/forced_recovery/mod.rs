@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The state is in [`TakeOvers`] and [`OtherHistories`]. Only the shard creates and deletes replicas, so
-//! code that needs either returns a value: [`StepOutcome`], [`Succession`]. `control::recovery` has the part of the node.
+//! code that needs either returns a value: [`StepOutcome`], [`Succession`].
+//! `control::recovery` has the part of the node.
 
 pub(crate) mod histories;
 pub(crate) mod survivors;

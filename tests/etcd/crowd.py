@@ -28,7 +28,9 @@ def judge(options: argparse.Namespace, directory: Path) -> str:
 
         def demand(word: str) -> None:
             assert client.stdout
-            if not (line := client.stdout.readline()).startswith(word):
+            # gRPC logs each attempt to connect.
+            line = next((it for it in client.stdout if it.startswith((word, "judge:"))), "the client has ended")
+            if not line.startswith(word):
                 raise Failed(line)
 
         try:

@@ -1,4 +1,4 @@
-//! The values of fields that JSON leaves out. Those that decide what is deleted have none.
+//! Defaults for fields that JSON leaves out. A field that selects what to delete has no default.
 
 use crate::kv::At;
 use crate::map::Reach;

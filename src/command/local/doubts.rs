@@ -1,4 +1,4 @@
-//! Settings that are valid, but hardly mean what their writer thinks.
+//! Settings that are valid, but probably mistakes.
 
 use super::identity::{self, made_for};
 use margay_node::config::Layers;

@@ -1,4 +1,4 @@
-//! Tells the store that a door serves, so that leases end in time, and that it has come back, so that they do not.
+//! Tells the store that a door is serving. Leases then expire on time, or get one more TTL after an outage.
 
 use super::limits::LEADERLESS;
 use super::store::Store;

@@ -10,8 +10,8 @@
 //!   stored     what the disk says                         records
 //! ```
 //!
-//! A layer uses only those below it, and the methods of a type are in the layer of that type. Each layer lists its
-//! subjects. `src/manual/architecture.md` has the whole picture.
+//! A layer uses only those below it, and the methods of a type are in the layer of that type.
+//! `src/manual/architecture.md` has the whole picture.
 //!
 //! Nothing here blocks, and the time comes only from `parts::links::clock`.
 

@@ -1,4 +1,4 @@
-//! Leases whose holders need a door do not end because no door could serve them.
+//! Keeps a lease alive while no door is there to renew it.
 //!
 //! ```text
 //!   deadline ─┬─ the doors have served for long enough ───────────────────────────────> ends
@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A renewal begins all this anew. The session of a killed door lives on for seconds, so it proves nothing. Instead,
-//! doors attend while a lease is about to end. With punctual holders none is, and nothing is logged.
+//! doors attend while a lease is about to end. If holders renew in time, nothing is logged.
 
 use super::leases::{LeaseTable, SECOND_NS};
 use alloc::vec::Vec;

@@ -1,5 +1,5 @@
-//! What still fits on the disk and into memory. Everything here takes numbers and returns decisions: `space`,
-//! `headroom`, `memory` and `repacking` gather the numbers, and act.
+//! What still fits on the disk and into memory. Everything here takes numbers and returns decisions.
+//! `replica::pressure` gathers the numbers, and acts.
 
 pub(crate) mod attempt;
 pub(crate) mod copies;

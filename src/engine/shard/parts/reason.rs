@@ -1,4 +1,4 @@
-//! Helpers for the reasons in `health`. `health_reasons` in `mod.rs` collects the reasons.
+//! Helpers for the reasons in `health`. `turn::health` collects them.
 
 use crate::codes::Code;
 use margay_types::{GroupId, ShardId};

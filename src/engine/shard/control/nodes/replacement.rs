@@ -6,7 +6,7 @@
 //!   blank node          Join ─────> manifest: cluster, number, and from which entry of group 0 on it creates replicas
 //! ```
 //!
-//! The replicas of the lost node are replaced like any other: see `membership`. Group 0 comes first, because the node
+//! The replicas of the lost node are replaced like any other: see `members`. Group 0 comes first, because the node
 //! learns everything else from it. If the process ends before that, the others tell it who they are when they dial
 //! it: see `nodes`. Before rules 6 there is no table. Then places say which nodes were replaced, and the operator
 //! repeats the command.

@@ -43,6 +43,8 @@ def judge(options: argparse.Namespace, directory: Path) -> str:
                 (victim.stop if fault == "stop" else victim.kill)()
                 time.sleep(AWAY_SECONDS)
                 victim.start()
+                door.await_health()
+                print(file=client.stdin, flush=True)
                 demand("ok")
         finally:
             client.kill()

@@ -29,8 +29,8 @@ func each(count int, work func(int)) {
 	all.Wait()
 }
 
-// crowd holds leases and watchers on one connection. For each line of its input, it changes every watched key once,
-// and prints a line when all events have come and all leases were renewed since. A loss ends it.
+// crowd holds leases and watchers on one connection. At a line of its input, it changes every watched key once.
+// After the next line, it prints one when all events have come and all leases were renewed again. A loss ends it.
 func crowd() {
 	flags := flag.NewFlagSet("crowd", flag.ExitOnError)
 	leases, watchers := flags.Int("leases", 50_000, ""), flags.Int("watchers", 20_000, "")
@@ -73,12 +73,12 @@ func crowd() {
 					renewed.Add(1)
 				}
 			}
-			must(fmt.Errorf("lease %d is lost in round %d", it, round.Load()))
+			must(fmt.Errorf("lease %d is lost after round %d", it, round.Load()))
 		}()
 	})
 	fmt.Println("ready")
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		number := round.Add(1)
+		number := round.Load() + 1
 		each(*watchers, func(it int) {
 			// The comparison makes a repetition harmless.
 			isDue, put := etcd.Compare(etcd.Version(watched(it)), "=", number-1), etcd.OpPut(watched(it), "")
@@ -90,6 +90,8 @@ func crowd() {
 				time.Sleep(100 * time.Millisecond)
 			}
 		})
+		lines.Scan()
+		round.Store(number)
 		for events.Load() < number*int64(*watchers) || renewed.Load() < number*int64(*leases) {
 			must(ctx.Err())
 			time.Sleep(100 * time.Millisecond)

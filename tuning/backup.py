@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """A large backup under load: how long it takes, and how much memory the command and the nodes need.
 
     cargo build --release -p margay -p loadgen
@@ -19,7 +19,6 @@ import argparse
 import json
 import os
 import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -28,6 +27,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import Cluster, keep, mib, parser_of
+from harness import Process, memory_mib
 
 STEP_SECONDS_MAX = 1800
 VALUE_BYTES = 250_000
@@ -40,15 +40,6 @@ def ask(cluster: Any, *words: str) -> Any:
     if code != 0:
         sys.exit(f"{' '.join(words[:3])} ended {code}\n{said}")
     return json.JSONDecoder().raw_decode(said)[0]
-
-
-def peak_mib(process: int) -> float:
-    """Zero when the process has ended."""
-    try:
-        lines = Path(f"/proc/{process}/status").read_text().splitlines()
-    except OSError:
-        return 0
-    return next((int(line.split()[1]) / 1024 for line in lines if line.startswith("VmHWM:")), 0)
 
 
 def fill(cluster: Any, mebibytes: int) -> int:
@@ -71,21 +62,22 @@ def contents(cluster: Any, count: int) -> list[Any]:
 
 
 def measure(cluster: Any, words: list[str], meanwhile: Callable[[], None] = lambda: None) -> dict[str, Any]:
-    before = [round(mib(node.resident_bytes())) for node in cluster.nodes]
+    before = [round(mib(node.process.resident_bytes())) for node in cluster.nodes]
     for node in cluster.nodes:
         Path(f"/proc/{node.process.pid}/clear_refs").write_text("5")  # the peak begins again
     begun, peak = time.monotonic(), 0.0
-    with subprocess.Popen([cluster.margay, *words, "-e", cluster.endpoints, *TIMEOUT]) as command:
+    with Process([cluster.margay, *words, "-e", cluster.endpoints, *TIMEOUT], stdout=None, stderr=None) as command:
         while command.poll() is None:
             if time.monotonic() - begun > STEP_SECONDS_MAX:
                 command.kill()
-            peak = max(peak, peak_mib(command.pid))
+            peak = max(peak, memory_mib(command.pid, "VmHWM", 0))
             meanwhile()
             time.sleep(0.01)
     if command.returncode != 0:
         sys.exit(f"{words[0]} ended {command.returncode}")
     numbers = {"seconds": round(time.monotonic() - begun, 1), "command_peak_mib": round(peak),
-               "nodes_before_mib": before, "nodes_peak_mib": [round(peak_mib(it.process.pid)) for it in cluster.nodes]}
+               "nodes_before_mib": before,
+               "nodes_peak_mib": [round(memory_mib(it.process.pid, "VmHWM", 0)) for it in cluster.nodes]}
     print(f"    {numbers}", flush=True)
     return numbers
 

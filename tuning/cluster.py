@@ -7,16 +7,17 @@ import functools
 import json
 import math
 import os
-import random
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
 from pathlib import Path
 
-PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+# Also for the experiments, which import this file first.
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+from harness import Process, attempts, bootstrap, eventually, format_node, new_address, node_words, verbs_of
+
 # Time that any one command may take before an experiment gives up.
 STEP_SECONDS_MAX = 180
 # What `loadgen run` ends with when the generator itself was late.
@@ -75,18 +76,6 @@ class MemoryLimit(ControlGroup):
         (self.path / limit).write_text(str(limit_bytes))
 
 
-def free_port():
-    """One that the kernel gives to no outgoing connection: a node that is started again finds it free."""
-    while True:
-        with socket.socket() as probe:
-            try:
-                port = random.randrange(20_000, 32_000)
-                probe.bind(("127.0.0.1", port))
-                return port
-            except OSError:
-                continue
-
-
 class Node:
     """One server process."""
 
@@ -95,27 +84,13 @@ class Node:
         self.data = directory / name
         self.log = directory / f"{name}.log"
         self.settings = list(settings)
-        self.address = f"127.0.0.1:{free_port()}"
+        self.address = new_address()
         self.process = self.profile = None
-        run_to_end([margay, "format", "--data", self.data])
+        format_node(verbs_of(margay), self.data)
 
     def start(self):
-        command = [self.margay, "run", "--cores", "anywhere:1", "--data", str(self.data)]
-        command += ["--set", f"listen={self.address}"]
-        command += ["--profile", self.profile] if self.profile else []
-        for setting in self.settings:
-            command += ["--set", setting]
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                preexec_fn=self.group.join if self.group else None)
-
-    def cpu_seconds(self):
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(") ", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-    def resident_bytes(self):
-        return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * PAGE_BYTES
+        command = [self.margay, *node_words(self.data, self.address, self.settings, self.profile)]
+        self.process = Process(command, self.log, preexec_fn=self.group.join if self.group else None)
 
     def disk_bytes(self):
         """What its files take on the disk. `du` passes over segments that are deleted meanwhile."""
@@ -124,14 +99,13 @@ class Node:
     def wipe(self):
         """Makes a blank node of one that does not run."""
         shutil.rmtree(self.data)
-        run_to_end([self.margay, "format", "--data", self.data])
+        format_node(verbs_of(self.margay), self.data)
 
     def stop(self):
         if self.process is None:
             return
         self.process.send_signal(signal.SIGCONT)
-        self.process.kill()
-        self.process.wait()
+        self.process.end()
         self.process = None
 
 
@@ -147,12 +121,13 @@ def is_done(code, what):
     return code in (0, INVALID_RUN)
 
 
+def output_of(process, what, timeout=STEP_SECONDS_MAX):
+    answer = process.answer(timeout)
+    return answer.out if is_done(answer.code, what) else answer.must()
+
+
 def run_to_end(command, timeout=STEP_SECONDS_MAX, **options):
-    command = [str(part) for part in command]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, **options)
-    if not is_done(done.returncode, command[0]):
-        sys.exit(f"{' '.join(command)}\nended {done.returncode}\n{done.stdout}{done.stderr}")
-    return done.stdout
+    return output_of(Process(command, **options), command[0], timeout)
 
 
 class Cluster:
@@ -177,16 +152,8 @@ class Cluster:
     def form(self):
         for node in self.nodes:
             node.start()
-        deadline = time.monotonic() + 30
-        while True:
-            done = subprocess.run(
-                [self.margay, "bootstrap", "--name", "tuning", "--nodes", self.endpoints, "-e", self.endpoints,
-                 "--timeout", "20s"], capture_output=True, text=True, timeout=STEP_SECONDS_MAX)
-            if done.returncode == 0:
-                break
-            if time.monotonic() > deadline:
-                sys.exit(f"bootstrap: {done.stdout}{done.stderr}")
-            time.sleep(0.2)
+        verb = verbs_of(self.margay, self.endpoints, 20)
+        eventually("a cluster", lambda: bootstrap(verb, "tuning", self.endpoints), 30, pause=0.2)
         self.run_load(["--clients", "2", "--in-flight", "1", "--duration", "1s", "--warmup", "0s"])
 
     def node(self, directory, name):
@@ -200,33 +167,28 @@ class Cluster:
         return json.loads(run_to_end(self.load_command(arguments)))
 
     def start_load(self, arguments):
-        return subprocess.Popen(self.load_command(arguments), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        return Process(self.load_command(arguments))
 
     def ask(self, *arguments):
         """The exit code of an operator's command, and what it printed."""
-        done = subprocess.run([self.margay, *arguments, "-e", self.endpoints, "-o", "json"], capture_output=True,
-                              text=True, timeout=STEP_SECONDS_MAX)
-        return done.returncode, done.stdout + done.stderr
+        answer = verbs_of(self.margay, self.endpoints)(*arguments, "-o", "json")
+        return answer.code, answer.out + answer.err
 
     def replace(self, blank, seconds_max):
         """Puts a blank node in the place of the lost one at its address; the seconds until it is whole."""
         time.sleep(1)  # until it listens
         begun = time.monotonic()
-        while True:
+        for _ in attempts(lambda: f"{blank.name} is not whole after {seconds_max} s", 0.5, seconds_max):
             code, said = self.ask("node", "replace", blank.address, blank.address, "--timeout", "60s")
             seconds = time.monotonic() - begun
             if code == 0:
                 return seconds
             print(f"    after {seconds:.0f} s: {' '.join(said.split())[-300:]}", flush=True)
-            if seconds > seconds_max:
-                sys.exit(f"{blank.name} is not whole after {seconds_max} s")
-            time.sleep(0.5)
 
     def overview(self):
         """What the nodes say of themselves, as `status` prints it; nothing when nobody answers."""
-        done = subprocess.run([self.margay, "status", "-e", self.endpoints, "-o", "json", "--timeout", "5s"],
-                              capture_output=True, text=True, timeout=STEP_SECONDS_MAX)
-        return json.loads(done.stdout) if done.returncode == 0 else None
+        answer = verbs_of(self.margay, self.endpoints, 5)("status", "-o", "json")
+        return answer.json() if answer.is_done else None
 
     def end(self):
         for node in self.nodes:
@@ -236,10 +198,7 @@ class Cluster:
 
 
 def ended(process, what):
-    out, said = process.communicate(timeout=STEP_SECONDS_MAX)
-    if not is_done(process.returncode, what):
-        sys.exit(f"{what} ended {process.returncode}\n{out}{said}")
-    return json.loads(out)
+    return json.loads(output_of(process, what))
 
 
 def p99_us_by_second(report):

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """What a cluster keeps over time, and how soon it is back: memory and disk under load, idle cost, failover, restart.
 
     cargo build --release -p margay -p loadgen
@@ -15,7 +15,6 @@ Each part starts three nodes of one shard on loopback in a temporary directory, 
 """
 
 import json
-import subprocess
 import sys
 import tempfile
 import time
@@ -23,20 +22,10 @@ from pathlib import Path
 from statistics import median
 
 from cluster import Cluster, by_quarters, ended, keep, mib, parser_of, run_to_end
+from harness import eventually, verbs_of, within
 
 WAIT_SECONDS_MAX = 60
 IDLE_SECONDS = 30
-
-
-def until(what, ask):
-    """Asks until there is an answer; gives it with the seconds that it took."""
-    start = time.monotonic()
-    while time.monotonic() - start < WAIT_SECONDS_MAX:
-        answer = ask()
-        if answer:
-            return answer, time.monotonic() - start
-        time.sleep(0.01)
-    sys.exit(f"{what} did not come in {WAIT_SECONDS_MAX} s")
 
 
 def load(cluster, clients, in_flight, seconds, *more):
@@ -50,7 +39,7 @@ def memory(options, cluster):
     samples = []
     while running.poll() is None and len(samples) < seconds + 30:
         time.sleep(1)
-        samples.append(([mib(node.resident_bytes()) for node in cluster.nodes],
+        samples.append(([mib(node.process.resident_bytes()) for node in cluster.nodes],
                         [mib(node.disk_bytes()) for node in cluster.nodes]))
     report = ended(running, "the load")
     resident, disk = (by_quarters([max(sample[kind]) for sample in samples]) for kind in (0, 1))
@@ -62,9 +51,9 @@ def memory(options, cluster):
 
 def idle(_, cluster):
     time.sleep(3)
-    before = [node.cpu_seconds() for node in cluster.nodes]
+    before = [node.process.cpu_seconds() for node in cluster.nodes]
     time.sleep(IDLE_SECONDS)
-    used = [100 * (node.cpu_seconds() - start) / IDLE_SECONDS for node, start in zip(cluster.nodes, before)]
+    used = [100 * (node.process.cpu_seconds() - start) / IDLE_SECONDS for node, start in zip(cluster.nodes, before)]
     print("idle      " + ", ".join(f"{share:.2f} %" for share in used) + " of a core", flush=True)
     return {"core_percent": used}
 
@@ -82,7 +71,7 @@ def failover(options, cluster):
     for _ in range(options.times):
         running = load(cluster, 64, 16, 8, "--check")
         time.sleep(3)
-        victim, _ = until("a leader", lambda: leader(cluster))
+        victim = eventually("a leader", lambda: leader(cluster), WAIT_SECONDS_MAX, pause=0.01, despite=())
         victim.stop()
         time.sleep(2)
         victim.start()
@@ -105,9 +94,9 @@ def restart(options, cluster):
     start = time.monotonic()
     victim.start()
 
-    _, listening_s = until("listening", lambda: "listening" in victim.log.read_text()[said:])
-    _, _ = until("health", lambda: subprocess.run(
-        [cluster.margay, "health", "-e", victim.address], capture_output=True, timeout=30).returncode == 0)
+    listening_s = within(WAIT_SECONDS_MAX, "listening", lambda: "listening" in victim.log.read_text()[said:], 0.01)
+    verb = verbs_of(cluster.margay, victim.address, seconds=30)
+    within(WAIT_SECONDS_MAX, "health", lambda: verb("health").is_done, 0.01)
     healthy_s = time.monotonic() - start
     print(f"restart   listening after {listening_s:.2f} s; the cluster says it is healthy after {healthy_s:.2f} s",
           flush=True)

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """What events cost, and what others notice when many timers fire or many sessions end at once.
 
     cargo build --release -p margay -p loadgen

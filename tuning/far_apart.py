@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Nodes that are far apart serve a load, and should keep their leaders.
 
     cargo build --release -p margay -p loadgen
@@ -12,75 +12,30 @@ command was lost or applied twice.
 """
 
 import argparse
-import asyncio
-import contextlib
 import json
 import sys
 import tempfile
-import threading
 import time
 from pathlib import Path
 from typing import Any
 
-from cluster import STEP_SECONDS_MAX, Node, free_port, keep, parser_of, run_to_end
+from cluster import STEP_SECONDS_MAX, Node, keep, parser_of, run_to_end
+from harness import bootstrap, delayed, verbs_of
 
-LOOPBACK = "127.0.0.1"
-PIECE_BYTES = 1 << 16
-PIECES_UNDER_WAY_MAX = 4096
 # Longer than a leader stays away from its group's home, so that no planned hand-over is counted.
 SETTLING_SECONDS = 40
 
 
-async def carry(source: asyncio.StreamReader, sink: asyncio.StreamWriter, delay: float) -> None:
-    """One direction of a connection. Its end is delayed like its bytes."""
-    under_way: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(PIECES_UNDER_WAY_MAX)
-
-    async def receive() -> None:
-        with contextlib.suppress(OSError):
-            while piece := await source.read(PIECE_BYTES):
-                await under_way.put((time.monotonic() + delay, piece))
-        await under_way.put((time.monotonic() + delay, b""))
-
-    receiving = asyncio.create_task(receive())
-    with contextlib.suppress(OSError):
-        while True:
-            due, piece = await under_way.get()
-            await asyncio.sleep(due - time.monotonic())
-            if not piece:
-                break
-            sink.write(piece)
-            await sink.drain()
-    receiving.cancel()
-    sink.close()
-
-
-def proxy(address: str, delay: float) -> str:
-    """Starts a proxy for a node, which ends with this process. Returns its address."""
-    port, target = free_port(), int(address.rsplit(":", 1)[1])
-
-    async def connect(near: asyncio.StreamReader, back: asyncio.StreamWriter) -> None:
-        try:
-            far, forth = await asyncio.open_connection(LOOPBACK, target)
-        except OSError:
-            back.close()
-            return
-        await asyncio.gather(carry(near, forth, delay), carry(far, back, delay))
-
-    loop = asyncio.new_event_loop()
-    loop.run_until_complete(asyncio.start_server(connect, LOOPBACK, port))
-    threading.Thread(target=loop.run_forever, daemon=True).start()
-    return f"{LOOPBACK}:{port}"
-
-
 def experiment(options: argparse.Namespace, endpoints: str) -> dict[str, Any]:
+    verb = verbs_of(options.binaries / "margay", endpoints, 60)
+
     def ask(*words: str) -> Any:
-        common = ["-e", endpoints, "-o", "json", "--timeout", "60s"]
-        return json.loads(run_to_end([options.binaries / "margay", *words, *common]))
+        return json.loads(verb(*words, "-o", "json").must())
 
     def terms() -> int:
         return sum(int(group["term"]) for group in ask("group", "list")["groups"])
 
-    ask("bootstrap", "--name", "far", "--nodes", endpoints)
+    bootstrap(verb, "far", endpoints)
     ask("keyspace", "create", "bench", "--machine", "bench", "--groups", str(options.groups))
     time.sleep(SETTLING_SECONDS)
     before, seconds = terms(), round(options.minutes * 60)
@@ -105,7 +60,7 @@ def main() -> None:
             for node in nodes:
                 node.profile = options.profile
                 node.start()
-            row = experiment(options, ",".join(proxy(node.address, options.delay_ms / 1000) for node in nodes))
+            row = experiment(options, ",".join(delayed(node.address, options.delay_ms / 1000) for node in nodes))
         finally:
             for node in nodes:
                 node.stop()

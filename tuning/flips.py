@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Flips a bit in every byte of a small log in turn, on real files. Everything that was answered must survive.
 
     cargo build --release -p margay
@@ -16,14 +16,14 @@ import ctypes
 import json
 import os
 import shutil
-import subprocess
 import sys
 import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
-from cluster import STEP_SECONDS_MAX, Node, keep, parser_of, run_to_end
+from cluster import Node, keep, parser_of, run_to_end
+from harness import bootstrap, verbs_of
 
 KEYS = ["ada", "edsger", "grace"]
 SETTINGS = ["log.segment_bytes=4MiB"]
@@ -34,9 +34,7 @@ TRIES_MAX = 6
 
 
 def ask(nodes, *arguments):
-    endpoints = ",".join(node.address for node in nodes)
-    return subprocess.run([nodes[0].margay, *map(str, arguments), "-e", endpoints, "--timeout", "8s"],
-                          capture_output=True, text=True, timeout=STEP_SECONDS_MAX)
+    return verbs_of(nodes[0].margay, ",".join(node.address for node in nodes), 8)(*arguments)
 
 
 def write_logs(nodes):
@@ -44,12 +42,11 @@ def write_logs(nodes):
         for node in nodes:
             node.start()
         time.sleep(2)  # until they listen
-        steps = [["bootstrap", "--name", "tuning", "--nodes", ",".join(node.address for node in nodes)],
-                 ["keyspace", "create", "kv", "--machine", "map"],
+        bootstrap(lambda *words: ask(nodes, *words), "tuning", ",".join(node.address for node in nodes))
+        steps = [["keyspace", "create", "kv", "--machine", "map"],
                  *(["kv", "put", "kv", key, "here"] for key in KEYS), ["health", "--wait"]]
         for step in steps:
-            if (done := ask(nodes, *step)).returncode:
-                sys.exit(done.stdout + done.stderr)
+            ask(nodes, *step).must()
         # Damage in the very last write looks like a torn one: the nodes get time to write their witnesses.
         time.sleep(0.5)
     finally:
@@ -78,14 +75,14 @@ def outcome(nodes):
     good = "kept"
     for _ in range(TRIES_MAX):
         listed = ask(nodes, "kv", "list", "kv")
-        if listed.returncode == 0:
-            is_whole = all(key in listed.stdout for key in KEYS) and listed.stdout.count("here") == len(KEYS)
-            return good if is_whole else f"keys are lost: {listed.stdout}"
-        plan = json.loads(ask(nodes, "recover", "plan", "-o", "json").stdout or "{}")
+        if listed.is_done:
+            is_whole = all(key in listed.out for key in KEYS) and listed.out.count("here") == len(KEYS)
+            return good if is_whole else f"keys are lost: {listed.out}"
+        plan = json.loads(ask(nodes, "recover", "plan", "-o", "json").out or "{}")
         for stuck in plan.get("groups", []):
             ask(nodes, "recover", "apply", stuck["group"], "--keep", stuck["best"], "--yes")
             good = "decided"
-    return f"no answer: {listed.stderr}"
+    return f"no answer: {listed.err}"
 
 
 def lane(nodes, used, rounds):

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """A follower that is slow, stopped, or away: what the others notice of it.
 
     cargo build --release -p margay -p loadgen
@@ -82,7 +82,7 @@ class Memory(threading.Thread):
 
     def run(self):
         while not self.is_over.wait(1):
-            self.mib.append(round(mib(self.node.resident_bytes())))
+            self.mib.append(round(mib(self.node.process.resident_bytes())))
 
     def end(self):
         self.is_over.set()
@@ -95,11 +95,11 @@ class Round:
 
     def __init__(self, cluster, follower, fault, seconds, load):
         node = cluster.nodes[follower]
-        used = node.cpu_seconds()
+        used = node.process.cpu_seconds()
         self.begun = time.time()
         fault.begin()
         time.sleep(seconds)
-        self.core = (node.cpu_seconds() - used) / seconds if node.process else 0
+        self.core = (node.process.cpu_seconds() - used) / seconds if node.process else 0
         is_served = fault.kind == "slow"
         self.lag = lag_of(cluster, follower) if is_served else int(cluster.options.rate * seconds)
         self.over = time.time()
@@ -127,10 +127,10 @@ def measure(options, kind, seconds, directory):
         leader, follower = find(cluster)
         memory = Memory(cluster.nodes[leader])
         memory.start()
-        leader_before = cluster.nodes[leader].resident_bytes()
-        used = cluster.nodes[follower].cpu_seconds()
+        leader_before = cluster.nodes[leader].process.resident_bytes()
+        used = cluster.nodes[follower].process.cpu_seconds()
         time.sleep(3)
-        core_before = (cluster.nodes[follower].cpu_seconds() - used) / 3
+        core_before = (cluster.nodes[follower].process.cpu_seconds() - used) / 3
         fault, rounds = Fault(kind, cluster.nodes[follower], options.slow_quota), []
         while len(rounds) < options.times:
             rounds.append(Round(cluster, follower, fault, seconds, load))
@@ -185,9 +185,9 @@ def measure(options, kind, seconds, directory):
 
 def find(cluster):
     """The node that leads what is driven works the most; a follower that leads nothing."""
-    used = [node.cpu_seconds() for node in cluster.nodes]
+    used = [node.process.cpu_seconds() for node in cluster.nodes]
     time.sleep(2)
-    used = [node.cpu_seconds() - before for node, before in zip(cluster.nodes, used)]
+    used = [node.process.cpu_seconds() - before for node, before in zip(cluster.nodes, used)]
     leads = [node_now(cluster, at)["leads"] for at in range(len(cluster.nodes))]
     leader = max((at for at, count in enumerate(leads) if count > 0), key=lambda at: used[at])
     return leader, leads.index(0)

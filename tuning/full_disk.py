@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """A disk that is full: what goes on, and how a cluster recovers.
 
     cargo build --release -p margay -p loadgen
@@ -25,6 +25,7 @@ import time
 from pathlib import Path
 
 from cluster import Cluster, Node, ended, keep, parser_of, run_to_end, started_at
+from harness import attempts
 
 STEP_SECONDS_MAX = 20
 # In this time the writer sends more than the logs can hold.
@@ -68,15 +69,15 @@ class Watched(threading.Thread):
                     self.marks.append((round(time.time() - self.begun, 1), now))
 
     def until(self, what, is_true):
-        begun, last = time.monotonic(), None
-        while time.monotonic() - begun < STEP_SECONDS_MAX:
-            last = self.cluster.overview()
-            if last and is_true(last):
+        def complaint():
+            for node in self.cluster.nodes:
+                print(f"--- {node.name}", node.log.read_text()[-3000:], sep="\n")
+            return f"not in {STEP_SECONDS_MAX} s: {what}\n{json.dumps(last)}\n{self.marks}"
+
+        begun = time.monotonic()
+        for _ in attempts(complaint, 0.1, STEP_SECONDS_MAX):
+            if (last := self.cluster.overview()) and is_true(last):
                 return last, time.monotonic() - begun
-            time.sleep(0.1)
-        for node in self.cluster.nodes:
-            print(f"--- {node.name}", node.log.read_text()[-3000:], sep="\n")
-        sys.exit(f"not in {STEP_SECONDS_MAX} s: {what}\n{json.dumps(last)}\n{self.marks}")
 
     def spaces(self, seen):
         return {node["address"]: node["space"] for node in seen["nodes"]}

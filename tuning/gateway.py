@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """How many small commands a gateway carries on one core.
 
     cargo build --release -p margay -p loadgen
@@ -18,7 +18,8 @@ import time
 from pathlib import Path
 from statistics import median
 
-from cluster import Cluster, free_port, keep, parser_of, run_to_end
+from cluster import Cluster, keep, parser_of, run_to_end
+from harness import Process, demand, new_address
 
 TARGET_PER_S = 20_000
 ROUNDS = 5
@@ -50,18 +51,14 @@ def measure(cluster: Cluster, gateway: int, load: list[str]) -> dict[str, float]
 
 def experiment(cluster: Cluster, folder: Path, core: int) -> list[dict[str, float]]:
     run_to_end([cluster.margay, "keyspace", "create", "posts", "--machine", "bench", "-e", cluster.endpoints])
-    address, script = f"127.0.0.1:{free_port()}", folder / "post.lua"
+    address, script = new_address(), folder / "post.lua"
     script.write_text(SCRIPT)
     command = ["taskset", "-c", str(core), cluster.margay, "gateway", "--listen", address, "-e", cluster.endpoints]
     load = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{SECONDS}s", "--timeout=10s", f"-s{script}"]
     load.append(f"http://{address}/v1/posts/commands/Append")
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as gateway:
-        try:
-            if not any("serving" in line for line in gateway.stdout or ()):
-                sys.exit("the gateway did not start")
-            return [measure(cluster, gateway.pid, load) for _ in range(ROUNDS)]
-        finally:
-            gateway.kill()
+    with Process(command, stderr=subprocess.STDOUT) as gateway:
+        demand(any("serving" in line for line in gateway.stdout or ()), "the gateway did not start")
+        return [measure(cluster, gateway.pid, load) for _ in range(ROUNDS)]
 
 
 def main() -> int:

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """A node whose disk was wiped gets everything back: how long that takes, and what the others notice.
 
     cargo build --release -p margay -p loadgen
@@ -20,7 +20,6 @@ bounded, all in a temporary directory, which needs about five times `--mib` for 
 
 import json
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -28,6 +27,7 @@ from pathlib import Path
 
 from cluster import Cluster, Node, ended, keep, mib, p99_us_by_second, parser_of, run_to_end, started_at
 from followers import median
+from harness import output
 from state import seconds_until_calm
 
 FILL_SECONDS_MAX = 1800
@@ -157,10 +157,7 @@ def heal(cluster, victim, faults):
 def fill(cluster, options):
     run_to_end([cluster.margay, "keyspace", "create", "much", "--machine", "map", "-e", cluster.endpoints])
     command = [Path(options.binaries) / "examples" / "fill", "much", options.mib, VALUE_BYTES, UNDER_WAY]
-    done = subprocess.run([str(part) for part in command], env={"MARGAY_ENDPOINTS": cluster.endpoints},
-                          capture_output=True, text=True, timeout=FILL_SECONDS_MAX)
-    if done.returncode != 0:
-        sys.exit(f"fill ended {done.returncode}\n{done.stdout}{done.stderr}")
+    output(command, FILL_SECONDS_MAX, env={"MARGAY_ENDPOINTS": cluster.endpoints})
 
 
 def maximum(cluster, shape):
@@ -200,7 +197,7 @@ def experiment(options, directory, disk):
                "p99_ms": {"before": median(p99s[2:first]) / 1e3, "meanwhile": median(p99s[first:last]) / 1e3,
                           "after": median(p99s[last + 2:]) / 1e3},
                "p99_ms_by_second": [round(p99 / 1e3, 2) for p99 in p99s], "wiped_at": first, "whole_at": last,
-               "worst_ms": max(p99s[first:last]) / 1e3, "resident_mib": round(mib(victim.resident_bytes()))}
+               "worst_ms": max(p99s[first:last]) / 1e3, "resident_mib": round(mib(victim.process.resident_bytes()))}
         # The better of the two calm times, so that a disturbed one does not flatter the result.
         row["times"] = row["p99_ms"]["meanwhile"] / min(row["p99_ms"]["before"], row["p99_ms"]["after"])
         print(f"p99 before {row['p99_ms']['before']:.2f} ms, meanwhile {row['p99_ms']['meanwhile']:.2f} ms "

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """A member is away for long: what the others notice and keep, and how they start again.
 
     cargo build --release -p margay -p loadgen
@@ -21,6 +21,7 @@ import time
 from pathlib import Path
 
 from cluster import STEP_SECONDS_MAX, Cluster, MemoryLimit, keep, mib, parser_of, run_to_end
+from harness import attempts
 
 LOAD_SECONDS = 10
 COMMAND_BYTES = 100
@@ -47,11 +48,6 @@ def load(cluster, arguments, wanted):
     return seen
 
 
-def peak_bytes(node):
-    status = Path(f"/proc/{node.process.pid}/status").read_text().splitlines()
-    return next(int(line.split()[1]) << 10 for line in status if line.startswith("VmHWM:"))
-
-
 def many_groups(options, directory):
     options.groups, options.size = 1000, 16
     cluster = Cluster(options, directory)
@@ -65,7 +61,7 @@ def many_groups(options, directory):
         before = terms(cluster)
         seen = load(cluster, arguments, options.items)
         row = {"kind": "groups", "first": seen[0], "last": seen[-1], "leaders_changed": terms(cluster) - before,
-               "resident_mib": round(mib(cluster.nodes[0].resident_bytes()))}
+               "resident_mib": round(mib(cluster.nodes[0].process.resident_bytes()))}
         print(f"groups: p99 {row['first']['p99_ms']:.1f} ms at first, {row['last']['p99_ms']:.1f} at last; "
               f"{row['leaders_changed']} leaders changed; {row['resident_mib']:,} MiB of memory", flush=True)
         return row
@@ -87,16 +83,14 @@ def many_bytes(options, directory):
         node.group = limit
         begun = time.monotonic()
         node.start()
-        while time.monotonic() - begun < STEP_SECONDS_MAX and node.process.poll() is None:
+        for _ in attempts(lambda: f"the node is not back:\n{node.log.read_text()[-2000:]}", 0.1, STEP_SECONDS_MAX):
+            node.process.demand_running(node.name)
             status = cluster.overview() or {"nodes": []}
             own = [seen for seen in status["nodes"] if seen["address"] == node.address]
             if own and own[0]["state"] == "ok" and own[0]["lag_entries"] == 0:
                 break
-            time.sleep(0.1)
-        else:
-            sys.exit(f"the node did not come back:\n{node.log.read_text()[-2000:]}")
         row = {"kind": "bytes", "gib": options.gib, "log_mib": round(mib(used)), "memory_limit_mib": options.memory_mib,
-               "restart_s": time.monotonic() - begun, "peak_mib": round(mib(peak_bytes(node)))}
+               "restart_s": time.monotonic() - begun, "peak_mib": round(node.process.peak_mib())}
         print(f"bytes: {row['log_mib']:,} MiB of log, back after {row['restart_s']:.1f} s, with at most "
               f"{row['peak_mib']:,} MiB of memory", flush=True)
         return row

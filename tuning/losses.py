@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Nodes are killed and wiped for a long time, under a load that checks every answer.
 
     cargo build --release -p margay -p loadgen
@@ -43,9 +43,8 @@ def experiment(options, cluster):
         while load.poll() is None and time.monotonic() - begun < seconds - KILL_SECONDS / 2:
             time.sleep(1)
             for node in cluster.nodes:
-                if node.process.poll() is not None:
-                    sys.exit(f"{node.name} ended {node.process.returncode}\n{node.log.read_text()[-4000:]}")
-            resident.append(max(mib(node.resident_bytes()) for node in cluster.nodes))
+                node.process.demand_running(node.name)
+            resident.append(max(mib(node.process.resident_bytes()) for node in cluster.nodes))
             disk.append(max(mib(node.disk_bytes()) for node in cluster.nodes))
             if time.monotonic() - begun < (kills + 1) * KILL_SECONDS:
                 continue

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Ten times too much load on three servers that are held to a part of a core.
 
     cargo build --release -p margay -p loadgen
@@ -36,8 +36,8 @@ class Watch(threading.Thread):
     def run(self):
         while not self.is_over.wait(0.1):
             nodes = self.cluster.nodes
-            resident = [node.resident_bytes() for node in nodes]
-            cpu = sum(node.cpu_seconds() for node in nodes)
+            resident = [node.process.resident_bytes() for node in nodes]
+            cpu = sum(node.process.cpu_seconds() for node in nodes)
             self.samples.append((time.time(), resident, cpu))
 
     def end(self):
@@ -53,9 +53,9 @@ def measure(options, directory):
     try:
         closed = ["--clients", str(options.clients), "--in-flight", str(options.in_flight),
                   "--warmup", "2s", "--duration", f"{options.maximum_seconds}s"]
-        before = sum(node.cpu_seconds() for node in cluster.nodes), time.time()
+        before = sum(node.process.cpu_seconds() for node in cluster.nodes), time.time()
         report = cluster.run_load(closed)
-        after = sum(node.cpu_seconds() for node in cluster.nodes), time.time()
+        after = sum(node.process.cpu_seconds() for node in cluster.nodes), time.time()
         maximum = report["operations"]["write"]["per_s"]
         print(f"maximum   {maximum:,.0f}/s in a closed loop, p99 "
               f"{report['operations']['write']['latency_us']['p99'] / 1e3:,.1f} ms, servers used "

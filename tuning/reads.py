@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """What reads cost at followers and by lease, compared with the leader.
 
     cargo build --release -p margay -p loadgen

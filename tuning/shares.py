@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Where the time of the machine goes, for the shapes of load that are furthest from their targets.
 
     cargo build --release -p margay -p loadgen

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """A keyspace that holds much: how fast it is filled, what that writes, who notices it, and how soon it is back.
 
     cargo build --release -p margay -p loadgen
@@ -20,13 +20,13 @@ All bounded, all in a temporary directory. The nodes need about four times `--mi
 
 import re
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
 
 from cluster import STEP_SECONDS_MAX, Cluster, keep, mib, parser_of, run_to_end
+from harness import attempts, demand, output, verbs_of
 
 FILL_SECONDS_MAX = 1800
 # What a `map` takes that is called empty here.
@@ -60,13 +60,10 @@ def fill(cluster, keyspace, mebibytes, value_bytes):
     put_bytes = value_bytes + KEY_BYTES
     mebibytes = mebibytes * put_bytes // (put_bytes + ENTRY_OVERHEAD_BYTES)
     under_way = min(max(UNDER_WAY_BYTES // value_bytes, UNDER_WAY_MIN), UNDER_WAY_MAX)
-    done = subprocess.run(
-        [str(Path(cluster.options.binaries) / "examples" / "fill"), keyspace, str(mebibytes), str(value_bytes),
-         str(under_way)],
-        env={"MARGAY_ENDPOINTS": cluster.endpoints}, capture_output=True, text=True, timeout=FILL_SECONDS_MAX)
-    said = re.search(r": (\d+) a second, .* the longest took ([\d.]+)(µs|ms|s)$", done.stdout.strip())
-    if done.returncode != 0 or not said:
-        sys.exit(f"fill ended {done.returncode}\n{done.stdout}{done.stderr}")
+    command = [Path(cluster.options.binaries) / "examples" / "fill", keyspace, mebibytes, value_bytes, under_way]
+    out = output(command, FILL_SECONDS_MAX, env={"MARGAY_ENDPOINTS": cluster.endpoints})
+    said = re.search(r": (\d+) a second, .* the longest took ([\d.]+)(µs|ms|s)$", out.strip())
+    demand(said, f"fill says {out}")
     unit = {"µs": 1e-3, "ms": 1, "s": 1e3}[said[3]]
     return int(said[1]), float(said[2]) * unit, mebibytes << 20
 
@@ -124,13 +121,9 @@ def restart(cluster, node):
     node.stop()
     begun = time.monotonic()
     node.start()
-    while time.monotonic() - begun < STEP_SECONDS_MAX:
-        seen = subprocess.run([cluster.margay, "health", "-e", node.address, "--timeout", "1s"], capture_output=True,
-                              text=True, timeout=STEP_SECONDS_MAX)
-        if seen.returncode == 0:
+    for _ in attempts(lambda: f"{node.name} did not come back\n{seen.out}{seen.err}", 0.1, STEP_SECONDS_MAX):
+        if (seen := verbs_of(cluster.margay, node.address, 1)("health")).is_done:
             return time.monotonic() - begun
-        time.sleep(0.1)
-    sys.exit(f"{node.name} did not come back\n{seen.stdout}{seen.stderr}")
 
 
 def measure(options, value_bytes, directory):
@@ -157,7 +150,7 @@ def measure(options, value_bytes, directory):
             "value_bytes": value_bytes, "mib": options.mib, "puts_per_s": {"little": little, "much": much},
             "longest_put_ms": longest, "written_for_each_byte": logged / put_bytes,
             "written_at_rest_bytes": at_rest, "neighbour_p99_ms": neighbour_p99,
-            "resident_mib": round(mib(node.resident_bytes())), "flat_out": flat_out(cluster, empty),
+            "resident_mib": round(mib(node.process.resident_bytes())), "flat_out": flat_out(cluster, empty),
             "restart_s": restart(cluster, node),
         }
         print(f"{value_bytes:,} bytes: {much:,} puts/s, {much / little:.2f} of those into little; longest "

@@ -30,7 +30,8 @@ from pathlib import Path
 from statistics import median
 
 sys.dont_write_bytecode = True
-from cluster import free_port, keep, parser_of, run_to_end  # noqa: E402
+from cluster import keep, parser_of, run_to_end  # noqa: E402
+from harness import Process, Wrong, bootstrap, format_node, new_address, node_words, verbs_of  # noqa: E402
 
 ROOT = Path(__file__).resolve().parents[1]
 NAME = "from-template"
@@ -87,15 +88,12 @@ class Counted:
     """One node under callgrind."""
 
     def __init__(self, server: Path, directory: Path) -> None:
-        self.address, self.directory = f"127.0.0.1:{free_port()}", directory
-        data = str(directory / "data")
-        run_to_end([server, "format", "--data", data])
-        with open(directory / "log", "wb") as log:
-            self.process = subprocess.Popen(
-                ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={directory}/counts",
-                 f"--vgdb-prefix={directory}/vgdb", str(server), "run", "--cores", "anywhere:1", "--data", data,
-                 "--set", f"listen={self.address}"], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                env=os.environ | ENVIRONMENT, preexec_fn=without_kernel_auxv)
+        self.address, self.directory = new_address(), directory
+        format_node(verbs_of(server), directory / "data")
+        self.process = Process(
+            ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={directory}/counts",
+             f"--vgdb-prefix={directory}/vgdb", server, *node_words(directory / "data", self.address)],
+            directory / "log", env=os.environ | ENVIRONMENT, preexec_fn=without_kernel_auxv)
 
     def tell(self, command: str) -> None:
         run_to_end(["vgdb", f"--vgdb-prefix={self.directory}/vgdb", f"--pid={self.process.pid}", command])
@@ -117,17 +115,15 @@ def running(server: Path, options: argparse.Namespace) -> Iterator[Counted]:
     with tempfile.TemporaryDirectory(prefix="margay-template-") as directory:
         node = Counted(server, Path(directory))
         try:
-            run_to_end([server, "bootstrap", "--name", "counted", "--nodes", node.address, "-e", node.address,
-                        "--timeout", "45s"])
+            bootstrap(verbs_of(server, node.address, 45), "counted", node.address)
             # The first run also creates the keyspace, and grows the buffers.
             node.instructions_per_put(options)
             yield node
-        except SystemExit:
+        except Wrong:
             print((node.directory / "log").read_text(errors="replace")[-2000:], file=sys.stderr)
             raise
         finally:
-            node.process.kill()
-            node.process.wait()
+            node.process.end()
 
 
 def main() -> None:

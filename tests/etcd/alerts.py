@@ -7,7 +7,8 @@ import subprocess
 from pathlib import Path
 
 from client import Client, encoded, prefix
-from stores import DEBIAN, Failed, Margay, ask, eventually, new_address, output
+from harness import Wrong, eventually, new_address, output
+from stores import DEBIAN, Margay, ask
 
 # The expressions of contrib/mixin in etcd 3.7.
 STOCK = {
@@ -40,11 +41,11 @@ def fill(client: Client) -> None:
     for number in range(1000):
         try:
             client.call("kv/put", key=encoded(f"/full/{number}"), value=encoded("v" * 100_000))
-        except Failed as error:
+        except Wrong as error:
             if "database space exceeded" in str(error):
                 return
             raise
-    raise Failed("the quota is not kept")
+    raise Wrong("the quota is not kept")
 
 
 def lint(address: str) -> int:
@@ -52,7 +53,7 @@ def lint(address: str) -> int:
     done = subprocess.run([DEBIAN / "promtool", "check", "metrics"], input=ask(address, "/metrics"),
                           capture_output=True, timeout=60)
     if done.returncode not in (0, 3):
-        raise Failed(f"promtool cannot parse the metrics\n{done.stderr.decode()}")
+        raise Wrong(f"promtool cannot parse the metrics\n{done.stderr.decode()}")
     return len(done.stderr.splitlines())
 
 
@@ -67,7 +68,7 @@ def judge(options: argparse.Namespace, directory: Path) -> str:
                 alerts = json.loads(ask(prometheus, "/api/v1/alerts"))["data"]["alerts"]
                 firing = {alert["labels"]["alertname"] for alert in alerts if alert["state"] == "firing"}
                 if firing & (FULL | NO_QUORUM | DOWN) != wanted:
-                    raise Failed(f"these fire: {sorted(firing)}")
+                    raise Wrong(f"these fire: {sorted(firing)}")
                 return True
             eventually(f"{sorted(wanted)} fire {when}", attempt)
 
@@ -76,7 +77,7 @@ def judge(options: argparse.Namespace, directory: Path) -> str:
         fill(client)
         expect("in a full store", FULL)
         if "NOSPACE" not in client.etcdctl("alarm", "list"):
-            raise Failed("a full store has no alarm")
+            raise Wrong("a full store has no alarm")
         remarks = lint(door.address)
         client.call("kv/deleterange", **prefix("/full/"))
         client.call("kv/compaction", revision=client.revision(), physical=True)

@@ -8,7 +8,8 @@ import threading
 import time
 from typing import Any
 
-from stores import TOOLS, Failed, Store, eventually, new_address, output
+from harness import Wrong, eventually, new_address, output
+from stores import TOOLS, Store
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 # Before the first fault, during each that lasts, and after each.
@@ -74,7 +75,7 @@ class Traffic:
         eventually(f"{name} is created", attempt, 30)
         # Only an attempt of unknown outcome explains a conflict.
         if statuses == [409]:
-            raise Failed(f"{name} exists before it was created")
+            raise Wrong(f"{name} exists before it was created")
 
     def write(self) -> None:
         try:
@@ -83,7 +84,7 @@ class Traffic:
                 self.create(name)
                 self.longest_seconds = max(self.longest_seconds, time.monotonic() - began)
                 self.written.append(name)
-        except Failed as error:
+        except Wrong as error:
             self.trouble = str(error)
 
     def watch(self, stream: http.client.HTTPResponse) -> None:
@@ -91,10 +92,10 @@ class Traffic:
             for line in stream:
                 event = json.loads(line)
                 if event["type"] != "ADDED":
-                    raise Failed(str(event))
+                    raise Wrong(str(event))
                 self.watched.append(event["object"]["metadata"]["name"])
             self.trouble = "the watch ended"
-        except (Failed, OSError, ValueError, http.client.HTTPException) as error:
+        except (Wrong, OSError, ValueError, http.client.HTTPException) as error:
             self.trouble = f"the watch broke: {error}"
 
     def goes_on(self, when: str) -> None:
@@ -107,10 +108,10 @@ class Traffic:
         listed = [item["metadata"]["name"] for item in eventually(f"a list {when}", self.api.listing, 30)["items"]]
         eventually(f"the events {when}", lambda: self.trouble or len(self.watched) >= len(written), 30)
         if self.trouble:
-            raise Failed(f"{when}: {self.trouble}")
+            raise Wrong(f"{when}: {self.trouble}")
         for what, names in (("list", listed), ("watch", self.watched)):
             if names[:len(written)] != written:
-                raise Failed(f"{when}: {len(written)} were written, and the {what} has {names}")
+                raise Wrong(f"{when}: {len(written)} were written, and the {what} has {names}")
 
 
 def judge(store: Store) -> str:

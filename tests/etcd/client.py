@@ -8,7 +8,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from stores import JUDGE, Failed, ask, output
+from harness import Wrong, output
+from stores import JUDGE, ask
 
 PASSWORD = "of the judges"
 EVERYTHING = {"key": "AA==", "range_end": "AA=="}
@@ -27,17 +28,17 @@ def same(what: str, wanted: Any, got: Any) -> None:
         for name in {**wanted, **got}:
             same(f"{what}, {name}", wanted.get(name), got.get(name))
     elif wanted != got:
-        raise Failed(f"{what}: wanted {str(wanted)[:1000]}, got {str(got)[:1000]}")
+        raise Wrong(f"{what}: wanted {str(wanted)[:1000]}, got {str(got)[:1000]}")
 
 
 def refused(what: str, text: str, client: "Client", path: str, **body: object) -> None:
     try:
         client.call(path, **body)
-    except Failed as error:
+    except Wrong as error:
         if text in str(error):
             return
         raise
-    raise Failed(f"{what} was not refused")
+    raise Wrong(f"{what} was not refused")
 
 
 def revision_of(file: Path) -> int:
@@ -94,7 +95,7 @@ class Client:
                 found += result.get("events", [])
                 if found and int(found[-1]["kv"]["mod_revision"]) >= last:
                     return [event for event in found if int(event["kv"]["mod_revision"]) <= last]
-        raise Failed(f"the watch of {self.address} from {first} ended before {last}")
+        raise Wrong(f"the watch of {self.address} from {first} ended before {last}")
 
     def leases(self) -> dict[str, Any]:
         ids = [lease["ID"] for lease in self.call("lease/leases").get("leases", [])]

@@ -5,16 +5,13 @@ import subprocess
 import time
 from pathlib import Path
 
-from stores import JUDGE, Etcd, Failed, Margay, Server, Words, new_address
+from harness import Process, Words, Wrong, new_address
+from stores import JUDGE, Etcd, Margay
 
 BUDGET_MIB = 256
 # What the manual gives a door besides.
 PROCESS_MIB = 128
 AWAY_SECONDS = 2
-
-
-def peak_mib(server: Server) -> int:
-    return int(Path(f"/proc/{server.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
 
 
 def judge(options: argparse.Namespace, directory: Path) -> str:
@@ -23,20 +20,19 @@ def judge(options: argparse.Namespace, directory: Path) -> str:
             store.open_doors([new_address()], "--memory-budget", f"{BUDGET_MIB}MiB")
         door, watchers, peak = store.doors[0], options.leases * 2 // 5, 0
         command: Words = [JUDGE, "crowd", f"-leases={options.leases}", f"-watchers={watchers}", door.address]
-        client = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                                  text=True)
+        client = Process(command, stdin=subprocess.PIPE, stderr=subprocess.STDOUT)
 
         def demand(word: str) -> None:
             assert client.stdout
             # gRPC logs each attempt to connect.
             line = next((it for it in client.stdout if it.startswith((word, "judge:"))), "the client has ended")
             if not line.startswith(word):
-                raise Failed(line)
+                raise Wrong(line)
 
-        try:
+        with client:
             demand("ready")
             for fault in "kill", "stop", "kill", "stop", "kill", "leader":
-                victim, peak = store.leader() if fault == "leader" else door, max(peak, peak_mib(door))
+                victim, peak = store.leader() if fault == "leader" else door, max(peak, int(door.process.peak_mib()))
                 # The fault comes amid the writes.
                 print(file=client.stdin, flush=True)
                 time.sleep(0.3)
@@ -46,9 +42,6 @@ def judge(options: argparse.Namespace, directory: Path) -> str:
                 door.await_health()
                 print(file=client.stdin, flush=True)
                 demand("ok")
-        finally:
-            client.kill()
-            client.wait()
-        if (peak := max(peak, peak_mib(door))) > BUDGET_MIB + PROCESS_MIB and not options.etcd:
-            raise Failed(f"the door took {peak} MiB")
+        if (peak := max(peak, int(door.process.peak_mib()))) > BUDGET_MIB + PROCESS_MIB and not options.etcd:
+            raise Wrong(f"the door took {peak} MiB")
     return f"{options.leases} leases, {watchers} watchers, at most {peak} MiB"

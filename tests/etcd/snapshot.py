@@ -7,7 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from client import Client, encoded, prefix, refused, revision_of, same
-from stores import Etcd, Failed, Margay, Restored, new_address, output
+from harness import Wrong, new_address, output
+from stores import Etcd, Margay, Restored
 
 LEASES = (1, 2, 1 << 62)
 # Revisions before a snapshot.
@@ -110,9 +111,9 @@ def same_history(what: str, source: Client, copy: Client, compacted: int, revisi
 def must_fail(what: str, margay: Margay, *words: str) -> str:
     try:
         output(margay.command("restore", *words))
-    except Failed as error:
+    except Wrong as error:
         return str(error).split("\n", 1)[1]
-    raise Failed(f"{what} was restored")
+    raise Wrong(f"{what} was restored")
 
 
 def comes_in(options: argparse.Namespace, directory: Path) -> str:
@@ -121,7 +122,7 @@ def comes_in(options: argparse.Namespace, directory: Path) -> str:
         content = fill(member.address).content()
         said = must_fail("the db of a running etcd", margay, "--from", str(file))
         if "an etcd is using it" not in said:
-            raise Failed(f"the db of a running etcd is refused for another reason: {said}")
+            raise Wrong(f"the db of a running etcd is refused for another reason: {said}")
         member.stop()
         must_fail("a db of another revision", margay, "--from", str(file),
                   "--keep-revision", str(content["revision"] + 1))

@@ -1,74 +1,33 @@
 """The two stores that `run` and `compare` start, in a network namespace that has only loopback."""
 
 import argparse
-import http.client
-import itertools
 import json
 import os
 import shutil
 import signal
-import subprocess
 import sys
-import time
-from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
+
+from harness import (
+    Process, Words, Wrong, bootstrap, eventually, exchange, format_node, isolate, new_address, node_words, output,
+    verbs_of,
+)
 
 HERE = Path(__file__).resolve().parent
 # Not below the repository: Patroni runs as the user postgres, who must be able to read it.
 TOOLS = Path(os.environ.get("TOOLS") or Path(os.environ.get("TMPDIR", "/tmp")) / "margay-judges").resolve()
 JUDGE = TOOLS / "judge"
 DEBIAN = TOOLS / "deb/root/usr/bin"
-# Below the ports of outgoing connections, and above those of the recipes.
-PORTS = itertools.count(24_000)
-
-Words = Sequence[str | Path]
 ETCD: Words = [JUDGE, "etcd", "--watch-progress-notify-interval", "1s"]
 
 
-class Failed(Exception):
-    """The verdict of a judge, or a store that does not do its part."""
-
-
-def new_address() -> str:
-    return f"127.0.0.1:{next(PORTS)}"
-
-
-def output(command: Words, seconds: float = 120) -> str:
-    try:
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=seconds)
-    except subprocess.TimeoutExpired as error:
-        raise Failed(str(error)) from error
-    if done.returncode:
-        raise Failed(f"{' '.join(map(str, command))} ended {done.returncode}\n{done.stdout}{done.stderr[-4000:]}")
-    return done.stdout
-
-
-def eventually(what: str, attempt: Callable[[], Any], seconds: float = 60) -> Any:
-    """The first result that is true."""
-    end, said = time.monotonic() + seconds, ""
-    while time.monotonic() < end:
-        try:
-            if result := attempt():
-                return result
-        except (Failed, OSError, http.client.HTTPException) as error:
-            said = str(error)
-        time.sleep(0.1)
-    raise Failed(f"not within {seconds} s: {what}\n{said}")
-
-
 def ask(address: str, path: str, body: object = None, token: str = "", seconds: float = 10) -> bytes:
-    link = http.client.HTTPConnection(address, timeout=seconds)
-    try:
-        link.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body),
-                     {"Authorization": token} if token else {})
-        answer = link.getresponse()
-        content = answer.read()
-    finally:
-        link.close()
+    headers = {"Authorization": token} if token else {}
+    answer, content = exchange(address, path, None if body is None else json.dumps(body), seconds, headers)
     if answer.status != 200:
-        raise Failed(f"{address}{path}: {answer.status} {content!r}")
+        raise Wrong(f"{address}{path}: {answer.status} {content!r}")
     return content
 
 
@@ -80,32 +39,21 @@ class Server:
         self.start()
 
     def start(self) -> None:
-        with self.log.open("ab") as log:
-            self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.process = Process(self.command, self.log)
 
     def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        self.process.end()
 
     def stop(self) -> None:
         self.process.terminate()
         self.process.wait(60)
 
     def demand_running(self) -> None:
-        if self.process.poll() is not None:
-            said = self.log.read_text(errors="replace")[-2000:]
-            raise Failed(f"{self.log.stem} ended by itself, with {self.process.returncode}\n{said}")
+        self.process.demand_running(self.log.stem)
 
     def await_health(self) -> None:
         eventually(f"{self.log.stem} serves", lambda: self.process.poll() is not None or ask(self.address, "/health"))
         self.demand_running()
-
-    def processor_seconds(self) -> float:
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(") ", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-    def resident_bytes(self) -> int:
-        return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
 class Store:
@@ -159,7 +107,7 @@ class Store:
         raise NotImplementedError
 
     def join(self) -> None:
-        raise Failed("only a Margay cluster is joined here")
+        raise Wrong("only a Margay cluster is joined here")
 
 
 class Margay(Store):
@@ -171,10 +119,8 @@ class Margay(Store):
 
     def add_node(self) -> Server:
         name, address = f"node{len(self.nodes) + 1}", new_address()
-        output([self.binary, "format", "--data", self.data / name])
-        command: Words = [self.binary, "run", "--cores", "anywhere:1", "--data", self.data / name,
-                          "--set", f"listen={address}"]
-        self.nodes.append(self.start(name, address, command))
+        format_node(verbs_of(self.binary, seconds=120), self.data / name)
+        self.nodes.append(self.start(name, address, [self.binary, *node_words(self.data / name, address)]))
         return self.nodes[-1]
 
     def command(self, *words: str) -> Words:
@@ -182,7 +128,7 @@ class Margay(Store):
 
     def form(self) -> None:
         nodes = ",".join(self.add_node().address for _ in range(3))
-        eventually("a cluster", lambda: output(self.command("bootstrap", "--name", "judges", "--nodes", nodes)))
+        eventually("a cluster", lambda: bootstrap(verbs_of(self.binary, nodes, seconds=120), "judges", nodes))
         self.open_doors([new_address() for _ in range(self.door_count)])
 
     def open_doors(self, addresses: list[str], *flags: str) -> None:
@@ -269,18 +215,14 @@ def parser_of(about: str | None) -> argparse.ArgumentParser:
     return parser
 
 
-def isolate(binary: Path | None) -> None:
+def prepare(binary: Path | None) -> None:
     """Checks what is needed, and starts this program again in a network namespace of its own."""
     if not JUDGE.exists():
         sys.exit(f"{JUDGE} is missing: run {HERE / 'install'}, or set TOOLS")
     if binary and not binary.is_file():
         sys.exit(f"{binary} is missing: run `cargo build --release`, or give --binary")
-    if os.environ.get("MARGAY_JUDGES_ISOLATED") != str(os.getpid()):
-        user = ["--map-current-user", "--keep-caps"] if os.getuid() else []
-        # A proxy cannot be reached from there, and the caller's settings are not meant for these stores.
-        kept = {name: value for name, value in os.environ.items()
-                if not name.lower().endswith("_proxy") and not name.startswith(("MARGAY_", "ETCD_", "ETCDCTL_"))}
-        os.execvpe("unshare", ["unshare", "--net", *user, sys.executable, "-B", *sys.argv],
-                   {**kept, "MARGAY_JUDGES_ISOLATED": str(os.getpid()), "TOOLS": str(TOOLS)})
-    output(["ip", "link", "set", "lo", "up"])
+    # A proxy cannot be reached from there, and the caller's settings are not meant for these stores.
+    kept = {name: value for name, value in os.environ.items()
+            if not name.lower().endswith("_proxy") and not name.startswith(("MARGAY_", "ETCD_", "ETCDCTL_"))}
+    isolate(*(["--map-current-user", "--keep-caps"] if os.getuid() else []), environment={**kept, "TOOLS": str(TOOLS)})
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))

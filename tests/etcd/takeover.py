@@ -17,7 +17,8 @@ from typing import Any
 
 from apiserver import MAPS, Api
 from client import PASSWORD, Client, same
-from stores import TOOLS, Etcd, Failed, Margay, Restored, Server, ask, eventually, new_address, output
+from harness import Wrong, eventually, new_address, output
+from stores import TOOLS, Etcd, Margay, Restored, Server, ask
 
 SECRETS = "/api/v1/namespaces/default/secrets"
 EVENTS = "/api/v1/namespaces/default/events"
@@ -85,7 +86,7 @@ class Moves:
 def create(api: Api, path: str, name: str, **fields: object) -> bool:
     answer = api.send(path, {"metadata": {"name": name}, **fields}, 60)
     if (said := answer.read()) and answer.status != 201:
-        raise Failed(f"{path}/{name}: {answer.status} {said[:500]!r}")
+        raise Wrong(f"{path}/{name}: {answer.status} {said[:500]!r}")
     return True
 
 
@@ -105,7 +106,7 @@ def populate(api: Api, objects: int, secrets: int) -> None:
 def total(api: Api, series: str) -> int:
     metrics = api.send("/metrics").read().decode()
     if not (values := re.findall(rf"^{series}.* (\S+)$", metrics, re.MULTILINE)):
-        raise Failed(f"kube-apiserver has no metric {series}")
+        raise Wrong(f"kube-apiserver has no metric {series}")
     return round(sum(map(float, values)))
 
 
@@ -157,7 +158,7 @@ def watchers(address: str) -> int:
     found = re.search(r"^(?:etcd_debugging_mvcc_watcher_total|margay_etcd_watchers) (\d+)",
                       ask(address, "/metrics").decode(), re.MULTILINE)
     if not found:
-        raise Failed(f"{address} has no metric of its watchers")
+        raise Wrong(f"{address} has no metric of its watchers")
     return int(found[1])
 
 

@@ -1,13 +1,14 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Loads the image into containerd and Podman, and runs it with the defaults of Podman. See README.md."""
 
 import argparse
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
-from nspawn import ADDRESSES, Failed, demand, eventually, isolate, run
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness import Process, demand
+from nspawn import ADDRESSES, make_hosts, retry, run
 
 
 def try_containerd(archive: Path, name: str, work: Path) -> None:
@@ -15,12 +16,13 @@ def try_containerd(archive: Path, name: str, work: Path) -> None:
     (work / "containerd.toml").write_text('version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n')
     address = "--address=/run/journey.sock"
     words = ["containerd", address, f"--config={work}/containerd.toml", f"--root={work}/containerd"]
-    with subprocess.Popen(words, stderr=subprocess.DEVNULL) as daemon:
+    with Process(words, work / "containerd.log") as daemon:
         try:
-            eventually(lambda: run("ctr", address, "images", "import", "--no-unpack", archive))
+            retry(lambda: run("ctr", address, "images", "import", "--no-unpack", archive))
             names = run("ctr", address, "images", "list", "--quiet")
         finally:
             daemon.terminate()
+            daemon.wait()
     demand(name in names.split(), names)
     print("containerd: the image has its full name")
 
@@ -34,7 +36,7 @@ def try_podman(archive: Path, name: str, work: Path) -> None:
         return podman(f"run --pull=never --cap-drop=ALL --network=ns:/run/netns/{host} {options} {name} {line}")
 
     def wait_for(container: str, words: str) -> None:
-        eventually(lambda: demand(words in (log := podman(f"logs {container}")), log))
+        retry(lambda: demand(words in (log := podman(f"logs {container}")), log))
 
     there = ADDRESSES["n1"]
     nodes = f"--timeout 60s -e {there}:7400,{there}:7401,{there}:7402"
@@ -44,7 +46,7 @@ def try_podman(archive: Path, name: str, work: Path) -> None:
         wait_for("dev", "all is well")
         podman("exec --detach dev margay gateway --listen 0.0.0.0:7580 --insecure")
         for place in ("7480/readyz", "2379/readyz", "7580/health"):
-            eventually(lambda: run("ip", "netns", "exec", "ops", "curl", "-f", "--noproxy", "*", f"{there}:{place}"))
+            retry(lambda: run("ip", "netns", "exec", "ops", "curl", "-f", "--noproxy", "*", f"{there}:{place}"))
         margay("ops", f"{nodes} kv put demo greeting hello")
         margay("ops", f"{nodes} kv watch demo greeting --after 0", "--detach --name watch")
         wait_for("watch", "hello")
@@ -65,14 +67,11 @@ def main() -> None:
     parser.add_argument("packages", type=Path, help="the folder that src/package/build has filled")
     packages = parser.parse_args().packages.resolve()
     archive = next(packages.glob("*.oci.tar"))
-    isolate()
+    make_hosts()
     with tempfile.TemporaryDirectory(dir=packages.parent) as folder:
         for attempt in (try_containerd, try_podman):
             attempt(archive, f"localhost/margay:{archive.name.split('-')[1]}", Path(folder))
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except Failed as failure:
-        sys.exit(str(failure))
+    main()

@@ -1,18 +1,19 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Runs the image under runc without privileges, and the archive's programs in an empty root. See README.md."""
 
 import argparse
 import contextlib
 import json
 import socket
-import subprocess
 import sys
 import tempfile
 import threading
 from pathlib import Path
 from typing import Any
 
-from nspawn import ADDRESSES, HOSTS_FILE, NODES, Failed, demand, isolate, run
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness import Process, demand
+from nspawn import ADDRESSES, HOSTS_FILE, NODES, make_hosts, run
 
 RESOLVER = "10.0.0.254"
 
@@ -73,7 +74,6 @@ def try_archive(packages: Path, root: Path) -> None:
     run("tar", "-xf", next(packages.glob("*.tar.gz")), "--strip-components=1", "-C", root)
     (root / "etc/resolv.conf").write_text(f"nameserver {RESOLVER}\nsearch test\n")
     run("ip", "address", "add", f"{RESOLVER}/24", "dev", "br0")
-    run("ip", "link", "set", "lo", "up")
     threading.Thread(target=serve_names, daemon=True).start()
     demand("lovelace" in run("chroot", root, "/bin/margay", "-e", "n2.test", "kv", "get", "users", "ada"), "no key")
     run("chroot", root, "/bin/loadgen", *"run -e n1.test --rate 200 --duration 2s --check --out /out".split(),
@@ -85,7 +85,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("packages", type=Path, help="the folder that src/package/build has filled")
     packages = parser.parse_args().packages.resolve()
-    isolate()
+    make_hosts()
     with tempfile.TemporaryDirectory(dir=packages.parent) as folder, contextlib.ExitStack() as stack:
         image = Image(packages, Path(folder))
         for host in NODES:
@@ -94,9 +94,7 @@ def main() -> None:
         without = {**image.profile, "syscalls": [{"action": "SCMP_ACT_ALLOW", "names": usual},
                                                  {"action": "SCMP_ACT_ERRNO", "names": ["io_uring_setup"]}]}
         for host in NODES:
-            log = stack.enter_context((Path(folder) / f"{host}.log").open("w"))
-            words = image.words(host, profile=without if host == "n1" else None)
-            node = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            node = Process(image.words(host, profile=without if host == "n1" else None), Path(folder, f"{host}.log"))
             stack.callback(node.wait, 30)
             stack.callback(node.terminate)
         run(*image.words("ops", "margay bootstrap --name prod --nodes n1,n2,n3 --timeout 60s"))
@@ -112,7 +110,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except Failed as failure:
-        sys.exit(str(failure))
+    main()

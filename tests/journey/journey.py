@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Runs "Operating a cluster" from the Debian package, word for word, and then the days after. See README.md."""
 
 import argparse
@@ -15,7 +15,9 @@ import threading
 import time
 from pathlib import Path
 
-from nspawn import ADDRESSES, NODES, Container, Failed, containers, demand, eventually, isolate, run
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness import Process, Wrong, demand
+from nspawn import ADDRESSES, NODES, Container, containers, make_hosts, retry, run
 
 TOP = Path(__file__).resolve().parent.parent.parent
 PACKAGES = "systemd,systemd-sysv,dbus,curl,procps,e2fsprogs,openssh-server,openssh-client,prometheus,zstd"
@@ -67,7 +69,7 @@ class WebSocket:
         self.hears(f'"name":"{lock}","fence"')
 
     def hears(self, words: str) -> None:
-        eventually(lambda: demand(words.encode() in self.heard, f"no {words} in {self.heard!r}"), 30)
+        retry(lambda: demand(words.encode() in self.heard, f"no {words} in {self.heard!r}"), 30)
 
 
 class Journey:
@@ -101,10 +103,10 @@ class Journey:
             answer = json.loads(self.ops(f"curl -sS localhost:9090/api/v1/query --data-urlencode 'query={text}'"))
             demand([it["value"][1] for it in answer["data"]["result"]] == [wanted], f"{text}: {answer}")
 
-        eventually(lambda: query("sum(up)", "3"))
+        retry(lambda: query("sum(up)", "3"))
         taken = 'margay_keyspace_backup_timestamp_seconds{keyspace="users"}'
-        eventually(lambda: query(f"count(time() - {taken} < 900)", "3"))
-        eventually(lambda: query('count(ALERTS{alertname="MargayBackupMissing",keyspace="etcd"})', "1"))
+        retry(lambda: query(f"count(time() - {taken} < 900)", "3"))
+        retry(lambda: query('count(ALERTS{alertname="MargayBackupMissing",keyspace="etcd"})', "1"))
         self.ops("curl -f n1:7480/readyz; curl -f n1:2379/readyz; curl -f n1:7580/health")
         self.ops("curl -f n1:7480/metrics", codes=(22,))
         self.nodes[0].sh("""systemctl enable --now margay-tune || journalctl -u margay-tune | grep -q 'Read-only'
@@ -115,8 +117,8 @@ class Journey:
         second.sh("systemctl stop margay; umount /var/lib/margay; rmdir /var/lib/margay")
         for node, mend in [(second, "mkdir /var/lib/margay"), (first, "true")]:
             node.reboot()
-            eventually(lambda: self.ops(f"curl -f {node.name}:2379/readyz; curl -f {node.name}:7580/health"))
-            eventually(lambda: node.sh("journalctl -b -u margay -p warning | grep M136"))
+            retry(lambda: self.ops(f"curl -f {node.name}:2379/readyz; curl -f {node.name}:7580/health"))
+            retry(lambda: node.sh("journalctl -b -u margay -p warning | grep M136"))
             node.sh(f"{mend}; sleep 3; mount /var/lib/margay")
             self.well()
 
@@ -126,9 +128,9 @@ class Journey:
         node.sh("margay generate systemd -c /etc/margay/margay.toml 2>&1 | grep 'cannot read /etc/margay/node.key'")
         for unit, key in [("margay", "node.key"), ("margay-gateway", "edge.key")]:
             node.sh(f"systemctl restart {unit}", codes=(1,))
-            eventually(lambda: node.sh(f"journalctl -u {unit} -n 20 | grep -A3 M270 | grep {key}"))
+            retry(lambda: node.sh(f"journalctl -u {unit} -n 20 | grep -A3 M270 | grep {key}"))
         node.sh("chown margay /etc/margay/node.key; chown margay-edge /etc/margay/edge.key; systemctl start margay")
-        eventually(lambda: self.ops("curl -f n3:7580/health"))
+        retry(lambda: self.ops("curl -f n3:7580/health"))
         self.well()
 
     def spread(self, names: str) -> None:
@@ -173,9 +175,8 @@ class Journey:
         self.ops("""dpkg-deb --raw-extract margay_*.deb next; sed -i '/^Version/s/$/.1/' next/DEBIAN/control
             dpkg-deb -Znone --build next""")
         load = "loadgen run -e n1,n2,n3 --rate 300 --clients 8 --warmup 0s --duration 120s --check --out load"
-        with subprocess.Popen(self.hosts["ops"].words(self.variables + load), stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True) as running:
-            eventually(lambda: self.ops("test $(margay session list | wc -l) -gt 8"))
+        with Process(self.hosts["ops"].words(self.variables + load), stderr=subprocess.STDOUT) as running:
+            retry(lambda: self.ops("test $(margay session list | wc -l) -gt 8"))
             for node in self.nodes:
                 process = node.sh("systemctl show -P MainPID margay")
                 said = self.ops(f"scp next.deb {node.name}:; ssh -n {node.name} apt-get install -y ./next.deb")
@@ -192,9 +193,9 @@ class Journey:
         self.ops("""margay generate systemd --backup --to /backups --keep 2 --schedule '*:*:0/10' --cluster prod \\
             --tls-ca /etc/margay/ca.crt --tls-cert /etc/margay/backup.crt --tls-key /etc/margay/backup.key
             systemctl daemon-reload; systemctl restart margay-backup.timer""")
-        eventually(lambda: self.ops("test $(journalctl -u margay-backup | grep -c 'is verified') -ge 4"))
+        retry(lambda: self.ops("test $(journalctl -u margay-backup | grep -c 'is verified') -ge 4"))
         self.ops("systemctl stop margay-backup.timer")
-        eventually(lambda: self.ops("test $(systemctl is-active margay-backup.service) = inactive"))
+        retry(lambda: self.ops("test $(systemctl is-active margay-backup.service) = inactive"))
         taken = re.findall(r"/backups/(\w+) is verified", self.ops("journalctl -u margay-backup"))
         demand(self.ops("ls /backups").split() == taken[-2:], f"left of {taken}: {self.ops('ls /backups')}")
 
@@ -224,7 +225,7 @@ def main() -> None:
         sys.exit(f"{options.packages} has no Debian package: run src/package/build")
     if os.geteuid() == 0:
         fetch_root(base, options.mirror)
-    isolate()
+    make_hosts()
     run("ip", "address", "add", "10.0.0.254/24", "dev", "br0")
     with tempfile.TemporaryDirectory(dir=base.parent) as work, containers(base, Path(work)) as hosts:
         journey = Journey(hosts, package)
@@ -233,7 +234,7 @@ def main() -> None:
             began = time.monotonic()
             try:
                 scene()
-            except Failed as failure:
+            except Wrong as failure:
                 for host in hosts.values():
                     print(host.sh("journalctl -u 'margay*' -n 25 --no-pager || true"))
                 sys.exit(f"{scene.__name__} has failed: {failure}")

@@ -5,51 +5,31 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+
+from harness import Process, Wrong, eventually, isolate
 
 ADDRESSES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3", "ops": "10.0.0.4"}
 NODES = ("n1", "n2", "n3")
 HOSTS_FILE = "127.0.0.1 localhost\n" + "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
 
 
-class Failed(Exception):
-    """Something is not as it must be."""
-
-
-def run(*words: str | Path, script: str = "", codes: tuple[int, ...] = (0,)) -> str:
+def run(*words: str | Path, codes: tuple[int, ...] = (0,)) -> str:
     """Returns both outputs."""
-    done = subprocess.run(words, input=script, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=900)
-    if done.returncode not in codes:
-        raise Failed(f"{' '.join(map(str, words))}\nexit {done.returncode}\n{done.stdout}")
-    return done.stdout
+    return Process(words, stdin=subprocess.PIPE, stderr=subprocess.STDOUT).answer(900).must(codes)
 
 
-def demand(is_so: bool, what: str) -> None:
-    if not is_so:
-        raise Failed(what)
+def retry(step: Callable[[], object], seconds: float = 90) -> None:
+    """Until it does not fail, whatever it returns."""
+    eventually("a step succeeds", lambda: step() or True, seconds, pause=0.5, despite=(Wrong,))
 
 
-def eventually(attempt: Callable[[], object], seconds: float = 90) -> None:
-    deadline = time.monotonic() + seconds
-    while True:
-        try:
-            attempt()
-            return
-        except Failed:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.5)
-
-
-def isolate() -> None:
+def make_hosts() -> None:
     """Runs the script again in namespaces of its own, which take all its processes and mounts along when it ends."""
     if os.geteuid() != 0:
         sys.exit("this needs root")
-    if os.getpid() != 1:
-        os.execvp("unshare", ["unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc", sys.executable,
-                              "-B", *sys.argv])
+    isolate("--mount", "--pid", "--kill-child", "--mount-proc")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
     run("sh", "-ec", "mount -t tmpfs none /run; ip link add br0 type bridge; ip link set br0 up")
     for name, address in ADDRESSES.items():
@@ -72,7 +52,7 @@ class Container:
         (self.root / "etc/machine-id").write_text(os.urandom(16).hex())
         run("truncate", "--size", "4G", image)
         self.disk = run("losetup", "--find", "--show", "--direct-io=on", image).strip()
-        self.nspawn: subprocess.Popen[bytes] | None = None
+        self.nspawn: Process | None = None
         self.init = ""
 
     def boot(self) -> None:
@@ -83,13 +63,11 @@ class Container:
         self.remove_groups()
         self.group.mkdir()
         enter = f'echo $$ > {self.group}/cgroup.procs && exec "$@"'
-        with self.log.open("ab") as log:
-            self.nspawn = subprocess.Popen(["sh", "-c", enter, "sh", *words], stdin=subprocess.DEVNULL, stdout=log,
-                                           stderr=log)
-        eventually(self.find_init)
+        self.nspawn = Process(["sh", "-c", enter, "sh", *words], self.log)
+        retry(self.find_init)
         # This is the work of udev, which a container lacks.
-        eventually(lambda: self.sh("mkdir -p /dev/disk/by-label; ln -sf /dev/nvme1n1 /dev/disk/by-label/margay; "
-                                   "systemctl is-active ssh"))
+        retry(lambda: self.sh("mkdir -p /dev/disk/by-label; ln -sf /dev/nvme1n1 /dev/disk/by-label/margay; "
+                              "systemctl is-active ssh"))
 
     def find_init(self) -> None:
         assert self.nspawn
@@ -98,7 +76,7 @@ class Container:
                 if Path(f"/proc/{child}/comm").read_text() == "systemd\n":
                     self.init = child
                     return
-        raise Failed(f"{self.name} does not boot: {self.log.read_text()[-2000:]}")
+        raise Wrong(f"{self.name} does not boot: {self.log.read_text()[-2000:]}")
 
     def words(self, script: str) -> list[str]:
         return ["nsenter", "--target", self.init, "--mount", "--uts", "--ipc", "--net", "--pid", "--root", "env", "-i",

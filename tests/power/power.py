@@ -1,9 +1,8 @@
-#!/usr/bin/env -S unshare --mount --net python3 -B
+#!/usr/bin/env -S python3 -B
 """Cuts the power of a cluster whose disks have a volatile cache, and checks every acknowledged write. See README.md."""
 
 import argparse
 import itertools
-import os
 import random
 import shlex
 import shutil
@@ -16,12 +15,13 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parent.parent / "walk"))
+sys.path.extend(str(Path(__file__).resolve().parents[1] / it) for it in (".", "walk"))
+from harness import Wrong, attempts, bootstrap, claim_port, format_node, isolate  # noqa: E402
 from hosts import Hosts, Node  # noqa: E402
+from journal import Journal  # noqa: E402
 from ledger import MAP, STORE, Ledger  # noqa: E402
 from proxies import Proxy  # noqa: E402
 from stage import KEYSPACES  # noqa: E402
-from verdict import Journal, Wrong, attempts  # noqa: E402
 from volatile import MAKERS, Disk, run  # noqa: E402
 from writers import Writers  # noqa: E402
 
@@ -54,14 +54,14 @@ class Rack(Hosts):
         program = self.folder / "disk"
         run("cc", "-O2", "-Wall", "-Wextra", "-o", program, Path(__file__).with_name("disk.c"))
         for name, shards in ("n1", 1), ("n2", 1), ("n3", 2):
-            disk, port = Disk(program, self.folder / name, file_system), self.children.claim_port()
+            disk, port = Disk(program, self.folder / name, file_system), claim_port()
             node = NodeOnDisk(name, disk.mount_point / "data", self.margay, shards, None, port, port)
             self.disks[node] = disk
             disk.mount(self.draw.getrandbits(30))
-            self.demand("format", "--data", node.data)
+            format_node(self.demand, node.data)
             self.launch(node)
         self.members = list(self.disks)
-        self.demand("bootstrap", "--name", "power", "--nodes", self.endpoints())
+        bootstrap(self.demand, "power", self.endpoints())
         for name, options in {**KEYSPACES, "churn": ["--machine", "map"]}.items():
             self.demand("keyspace", "create", name, *options)
 
@@ -92,8 +92,8 @@ class Rack(Hosts):
 
     def demand_running(self) -> None:
         for node in self.members:
-            if node.process and not node.runs():
-                raise Wrong(f"{node.name} has ended: {node.log.read_text()[-600:]}")
+            if node.process:
+                node.process.demand_running(node.name)
 
     def demand_way(self) -> None:
         """A run in which the nodes wrote in another way would prove nothing."""
@@ -204,20 +204,22 @@ def parse() -> argparse.Namespace:
     add("--file-system", choices=MAKERS, default="ext4")
     add("--mutant", metavar="NAME", help="break this rule; the binary needs the feature `mutants`")
     add("--keep", action="store_true", help="keep the logs of a run that passes, too")
-    if os.readlink("/proc/self/ns/mnt") == os.readlink(f"/proc/{os.getppid()}/ns/mnt"):
-        parser.error("start this file as a program: its first line gives it mounts of its own")
     return parser.parse_args()
 
 
 def main() -> int:
     asked = parse()
+    try:
+        isolate("--mount")
+    except (Wrong, OSError):
+        traceback.print_exc()
+        return 2
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     rack = Rack(asked, Path(tempfile.mkdtemp(prefix="margay-power-")))
     if asked.mutant:
         rack.children.environment["MARGAY_MUTANT"] = asked.mutant
     code, verdict = 0, "right"
     try:
-        run("ip", "link", "set", "lo", "up")
         rack.form(asked.file_system)
         rack.demand_way()
         if asked.mutant:

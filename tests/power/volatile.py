@@ -11,6 +11,7 @@ MAKERS = {
 
 
 def run(*words: str | Path) -> None:
+    """Never raises `Wrong`: a tool that fails must not count as a lost write."""
     subprocess.run(words, check=True)
 
 

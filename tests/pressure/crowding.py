@@ -4,12 +4,12 @@ import asyncio
 import contextlib
 import json
 import resource
-import subprocess
 import sys
 import time
 from collections.abc import Awaitable, Callable
 
-from rig import MIB, Rig, b64, demand
+from harness import Process, demand
+from rig import MIB, Rig, b64
 
 CALLERS = 100
 # The default for a process with 1 GiB.
@@ -123,9 +123,9 @@ def crowding(rig: Rig) -> None:
         rig.door("kv/put", {"key": b64(b"wide%d" % key), "value": b64(bytes(MIB))})
     lease = rig.door("lease/grant", {"TTL": 5})[1]["ID"]
     rig.door("kv/put", {"key": b64(b"leader"), "lease": lease})
-    door, gateway = rig.port("etcd"), rig.port("gateway")
+    door, gateway = rig.ports["etcd"], rig.ports["gateway"]
     line = [sys.executable, "-c", NEIGHBOUR, str(door), str(gateway), lease, UPGRADE]
-    neighbour = rig.processes["neighbour"] = subprocess.Popen(line, stdout=subprocess.PIPE)
+    neighbour = rig.processes["neighbour"] = Process(line, stderr=None)
     demand(neighbour.stdout and neighbour.stdout.readline(), "the neighbour gets no lock")
     each = kinds(door, gateway)
     for name, callers in [*each.items(), ("all at once", sum(each.values(), []))]:

@@ -5,7 +5,8 @@ import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from rig import MIB, Rig, b64, demand, within
+from harness import demand, within
+from rig import MIB, Rig, b64
 
 DISK_BYTES = 512 * MIB
 VALUE = "x" * 100_000

@@ -5,7 +5,8 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from rig import MIB, Rig, b64, demand, within
+from harness import demand, within
+from rig import MIB, Rig, b64
 
 CAP_BYTES = 512 * MIB
 VALUE = "x" * 200_000

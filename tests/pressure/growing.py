@@ -5,7 +5,8 @@ import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from rig import MIB, Rig, b64, demand, within
+from harness import demand, within
+from rig import MIB, Rig, b64
 
 CAP_BYTES = 3072 * MIB
 VALUE = b64(b"x" * 500_000)

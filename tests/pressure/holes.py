@@ -6,7 +6,8 @@ import time
 from functools import partial
 
 from filling import CAP_BYTES, fill
-from rig import MIB, Rig, b64, demand, within
+from harness import Process, demand, within
+from rig import MIB, Rig, b64
 
 
 def logs_with(rig: Rig, words: str) -> list[str]:
@@ -42,9 +43,8 @@ def checkpoints(rig: Rig) -> None:
     """A state takes three quarters of the memory and is overwritten, while backups are taken."""
     rig.form(3 * CAP_BYTES // 2)
     load = "--machine map --groups 1 --keys 70000 --size 4000 --clients 32 --rate 5000 --warmup 0s --duration 60s"
-    where = ["-e", ",".join(map(rig.address, rig.nodes))]
-    with subprocess.Popen([rig.margay.with_name("loadgen"), "run", *where, *load.split()], cwd=rig.folder,
-                          stdout=subprocess.DEVNULL) as loadgen:
+    line = [rig.margay.with_name("loadgen"), "run", "-e", rig.endpoints, *load.split()]
+    with Process(line, cwd=rig.folder, stdout=subprocess.DEVNULL, stderr=None) as loadgen:
         time.sleep(20)
         while loadgen.poll() is None:
             rig.must("backup", "create", "--to", rig.folder / "backup")

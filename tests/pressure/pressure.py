@@ -1,16 +1,19 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Real processes under caps, at their real sizes. See README.md beside this file."""
 
 import argparse
 import shutil
+import sys
 import tempfile
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 from crowding import crowding
 from disks import disks
 from distant import distant
 from filling import expiring, filling, small_keys
 from growing import growing
+from harness import Wrong
 from holes import checkpoints, holes, shared_pages
 from rig import Rig
 
@@ -29,6 +32,8 @@ def main() -> None:
     try:
         SCENES[asked.scene](rig)
         rig.demand_alive()
+    except Wrong as wrong:
+        sys.exit(f"wrong: {wrong}")
     finally:
         rig.end()
     shutil.rmtree(rig.folder)

@@ -1,8 +1,8 @@
 """A queue that is never empty, so that each event finds items in it."""
 
+from harness import Wrong, attempts
 from plant import OUTAGE_MAX, Plant
 from stock import value_of
-from verdict import Wrong, attempts
 
 BATCH, WAITING = 20, 200
 # An item is lost if this many were pushed after it. That takes far longer than the lease of a failed take.

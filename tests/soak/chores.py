@@ -7,10 +7,9 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from children import HOST
+from harness import HOST, attempts
 from plant import Plant
 from stock import AISLES, Stock
-from verdict import attempts
 
 
 def back_up(plant: Plant) -> None:

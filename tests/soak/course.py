@@ -37,7 +37,7 @@ class Course:
         readings = Readings(plant, stocks)
         with contextlib.ExitStack() as at_end:
             pager = Pager(plant, prometheus, max(1800, 2 * self.mix.period))
-            at_end.callback(pager.end)
+            at_end.callback(pager.process.end)
             readings.take()
             at_end.callback(self._report, readings)
             at_end.callback(self._ends.set)

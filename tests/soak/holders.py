@@ -2,10 +2,10 @@
 
 import time
 
+from harness import Wrong, attempts
 from hosts import Json
 from plant import OUTAGE_MAX, Plant
 from proxies import encoded
-from verdict import Wrong, attempts
 
 TTL = 15
 # It holds the lock for longer than the TTL, and prints only what is wrong. The file has the newest fence.

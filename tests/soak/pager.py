@@ -1,13 +1,10 @@
 """A Prometheus with the rules of `margay generate alerts`, unchanged. Each alert that fires needs a cause."""
 
 import json
-import subprocess
 from typing import Any
 
-from children import HOST
+from harness import BROKEN, HOST, Process, Wrong, attempts, eventually, new_address
 from plant import Plant, fetch
-from proxies import BROKEN
-from verdict import Wrong, attempts
 
 OF_A_NODE = {"MargayNodeDown", "MargayPeerSilent", "MargayNoLeader"}
 CAUSES = {"rolling restart": OF_A_NODE, "full restart": OF_A_NODE | {"MargayDoorWithoutStore", "MargayGatewayDown"}}
@@ -19,7 +16,7 @@ GRACE = 30
 
 class Pager:
     def __init__(self, plant: Plant, program: str, backup_seconds: float) -> None:
-        self.plant, self.address = plant, f"{HOST}:{plant.children.claim_port()}"
+        self.plant, self.address = plant, new_address()
         self._firing: set[str] = set()
         rules, settings = plant.folder / "alerts.yml", plant.folder / "prometheus.yml"
         options = ["--etcd-job", "door", "--gateway-job", "gateway", "--backup-age", f"{backup_seconds:.0f}s"]
@@ -33,15 +30,11 @@ class Pager:
             "scrape_configs": [{**nodes, "scheme": "https", "tls_config": tls}, *others]}))
         line = [program, f"--config.file={settings}", f"--web.listen-address={self.address}",
                 f"--storage.tsdb.path={plant.folder / 'series'}", "--storage.tsdb.retention.time=6h"]
-        with (plant.folder / "prometheus.log").open("a") as log:
-            self._process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *line], stdout=log, stderr=log)
+        self.process = Process(["setpriv", "--pdeathsig", "KILL", *line], plant.folder / "prometheus.log")
 
     def _ask(self, path: str) -> Any:
-        for _ in attempts(lambda: "Prometheus does not answer"):
-            try:
-                return json.loads(fetch(f"http://{self.address}/api/v1/{path}"))["data"]
-            except BROKEN:
-                pass
+        url = f"http://{self.address}/api/v1/{path}"
+        return json.loads(eventually("Prometheus answers", lambda: fetch(url), pause=0.3, despite=BROKEN))["data"]
 
     def demand_scrapes(self) -> None:
         for _ in attempts(lambda: "Prometheus does not reach the nodes, the door and the gateway"):
@@ -58,7 +51,3 @@ class Pager:
                 self.plant.tell(f"{name} fires: {causes[0] if causes else 'speed is not judged'}")
                 self.plant.journal.count(name)
         self._firing = set(firing)
-
-    def end(self) -> None:
-        self._process.kill()
-        self._process.wait()

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from children import HOST
+from harness import BROKEN, HOST, Answer, Wrong, attempts, bootstrap, claim_port, format_node, memory_mib, node_words
 from hosts import Hosts, Json, Node
-from proxies import BROKEN, Proxy
-from verdict import Journal, Wrong, attempts
+from journal import Journal
+from proxies import Proxy
 
 MIB = 1 << 20
 SHARDS = 4
@@ -36,7 +36,7 @@ class Plant(Hosts):
         self.events: list[Event] = []
         self.gateway, self.door = Proxy(self, "gateway"), Proxy(self, "etcd", "--no-create")
         self.members = [self._new(margay, SHARDS, None) for _ in range(3)]
-        self.http_ports = {it: self.children.claim_port() for it in self.members}
+        self.http_ports = {it: claim_port() for it in self.members}
         self.stopped: set[Node] = set()
 
     def form(self) -> None:
@@ -44,9 +44,9 @@ class Plant(Hosts):
         self.tls = ssl.create_default_context(cafile=self.certs / "ca.crt")
         self.tls.load_cert_chain(self.certs / "root.crt", self.certs / "root.key")
         for node in self.members:
-            self.must("format", "--data", node.data)
+            format_node(self.must, node.data)
             self.turn_on(node)
-        self.demand("bootstrap", "--name", "walk", "--nodes", self.endpoints())
+        bootstrap(self.demand, "walk", self.endpoints())
         self.create("etcd", "kv", "--options", "history_bytes_max=1MiB")
         self.create("locks", "lock")
         self.create("queues", "queue")
@@ -57,10 +57,9 @@ class Plant(Hosts):
         self.demand("keyspace", "create", keyspace, "--machine", machine, *options)
 
     def turn_on(self, node: Node) -> None:
-        settings = [f"listen={node.address}", f"http.listen={HOST}:{self.http_ports[node]}"]
-        settings += [f"memory.limit={self.cap_mib}MiB", *self.security_settings()]
-        words = ["run", "--data", str(node.data), "--profile", "laptop", "--cores", f"anywhere:{SHARDS}"]
-        node.process = self.children.start(self.margay, words + [f"--set={it}" for it in settings], node.log)
+        settings = [f"http.listen={HOST}:{self.http_ports[node]}", f"memory.limit={self.cap_mib}MiB"]
+        words = node_words(node.data, node.address, settings + self.security_settings(), "laptop", SHARDS)
+        node.process = self.children.start(self.margay, words, node.log)
         self.stopped.discard(node)
 
     def turn_off(self, node: Node) -> None:
@@ -68,10 +67,10 @@ class Plant(Hosts):
         self.stopped.add(node)
         self.stop(node, signal.SIGTERM)
 
-    def must(self, *words: object) -> None:
+    def must(self, *words: object) -> Answer:
         """Types a verb that has to succeed at the first try."""
-        if not (answer := self.verb(*words, timeout=OUTAGE_MAX)).is_done:
-            raise Wrong(f"`{' '.join(map(str, words))}` ends with {answer}")
+        (answer := self.verb(*words, timeout=OUTAGE_MAX)).must()
+        return answer
 
     def call(self, path: str, body: Json) -> Any:
         """The output of a machine. An unknown outcome is repeated under the same key, so it is applied just once."""
@@ -127,10 +126,3 @@ def fetch(url: str, tls: ssl.SSLContext | None = None) -> str:
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
     with opener.open(url, timeout=10) as response:
         return str(response.read().decode())
-
-
-def memory_mib(process_id: int, field: str) -> float:
-    try:
-        return int(Path(f"/proc/{process_id}/status").read_text().split(f"{field}:")[1].split()[0]) / 1024
-    except (OSError, IndexError):
-        return math.nan

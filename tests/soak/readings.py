@@ -8,9 +8,9 @@ import statistics
 import time
 from pathlib import Path
 
-from plant import MIB, Plant, memory_mib
+from harness import Wrong, memory_mib
+from plant import MIB, Plant
 from stock import Stock
-from verdict import Wrong
 
 # By how much the median of the last quarter may exceed that of the third: a factor, and then some MiB.
 LEVEL = {"resident_mib": (1.1, 16), "disk_mib": (1.2, 64)}

@@ -11,11 +11,12 @@ import time
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[1] / "walk"))
+sys.path.extend(str(Path(__file__).resolve().parents[1] / it) for it in (".", "walk"))
 
 from course import Course  # noqa: E402
+from harness import Wrong  # noqa: E402
+from journal import Journal  # noqa: E402
 from plant import Plant  # noqa: E402
-from verdict import Journal, Wrong  # noqa: E402
 
 
 def parse() -> argparse.Namespace:

@@ -10,9 +10,9 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
+from harness import Wrong
 from hosts import Json
 from plant import SHARDS, Plant
-from verdict import Wrong
 
 # A shelf is the keys of one prefix.
 SHELF_BYTES = 512 << 10

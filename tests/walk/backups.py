@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+from harness import Wrong
 from hosts import Hosts
 from ledger import WRITTEN, Fate, Ledger, Write, examples
-from verdict import Wrong
 
 
 @dataclass

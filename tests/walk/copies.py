@@ -2,12 +2,12 @@
 
 import shutil
 
+from harness import Wrong, attempts
 from hosts import NODE_IS_GONE, Json, Node
 from mending import settle
 from operators import operators
 from outages import await_health
 from stage import Stage
-from verdict import Wrong, attempts
 
 TWIN_REFUSED = 414
 

@@ -4,11 +4,11 @@ import itertools
 import re
 import time
 
-from hosts import Answer, Hosts
+from harness import Answer, attempts
+from hosts import Hosts
 from ledger import Excuses
 from operators import operators
 from stage import Stage
-from verdict import attempts
 
 
 def lose_one(stage: Stage) -> None:

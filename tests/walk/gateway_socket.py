@@ -4,8 +4,7 @@ import json
 import socket
 from typing import Any
 
-from children import HOST
-from verdict import PATIENCE
+from harness import HOST, PATIENCE
 
 TEXT, CLOSE = 0x81, 0x88
 

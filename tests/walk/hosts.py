@@ -1,7 +1,6 @@
 """The nodes as processes, and the command line that operators type at them."""
 
 import itertools
-import json
 import shutil
 import signal
 import subprocess
@@ -10,9 +9,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from children import HOST, Children, Process
+from harness import (
+    HOST, PATIENCE, Answer, Children, Process, Words, Wrong, attempts, claim_port, format_node, node_words,
+)
+from journal import Journal
 from relays import Network, Relay, inode_of
-from verdict import PATIENCE, Journal, Wrong, attempts
 
 Json = dict[str, Any]
 
@@ -59,24 +60,6 @@ class Node:
             process.send_signal(number)
 
 
-@dataclass
-class Answer:
-    code: int
-    out: str
-    err: str
-
-    @property
-    def is_done(self) -> bool:
-        return self.code == 0
-
-    def json(self) -> Json:
-        parsed: Json = json.loads(self.out)
-        return parsed
-
-    def __str__(self) -> str:
-        return " ".join(f"exit {self.code}: {self.out[-400:]} {self.err[-900:]}".split())
-
-
 class Hosts:
     def __init__(self, margay: Path, folder: Path, journal: Journal, seed: int) -> None:
         self.margay, self.folder, self.journal = margay, folder, journal
@@ -110,16 +93,15 @@ class Hosts:
     # Nodes
 
     def _new(self, binary: Path, shards: int, zone: str | None, port: int | None = None) -> Node:
-        name, claim = f"n{next(self._numbers)}", self.children.claim_port
-        node = Node(name, self.folder / name, binary, shards, zone, port or claim(), claim())
+        name = f"n{next(self._numbers)}"
+        node = Node(name, self.folder / name, binary, shards, zone, port or claim_port(), claim_port())
         self.everybody.append(node)
         return node
 
     def blank(self, binary: Path, shards: int, zone: str | None, port: int | None = None) -> Node:
         """A node that is formatted and runs."""
         node = self._new(binary, shards, zone, port)
-        if not (answer := self.run(binary, ["format", "--data", str(node.data)])).is_done:
-            raise Wrong(f"{node.name} cannot be formatted: {answer}")
+        format_node(lambda *words: self.run(binary, words), node.data)
         self.start(node)
         return node
 
@@ -139,9 +121,8 @@ class Hosts:
         """Starts the process, and does not wait for it."""
         node.starts += 1
         io = self.io_settings(node)
-        settings = [f"listen={HOST}:{node.own_port}", "log.segment_bytes=4MiB", *io, *self.security_settings()]
-        words = ["run", "--data", str(node.data), "--profile", "laptop", "--cores", f"anywhere:{node.shards}"]
-        words += [word for setting in settings for word in ("--set", setting)]
+        settings = ["log.segment_bytes=4MiB", *io, *self.security_settings()]
+        words = node_words(node.data, f"{HOST}:{node.own_port}", settings, "laptop", node.shards)
         node.process = self.children.start(node.binary, words, node.log, CAP_BYTES)
         if cut_from:
             # It must not get a word through before the cut is there.
@@ -205,16 +186,10 @@ class Hosts:
         awake = [it for it in members if it.runs() and not it.is_paused]
         return ",".join(it.address for it in awake or members)
 
-    def run(self, binary: Path, words: list[str], seconds: float = PATIENCE) -> Answer:
-        process = self.children.start(binary, words)
-        try:
-            out, err = process.communicate(timeout=seconds)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            raise Wrong(f"`{' '.join(words)}` hangs") from None
-        answer = Answer(process.returncode, out, err)
-        if answer.code not in VERB_EXITS or "For more information, try" in err:
-            raise Wrong(f"`{' '.join(words)}` ends with {answer}")
+    def run(self, binary: Path, words: Words, seconds: float = PATIENCE) -> Answer:
+        answer = self.children.start(binary, words).answer(seconds)
+        if answer.code not in VERB_EXITS or "For more information, try" in answer.err:
+            raise Wrong(f"`{answer.line}` ends with {answer}")
         return answer
 
     def verb(self, *words: object, timeout: int = 5, is_quiet: bool = False) -> Answer:

@@ -7,8 +7,8 @@ import math
 import time
 from dataclasses import dataclass, field
 
+from harness import Wrong
 from hosts import Hosts
-from verdict import Wrong
 
 MAP, STORE, QUEUE, LOCKS = "map", "store", "queue", "locks"
 # Each key is written once, and each item pushed once, in these keyspaces.

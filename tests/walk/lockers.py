@@ -1,8 +1,8 @@
 """Clients that compete for one lock, and the resource that it protects: a file to which each holder adds lines."""
 
+from harness import Wrong, attempts
 from hosts import Hosts
 from ledger import LOCKS
-from verdict import Wrong, attempts
 
 HOLDER = 'echo "enter $MARGAY_FENCE" >> "$0"; sleep 0.15; echo "leave $MARGAY_FENCE" >> "$0"'
 

@@ -3,11 +3,11 @@
 import json
 import shutil
 
+from harness import PATIENCE, Wrong, attempts, claim_port
 from hosts import NODE_IS_GONE, Json, Node
 from ledger import Fate
 from operators import NODES_MAX
 from stage import Stage
-from verdict import PATIENCE, Wrong, attempts
 
 REPLICA_LOST = 213
 SET_ASIDE = (221, 224)
@@ -113,7 +113,7 @@ def demand_shut_out(stage: Stage, node: Node) -> None:
     """A node that is gone returns with its data, alone."""
     hosts = stage.hosts
     if any(it.port == node.port for it in hosts.members):
-        node.port = hosts.children.claim_port()
+        node.port = claim_port()
     hosts.start(node)
     if (code := hosts.await_end(node, "it is gone")) not in (0, NODE_IS_GONE):
         raise Wrong(f"{node.name} is gone, and ends with {code}")

@@ -4,11 +4,11 @@ import itertools
 import signal
 import time
 
+from harness import Wrong, attempts, claim_port
 from hosts import Json
 from mending import settle
 from operators import operators
 from stage import Stage
-from verdict import Wrong, attempts
 
 DEAD_LINK = 407
 DRAINED = 371
@@ -123,7 +123,7 @@ def renumber(stage: Stage) -> None:
         old = [it.address for it in some]
         ports = [it.port for it in some[1:] + some[:1]]
         if len(some) == 1 or draw.random() < 0.5:
-            ports = [hosts.children.claim_port() for _ in some]
+            ports = [claim_port() for _ in some]
         for node in some:
             hosts.stop(node)
         for node, port in zip(some, ports):

@@ -6,17 +6,13 @@ import json
 import signal
 from pathlib import Path
 
-from children import HOST, Process
+from harness import BROKEN, HOST, PATIENCE, Process, Wrong, attempts, claim_port, exchange
 from hosts import Hosts, Json
-from verdict import PATIENCE, Wrong, attempts
-
-# What a request can end with when its proxy is restarted.
-BROKEN = (OSError, http.client.HTTPException)
 
 
 class Proxy:
     def __init__(self, hosts: Hosts, *words: str) -> None:
-        self.hosts, self.words, self.port = hosts, words, hosts.children.claim_port()
+        self.hosts, self.words, self.port = hosts, words, claim_port()
         self.last_answer = ""
         self._process: Process | None = None
 
@@ -38,12 +34,12 @@ class Proxy:
             if self._process is None or self._process.poll() == 4:
                 log = self.hosts.folder / f"{self.words[0]}.log"
                 self._process = self.hosts.children.start(binary, [*self.words, *where], log)
-            if self.request("GET", "/health", None)[0] == 200:
+            if self.request("/health", None)[0] == 200:
                 break
 
     def demand_running(self) -> None:
-        if self._process and self._process.poll() is not None:
-            raise Wrong(f"{self.words[0]} has ended with {self._process.returncode}")
+        if self._process:
+            self._process.demand_running(self.words[0])
 
     def process_id(self) -> int:
         return self._process.pid if self._process else 0
@@ -52,22 +48,18 @@ class Proxy:
         return http.client.HTTPConnection(HOST, self.port, timeout=PATIENCE)
 
     def post(self, path: str, body: Json, headers: Json | None = None) -> tuple[int, Json]:
-        return self.request("POST", path, json.dumps(body), headers)
+        return self.request(path, json.dumps(body), headers)
 
-    def request(self, method: str, path: str, body: str | None, headers: Json | None = None) -> tuple[int, Json]:
+    def request(self, path: str, body: str | None, headers: Json | None = None) -> tuple[int, Json]:
         """The status and the answer. The status is 0 if the connection broke."""
-        connection = self.connect()
         try:
-            connection.request(method, path, body, headers or {})
-            response = connection.getresponse()
-            text = response.read().decode()
+            response, content = exchange(f"{HOST}:{self.port}", path, body, PATIENCE, headers)
         except TimeoutError:
             raise Wrong(f"{self.words[0]} does not answer {path}") from None
         except BROKEN as error:
             self.last_answer = repr(error)
             return 0, {}
-        finally:
-            connection.close()
+        text = content.decode()
         self.last_answer = f"{response.status} {text[:300]}"
         return response.status, json.loads(text) if text.startswith("{") else {}
 

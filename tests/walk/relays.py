@@ -8,8 +8,8 @@ import struct
 import time
 from collections.abc import Callable
 
-from children import HOST
-from verdict import Journal
+from harness import HOST
+from journal import Journal
 
 # Most pieces are heartbeats, which are mostly header. Without a higher chance for large ones, few values would be hit.
 SMALL_FLIP_CHANCE = 0.01

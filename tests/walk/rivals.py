@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from functools import partial
 
 from gateway_socket import GatewaySocket
+from harness import Wrong, attempts
 from ledger import LOCKS
 from proxies import Proxy, encoded
 from stage import Stage
 from tenant import SLACK, TTL
-from verdict import Wrong, attempts
 
 # What a true answer to `Confirm` promises.
 PROMISE = 5

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from backups import Backups
 from clients import Clients
+from harness import bootstrap
 from hosts import Hosts, Node
 from ledger import LOCKS, MAP, QUEUE, STORE, Ledger
 
@@ -41,7 +42,7 @@ class Stage:
         if self.has_tls:
             hosts.use_tls()
         hosts.members = [self.blank(self.draw) for _ in range(self.draw.randint(3, 5))]
-        hosts.demand("bootstrap", "--name", "walk", "--nodes", hosts.endpoints())
+        bootstrap(hosts.demand, "walk", hosts.endpoints())
         for node in hosts.members:
             if node.zone:
                 hosts.demand("node", "set", node.address, "--zone", node.zone)

@@ -5,8 +5,8 @@ import random
 import time
 from dataclasses import dataclass
 
+from harness import Wrong, attempts
 from proxies import Proxy, encoded
-from verdict import Wrong, attempts
 
 TTL = 2
 # A lease counts the time of the log, which is that of the leaders' clocks only to within some ticks.

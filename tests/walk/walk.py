@@ -14,15 +14,17 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 from copies import blind_twin, moved_away, older_disk, twins
 from deaths import lose_majority, lose_one
+from harness import Wrong
 from hosts import Hosts
+from journal import Journal
 from ledger import Excuses
 from mending import heal_and_check
 from outages import hog, outages, reboot, renumber, storm, upgrade
 from rivals import holders
 from stage import Stage
-from verdict import Journal, Wrong
 
 Scene = Callable[[Stage], None]
 

@@ -4,9 +4,9 @@ import json
 import threading
 import time
 
+from harness import BROKEN, Wrong, attempts
 from hosts import Json
-from proxies import BROKEN, Proxy, decoded, encoded
-from verdict import Wrong, attempts
+from proxies import Proxy, decoded, encoded
 
 ALL_KEYS = {"key": encoded("\0"), "range_end": encoded("\0")}
 

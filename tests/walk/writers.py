@@ -2,9 +2,9 @@
 
 import random
 
+from harness import Wrong, attempts
 from ledger import JOBS, MAP, QUEUE, STORE, Fate, Ledger, Write, difference
 from proxies import Proxy, encoded
-from verdict import Wrong, attempts
 
 
 class Writers:

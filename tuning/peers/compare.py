@@ -17,15 +17,14 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
-import urllib.request
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(HERE.parent))
-from cluster import free_port, keep, parser_of, run_to_end  # noqa: E402
+from cluster import keep, parser_of, run_to_end  # noqa: E402
+from harness import Process, Wrong, demand, eventually, exchange, new_address  # noqa: E402
 
 # The tests of the etcd door choose its version.
 JUDGE = HERE.parents[1] / "tests" / "etcd" / "judge"
@@ -65,40 +64,27 @@ def build(name):
 def running(commands_in, **streams):
     """Processes with a temporary directory, from which `commands_in` makes their commands."""
     with tempfile.TemporaryDirectory(prefix="margay-peers-") as directory, ExitStack() as ends:
-        processes = []
-        said = Path(directory) / "said"
-        log = ends.enter_context(open(said, "ab"))
-        for command in commands_in(Path(directory)):
-            process = subprocess.Popen(map(str, command), stderr=log, text=True, **streams)
-            ends.enter_context(process)
-            ends.callback(process.kill)
-            processes.append(process)
+        said, streams = Path(directory) / "said", {"stdout": None, **streams}
+        processes = [ends.enter_context(Process(command, said, **streams)) for command in commands_in(Path(directory))]
         try:
             yield processes
-        except SystemExit:
+        except (SystemExit, Wrong):
             print(said.read_text(errors="replace")[-3000:], file=sys.stderr)
             raise
 
 
 def addresses(count):
-    found = set()
-    while len(found) < count:
-        found.add(f"127.0.0.1:{free_port()}")
-    return list(found)
+    return [new_address() for _ in range(count)]
 
 
 def ask(address, path, question):
     """Waits until etcd answers."""
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    deadline = time.monotonic() + START_SECONDS_MAX
-    while True:
-        try:
-            with opener.open(f"http://{address}/v3/{path}", json.dumps(question).encode(), timeout=5) as answer:
-                return json.load(answer)
-        except OSError as error:
-            if time.monotonic() > deadline:
-                sys.exit(f"etcd does not answer at {address}: {error}")
-            time.sleep(0.2)
+    def attempt():
+        response, content = exchange(address, f"/v3/{path}", json.dumps(question), 5)
+        demand(response.status == 200, f"{response.status} {content}")
+        return content
+
+    return json.loads(eventually(f"etcd answers at {address}", attempt, START_SECONDS_MAX, 0.2, (Wrong, OSError)))
 
 
 def leader(served):

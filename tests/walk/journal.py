@@ -1,18 +1,13 @@
-"""How a walk goes wrong, what it writes down meanwhile, and how it waits."""
+"""What a walk writes down, and how its threads fail it."""
 
 import collections
 import threading
 import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
-# How long anything may take that must happen. Only a walk that fails waits this long, so it can suit a starved host.
-PATIENCE = 60.0
-
-
-class Wrong(Exception):
-    """Margay has broken a promise."""
+from harness import Wrong
 
 
 class Journal:
@@ -58,14 +53,3 @@ class Journal:
         thread = threading.Thread(target=guarded, daemon=True)
         thread.start()
         return thread
-
-
-def attempts(complaint: Callable[[], str], pause: float = 0.3, patience: float = PATIENCE) -> Iterator[int]:
-    """Counts until the loop is left. If that takes too long, the walk fails with the complaint."""
-    deadline, attempt = time.monotonic() + patience, 0
-    while True:
-        yield attempt
-        if time.monotonic() > deadline:
-            raise Wrong(complaint())
-        attempt += 1
-        time.sleep(pause)

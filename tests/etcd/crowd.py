@@ -36,7 +36,8 @@ def judge(options: argparse.Namespace, directory: Path) -> str:
                 # The fault comes amid the writes.
                 print(file=client.stdin, flush=True)
                 time.sleep(0.3)
-                (victim.stop if fault == "stop" else victim.kill)()
+                # etcd takes so long to stop that its only client loses leases at any size.
+                (victim.stop if fault == "stop" and not options.etcd else victim.kill)()
                 time.sleep(AWAY_SECONDS)
                 victim.start()
                 door.await_health()

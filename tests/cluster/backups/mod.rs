@@ -343,7 +343,7 @@ fn without_pins_for_all_groups_they_are_saved_one_by_one_unless_one_moment_is_de
     // Pins end by themselves. One after the other, the first would be gone on a busy host before the last is made.
     let address = cluster.nodes[0].address();
     let pin_some = &|first| {
-        let mut line = Line::to(address);
+        let mut line = Line::to(address.clone());
         for run in (first..BACKUP_PINS_MAX as u64).step_by(16) {
             let pin = BackupStep::new(GroupId::new(1), run, BackupAction::Pin);
             let answer = line.ask(&pin, Deadline::after(Duration::from_secs(30)));

@@ -10,12 +10,8 @@
 
 use crate::limits::{AUDIT_REPEAT_NS, AUDIT_WAITING_MAX};
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::message::{SiblingMessage, Word};
-use crate::shard::parts::links::outbox::Outbox;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::journal;
+use crate::shard::parts::{Outbox, PeerId, Seams, SiblingMessage, Word};
+use crate::shard::replica::{ShardContext, journal};
 use margay_types::{Rules, ShardId};
 use margay_wire::admin::audit::{
     AUDIT_PAGE_RECORDS, AUDIT_TEXT_BYTES_MAX, AuditAppend, AuditPage, AuditRecord, AuditRequest,

@@ -5,9 +5,8 @@
 
 use crate::limits::{OVERLOADED_RETRY_MS, WAITING_FOUNDERS_MAX};
 use crate::shard::control::manifest::Manifest;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::{Requester, Seams};
+use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
 use margay_types::ClusterId;
 use margay_wire::admin::{Bootstrap, BootstrapAnswer, Claim, Claimed};

@@ -2,11 +2,9 @@
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::links::outbox::Outbox;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::{Freshness, Purpose, Requester};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::parts::requests::requester::{Freshness, Purpose};
+use crate::shard::parts::{Outbox, Requester, Seams};
+use crate::shard::replica::{Groups, ShardContext};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::system::{Directory, DirectoryAnswer, DirectoryGroup, SpreadKeyspaces};
 use margay_wire::admin::{ClusterMap, LeaderHint, Map, MapFields, MapGroup};

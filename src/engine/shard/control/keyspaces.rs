@@ -3,12 +3,9 @@
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::{self, Changes};
-use crate::shard::parts::links::clock::Clock;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::parts::{Clock, Requester, Seams};
 use crate::shard::replica::shapes::{fingerprint, is_in_force};
+use crate::shard::replica::{Groups, ShardContext};
 use margay_machine::Settings;
 use margay_types::{Ballot, GroupId, Rules};
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace};

@@ -4,9 +4,8 @@
 //! other shards have a copy.
 
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{ColdDone, ShardContext};
 use crate::storage::Disk;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::{self, NodeManifest};

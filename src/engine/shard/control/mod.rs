@@ -54,3 +54,7 @@ pub(crate) use system_group::SystemGroup;
 pub(crate) const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: NOT_READY_RETRY_MS,
 };
+
+pub(crate) use changes::Changes;
+pub(crate) use manifest::Manifest;
+pub(crate) use nodes::NodeCopy;

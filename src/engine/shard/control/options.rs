@@ -3,9 +3,8 @@
 
 use crate::limits::OPTIONS_BYTES_MAX;
 use crate::shard::control::NOT_READY;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, ShardContext};
 use margay_raft::EntryKind;
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{GroupOptions, OptionsAnswer, OptionsRequest};

@@ -1,10 +1,8 @@
 //! How a shard uses its replica of group 0, for queries and to propose commands. The machine is in `admin`.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::{Requester, Seams};
+use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_machine::{CommandHeader, CommandView};
 use margay_raft::EntryKind;
 use margay_types::{GroupId, Index, Rules};

@@ -13,11 +13,9 @@
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::parts::links::message::{SiblingMessage, Word};
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::timing::{Timing, TimingOrder, timeout_ticks};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::parts::{Seams, SiblingMessage, Word};
+use crate::shard::replica::{Groups, ShardContext};
 use margay_raft::Options;
 use margay_types::{Index, Rules, ShardId};
 use margay_wire::admin::placement::PlacementsRead;

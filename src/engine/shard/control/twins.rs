@@ -18,11 +18,9 @@
 //! Not done: two copies that no node sees together cannot be told apart.
 
 use crate::codes::Code;
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
 use crate::shard::parts::reason::reason;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::{News, PeerId, Seams};
+use crate::shard::replica::ShardContext;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{NodeId, ProcessLife};
 use margay_wire::AnyCode;

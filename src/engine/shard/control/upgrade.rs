@@ -2,16 +2,12 @@
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::parts::links::message::{SiblingMessage, Word};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
 use crate::shard::parts::versions::Versions;
+use crate::shard::parts::{Requester, Seams, SiblingMessage, Word};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
 use crate::shard::replica::pressure::space::Space;
-use crate::shard::replica::shapes;
 use crate::shard::replica::versions::follow;
+use crate::shard::replica::{Groups, ShardContext, shapes};
 use margay_raft::EntryKind;
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::system::{Directory, MachineVersions, MachinesRaise};

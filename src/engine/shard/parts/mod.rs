@@ -23,3 +23,11 @@ pub(crate) mod requests;
 pub(crate) mod steps;
 pub(crate) mod timing;
 pub(crate) mod versions;
+
+pub(crate) use links::address::{ConnectionId, PeerId};
+pub(crate) use links::clock::Clock;
+pub(crate) use links::message::{SiblingMessage, Word};
+pub(crate) use links::outbox::Outbox;
+pub(crate) use links::seams::Seams;
+pub(crate) use news::News;
+pub(crate) use requests::requester::Requester;

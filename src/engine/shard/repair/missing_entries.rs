@@ -9,12 +9,9 @@
 //! If nobody has them, the replica must be replaced.
 
 use crate::limits::MISSING_BYTES_MAX;
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::{PeerId, Seams};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::replica::{ColdDone, Groups, ShardContext};
 use crate::shard::stored::recovery::{ReplicaError, read_group};
 use crate::storage::record::{self, RecordKind};
 use crate::storage::recovery::{GroupStatus, Hole, RecoveredGroup, Wound};

@@ -12,11 +12,9 @@
 //! asks for a new one in the same way.
 
 use crate::limits::PLEAS_MAX;
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::{PeerId, Seams};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::replica::{Groups, ShardContext};
 use margay_types::Rules;
 use margay_wire::peer::{Plea, pleas};
 

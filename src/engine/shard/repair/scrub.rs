@@ -6,11 +6,9 @@
 //! ```
 
 use crate::limits::{CHECK_PERIOD_NS, SEGMENT_FILES_NS};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::{ColdDone, ShardContext};
 use crate::storage::recovery::is_intact;
 use crate::storage::{Disk, SegmentName};
 

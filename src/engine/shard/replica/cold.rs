@@ -7,8 +7,7 @@
 //! wait in order. Some places are reserved for reads for the machines of this shard.
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::requests::requester::Requester;
+use crate::shard::parts::{PeerId, Requester};
 use crate::shard::replica::catch_up::CatchUpId;
 use crate::shard::replica::checkpoint::{DecodedState, NotRead, Piece, StreamNumber};
 use crate::shard::stored::recovery::{RecoveredReplica, ReplicaError};

@@ -1,8 +1,7 @@
 //! Marks the segments that could not be read, so that the log writes their contents again.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::{News, Seams};
+use crate::shard::replica::ShardContext;
 use crate::storage::{SegmentName, StorageError};
 
 impl<S: Seams> ShardContext<S> {

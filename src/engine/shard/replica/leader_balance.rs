@@ -15,9 +15,8 @@
 //! A leader that an operator has chosen stays for its term.
 
 use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, NOT_READY_RETRY_MS};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::{Member, Way};
 use margay_types::{GroupId, ReplicaNumber, Rules};
 use margay_wire::admin::{GroupTransfer, Intent, Transferred};

@@ -40,3 +40,9 @@ pub(crate) mod skip;
 pub(crate) mod slow_machine;
 pub(crate) mod upkeep;
 pub(crate) mod versions;
+
+pub(crate) use cold::ColdDone;
+pub(crate) use context::ShardContext;
+pub(crate) use group::leader::Leader;
+pub(crate) use group::{Group, Groups};
+pub(crate) use upkeep::Task;

@@ -10,11 +10,8 @@
 //! readmit it keeps its vote, and gets a reason instead.
 
 use crate::codes::Code;
-use crate::shard::parts::links::message::Word;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::{News, Seams, Word};
+use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::{Replica, Standing};
 use margay_types::{GroupId, Index};
 use std::collections::BTreeSet;

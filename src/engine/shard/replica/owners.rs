@@ -3,12 +3,9 @@
 
 use crate::codes::Code;
 use crate::limits::SESSIONS_LEFT_TO_OTHERS;
-use crate::shard::parts::links::address::ConnectionId;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::{NOT_READY, Requester};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::parts::requests::requester::NOT_READY;
+use crate::shard::parts::{ConnectionId, Requester, Seams};
+use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_machine::Ownership;
 use margay_raft::EntryKind;
 use margay_types::{ClientId, PrincipalId, Rules, SessionId};

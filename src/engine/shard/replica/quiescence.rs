@@ -11,11 +11,9 @@
 //! missed.
 
 use crate::limits::REST_AFTER_TICKS;
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::{PeerId, Seams};
 use crate::shard::replica::pressure::space::Space;
+use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::Member;
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::peer::{RestSays, RestWord, rest};

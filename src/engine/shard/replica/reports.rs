@@ -1,8 +1,8 @@
 //! What the layers above ask a replica.
 
 use crate::codes::Code;
-use crate::shard::parts::news::News;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::News;
+use crate::shard::replica::Group;
 use margay_machine::LiveSet;
 use margay_types::Index;
 use margay_wire::admin::system::SystemQuery;

@@ -1,14 +1,10 @@
 //! Gives each group that has work its share of a turn. The order of these steps is in `turn::shard`.
 
 use crate::limits::{GROUPS_AT_ONCE, TICK_NS};
-use crate::shard::parts::links::clock::Clock;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::{Clock, Seams};
 use crate::shard::replica::pressure::memory;
 use crate::shard::replica::pressure::space::Space;
-use crate::shard::replica::{catch_up, quiescence};
+use crate::shard::replica::{ColdDone, Group, Groups, ShardContext, catch_up, quiescence};
 use crate::storage::Sequence;
 use margay_types::GroupId;
 use std::time::Duration;

@@ -3,8 +3,8 @@
 //! Group 0 keeps a fingerprint of each shape that all nodes have offered, among the versions of machines. A leader
 //! whose binary has such a shape writes it into its group.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::Seams;
+use crate::shard::replica::ShardContext;
 use margay_machine::Registry;
 use margay_wire::admin::MachineTypes;
 use xxhash_rust::xxh3::xxh3_64;

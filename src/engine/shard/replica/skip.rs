@@ -10,13 +10,10 @@
 //! for that, it gets the state of the others.
 
 use crate::limits::{APPLY_BYTES_PER_TURN, STREAM_USELESS_NS};
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::{DecodedState, NotRead};
-use crate::shard::replica::cold::{ColdDone, LoadFor};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
-use crate::shard::replica::upkeep::Task;
+use crate::shard::replica::cold::LoadFor;
+use crate::shard::replica::{ColdDone, Group, Leader, ShardContext, Task};
 use crate::storage::{Lent, Loaded, StorageError, record};
 use margay_machine::{Callback, Host, Input, StopReason};
 use margay_raft::{Configuration, EntryKind};

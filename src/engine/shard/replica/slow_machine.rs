@@ -3,11 +3,9 @@
 //! The first slow entry causes a line in the log. If more follow, `health` reports it too: a single one may be caused
 //! by other work of the host. Entries that are only above their budget cause a line when they come again and again.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{News, Seams};
 use crate::shard::replica::group::applying::keeping_entry;
+use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record::RecordView;
 use margay_machine::Input;
 use margay_raft::EntryKind;

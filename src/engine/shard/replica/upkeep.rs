@@ -10,18 +10,17 @@
 //! To add periodic work for a group, implement [`Task`] on the subject's state and name it in `tasks!`. Work for the
 //! whole shard goes into `turn::upkeep`.
 
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::parts::versions::Versions;
 use crate::shard::replica::checkpoint::Checkpoints;
-use crate::shard::replica::context::ShardContext;
 use crate::shard::replica::divergence::OwnChain;
 use crate::shard::replica::group::events::listeners::Listeners;
 use crate::shard::replica::group::machine::MachineInstance;
 use crate::shard::replica::group::reads::Reads;
-use crate::shard::replica::group::{Group, Groups};
 use crate::shard::replica::members::reconfiguration::Reconfiguration;
 use crate::shard::replica::pressure::memory::Unloading;
 use crate::shard::replica::skip::Skips;
+use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_types::GroupId;
 use std::collections::BTreeSet;
 

@@ -13,14 +13,11 @@
 //! directory with an error that says why. A follower that receives such a record earlier accepts no entries, as if its
 //! disk were full, and requests the new manifest format.
 
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::parts::versions::Versions;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
 use crate::shard::replica::members::stamps;
 use crate::shard::replica::pressure::space::Space;
-use crate::shard::replica::shapes;
-use crate::shard::replica::upkeep::Task;
+use crate::shard::replica::{Group, Groups, ShardContext, Task, shapes};
 use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::record::{RecordKind, RecordView};
 use margay_machine::{LimitsLayout, Settings};

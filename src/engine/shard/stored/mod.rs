@@ -9,3 +9,5 @@
 pub(crate) mod checkpoint_format;
 pub(crate) mod identity;
 pub mod recovery;
+
+pub(crate) use identity::NewReplica;

@@ -1,6 +1,6 @@
 //! Read-only views for simulators and assertions: replicas and machines as they are between two turns.
 
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::cleaning;
 use crate::shard::replica::group::leader::LeaderState;
 use crate::shard::turn::shard::Shard;

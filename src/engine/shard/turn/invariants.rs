@@ -1,7 +1,7 @@
 //! Invariants that hold between any two turns of a shard. Only tests and simulators check them, because the check
 //! visits every group.
 
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::schedule;
 use crate::shard::turn::shard::Shard;
 

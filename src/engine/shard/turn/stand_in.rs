@@ -10,11 +10,9 @@
 
 use crate::limits::HOUSE_TICKS;
 use crate::shard::control::{SystemGroup, cluster_map};
-use crate::shard::parts::links::address::ConnectionId;
-use crate::shard::parts::links::message::{SiblingMessage, Word};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::{Purpose, Requester};
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::requests::requester::Purpose;
+use crate::shard::parts::{ConnectionId, Requester, Seams, SiblingMessage, Word};
+use crate::shard::replica::ShardContext;
 use crate::shard::turn::input::hops::Siblings;
 use margay_types::{Index, ShardId};
 use margay_wire::admin::system::SpreadKeyspaces;

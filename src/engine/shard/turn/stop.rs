@@ -8,11 +8,9 @@
 
 use crate::codes::Code;
 use crate::limits::{STOP_REWRITE_IDLE_TICKS, STOP_REWRITE_TICKS_MAX, STOP_TICKS, STOP_TICKS_MAX};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::replica::{Groups, ShardContext};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stop {

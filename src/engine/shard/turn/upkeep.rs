@@ -2,7 +2,7 @@
 
 use crate::limits::{HOUSE_TICKS, TICK_NS};
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::group::freeing;
 use crate::shard::replica::journal::{self, Moment};
 use crate::shard::replica::upkeep::visit;

@@ -14,15 +14,10 @@ mod needs;
 
 use crate::codes::Code;
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::links::address::ConnectionId;
-use crate::shard::parts::links::message::Word;
-use crate::shard::parts::links::outbox::Outbox;
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::requests::askers::Asked;
-use crate::shard::parts::requests::requester::{NOT_READY, Requester};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
-use crate::shard::replica::journal;
+use crate::shard::parts::requests::requester::NOT_READY;
+use crate::shard::parts::{ConnectionId, Outbox, Requester, Seams, Word};
+use crate::shard::replica::{Groups, ShardContext, journal};
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::access::{
     AccessChange, AccessRead, AccessTable, Callers, CallersRequest, Grant, Role,

@@ -1,10 +1,8 @@
 //! The role that each request needs. A request that is not named here needs an administrator of the cluster.
 
-use crate::shard::parts::links::address::ConnectionId;
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::requests::askers::Asked;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::parts::{ConnectionId, Seams};
+use crate::shard::replica::{Groups, ShardContext};
 use margay_machine::CommandView;
 use margay_types::GroupId;
 use margay_wire::admin::access::{ALL_KEYSPACES, AccessTable, Role};

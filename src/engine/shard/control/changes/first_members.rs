@@ -7,7 +7,7 @@ use super::{DOWN_TICKS, Driver, demand_live_quorum, is_live};
 use crate::limits::{GROUPS_PER_KEYSPACE_MAX, REPLICAS_DEFAULT};
 use crate::shard::control::changes::Changes;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use margay_raft::configuration::VOTERS_MAX;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::KeyspacePlace;

@@ -6,8 +6,8 @@
 use super::layout::{Lack, Layout};
 use super::{Driver, Offers};
 use crate::shard::control::changes::Changes;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::Seams;
+use crate::shard::replica::ShardContext;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::MachineOffer;
 use std::collections::BTreeMap;

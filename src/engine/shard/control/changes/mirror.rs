@@ -6,8 +6,8 @@
 use super::Driver;
 use super::needs::{adopted, system_voters_max};
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::Seams;
+use crate::shard::replica::Group;
 use margay_raft::Member;
 use margay_types::{Ballot, GroupId, History, Index, NodeId, Revision};
 use margay_wire::admin::placement::{

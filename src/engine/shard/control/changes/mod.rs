@@ -26,9 +26,8 @@ mod turn;
 
 use crate::limits::TICK_NS;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, ShardContext};
 use crate::storage::Room;
 use layout::{Layout, Liveness};
 use margay_types::{GroupId, Incarnation, Index, NodeId, Rules, Term};

@@ -7,7 +7,7 @@ use super::{Driver, Offers, demand_live_quorum, listing};
 use crate::codes::Code;
 use crate::shard::control::changes::Changes;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::parts::reason::reason;
 use crate::shard::replica::journal::note_proposed;
 use margay_types::{GroupId, NodeId, Rules, ShardId};

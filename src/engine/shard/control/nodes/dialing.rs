@@ -5,12 +5,10 @@
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::{NodeCopy, moves};
-use crate::shard::parts::links::message::Word;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
 use crate::shard::parts::node_states::NodeStates;
+use crate::shard::parts::{News, Seams, Word};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::mutant::{self, Mutant};

@@ -5,11 +5,9 @@
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::NodeCopy;
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::outbox::Outbox;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::{Outbox, PeerId, Seams};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
 use margay_types::{Index, Rules, ShardId};
 use margay_wire::admin::system::{Placed, Places};

@@ -18,7 +18,7 @@ use crate::shard::control::changes::Changes;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::NodeCopy;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::storage::Disk;
 use crate::storage::node_manifest::format_of;
 use margay_types::{Incarnation, Index, Revision, Rules};

@@ -4,9 +4,8 @@
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::recovery::promises::Promise;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::stored::identity::NewReplica;
+use crate::shard::parts::{Requester, Seams};
+use crate::shard::stored::NewReplica;
 use margay_machine::Settings;
 use margay_types::{GroupId, History, Index, Rules};
 use margay_wire::admin::placement::PlacementsRead;

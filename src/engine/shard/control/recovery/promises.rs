@@ -7,8 +7,8 @@
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::Seams;
+use crate::shard::replica::ShardContext;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Ballot, Rules};
 use margay_wire::admin::{RecoveryPromise, Run};

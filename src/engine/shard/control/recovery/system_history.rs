@@ -3,7 +3,7 @@
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::{Ballot, Index, Stamp};
 

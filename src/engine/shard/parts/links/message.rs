@@ -8,7 +8,7 @@ use crate::shard::parts::links::question::{Part, Question};
 use crate::shard::parts::node_states::NodeStates;
 use crate::shard::parts::timing::TimingOrder;
 use crate::shard::parts::versions::Versions;
-use crate::shard::stored::identity::NewReplica;
+use crate::shard::stored::NewReplica;
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::{GroupId, Index, NodeId, Revision};
 use margay_wire::admin::access::AccessTable;

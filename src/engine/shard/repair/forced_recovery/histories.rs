@@ -14,13 +14,11 @@
 use super::survivors::survivor_of_damaged;
 use super::take_over::stand_aside;
 use crate::codes::Code;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::Replicas;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
-use crate::shard::stored::identity::NewReplica;
+use crate::shard::replica::{Groups, ShardContext};
+use crate::shard::stored::NewReplica;
 use margay_raft::{Lineage, Position, Standing};
 use margay_types::{GroupId, History, Index, NodeId, Recovery, ReplicaNumber, Rules};
 use margay_wire::admin::LogEnd;

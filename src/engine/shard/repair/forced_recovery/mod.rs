@@ -13,10 +13,9 @@ pub(crate) mod histories;
 pub(crate) mod survivors;
 mod take_over;
 
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::repair::Repairs;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::replica::{Groups, ShardContext};
 
 pub(crate) use histories::{OtherHistories, Succession};
 pub(crate) use survivors::survivor_of_damaged;

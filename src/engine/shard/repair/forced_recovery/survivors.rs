@@ -1,12 +1,10 @@
 //! What a node has of a group, for an operator who must choose the log with which it continues.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{OtherHistories, Replicas, TakeOvers};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
 use crate::shard::replica::history::whole_history;
+use crate::shard::replica::{Group, ShardContext};
 use margay_raft::{Configuration, Member, Standing};
 use margay_types::{GroupId, History, NodeId, ReplicaNumber};
 use margay_wire::admin::{LogEnd, Remains, RemainsState, Survivor};

@@ -7,12 +7,10 @@
 
 use super::survivors::survivor_of;
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{OtherHistories, Replicas};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::recovery::GroupStatus;
 use crate::storage::{Sequence, record};
 use margay_raft::{Member, Standing};

@@ -18,11 +18,9 @@ mod pacer;
 mod rate;
 
 use crate::limits::{FEED_ENTRIES_LEFT, FEED_ENTRIES_MIN, FEED_PIECE_BYTES};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::cold::{ColdDone, LoadFor};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::leader::Leader;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::Seams;
+use crate::shard::replica::cold::LoadFor;
+use crate::shard::replica::{ColdDone, Group, Groups, Leader, ShardContext};
 use crate::storage::{Disk, Lent, Loaded, Room};
 use follower::CatchUp;
 use margay_raft::{AppendEntries, Position};

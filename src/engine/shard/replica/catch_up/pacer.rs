@@ -11,10 +11,9 @@
 //! The time of a piece is booked in the budget of the node, so shards that send at once take turns, too.
 
 use crate::limits::{FEED_LATE_NS, FEED_PATIENCE_NS, FEED_PIECE_BYTES};
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::catch_up::rate::Rate;
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::{ColdDone, ShardContext};
 use crate::storage::{Chore, Disk, Sequence};
 use margay_types::{GroupId, Index, ReplicaNumber, Term};
 use std::collections::VecDeque;

@@ -11,12 +11,9 @@
 //! the small groups in time.
 
 use crate::limits::STREAM_REPEAT_NS;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::replica::checkpoint::decoding::{DecodedState, NotRead};
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
 use margay_machine::{Host, HostError, StopReason, Stopped};
 use margay_types::{GroupId, Rules};
 use margay_wire::peer::KeptSays;

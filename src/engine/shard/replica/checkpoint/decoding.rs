@@ -4,9 +4,8 @@
 //!   log ── chunks ──> a thread: opening, state ──> Arrived ──> the shard makes the machine of it, which is quick
 //! ```
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{ColdDone, ShardContext};
 use crate::shard::stored::checkpoint_format::Opening;
 use crate::storage::{ChunkReader, Disk, room_for_states};
 use crossbeam::channel::{self, TryRecvError, TrySendError};

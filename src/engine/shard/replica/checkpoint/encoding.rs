@@ -16,10 +16,10 @@
 //! as a whole: the encoder waits until the log has taken its pieces.
 
 use crate::limits::CHECKPOINT_CHUNK_BYTES;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::encoders::CHUNK_PAUSE;
-use crate::shard::replica::cold::{ColdDone, ColdInbox};
-use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::cold::ColdInbox;
+use crate::shard::replica::{ColdDone, ShardContext};
 use crate::storage::{Chore, Disk};
 use crossbeam::channel::{self, Receiver, Sender, TryRecvError};
 use margay_machine::{DecodeError, FrozenHost, Host, HostError, Registry, Sink, Stream, guard};

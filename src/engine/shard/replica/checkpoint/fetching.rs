@@ -9,11 +9,10 @@
 //! where it was after a restart of either side, even with a newer checkpoint.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, STREAM_PATIENCE_NS, STREAM_REPEAT_NS};
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::incoming::{Sender, Stage};
 use crate::shard::replica::cleaning::{Next, id_of};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record::RecordView;
 use crate::storage::{Copied, Disk, EntryId, Log, Sequence};
 use margay_machine::LiveSet;

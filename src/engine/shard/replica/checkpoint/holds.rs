@@ -16,12 +16,10 @@
 //! Commands that meet a hold are refused as not ready, as during a transfer, and their clients send them again.
 
 use crate::limits::{BACKUP_HOLD_NS, BACKUP_QUIET_NS, MEMORY_EXHAUSTED_PERCENT, PIN_BYTES};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
+use crate::shard::parts::{Requester, Seams};
 use crate::shard::replica::checkpoint::pins::{Claim, PIN_GONE, PinKey};
-use crate::shard::replica::cold::{ColdDone, ForBackup};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::cold::ForBackup;
+use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
 use crate::storage::{Disk, Room};
 use margay_raft::{Position, ReadId};
 use margay_types::GroupId;

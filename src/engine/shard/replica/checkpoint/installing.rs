@@ -1,9 +1,8 @@
 //! Switches a replica to a state that arrived: core, log and machine together, in one turn.
 
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::replica::{Group, ShardContext};
 use crate::storage::payload::{CheckpointPointer, Tail};
 use margay_raft::{Configuration, Refill, Role};
 use margay_types::{Index, Rules};

@@ -38,11 +38,8 @@ use crate::limits::{
     CHECKPOINT_TRIGGER_BYTES, CHECKPOINT_TRIGGER_BYTES_PER_SESSION, CHECKPOINT_TRIGGER_FACTOR,
     STREAM_USELESS_NS,
 };
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
-use crate::shard::replica::upkeep::Task;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, Leader, ShardContext, Task};
 use encoders::Encoders;
 use incoming::Incoming;
 use margay_machine::LiveSet;

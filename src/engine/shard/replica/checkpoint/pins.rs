@@ -11,13 +11,11 @@
 //! A pin outlasts the leadership. It ends when its operator is silent, or when it holds space that the log needs.
 
 use crate::limits::{BACKUP_PATIENCE_NS, BACKUP_PINS_MAX, NOT_READY_RETRY_MS};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
+use crate::shard::parts::{Requester, Seams};
 use crate::shard::replica::checkpoint::digest::Digest;
 use crate::shard::replica::checkpoint::holds::Moment;
 use crate::shard::replica::checkpoint::reading::{Reader, Wanted};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::{PinnedCheckpoint, Room, Sequence};
 use margay_machine::LiveSet;
 use margay_raft::Position;

@@ -4,13 +4,11 @@
 //! cannot be read ends the run: the next one writes a new checkpoint.
 
 use crate::limits::{BACKUP_MENDING_NS, KEPT_IDS_MAX};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
+use crate::shard::parts::{Requester, Seams};
 use crate::shard::replica::checkpoint::pins::{NOT_READY, PIN_GONE, PinKey};
 use crate::shard::replica::cleaning::id_of;
-use crate::shard::replica::cold::{ColdDone, ForBackup};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::replica::cold::ForBackup;
+use crate::shard::replica::{ColdDone, Group, ShardContext};
 use crate::shard::stored::checkpoint_format::Opening;
 use crate::storage::{Disk, EntryId, Sequence};
 use margay_types::{Index, OperationId};

@@ -1,14 +1,11 @@
 //! A member receives a checkpoint: it asks for the chunks, and writes them into its log beside its present state.
 
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, STREAM_WITHOUT_ROOM_NS, UNLOADED_FOR_REFILL_BYTES};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::replica::checkpoint::decoding::{DecodedState, NotRead};
 use crate::shard::replica::checkpoint::fetching::Fetch;
 use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage, StreamNumber};
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::replica::{ColdDone, Group, ShardContext};
 use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
 use crate::storage::{Room, record, room_for_states};
 use margay_machine::StopReason;

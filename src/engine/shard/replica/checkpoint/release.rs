@@ -4,14 +4,12 @@
 //! that lack them get the state as a stream.
 
 use crate::limits::{LAG_CHECKPOINT_FACTOR, LAG_KEPT_SHARE, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR};
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::Checkpoints;
 use crate::shard::replica::cleaning::{self, KeptEntries};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::leader::Leader;
-use crate::shard::replica::group::{Group, Groups};
 use crate::shard::replica::pressure::headroom::Headroom;
 use crate::shard::replica::pressure::space::Space;
+use crate::shard::replica::{Group, Groups, Leader, ShardContext};
 use crate::storage::Room;
 use margay_raft::Position;
 use margay_types::{GroupId, Index, Rules};

@@ -11,11 +11,9 @@
 
 use crate::codes::Code;
 use crate::limits::{NO_SPACE_RETRY_MS, NOT_READY_RETRY_MS};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::checkpoint_format;
 use crate::storage::record::{self, RecordView};
 use crate::storage::{Copied, Room};

@@ -4,14 +4,12 @@
 //! Chunks take turns with the entries for followers that are far behind, so that both leave the disk to others.
 
 use crate::limits::VOUCHERS_NS;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::outgoing::Outgoing;
 use crate::shard::replica::checkpoint::release::Lag;
-use crate::shard::replica::cold::{ColdDone, LoadFor};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::cold::LoadFor;
 use crate::shard::replica::group::members::Routing;
+use crate::shard::replica::{ColdDone, Group, Leader, ShardContext};
 use crate::storage::{Disk, Loaded, Room, StorageError};
 use margay_machine::StopReason;
 use margay_raft::{Member, MemberProgress, Position, Replica, Way};

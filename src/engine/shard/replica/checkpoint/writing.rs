@@ -18,12 +18,10 @@ use crate::limits::{
     CHECKPOINT_CHUNK_BYTES, CHECKPOINT_DELAY_BYTES_MAX, CHECKPOINT_DELAY_NS_MAX,
     CHECKPOINT_TRIGGER_BYTES,
 };
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::digest::Digest;
 use crate::shard::replica::checkpoint::encoding::{Encoding, Flow, Piece, deliver};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::shard::stored::checkpoint_format;
 use crate::storage::payload::{
     CHUNK_HEADER_BYTES, CheckpointPointer, ChunkHeader, POINTER_BYTES, Tail,

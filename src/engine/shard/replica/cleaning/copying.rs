@@ -4,11 +4,10 @@ use crate::limits::{
     COPY_CHECKPOINT_PAUSE_NS, COPY_CHECKPOINT_WAIT_NS, COPY_PAUSE_NS, COPY_RETRY_NS,
     SOURCE_LOOKS_PER_STEP,
 };
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::cleaning::Next;
 use crate::shard::replica::cold::Cleaned;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::replica::{Groups, ShardContext};
 use crate::storage::record::{self, RecordView};
 use crate::storage::{Chore, Copied, EntryId, LoadedKept, Room, SegmentName, Source};
 use margay_types::GroupId;

@@ -10,11 +10,9 @@ use crate::limits::{
     HOUSE_TICKS, KEPT_IDS_MAX, MENDING_PATIENCE_NS, SOURCE_LOOKS_PER_STEP, STREAM_REPEAT_NS,
     TICK_NS,
 };
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::replica::cleaning::{Next, id_of};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record::{self, RecordKind, RecordView};
 use crate::storage::{Copied, EntryId, LoadedKept};
 use margay_raft::EntryKind;

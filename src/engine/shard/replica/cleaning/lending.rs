@@ -1,13 +1,11 @@
 //! Members send each other kept entries: for a state that comes in, and in the place of damaged ones.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_LENDINGS_MAX, KEPT_READS_MAX, LAG_SEGMENTS_MIN};
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::{PeerId, Seams};
 use crate::shard::replica::checkpoint::waits_for_stream;
 use crate::shard::replica::cleaning::Next;
 use crate::shard::replica::cold::Cleaned;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::{EntryId, LoadedKept, Room};
 use margay_types::ReplicaNumber;
 use margay_wire::peer::{self, Envelope, KeptSays, Repack};

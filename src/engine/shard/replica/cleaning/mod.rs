@@ -18,10 +18,9 @@ mod rebuilding;
 mod sweeping;
 
 use crate::limits::{REBUILDS_MAX, REMAINS_PER_STEP};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::cold::{Cleaned, ColdDone};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::Seams;
+use crate::shard::replica::cold::Cleaned;
+use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
 use crate::storage::{Disk, EntryId};
 use copying::Copier;
 use lacking::Lacking;

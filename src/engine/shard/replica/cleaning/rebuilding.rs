@@ -9,16 +9,14 @@
 //! if nobody else can.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, REBUILD_RETRY_NS, STREAM_REPEAT_NS};
-use crate::shard::parts::links::clock::Clock;
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::news::lost_in_words;
+use crate::shard::parts::{Clock, Seams};
 use crate::shard::replica::cleaning::lacking::Lacking;
 use crate::shard::replica::cleaning::{Next, id_of};
 use crate::shard::replica::cold::{Cleaned, PieceId};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
 use crate::shard::replica::group::applying::keeping_entry;
 use crate::shard::replica::group::machine_state::MachineState;
+use crate::shard::replica::{Group, ShardContext};
 use crate::storage::{LoadedKept, Sequence, record};
 use margay_machine::{StopReason, Stopped};
 use margay_raft::Applies;

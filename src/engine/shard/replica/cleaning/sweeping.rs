@@ -4,10 +4,9 @@
 //! above the newest one stay, and nothing is swept while a state comes in.
 
 use crate::limits::{CHECKPOINT_TRIGGER_FACTOR, STREAM_RESUME_NS, SWEEP_PAGES_PER_STEP};
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::cleaning::{KeptEntries, Next, id_of};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::{EntryId, Room, Sequence};
 use margay_machine::LiveSet;
 use margay_types::mutant::{self, Mutant};

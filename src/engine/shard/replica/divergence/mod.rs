@@ -18,13 +18,9 @@ mod chains;
 mod witnesses;
 
 use crate::shard::parts::error::ShardError;
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::parts::{PeerId, Seams};
 use crate::shard::replica::group::members::Routing;
-use crate::shard::replica::group::{Group, Groups};
-use crate::shard::replica::upkeep::Task;
+use crate::shard::replica::{Group, Groups, Leader, ShardContext, Task};
 use chains::{Chain, Difference, Verdict};
 use margay_machine::{Host, StopReason};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};

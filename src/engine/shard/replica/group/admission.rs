@@ -12,10 +12,9 @@
 
 use crate::limits::{NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_MS_MAX, PROPOSALS_MAX};
 use crate::shard::capacity::disk;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::parts::requests::waiters::Waiters;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::{Leader, ShardContext};
 use crate::storage::{Room, record};
 use margay_machine::{CheckedCommand, CommandView, Shortage};
 use margay_types::{GroupId, SessionId};

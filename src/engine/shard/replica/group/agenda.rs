@@ -13,9 +13,8 @@
 //! group reads cold memory, so no group is visited without need: a single command of a group costs two visits at its
 //! leader and one at each follower. `prefetching.rs` makes the visits that remain cheaper.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, ShardContext};
 use margay_raft::Effect;
 use margay_types::GroupId;
 

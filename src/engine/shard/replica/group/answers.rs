@@ -1,12 +1,11 @@
 //! Translates the answers of a machine's host to the wire protocol, and sends them to the requests that wait.
 
 use crate::limits::OVERLOADED_RETRY_MS;
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::requests::attachments::Attachment;
-use crate::shard::parts::requests::requester::{Purpose, Requester};
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::requests::requester::Purpose;
+use crate::shard::parts::{Requester, Seams};
 use crate::shard::replica::group::duplicates::Duplicate;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::{Leader, ShardContext};
 use margay_machine::{Answers, Code, Host, HostAnswer, Outcome, Recipient};
 use margay_types::{ClientId, Index, SequenceNumber, SessionId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};

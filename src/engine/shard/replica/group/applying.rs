@@ -7,13 +7,11 @@
 //! is. A machine may also pause inside an entry, which ends its turn.
 
 use crate::limits::APPLY_BYTES_PER_TURN;
-use crate::shard::parts::links::clock::Clock;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::cold::{ColdDone, LoadFor};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{Clock, Seams};
+use crate::shard::replica::cold::LoadFor;
 use crate::shard::replica::group::backlog::Backlog;
 use crate::shard::replica::slow_machine::BUDGET_NS;
+use crate::shard::replica::{ColdDone, Group, ShardContext};
 use crate::storage::record::{self, RecordKind, RecordView};
 use crate::storage::{Disk, Lent, Loaded, StorageError};
 use margay_machine::{

@@ -4,11 +4,9 @@
 //! for memory, because only timers may be able to free the room.
 
 use crate::codes::Code;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{News, Seams};
 use crate::shard::replica::group::applying::Loading;
+use crate::shard::replica::{Group, ShardContext};
 use margay_raft::MemberProgress;
 use margay_types::{Index, Rules};
 use margay_wire::peer::KeptSays;

@@ -1,7 +1,8 @@
 //! How much the machines of a shard may still apply in this turn. Heartbeats must leave in time, however slow they are.
 
 use crate::limits::SHARD_APPLY_BYTES_PER_TURN;
-use crate::shard::parts::links::clock::{Clock, ThreadTime};
+use crate::shard::parts::Clock;
+use crate::shard::parts::links::clock::ThreadTime;
 use crate::shard::replica::slow_machine::SLOW_APPLY_NS;
 
 /// The machines of a shard may apply for this long in a turn. Heartbeats are sent every 60 ms and must be on time.

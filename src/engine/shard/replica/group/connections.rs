@@ -1,9 +1,8 @@
 //! What a replica does when there is a new connection to one of its members.
 
+use crate::shard::parts::Seams;
 use crate::shard::parts::links::peers::Peers;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::replica::{Group, ShardContext};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{NodeId, ProcessLife, ReplicaNumber};
 

@@ -5,10 +5,8 @@
 //! own disk (thesis 10.2.1).
 
 use crate::limits::{APPEND_BYTES_MAX, GROUP_WINDOW_BYTES};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::record::{self, RecordView};
 use crate::storage::{Entries, Lent, NewEntry};
 use margay_raft::{

@@ -4,14 +4,11 @@
 //! a restart cost no more than one pass over the last entries.
 
 use crate::limits::WAITERS_MAX;
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::requests::digest::CommandDigest;
-use crate::shard::parts::requests::requester::Requester;
 use crate::shard::parts::requests::waiters::CommandName;
+use crate::shard::parts::{Requester, Seams};
 use crate::shard::replica::cold::LoadFor;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::{Lent, record};
 use margay_types::Index;
 use margay_wire::refusal::Refusal;

@@ -7,10 +7,8 @@
 //!
 //! Machines finish a large deletion in timers. But timers could also go on for ever, so their ticks are counted.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::leader::Leader;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, Groups, Leader, ShardContext};
 use crate::storage::Room;
 use margay_raft::EntryKind;
 

@@ -1,10 +1,9 @@
 //! Invariants of a replica that hold between two turns.
 
 use crate::limits::{WAITERS_MAX, WAITING_READS_MAX};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::Seams;
 use crate::shard::replica::group::applying::Loading;
+use crate::shard::replica::{Group, ShardContext};
 
 impl Group {
     pub(crate) fn check<S: Seams>(&self, context: &ShardContext<S>) {

@@ -11,10 +11,8 @@
 //! Starts are noted from the first read of a term that could use them. Other groups pay nothing.
 
 use crate::limits::{LEASE_PERCENT, TICK_NS};
-use crate::shard::parts::links::clock::Clock;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{Clock, Seams};
+use crate::shard::replica::{Group, ShardContext};
 use margay_raft::Round;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, Ticks};

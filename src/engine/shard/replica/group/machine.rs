@@ -4,18 +4,16 @@
 //! must not outlive the old one belongs in [`MachineInstance`], so that nobody has to remember to reset it.
 
 use crate::limits::DROPPED_AT_ONCE_BYTES_MAX;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::Triggers;
-use crate::shard::replica::context::ShardContext;
 use crate::shard::replica::divergence::OwnChain;
-use crate::shard::replica::group::Group;
 use crate::shard::replica::group::answers::refusal_of;
 use crate::shard::replica::group::applying::Loading;
 use crate::shard::replica::group::backlog::Backlog;
 use crate::shard::replica::group::events::listeners::Way;
 use crate::shard::replica::group::machine_state::MachineState;
 use crate::shard::replica::slow_machine::SlowEntries;
-use crate::shard::replica::upkeep::Task;
+use crate::shard::replica::{Group, ShardContext, Task};
 use crate::storage::{Disk, StorageError};
 use margay_machine::{Host, Outcome, StopReason, Stopped};
 use margay_raft::{Applies, Configuration};

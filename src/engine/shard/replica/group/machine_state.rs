@@ -11,7 +11,7 @@
 
 use crate::codes::Code;
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::parts::news::News;
+use crate::shard::parts::News;
 use margay_machine::{StopReason, Stopped};
 use margay_types::GroupId;
 use margay_wire::refusal::Refusal;

@@ -3,11 +3,10 @@
 //! This repeats the configuration in force, but lies in the replica's own memory instead of behind three pointers. With
 //! a thousand groups, that difference is most of the cost of a heartbeat.
 
+use crate::shard::parts::Seams;
 use crate::shard::parts::links::peers::Route;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
 use crate::shard::replica::members::stamps::PeerStamps;
+use crate::shard::replica::{Group, ShardContext};
 use margay_raft::configuration::MEMBERS_MAX;
 use margay_raft::{Configuration, Replica};
 use margay_types::mutant::{self, Mutant};

@@ -40,10 +40,10 @@ mod table;
 mod ticks;
 pub(crate) mod timers;
 
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
+use crate::shard::replica::ShardContext;
 use crate::shard::replica::checkpoint::Checkpoints;
 use crate::shard::replica::cleaning::KeptEntries;
-use crate::shard::replica::context::ShardContext;
 use crate::shard::replica::group::events::listeners::Listeners;
 use crate::shard::replica::journal::GroupJournal;
 use crate::shard::replica::leader_balance::Tenure;

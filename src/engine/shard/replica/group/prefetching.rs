@@ -3,9 +3,8 @@
 //! A visit to a cold group waits for memory about ten times, one wait after the other. Asked for together, the lines
 //! arrive in the time of one or two. Where the next groups are known, they are fetched while the present one is served.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_machine::Host;
 use margay_machine::shared::{prefetch, prefetch_ends};
 use margay_types::GroupId;

@@ -12,15 +12,12 @@ use crate::limits::{
     COMMAND_BYTES_MAX, GROWTH_UNCHECKED_BYTES_MAX, OVERLOADED_RETRY_MS, PROPOSAL_BYTES_MAX,
     WAITERS_MAX,
 };
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::requests::attachments::Attachment;
 use crate::shard::parts::requests::digest::CommandDigest;
-use crate::shard::parts::requests::requester::Requester;
 use crate::shard::parts::requests::sequencing::Place;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{Requester, Seams};
 use crate::shard::replica::group::duplicates::Duplicate;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::record;
 use margay_machine::{CommandView, Outcome, SKIP};
 use margay_raft::{EntryKind, ProposeError};

@@ -19,12 +19,10 @@ use crate::limits::{
     LATER_QUERY_MS, MAP_CONFIRMATION_MS, MAP_CONFIRMATION_MS_MAX, OVERLOADED_RETRY_MS,
     WAITING_READ_MS,
 };
-use crate::shard::parts::links::clock::Clock;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::{Purpose, Requester};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::requests::requester::Purpose;
+use crate::shard::parts::{Clock, Requester, Seams};
 use crate::shard::replica::group::reads::Question;
+use crate::shard::replica::{Group, ShardContext};
 use margay_raft::{ReadId, Standing};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, SequenceNumber, SessionId};

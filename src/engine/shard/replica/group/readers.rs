@@ -9,11 +9,9 @@
 //! readers as soon as it knows, and they go on at another replica.
 
 use crate::limits::{NOT_READY_RETRY_MS, READER_LAG_ENTRIES_MAX};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{Requester, Seams};
 use crate::shard::replica::group::events::listeners::Way;
+use crate::shard::replica::{Group, ShardContext};
 use margay_raft::Standing;
 use margay_types::{Index, ReplicaNumber};
 use margay_wire::client::{Attach, Attached, Attachment};

@@ -3,14 +3,10 @@
 use crate::limits::{
     NOT_READY_RETRY_MS, WAITING_READ_BYTES_MAX, WAITING_READ_MS, WAITING_READS_MAX,
 };
-use crate::shard::parts::links::clock::Clock;
-use crate::shard::parts::links::outbox::Outbox;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
-use crate::shard::parts::requests::requester::{Freshness, Purpose, Requester};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, answers};
-use crate::shard::replica::upkeep::Task;
+use crate::shard::parts::requests::requester::{Freshness, Purpose};
+use crate::shard::parts::{Clock, News, Outbox, Requester, Seams};
+use crate::shard::replica::group::answers;
+use crate::shard::replica::{Group, ShardContext, Task};
 use margay_machine::{Host, Outcome, QueryError};
 use margay_raft::ReadId;
 use margay_types::mutant::{self, Mutant};

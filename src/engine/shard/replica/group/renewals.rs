@@ -6,11 +6,8 @@
 //! after the client *sent* the request.
 
 use crate::limits::WAITING_RENEWALS_MAX;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::parts::{Requester, Seams};
+use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_types::{LogTime, SessionId};
 use margay_wire::client::{Renew, ResponseHead};
 use margay_wire::refusal::Refusal;

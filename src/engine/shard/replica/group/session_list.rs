@@ -1,10 +1,9 @@
 //! What operators ask of the sessions of a group: a page of them, or the end of one.
 
 use crate::limits::{NOT_READY_RETRY_MS, SESSIONS_PER_PAGE_MAX};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::{Purpose, Requester};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::parts::requests::requester::Purpose;
+use crate::shard::parts::{Requester, Seams};
+use crate::shard::replica::{Leader, ShardContext};
 use margay_machine::{ListedSession, SessionNumber};
 use margay_raft::EntryKind;
 use margay_types::Rules;

@@ -4,13 +4,10 @@
 //! per quarter of the shortest timeout. An expiry is only proposed; whether the session expires is decided when the
 //! entry is applied.
 
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::requests::attachments::Attachment;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::{Leader, LeaderState};
-use crate::shard::replica::upkeep;
+use crate::shard::parts::{Requester, Seams};
+use crate::shard::replica::group::leader::LeaderState;
+use crate::shard::replica::{Group, Leader, ShardContext, upkeep};
 use crate::storage::record;
 use margay_machine::{
     EXPIRIES_PER_ENTRY_MAX, Open, REFRESHES_PER_ENTRY_MAX, Refresh, SESSION_TIMEOUT_MS_MAX,

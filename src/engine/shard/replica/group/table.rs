@@ -1,9 +1,7 @@
 //! The groups of a shard, and the two ways in which an input finds its group.
 
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{PeerId, Seams};
+use crate::shard::replica::{Group, ShardContext};
 use crate::storage::GroupTable;
 use margay_types::GroupId;
 use margay_wire::peer::Envelope;

@@ -1,8 +1,7 @@
 //! A group gets the shard's ticks only when it is visited, so idle groups cost nothing.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, ShardContext};
 
 impl Group {
     /// Lets the core count the ticks since its last input. This must come before every other input, so that the core

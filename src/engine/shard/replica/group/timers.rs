@@ -4,10 +4,8 @@
 //! the time down: one second after its election, then at doubling intervals, and before it hands over. A leader that
 //! fails later than that loses at most half of its term, so changes of leader cannot put a deadline off for ever.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_raft::EntryKind;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{LogTime, Rules};

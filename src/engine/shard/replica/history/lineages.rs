@@ -1,11 +1,8 @@
 //! Carries the messages by which replicas find out whether their logs have one history, and sets a replica aside whose
 //! machine finds two.
 
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::{News, PeerId, Seams};
+use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_machine::StopReason;
 use margay_raft::{LineageMessage, Replica, Standing};
 use margay_types::{ReplicaNumber, Rules};

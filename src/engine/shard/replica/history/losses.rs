@@ -1,10 +1,8 @@
 //! A replica gave up its state or entries by itself, and they may have been the only copy. Nothing is wrong with it
 //! afterwards, so the reason in `health` lasts, also across restarts, until an operator acknowledges it.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{News, Seams};
+use crate::shard::replica::{Group, ShardContext};
 use margay_machine::StopReason;
 use margay_raft::{PossibleLosses, Replica};
 

@@ -8,9 +8,8 @@
 //! The machine then differs from every other one, so this is a forced recovery. The group usually has a leader all the
 //! same, because a stopped replica leads if no other can. Such a leader answers nothing, so no lease is in the way.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, ShardContext};
 use margay_raft::MemberProgress;
 use margay_types::Index;
 use margay_wire::admin::RecoverStep;

@@ -10,9 +10,8 @@ pub(crate) mod lineages;
 mod losses;
 mod lost_entries;
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record;
 use margay_types::{Ballot, History, Index};
 use margay_wire::admin::LogEnd;

@@ -7,11 +7,9 @@ use crate::codes::Code;
 use crate::limits::{
     JOURNAL_COMMANDS_MAX, JOURNAL_LINES_MAX, JOURNAL_PATIENCE_NS, JOURNAL_WINDOW_NS,
 };
-use crate::shard::parts::links::clock::Clock;
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::links::taps::Tapped;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::{Clock, Requester, Seams};
+use crate::shard::replica::ShardContext;
 use crate::shard::replica::journal::Moment;
 use crate::shard::replica::journal::wording::{Wording, wording_of};
 use margay_wire::admin::OperatorRequest;

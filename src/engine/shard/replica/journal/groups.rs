@@ -6,11 +6,10 @@
 
 use crate::codes::Code;
 use crate::limits::JOURNAL_SUMS_MAX;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::Seams;
 use crate::shard::replica::journal::wording::listed;
 use crate::shard::replica::journal::{Journal, Moment};
+use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::{Configuration, Member, Replica};
 use margay_types::{GroupId, Index, NodeId, Term};
 use std::collections::btree_map::Entry;

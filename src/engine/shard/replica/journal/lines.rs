@@ -2,7 +2,8 @@
 
 use crate::codes::Code;
 use crate::limits::{JOURNAL_LINES_MAX, JOURNAL_WINDOW_NS};
-use crate::shard::parts::news::{News, Notices};
+use crate::shard::parts::News;
+use crate::shard::parts::news::Notices;
 use crate::shard::replica::journal::Moment;
 use margay_types::GroupId;
 use std::collections::BTreeMap;

@@ -14,9 +14,8 @@ mod lines;
 mod wording;
 
 use crate::codes::Code;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Groups, ShardContext};
 use commands::Commands;
 use groups::{Leaderless, Sums};
 use lines::Lines;

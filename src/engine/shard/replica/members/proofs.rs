@@ -1,10 +1,7 @@
 //! What shows a member that it was removed from its group.
 
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::parts::{PeerId, Seams};
+use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_raft::Lineage;
 use margay_types::{GroupId, NodeId};
 use margay_wire::peer::{Proof, RemovalWord, write_removal_word};

@@ -9,12 +9,9 @@
 //! are refused for good.
 
 use crate::limits::{INVITATION_PAUSE_NS, TICK_NS};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::parts::Seams;
 use crate::shard::replica::members::next_step::{Fitness, Next, Situation, are_valid};
-use crate::shard::replica::upkeep::Task;
+use crate::shard::replica::{Group, Leader, ShardContext, Task};
 use margay_raft::{ChangeError, Intent, Member, MemberProgress, Target};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Revision, Rules};

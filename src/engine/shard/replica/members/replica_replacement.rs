@@ -14,11 +14,9 @@
 //! is committed. A learner is replaced at once, and its successor has its intent.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::parts::Seams;
 use crate::shard::replica::members::next_step::number_after;
+use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_raft::{
     ChangeError, Configuration, Intent as Purpose, Member, MemberProgress, Target, Way,
 };

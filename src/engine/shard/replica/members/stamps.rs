@@ -9,12 +9,8 @@
 //! ```
 
 use crate::limits::STAMPS_PER_FRAME_MAX;
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::outbox::Outbox;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::{News, Outbox, PeerId, Seams};
+use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::shard::stored::identity::Identity;
 use crate::shard::stored::recovery::DamagedGroup;
 use margay_types::mutant::{self, Mutant};

@@ -11,11 +11,9 @@
 use crate::codes::Code;
 use crate::limits::HEADROOM_LOOK_TICKS;
 use crate::shard::capacity::disk;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::parts::reason::reason;
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
 use crate::storage::{Disk, Log, Room};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::HealthReason;

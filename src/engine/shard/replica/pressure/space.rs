@@ -9,13 +9,9 @@
 
 use crate::codes::Code;
 use crate::limits::{FULL_MEMORY_HAND_OVER_NS, LATELY_FULL_NS};
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
 use crate::shard::parts::reason::{HOLDERS_NAMED_MAX, entries, reason};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::leader::Leader;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::{News, PeerId, Seams};
+use crate::shard::replica::{Group, Groups, Leader, ShardContext};
 use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::record::{RecordKind, RecordView};
 use crate::storage::{Disk, Log, Room};

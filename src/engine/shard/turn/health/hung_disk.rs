@@ -4,10 +4,9 @@
 
 use crate::codes::Code;
 use crate::limits::TICK_NS;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::parts::reason::reason;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::replica::{Groups, ShardContext};
 use crate::storage::Sequence;
 use margay_types::Ticks;
 use margay_wire::admin::HealthReason;

@@ -1,10 +1,9 @@
 //! What operators see of kept entries: those of one replica, and the versions that all of a node still need.
 
 use crate::limits::KEPT_IDS_MAX;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::parts::Seams;
 use crate::shard::replica::pressure::space::Space;
+use crate::shard::replica::{Groups, ShardContext};
 use margay_machine::LiveOperation;
 use margay_types::GroupId;
 use margay_wire::admin::{KeptReport, KeptRequest, LiveCommands, LogsReport};

@@ -3,10 +3,9 @@
 //! how long.
 
 use crate::codes::Code;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::parts::reason::{reason, seconds_at_pace, spoken};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::replica::{Groups, ShardContext};
 use crate::shard::turn::health::Health;
 use margay_types::NodeId;
 use margay_wire::admin::HealthReason;

@@ -21,15 +21,13 @@ mod usage;
 
 use crate::codes::Code;
 use crate::limits::FULL_RATIO;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
 use crate::shard::parts::reason::reason;
+use crate::shard::parts::{News, Seams};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
 use crate::shard::replica::journal::{self, Moment};
 use crate::shard::replica::pressure::headroom::Headroom;
 use crate::shard::replica::pressure::space::little_space;
+use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::shard::turn::shard::Shard;
 use crate::storage::{Disk, Log};
 use hung_disk::DiskWatch;

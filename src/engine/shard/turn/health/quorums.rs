@@ -1,10 +1,8 @@
 //! What a shard adds to its status, so that an operator's verb can say what a failure would do.
 
 use crate::limits::TICK_NS;
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::parts::{PeerId, Seams};
+use crate::shard::replica::{Groups, ShardContext};
 use margay_raft::Member;
 use margay_types::{NodeId, Rules, ShardId};
 use margay_wire::admin::{JointVoters, QuorumsReport};

@@ -5,10 +5,9 @@
 use crate::limits::MemoryUse;
 use crate::limits::monitor::PEER_SILENT_TICKS;
 use crate::shard::control::{SystemGroup, keyspaces};
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::parts::meters::Counts;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::replica::{Group, ShardContext};
 use crate::shard::turn::shard::Shard;
 use margay_machine::Gauges;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules, ShardId};

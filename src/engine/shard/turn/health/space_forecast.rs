@@ -3,12 +3,11 @@
 //! operator can help before all groups of the log have to wait.
 
 use crate::codes::Code;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::parts::reason::{HOLDERS_NAMED_MAX, reason, seconds_at_pace, spoken};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
 use crate::shard::replica::pressure::headroom::ask_for_free_bytes;
+use crate::shard::replica::{Groups, ShardContext};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::HealthReason;
 use std::collections::BTreeSet;

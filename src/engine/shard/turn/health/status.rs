@@ -5,11 +5,9 @@
 
 use crate::limits::{GROUPS_PER_STATUS_MAX, TICK_NS};
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::links::clock::Clock;
 use crate::shard::parts::links::question::StatusPart;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{Clock, Seams};
+use crate::shard::replica::{Group, ShardContext};
 use crate::shard::turn::shard::Shard;
 use crate::storage::Room;
 use margay_raft::{Role, Standing};

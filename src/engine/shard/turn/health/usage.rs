@@ -2,11 +2,8 @@
 
 use super::Health;
 use crate::shard::parts::links::question::Question;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::parts::{Requester, Seams};
+use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
 use crate::storage::Disk;
 use margay_types::GroupId;
 use margay_wire::admin::{GroupUsage, UsageReport};

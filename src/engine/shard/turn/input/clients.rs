@@ -1,16 +1,13 @@
 //! Frames from clients. Each is for one session or one group. A bad frame is refused at once.
 
-use crate::shard::parts::links::address::ConnectionId;
 use crate::shard::parts::links::principal::{Origin, Principal};
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::requests::askers::Asked;
 use crate::shard::parts::requests::attachments::Attachment;
-use crate::shard::parts::requests::requester::{Purpose, Requester};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::requests::requester::Purpose;
+use crate::shard::parts::{ConnectionId, Requester, Seams};
 use crate::shard::replica::group::events::listeners::Way;
 use crate::shard::replica::group::queries::Wish;
-use crate::shard::replica::journal;
+use crate::shard::replica::{Group, ShardContext, journal};
 use crate::shard::turn::shard::Shard;
 use margay_types::{GroupId, Overflow, Term};
 use margay_wire::admin::security::SecurityReport;

@@ -1,11 +1,10 @@
 //! Client frames that hopped to another shard of the node, and the answers that came back.
 
 use crate::limits::{HOP_BYTES_MAX, NOT_READY_RETRY_MS, OVERLOADED_RETRY_MS};
-use crate::shard::parts::links::address::ConnectionId;
 use crate::shard::parts::links::crossing::Crossing;
-use crate::shard::parts::links::message::{SiblingMessage, Taken, Word};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::links::message::Taken;
+use crate::shard::parts::{ConnectionId, Seams, SiblingMessage, Word};
+use crate::shard::replica::ShardContext;
 use margay_types::{NodeId, ShardId};
 use margay_wire::peer::StepWord;
 use margay_wire::refusal::Refusal;

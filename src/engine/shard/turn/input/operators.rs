@@ -5,13 +5,10 @@ use crate::shard::control::recovery::lost_groups;
 use crate::shard::control::{
     NOT_READY, SystemGroup, access, audit, cluster_map, keyspaces, options, upgrade,
 };
-use crate::shard::parts::links::message::{SiblingMessage, Word};
 use crate::shard::parts::links::question::Question;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
+use crate::shard::parts::{Requester, Seams, SiblingMessage, Word};
 use crate::shard::repair::forced_recovery::{Replicas, StepOutcome};
-use crate::shard::replica::group::Group;
-use crate::shard::replica::{checkpoint, journal, shapes};
+use crate::shard::replica::{Group, checkpoint, journal, shapes};
 use crate::shard::turn::health;
 use crate::shard::turn::shard::Shard;
 use margay_types::ShardId;

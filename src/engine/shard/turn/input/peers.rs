@@ -2,16 +2,14 @@
 
 use crate::shard::control::twins::Caller;
 use crate::shard::control::{SystemGroup, audit, nodes};
-use crate::shard::parts::links::address::{PeerId, Places};
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::links::address::Places;
+use crate::shard::parts::{PeerId, Seams};
 use crate::shard::repair;
 use crate::shard::repair::forced_recovery::Replicas;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
 use crate::shard::replica::history::lineages;
 use crate::shard::replica::members::stamps;
 use crate::shard::replica::pressure::space;
-use crate::shard::replica::{cleaning, divergence, quiescence};
+use crate::shard::replica::{Groups, ShardContext, cleaning, divergence, quiescence};
 use crate::shard::turn::shard::Shard;
 use crate::storage::record::{self, RecordView};
 use margay_raft::AppendEntries;

@@ -13,11 +13,8 @@
 
 use super::hops::STEP_WORD_BYTES;
 use crate::shard::control::{SystemGroup, nodes, timeouts, upgrade};
-use crate::shard::parts::links::address::ConnectionId;
-use crate::shard::parts::links::message::{SiblingMessage, Word};
-use crate::shard::parts::links::outbox::Outbox;
-use crate::shard::parts::links::seams::Seams;
 use crate::shard::parts::requests::askers::Asked;
+use crate::shard::parts::{ConnectionId, Outbox, Seams, SiblingMessage, Word};
 use crate::shard::replica::versions;
 use crate::shard::turn::shard::Shard;
 use margay_types::mutant::{self, Mutant};

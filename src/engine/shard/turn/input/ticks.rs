@@ -1,6 +1,6 @@
 //! What a shard does as time passes: alarms ring, sessions are refreshed or expire, and groups get their upkeep.
 
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::replica::schedule;
 use crate::shard::turn::membership;
 use crate::shard::turn::shard::Shard;

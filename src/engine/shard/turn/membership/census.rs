@@ -8,11 +8,9 @@
 //! ```
 
 use crate::codes::Code;
-use crate::shard::control::manifest::Manifest;
-use crate::shard::parts::links::message::Word;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::control::Manifest;
+use crate::shard::parts::{News, Seams, Word};
+use crate::shard::replica::ShardContext;
 use crate::shard::replica::members::stamps::ask_for_stamps;
 use crate::shard::turn::membership::Membership;
 use crate::shard::turn::shard::Shard;

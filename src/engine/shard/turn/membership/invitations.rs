@@ -8,13 +8,12 @@
 //! No number is created twice. The log keeps a replica of the group or its tombstone, and only a greater number takes
 //! its place. So an invitation that is repeated, late, or from a leader that was deposed long ago changes nothing.
 
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::{PeerId, Seams};
 use crate::shard::repair::forced_recovery::Succession;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::replica::ShardContext;
 use crate::shard::replica::members::replica_replacement::is_overtaken;
 use crate::shard::replica::members::stamps::ask_for_stamp;
-use crate::shard::stored::identity::NewReplica;
+use crate::shard::stored::NewReplica;
 use crate::shard::turn::shard::Shard;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, History, Index, ReplicaNumber, Rules, Stamp};

@@ -2,7 +2,7 @@
 
 use crate::codes::Code;
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::links::seams::Seams;
+use crate::shard::parts::Seams;
 use crate::shard::parts::reason::reason;
 use crate::shard::turn::membership::Membership;
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules, ShardId};

@@ -23,10 +23,9 @@ pub(crate) mod tombstones;
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::recovery::system_history::SystemHistory;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::group::Groups;
+use crate::shard::replica::Groups;
 use crate::shard::stored::recovery::RecoveredReplica;
 use crate::shard::turn::shard::Shard;
 use crate::storage::Sequence;

@@ -1,7 +1,7 @@
 //! Creations under way, in the order of their steps.
 
-use crate::shard::replica::group::Groups;
-use crate::shard::stored::identity::NewReplica;
+use crate::shard::replica::Groups;
+use crate::shard::stored::NewReplica;
 use crate::shard::turn::membership::sibling_creation::SiblingCreations;
 use crate::storage::Sequence;
 use margay_types::mutant::{self, Mutant};

@@ -1,12 +1,10 @@
 //! Replicas from an earlier life of the process. Each continues where it ended, or is refused by name.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::replica::cleaning::id_of;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::{Group, Groups};
-use crate::shard::replica::older_disk;
-use crate::shard::stored::identity::{Description, Identity, NewReplica, is_tombstone};
+use crate::shard::replica::{Group, Groups, ShardContext, older_disk};
+use crate::shard::stored::NewReplica;
+use crate::shard::stored::identity::{Description, Identity, is_tombstone};
 use crate::shard::stored::recovery::{Base, RecoveredReplica, ReplicaError};
 use crate::shard::turn::shard::Shard;
 use crate::storage::payload::Created;

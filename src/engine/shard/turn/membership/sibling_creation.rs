@@ -9,10 +9,9 @@
 //! the entry created is durable in some log of this node, and no replica acts before the manifest is durable. If the
 //! process ends in between, the next one starts again from group 0, and does not write existing records a second time.
 
-use crate::shard::parts::links::message::{SiblingMessage, Word};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::stored::identity::NewReplica;
+use crate::shard::parts::{Seams, SiblingMessage, Word};
+use crate::shard::replica::ShardContext;
+use crate::shard::stored::NewReplica;
 use crate::shard::turn::membership::Membership;
 use crate::shard::turn::shard::Shard;
 use margay_types::mutant::{self, Mutant};

@@ -7,9 +7,8 @@
 //! Any word may be lost. The leader of group 0 repeats its steps, and a group its reports.
 
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Groups, ShardContext};
 use crate::shard::turn::shard::Shard;
 use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::peer::{Hint, Step, StepWord, step_word, write_step_word};

@@ -16,15 +16,12 @@
 //! The replica of group 0 does not end in this way. The node needs it until it has left.
 
 use crate::codes::Code;
-use crate::shard::parts::links::address::PeerId;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, PeerId, Seams};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{self, OtherHistories};
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Groups;
 use crate::shard::replica::members::proofs::send;
-use crate::shard::stored::identity::NewReplica;
+use crate::shard::replica::{Groups, ShardContext};
+use crate::shard::stored::NewReplica;
 use crate::shard::turn::shard::Shard;
 use crate::storage::{Sequence, StorageError, record};
 use margay_raft::{Replica, Standing};

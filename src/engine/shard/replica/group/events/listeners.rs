@@ -3,11 +3,8 @@
 //! Nothing here is replicated: after a restart or a change of leader, clients say again what they have received, and
 //! repeat the commands that wait.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
-use crate::shard::replica::upkeep::Task;
+use crate::shard::parts::{Requester, Seams};
+use crate::shard::replica::{Group, ShardContext, Task};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, LogTime, NodeId, SequenceNumber, SessionId};
 use margay_wire::client::{Attachment, Listen};

@@ -2,13 +2,10 @@
 //! for that, and lets the log know.
 
 use crate::limits::WAITERS_MAX;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{Requester, Seams};
 use crate::shard::replica::group::answers::refusal_of;
 use crate::shard::replica::group::events::listeners::Wait;
-use crate::shard::replica::group::leader::Leader;
+use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_machine::Outcome;
 use margay_types::{LogTime, SequenceNumber, SessionId};
 use margay_wire::client::{ResponseHead, write_unreceived};

@@ -2,12 +2,9 @@
 //!
 //! Events leave right after their entry. If a connection is full they stay in the host, whose bounds then decide.
 
-use crate::shard::parts::links::outbox::Outbox;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::requests::requester::Requester;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::{Outbox, Requester, Seams};
 use crate::shard::replica::group::events::listeners::Way;
+use crate::shard::replica::{Group, ShardContext};
 use margay_machine::Host;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, Overflow, SessionId};

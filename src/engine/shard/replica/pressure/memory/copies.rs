@@ -2,7 +2,7 @@
 
 use crate::limits::MemoryUse;
 use crate::shard::capacity::copies::{Allowance, Pace};
-use crate::shard::replica::group::Groups;
+use crate::shard::replica::Groups;
 use margay_types::GroupId;
 use std::collections::BTreeMap;
 

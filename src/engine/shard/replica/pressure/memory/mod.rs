@@ -23,12 +23,9 @@ use crate::limits::{
 use crate::shard::capacity::copies::Pace;
 use crate::shard::capacity::dropping::{Candidates, Largest, is_tiny};
 use crate::shard::capacity::{holes, marks};
-use crate::shard::parts::links::message::Word;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
-use crate::shard::replica::context::ShardContext;
+use crate::shard::parts::{News, Seams, Word};
 use crate::shard::replica::group::leader::LeaderState;
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::Disk;
 use copies::Copies;
 use margay_raft::Replica;

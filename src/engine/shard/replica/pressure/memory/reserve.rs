@@ -4,7 +4,7 @@
 //! be. So the node counts as full while there is just enough room for it.
 
 use crate::limits::{RESERVE_TICKS, SHRINK_TICKS};
-use crate::shard::replica::group::{Group, Groups};
+use crate::shard::replica::{Group, Groups};
 use crate::storage::Disk;
 use margay_types::GroupId;
 

@@ -12,14 +12,10 @@
 use crate::codes::Code;
 use crate::limits::RELOAD_PAUSE_NS;
 use crate::shard::capacity::attempt::Attempt;
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::parts::news::News;
+use crate::shard::parts::{News, Seams};
 use crate::shard::replica::checkpoint::{DecodedState, NotRead};
-use crate::shard::replica::cold::ColdDone;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
 use crate::shard::replica::group::machine_state::MachineState;
-use crate::shard::replica::upkeep::Task;
+use crate::shard::replica::{ColdDone, Group, ShardContext, Task};
 use crate::storage::room_for_states;
 use margay_machine::Host;
 use margay_raft::Configuration;

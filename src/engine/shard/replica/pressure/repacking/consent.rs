@@ -1,8 +1,7 @@
 //! Whether a leader lets a member go without its machine for a while.
 
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::Seams;
+use crate::shard::replica::{Group, ShardContext};
 use margay_raft::MemberProgress;
 use margay_types::ReplicaNumber;
 use margay_types::mutant::{self, Mutant};

@@ -1,10 +1,9 @@
 //! The way of one replica to where it may drop its machine.
 
 use crate::limits::{REPACK_PATIENCE_NS, STREAM_REPEAT_NS};
-use crate::shard::parts::links::seams::Seams;
-use crate::shard::replica::context::ShardContext;
-use crate::shard::replica::group::Group;
+use crate::shard::parts::Seams;
 use crate::shard::replica::pressure::repacking::consent::{self, Consent};
+use crate::shard::replica::{Group, ShardContext};
 use crate::storage::{ChunkReader, Disk, StorageError};
 use margay_types::{GroupId, Index};
 use margay_wire::peer::{KeptSays, Repack};

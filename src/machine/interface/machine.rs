@@ -179,7 +179,7 @@ pub trait Machine: Sized + 'static {
     }
 
     /// How large the state is, and how near to its limits, for the metrics of the keyspace. Any replica may be asked
-    /// once a second, so it must be quick. It has no effect on the state, so a change needs no new version.
+    /// many times a second, so it must be quick. It has no effect on the state, so a change needs no new version.
     fn fullness(&self) -> Option<Fullness> {
         None
     }

@@ -132,7 +132,9 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
     take_turn_alone();
     let mut cluster = formed(3);
     cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
-    cap(&mut cluster, 280);
+    // They get full between two checkpoints. Under a cap of 280 they do so at the first one, whose buffers can be more
+    // than such small nodes have left: then all three drop their state.
+    cap(&mut cluster, 360);
     let mut filler = Filler::open(&cluster, "kv");
     let count = filler.fill(&cluster);
     let full =

@@ -124,8 +124,8 @@ fn a_write_that_was_called_failed_does_not_land_later() {
 fn writes_go_on_when_what_filled_the_memory_is_deleted() {
     take_turn_alone();
     let mut cluster = cluster(1);
-    // The node is full at 170 MiB. Its program, its buffers and the last puts take up to 140.
-    cap(&mut cluster, 290);
+    // The node is full before its first checkpoint, and has room for its program, its buffers and the last puts.
+    cap(&mut cluster, 245);
     let door = Door::start_with(&cluster, &cluster.endpoints(), &["--timeout", "3s"]);
     let value = base64([7; 900_000]);
     let request = |key: u32| json!({"key": base64(key.to_be_bytes()), "value": value}).to_string();

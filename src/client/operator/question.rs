@@ -18,7 +18,9 @@ use margay_wire::admin::{
 use margay_wire::admin::{
     GroupsCountOn, KeptRequest, LogsRequest, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
-use margay_wire::admin::{Intent, OptionsRequest, QuorumsRequest, TypesRequest, UsageRequest};
+use margay_wire::admin::{
+    Intent, OptionsRequest, QuorumsRequest, TuningRequest, TypesRequest, UsageRequest,
+};
 use margay_wire::admin::{MovesConfirm, RecoverStep, RecoveryAction};
 use margay_wire::admin::{SessionExpire, SessionListRequest};
 
@@ -95,6 +97,7 @@ questions! {
     SlotMapRequest: FIRST, Reads;
     StatusRequest: FIRST, Reads;
     TimingRequest: READERS, Reads;
+    TuningRequest: TRUST, Reads;
     TypesRequest: TRUST, Reads;
     UsageRequest: TRUST, Reads;
 

@@ -46,6 +46,7 @@ mod slots;
 mod status;
 pub mod system;
 mod transfer;
+mod tuning;
 mod types;
 mod upgrade;
 mod usage;
@@ -100,6 +101,7 @@ pub use status::{
     ShardStatus, SpaceMark, Status, StatusRequest,
 };
 pub use transfer::{GroupTransfer, Transferred};
+pub use tuning::{CommandTimes, TuningReport, TuningRequest};
 pub use types::{MachineTypes, TypesRequest};
 pub use upgrade::{MachineOffer, Raise, Upgrade, UpgradeRequest};
 pub use usage::{GroupUsage, UsageReport, UsageRequest};

@@ -47,6 +47,7 @@ use super::skip::{GroupSkip, SkipState};
 use super::slots::{KeyspaceCreateSpread, SlotMap, SlotMapRequest, SpreadCreated};
 use super::status::{Status, StatusRequest};
 use super::transfer::{GroupTransfer, Transferred};
+use super::tuning::{TuningReport, TuningRequest};
 use super::types::{MachineTypes, TypesRequest};
 use super::upgrade::{Upgrade, UpgradeRequest};
 use super::usage::{UsageReport, UsageRequest};
@@ -199,6 +200,7 @@ requests! {
     BackupTimes(BackupTimesRequest) = BackupTimes -> Vec<LastBackup>, for Cluster;
     Diagnosis(DiagnosisRequest) = Diagnosis -> Diagnosis, for Cluster;
     Io(IoRequest) = Timing -> IoReport, for Cluster;
+    Tuning(TuningRequest) = Usage -> TuningReport, for Cluster;
     #[cfg(test)]
     Example(Example) = Example -> bool, for Group;
 }

@@ -122,6 +122,7 @@ fn need_of_operator<'a, S: Seams>(
         | Asked::Security(_)
         | Asked::Timing(_)
         | Asked::Io(_)
+        | Asked::Tuning(_)
         | Asked::Logs(_)
         | Asked::Quorums(_)
         | Asked::Usage(_)

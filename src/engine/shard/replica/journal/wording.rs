@@ -65,6 +65,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::ChangeList(_)
         | Asked::Timing(_)
         | Asked::Io(_)
+        | Asked::Tuning(_)
         | Asked::Logs(_)
         | Asked::Kept(_)
         | Asked::Chain(_)

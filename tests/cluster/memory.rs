@@ -7,6 +7,7 @@ use margay_client::typed::Session;
 use margay_resources::map::{Delete, Map, Put};
 use margay_types::GroupId;
 use serde_json::Value;
+use std::process::Command;
 use std::time::Duration;
 
 /// Restarts all nodes, so that the kernel refuses them more than this much memory.
@@ -132,9 +133,8 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
     take_turn_alone();
     let mut cluster = formed(3);
     cluster.succeeds(&["keyspace", "create", "kv", "--machine", "map"]);
-    // They get full between two checkpoints. Under a cap of 280 they do so at the first one, whose buffers can be more
-    // than such small nodes have left: then all three drop their state.
-    cap(&mut cluster, 360);
+    // They get full at about their first checkpoint.
+    cap(&mut cluster, 280);
     let mut filler = Filler::open(&cluster, "kv");
     let count = filler.fill(&cluster);
     let full =
@@ -174,6 +174,22 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
         shown["usage"][0]["memory_limit_bytes"].as_u64().unwrap() < 280 << 20,
         "{shown}"
     );
+
+    // As if a checkpoint had taken all that was left.
+    for node in &cluster.nodes {
+        let words = [
+            format!("--pid={}", node.process().id()),
+            format!("--data={}", 250 << 20),
+        ];
+        assert!(
+            Command::new("prlimit")
+                .args(words)
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+    std::thread::sleep(Duration::from_secs(2));
 
     // The session that was refused does it.
     (0..count / 2).for_each(|key| filler.delete(key));

@@ -8,8 +8,8 @@ use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::MemoryUse;
 use margay_engine::limits::{
-    CLEANUP_TICKS, FULL_MEMORY_HAND_OVER_NS, GROWTH_UNSEEN_TICKS, RELOAD_PAUSE_NS, TICK_NS,
-    UNLOAD_TICKS,
+    CLEANUP_TICKS, FULL_MEMORY_HAND_OVER_NS, GROWTH_UNSEEN_TICKS, RELOAD_PAUSE_NS, SHRINK_TICKS,
+    TICK_NS, UNLOAD_TICKS,
 };
 use margay_machine::TIMERS_PER_ENTRY_MAX;
 use margay_types::Index;
@@ -260,6 +260,46 @@ fn a_leader_that_is_about_to_be_killed_drops_its_state() {
     });
     stage.set_all(50);
     stage.relieve_follower();
+}
+
+#[test]
+fn an_exhausted_node_gives_up_the_cache_of_its_log_and_does_not_grow_into_it() {
+    let mut stage = Stage::new();
+    let is_cached = |stage: &mut Stage| {
+        let last = state(&mut stage.world, stage.leader).unwrap().0;
+        let shard = stage.world.shard(stage.leader);
+        !shard.records_in_memory(GROUP, last, last).is_empty()
+    };
+    stage.write(8, 200 << 10);
+    assert!(is_cached(&mut stage));
+    stage.set_all(95);
+    assert!(!is_cached(&mut stage));
+    stage.set_all(89);
+    assert!(matches!(
+        stage.try_to_write(10),
+        Told::Refused(Refusal::NoSpace { .. })
+    ));
+    stage.set_all(50);
+    stage.world.steps(ticks(SHRINK_TICKS));
+    stage.write(1, 200 << 10);
+    assert!(is_cached(&mut stage));
+}
+
+/// Each checkpoint takes memory, which the last holder of the state may not have.
+#[test]
+fn followers_without_their_state_cause_one_checkpoint() {
+    let mut stage = Stage::not_tiny();
+    stage.write(40, 200 << 10);
+    stage.world.steps(100);
+    stage.write(1, 10);
+    let before = state(&mut stage.world, stage.leader).unwrap().0;
+    stage.set_all(95);
+    stage.world.steps(1_000);
+    let entries = state(&mut stage.world, stage.leader)
+        .unwrap()
+        .0
+        .since(before);
+    assert_eq!(entries, 1);
 }
 
 #[test]

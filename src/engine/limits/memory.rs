@@ -31,6 +31,9 @@ pub const MEMORY_EXHAUSTED_PERCENT: u64 = 94;
 /// From here on leaders apply nothing either. What they have admitted was more than anybody could know.
 /// Test: `a_leader_that_is_about_to_be_killed_drops_its_state`.
 pub const MEMORY_CRITICAL_PERCENT: u64 = 97;
+/// An exhausted node first shrinks the cache of each log to this share.
+/// Test: `an_exhausted_node_gives_up_the_cache_of_its_log_and_does_not_grow_into_it`.
+pub const SHRUNK_CACHE_SHARE: usize = 8;
 /// While memory stays exhausted, a node unloads one state in so many ticks. What it frees takes a moment to show.
 pub const UNLOAD_TICKS: u64 = 150;
 /// A state of this size is dropped before that of the leader takes its place, however much room there is.

@@ -432,6 +432,17 @@ impl Pool {
     pub fn block_bytes(&self) -> usize {
         self.state.block_bytes
     }
+
+    /// The memory of all its blocks, free or not.
+    pub(crate) fn bytes(&self) -> usize {
+        self.state.made.get() * self.state.block_bytes
+    }
+
+    /// Gives the free blocks back to the allocator.
+    pub(crate) fn trim(&self) {
+        let freed = self.state.free.take().len();
+        self.state.made.set(self.state.made.get() - freed);
+    }
 }
 
 impl fmt::Debug for Pool {

@@ -300,7 +300,7 @@ impl<D: Disk> Log<D> {
         }
         self.note_full_segments();
         self.on_covered();
-        self.forget_old_batches();
+        self.forget_old_batches(self.options.retained_bytes);
         Ok(&self.reported)
     }
 
@@ -350,9 +350,20 @@ impl<D: Disk> Log<D> {
         self.reported.reverse();
     }
 
+    /// The memory of its batches. Most of them are written, and stay as a cache.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.pool.bytes() as u64
+    }
+
+    /// Gives most of that cache back. It grows again with the next writes.
+    pub(crate) fn shrink_cache(&mut self) {
+        self.forget_old_batches(self.options.retained_bytes / limits::SHRUNK_CACHE_SHARE);
+        self.pool.trim();
+    }
+
     /// Drops the oldest written batches from memory until the rest is within the limit.
-    fn forget_old_batches(&mut self) {
-        while self.memory.kept_bytes() > self.options.retained_bytes {
+    fn forget_old_batches(&mut self, bytes_max: usize) {
+        while self.memory.kept_bytes() > bytes_max {
             if !self.memory.forget_oldest(self.commit.durable()) {
                 return;
             }

@@ -99,6 +99,11 @@ impl Outgoing {
         }
     }
 
+    /// Has the member heard of the checkpoint at this index?
+    pub(super) fn has_offered(&self, index: Index) -> bool {
+        self.at.index == index && self.offered_ns.is_some()
+    }
+
     /// Is it time to offer the checkpoint, for the first time or again?
     pub(super) fn take_offer(&mut self, now_ns: u64) -> bool {
         let is_recent = |at_ns: u64| now_ns - at_ns < STREAM_REPEAT_NS;

@@ -467,15 +467,24 @@ impl Leader<'_> {
     }
 
     /// A member asks for a checkpoint. One with a running machine may lack even the entry of the newest checkpoint. It
-    /// cannot know that, and another one would not reach it either.
+    /// cannot know that, and another one would not reach it either. One without a machine asks until it is offered
+    /// the newest, which may first wait for vouchers.
     pub(crate) fn on_checkpoint_wanted<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
         member: ReplicaNumber,
     ) {
         let newest = self.checkpoints.newest;
-        let lacks_newest =
-            |it: MemberProgress| it.number == member && it.applies && it.match_index < newest;
+        let mut streams = self.state.streams.outgoing.iter();
+        let awaits_offer = streams.any(|it| it.to == member && !it.has_offered(newest));
+        let lacks_newest = |it: MemberProgress| {
+            it.number == member
+                && if it.applies {
+                    it.match_index < newest
+                } else {
+                    awaits_offer
+                }
+        };
         if !self.replica.progress().any(lacks_newest) {
             self.state.streams.is_checkpoint_wanted = true;
             context.upkeep.add(self.id());

@@ -3,7 +3,7 @@
 //! ```text
 //!   80 %  low         `health` has a reason
 //!   90 %  full        as on a full disk: leaders hand over, or refuse what grows the state (`space`, `admission`)
-//!   94 %  exhausted   followers apply nothing; if that lasts, the node's largest state is dropped (`unloading`)
+//!   94 %  exhausted   caches shrink, followers apply nothing; if that lasts, the largest state is dropped (`unloading`)
 //!   97 %  critical    so do leaders
 //! ```
 //!
@@ -207,7 +207,8 @@ impl Memory {
         let reserve = match self.reserve.bytes() >> 20 {
             0 => String::new(),
             mib => format!(
-                ", and keeps {mib} MiB free for timers, such as the expiry of a large lease"
+                ", and keeps {mib} MiB free for timers, such as the expiry of a large lease, \
+                 and for its caches"
             ),
         };
         let holes = self.usage.filter(|it| holes::are_many(*it));
@@ -284,7 +285,7 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
     context
         .memory
         .reserve
-        .on_tick(tick, groups, context.log.disk());
+        .on_tick(tick, groups, context.memory.mark, &mut context.log);
     if context.memory.measure(usage) {
         let text = format!("there is enough memory again: {}", context.memory.figures());
         let relief = (shard == ShardId::FIRST).then_some(News {

@@ -1,11 +1,14 @@
-//! The memory that a node keeps free for the timers of its machines.
+//! The memory that a node keeps free for the timers of its machines, and for the caches of its logs.
 //!
 //! A command that needs too much memory is refused. A timer, such as the expiry of a lease with a million keys, cannot
 //! be. So the node counts as full while there is just enough room for it.
+//!
+//! An exhausted node gives up those caches before any state. They are its margin for the buffers of a checkpoint, which
+//! on a small node are more than the gap between two marks. So no state may grow into their place.
 
-use crate::limits::{RESERVE_TICKS, SHRINK_TICKS};
+use crate::limits::{MemoryMark, RESERVE_TICKS, SHRINK_TICKS};
 use crate::shard::replica::{Group, Groups};
-use crate::storage::Disk;
+use crate::storage::{Disk, Log};
 use margay_types::GroupId;
 
 /// More than any host has, and little enough for the sum of all shards.
@@ -15,6 +18,8 @@ const SHARD_BYTES_MAX: u64 = 1 << 48;
 pub(super) struct Reserve {
     /// The groups whose machines ask for one. Only they are looked at often.
     groups: Vec<GroupId>,
+    /// While the cache is kept small: the memory that the log had before.
+    log_bytes: Option<u64>,
     shard_bytes: u64,
     node_bytes: u64,
 }
@@ -25,8 +30,15 @@ impl Reserve {
         self.node_bytes
     }
 
-    pub(super) fn on_tick(&mut self, tick: u64, groups: &Groups, disk: &impl Disk) {
+    pub(super) fn on_tick(
+        &mut self,
+        tick: u64,
+        groups: &Groups,
+        mark: MemoryMark,
+        log: &mut Log<impl Disk>,
+    ) {
         if tick.is_multiple_of(SHRINK_TICKS) {
+            self.log_bytes.take_if(|_| mark < MemoryMark::Full);
             self.groups = groups
                 .values()
                 .filter(|it| asked_bytes(it).is_some())
@@ -34,13 +46,23 @@ impl Reserve {
                 .collect();
         }
         if tick.is_multiple_of(RESERVE_TICKS) {
+            if mark == MemoryMark::Exhausted {
+                self.log_bytes.get_or_insert(log.memory_bytes());
+            }
+            let cache_bytes = self.log_bytes.map_or(0, |before| {
+                log.shrink_cache();
+                before.saturating_sub(log.memory_bytes())
+            });
             let asked = self
                 .groups
                 .iter()
                 .filter_map(|id| asked_bytes(groups.get(id)?));
-            let bytes = asked.fold(0, u64::saturating_add).min(SHARD_BYTES_MAX);
-            self.node_bytes =
-                disk.reserve_memory(std::mem::replace(&mut self.shard_bytes, bytes), bytes);
+            let bytes = asked
+                .fold(cache_bytes, u64::saturating_add)
+                .min(SHARD_BYTES_MAX);
+            self.node_bytes = log
+                .disk()
+                .reserve_memory(std::mem::replace(&mut self.shard_bytes, bytes), bytes);
         }
     }
 }

@@ -102,8 +102,10 @@ impl Rules {
     pub const ACCESS: Self = Self::new(10);
     /// The first rules by which frames have checksums, moves of nodes are counted, and leaders hold for a backup.
     pub const TRUST: Self = Self::new(11);
+    /// Version 4 of the machine `kv`, with a grace for leases, and version 2 of `lock`.
+    pub const GRACE: Self = Self::new(12);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::TRUST;
+    pub const NEWEST: Self = Self::GRACE;
 }
 
 number! {

@@ -16,7 +16,7 @@ use margay_wire::admin::system::{Creation, Placed};
 use margay_wire::admin::{Keyspace, Slots};
 use serde::{Deserialize, Serialize};
 
-/// The format of version 11, the newest.
+/// The format of versions 11 and 12, the newest.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FrozenSystem {
     first: FrozenSystem10,
@@ -112,6 +112,9 @@ impl Residual for System {
     }
 
     fn restore_old(version: u32, options: Founding, bytes: &[u8]) -> Result<Self, DecodeError> {
+        if version > 10 {
+            return Ok(Self::restore(options, FrozenSystem::decode(bytes)?));
+        }
         if version > 9 {
             return Ok(Self::restore_10(options, FrozenSystem10::decode(bytes)?));
         }
@@ -152,6 +155,9 @@ impl Residual for System {
     }
 
     fn write_old(version: u32, frozen: &FrozenSystem, sink: &mut dyn Sink) {
+        if version > 10 {
+            return frozen.encode_to(sink);
+        }
         let frozen = &frozen.first;
         if version > 9 {
             return frozen.encode_to(sink);

@@ -128,7 +128,7 @@ pub const NAMES_BYTES_MAX: usize = 256 << 10;
 impl Machine for System {
     type Options = Founding;
     type Event = Never;
-    const VERSION: u32 = 11;
+    const VERSION: u32 = 12;
     const VERSION_OLDEST: u32 = 1;
 
     fn new(options: Founding) -> Self {

@@ -238,7 +238,9 @@ fn settings_of<S: Seams>(
     };
     let settings = match settings_of(version)? {
         // Only a newer version may have these options.
-        None if asked.machine_version <= 1 && in_force.is_none() => settings_of(newest)?,
+        None if asked.machine_version <= 1 && in_force.is_none() => {
+            settings_of(context.versions.offered(&asked.machine, (oldest, newest)))?
+        }
         settings => settings,
     };
     settings.ok_or(KeyspaceRefusal::BadOptions)

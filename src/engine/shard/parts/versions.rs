@@ -3,6 +3,15 @@
 use crate::storage::node_manifest;
 use margay_types::Rules;
 
+/// Ready machines, each with rules and with the newest version that the last release before those rules has.
+const RELEASED: [(&str, Rules, u32); 5] = [
+    ("map", Rules::MEMBERS, 3),
+    ("kv", Rules::TRUST, 1),
+    ("queue", Rules::TRUST, 1),
+    ("kv", Rules::GRACE, 3),
+    ("lock", Rules::GRACE, 1),
+];
+
 /// The versions that groups should have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
@@ -35,6 +44,16 @@ impl Versions {
     pub(crate) fn are_before(&self, later: &Self) -> bool {
         let is_lower = |(name, version): &(String, u32)| self.of(name) < Some(*version);
         self.rules < later.rules || later.machines.iter().any(is_lower)
+    }
+
+    /// The newest of a binary's versions that it offers. Nodes can go back until the rules are raised, so the first
+    /// keyspace of a machine must not get one that the previous release lacks. The first rules give it the oldest.
+    pub(crate) fn offered(&self, machine: &str, (oldest, newest): (u32, u32)) -> u32 {
+        let is_first = self.rules > Rules::FIRST && self.of(machine).is_none();
+        let bounds = RELEASED
+            .iter()
+            .filter(|it| is_first && it.0 == machine && self.rules < it.1);
+        bounds.map(|it| it.2.max(oldest)).fold(newest, u32::min)
     }
 
     /// The version that groups with this machine should have.
@@ -104,6 +123,14 @@ impl Format {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_first_keyspace_gets_no_version_that_ends_the_way_back() {
+        let offered = |rules, machines| Versions::new(rules, machines).offered("kv", (1, 4));
+        let all = [Rules::ACCESS, Rules::TRUST, Rules::GRACE];
+        assert_eq!(all.map(|it| offered(it, Vec::new())), [1, 3, 4]);
+        assert_eq!(offered(Rules::TRUST, vec![("kv".to_owned(), 3)]), 4);
+    }
 
     /// Until the rules are raised, the binary before must be able to open the directory.
     #[test]

@@ -8,11 +8,15 @@ use crate::local::settings::{self, SettingOptions};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_engine::codes::{Code, Failure};
+use margay_engine::storage::FileAccess;
 use margay_node::config::{DirectIo, Fact};
+use margay_node::runtime::DirectoryLock;
 use margay_node::runtime::disk_probe::{self, DiskFacts};
 use margay_node::runtime::host::copy_on_write;
+use margay_node::runtime::host::disk_limits::Measurement;
 use serde::Serialize;
 use std::path::Path;
+use tempfile::TempDir;
 
 /// Time durable writes to a temporary file in the data directory, and check its disk
 #[derive(Args, Debug)]
@@ -20,6 +24,10 @@ use std::path::Path;
 pub(super) struct CheckDisk {
     #[command(flatten)]
     settings: SettingOptions,
+
+    /// Also find disk.iops and disk.bandwidth; this takes all of the disk for 6 s
+    #[arg(long)]
+    measure: bool,
 }
 
 /// The checks, and what was measured; null if nothing could be written.
@@ -28,6 +36,15 @@ struct DiskReport {
     #[serde(flatten)]
     report: Report,
     probe: Option<Measured>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    measured: Option<Limits>,
+}
+
+/// What the disk takes in a second.
+#[derive(Serialize)]
+struct Limits {
+    iops: u64,
+    bandwidth_bytes: u64,
 }
 
 /// The times of writes.
@@ -46,20 +63,37 @@ impl CheckDisk {
         let mut layers = self.settings.layers(globals);
         let config = settings::resolve(console, &layers)?;
         let mut host = this_host(&config, Some(&config.data))?;
-        host.probed = Some(probe(&config.data, config.direct_io)?);
+        let access = host
+            .probed
+            .insert(probe(&config.data, config.direct_io)?)
+            .access();
+        let measured = self
+            .measure
+            .then(|| Limits::measure(&config.data, access))
+            .transpose()?;
         let report = Report::new(&host, profile(&mut layers), Fact::is_of_disk);
         let exit = report.exit();
         let probe = host.timed().ok().map(Measured::new);
-        console.result(&DiskReport { report, probe }, |it| match &it.probe {
-            Some(measured) => format!("{}\n\n{}", measured.text(), it.report.text()),
-            None => it.report.text(),
-        });
+        console.result(
+            &DiskReport {
+                report,
+                probe,
+                measured,
+            },
+            |it| {
+                let parts = [
+                    it.probe.as_ref().map(Measured::text),
+                    Some(it.report.text()),
+                    it.measured.as_ref().map(Limits::text),
+                ];
+                parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
+            },
+        );
         Ok(exit)
     }
 }
 
-/// A lack of direct I/O is a result of the check, and not its failure.
-fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, Failure> {
+fn temporary_folder(directory: &Path) -> Result<TempDir, Failure> {
     if !directory.exists() {
         return Err(Failure::new(Code::DirectoryFailed)
             .with("directory", directory.display())
@@ -72,6 +106,12 @@ fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, Failure> {
         .tempdir_in(directory);
     let folder = folder.map_err(|error| failed(directory, &error))?;
     copy_on_write::turn_off(folder.path());
+    Ok(folder)
+}
+
+/// A lack of direct I/O is a result of the check, and not its failure.
+fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, Failure> {
+    let folder = temporary_folder(directory)?;
     let wanted = if wanted == DirectIo::On {
         DirectIo::Auto
     } else {
@@ -99,6 +139,35 @@ impl Measured {
             self.write_unit_bytes,
             self.write_us_p50,
             self.sync_write_us_p50,
+        )
+    }
+}
+
+impl Limits {
+    fn measure(directory: &Path, access: FileAccess) -> Result<Self, Failure> {
+        // A node would stall meanwhile, and its writes would be missing in the result.
+        if let Ok(Some(process)) = DirectoryLock::holder_of(directory) {
+            return Err(Failure::new(Code::DirectoryLocked)
+                .with("directory", directory.display())
+                .with("process", process)
+                .remedy("stop the node first, or leave out --measure"));
+        }
+        let prepared = Measurement::prepare(temporary_folder(directory)?.path(), access);
+        let limits = prepared
+            .and_then(Measurement::run)
+            .map_err(|error| failed(directory, &error))?;
+        Ok(Self {
+            iops: limits.iops,
+            bandwidth_bytes: limits.bytes_per_second,
+        })
+    }
+
+    fn text(&self) -> String {
+        format!(
+            "measured, for margay.toml:\n  disk.iops = {}\n  disk.bandwidth = \"{}MiB\"\n\
+             a volume with burst credit looks faster than it is: set no more than its provider promises",
+            self.iops,
+            self.bandwidth_bytes >> 20
         )
     }
 }

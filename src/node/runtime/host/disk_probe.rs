@@ -226,13 +226,13 @@ impl DiskFacts {
 }
 
 /// The file that the probe writes.
-struct ProbeFile {
+pub(super) struct ProbeFile {
     file: OwnedFd,
     access: FileAccess,
 }
 
 impl ProbeFile {
-    fn open(path: &Path, creation: OFlags, access: FileAccess) -> Result<Self, Errno> {
+    pub(super) fn open(path: &Path, creation: OFlags, access: FileAccess) -> Result<Self, Errno> {
         let mut flags = OFlags::RDWR | OFlags::CLOEXEC | creation;
         flags.set(OFlags::DIRECT, access == FileAccess::Direct);
         let file = openat(CWD, path, flags, Mode::from_raw_mode(0o640))?;
@@ -260,7 +260,7 @@ impl ProbeFile {
             Err(error) => return Err(error),
         }
         let block = Block::for_reading(WRITE_UNIT_BYTES);
-        self.write(&block, ReadWriteFlags::empty())?;
+        self.write(&block, 0, ReadWriteFlags::empty())?;
         fsync(&self.file)?;
         let mut plain = Vec::with_capacity(TIMED_WRITES);
         let mut synchronous = Vec::with_capacity(TIMED_WRITES);
@@ -273,14 +273,21 @@ impl ProbeFile {
 
     fn timed_write(&self, block: &Block, flags: ReadWriteFlags) -> Result<u64, Errno> {
         let begin_ns = BootClock.now_ns();
-        self.write(block, flags)?;
+        self.write(block, 0, flags)?;
         Ok(BootClock.now_ns() - begin_ns)
     }
 
-    fn write(&self, block: &Block, flags: ReadWriteFlags) -> Result<(), Errno> {
+    pub(super) fn write(
+        &self,
+        block: &Block,
+        offset: u64,
+        flags: ReadWriteFlags,
+    ) -> Result<(), Errno> {
         let count = match self.access {
-            FileAccess::Direct => pwritev2(&self.file, &[IoSlice::new(block.bytes())], 0, flags)?,
-            FileAccess::Buffered => pwrite(&self.file, block.bytes(), 0)?,
+            FileAccess::Direct => {
+                pwritev2(&self.file, &[IoSlice::new(block.bytes())], offset, flags)?
+            }
+            FileAccess::Buffered => pwrite(&self.file, block.bytes(), offset)?,
         };
         if self.access == FileAccess::Buffered && flags == ReadWriteFlags::DSYNC {
             fdatasync(&self.file)?;

@@ -9,6 +9,7 @@ mod devices;
 pub mod diagnosis;
 pub(crate) mod directory_lock;
 pub(crate) mod directory_watch;
+pub mod disk_limits;
 pub mod disk_probe;
 pub mod huge_pages;
 pub(crate) mod lock_marker;

@@ -17,7 +17,7 @@ use margay_engine::shard::{
 use margay_engine::storage::manifest::ManifestError;
 use margay_engine::storage::node_manifest::NodeManifest;
 use margay_engine::storage::recovery::RecoveryError;
-use margay_engine::storage::{Disk, LogOptions, StorageError};
+use margay_engine::storage::{Disk, DiskBudget, LogOptions, StorageError};
 use margay_machine::Registry;
 use margay_node::config::{Config, HttpTls, SecurityMode};
 use margay_node::monitor::{Monitor, Protection, Setup};
@@ -28,8 +28,8 @@ use margay_node::runtime::host::service_manager::Notifier;
 use margay_node::runtime::probe;
 use margay_node::runtime::security::handshakes::Handshakes;
 use margay_node::runtime::{
-    CoreSeams, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, RuntimeError, Security,
-    ShardCore, ShardPlacement, Shards, keep_off,
+    CoreSeams, DirectoryLock, DirectoryWatch, Executor, ExecutorConfig, HostCores, RuntimeError,
+    Security, ShardCore, ShardPlacement, Shards, keep_off,
 };
 use margay_raft::Options;
 use margay_raft::options::Window;
@@ -60,7 +60,7 @@ struct Plan {
 /// If the operating system refuses something, or a shard cannot start.
 pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, RuntimeError> {
     let Start {
-        config,
+        mut config,
         node,
         shards,
         signals,
@@ -72,13 +72,13 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
     security
         .as_deref()
         .map_or(Ok(()), |it| secure(it, &shards))?;
+    review_polling(&mut config, &shards);
     watch_memory(&config, &shards)?;
     let reserved = config.http_descriptors();
     let shares = probe::descriptor_shares_beside(probe::process_limits(), shards.len(), reserved)?;
     // It comes before the first write, so that it answers if the disk does not.
     let monitor = monitor(&config, security.as_deref(), &shards, shares.clients_max)?;
     let (disk, driver) = disk::prepare(&config)?;
-    let data = config.data.clone();
     let [life, seed, secret] = draw()?;
     let life = ProcessLife::new(life);
     let plan = Plan {
@@ -88,7 +88,7 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         },
         facts: facts(&config, node.incarnation, &disk, driver, life, seed),
         machines: machines.clone(),
-        data: config.data,
+        data: config.data.clone(),
         secret,
         security: security.clone(),
         lacks_security_mode: config.lacks_security_mode,
@@ -96,13 +96,12 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
     let preparation = Preparation::new();
     let executor = Executor::start(
         ExecutorConfig {
-            driver: config.driver,
             access: disk.access(),
             writes_in_flight: plan.log.writes_in_flight,
             kept: Some(lock.share()),
             clients_max: shares.clients_max,
             security,
-            ..ExecutorConfig::new(shards, config.listen)
+            ..executor_config(&config, shards)
         },
         Some(&signals),
         move |seams| plan.clone().make(&preparation, seams),
@@ -113,17 +112,35 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
     if let Some(monitor) = &monitor {
         monitor.attach(&executor);
     }
-    let watch = watch(&data, &lock, executor.shards());
+    let watch = watch(&config.data, &lock, executor.shards());
     let ended = executor.wait();
     drop(notifier);
     let missing = watch.and_then(DirectoryWatch::finish);
     drop(lock);
     match missing {
         Some(missing) => Err(RuntimeError::DirectoryGone {
-            directory: data,
+            directory: config.data,
             missing,
         }),
         None => ended.map(|exit| exit.failure),
+    }
+}
+
+fn executor_config(config: &Config, shards: Vec<ShardPlacement>) -> ExecutorConfig {
+    ExecutorConfig {
+        driver: config.driver,
+        disk_budget: DiskBudget::new(config.disk_iops, config.disk_bytes_per_second).map(Arc::new),
+        poll: Duration::from_micros(config.poll_us),
+        ..ExecutorConfig::new(shards, config.listen)
+    }
+}
+
+fn review_polling(config: &mut Config, shards: &[ShardPlacement]) {
+    if config.poll_us > 0
+        && let Some(reason) = HostCores::find().against_polling(shards)
+    {
+        tracing::warn!(code = %Code::PollingOff, "the shards do not poll: {reason}");
+        config.turn_polling_off();
     }
 }
 
@@ -389,6 +406,7 @@ fn facts(
             disk_probe::Durability::Told | disk_probe::Durability::Unproven => Durability::Unproven,
         },
         driver,
+        settings: config.tuning.clone(),
         io: IoSettings {
             write_unit_bytes: u32::try_from(disk.write_unit_bytes).unwrap_or(u32::MAX),
             in_flight_writes_max: u16::try_from(config.log.in_flight_writes).unwrap_or(u16::MAX),

@@ -368,6 +368,7 @@ impl Node {
             },
             raft: margay_raft::Options::default(),
             election_timeout_min: margay_types::Ticks::new(0),
+            settings: Vec::new(),
             is_bare_metal: false,
             homing_ticks: SETTLED_TICKS / 5,
             seed: place as u64 + 1,

@@ -232,6 +232,8 @@ codes! {
     FewerShards = 196, Done, "the node takes fewer shards than cores";
     /// A setting is valid, but is easily taken to mean something else.
     DoubtfulValue = 197, Done, "a value may not mean what it seems to";
+    /// `shards.poll_us` is set, and the shards have no cores of their own.
+    PollingOff = 198, Done, "the shards do not poll";
 
     /// A durable write failed. Nothing in it was acknowledged.
     LogDeviceFailed = 201, LogDeviceFailed, "the log device failed";
@@ -341,6 +343,8 @@ codes! {
     DoorNotListening = 261, Configuration, "the door cannot listen on its address";
     /// The keyspace of a door is of another kind, or the cluster lacks its machine.
     DoorWithoutStore = 262, Refused, "the door has no keyspace that it can serve";
+    /// The budget of the disk, or the device, holds up the writes of a log.
+    WritesDelayed = 263, Done, "writes are delayed";
 
     /// A file of TLS cannot be read, or does not fit the others.
     CertificateUnfit = 270, Configuration, "a certificate or its key cannot be used";

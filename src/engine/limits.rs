@@ -18,6 +18,7 @@
 
 mod access;
 mod backup;
+mod disk;
 mod journal;
 mod kept;
 mod memory;
@@ -25,7 +26,9 @@ pub mod monitor;
 mod operators;
 mod stop;
 
-pub use self::{access::*, backup::*, journal::*, kept::*, memory::*, operators::*, stop::*};
+pub use self::{
+    access::*, backup::*, disk::*, journal::*, kept::*, memory::*, operators::*, stop::*,
+};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;

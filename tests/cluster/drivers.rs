@@ -2,13 +2,13 @@
 
 use crate::harness::{
     Cluster, Node, after, demand_printed, eventually, has_io_uring, is_root, margay, name_spaces,
-    node_on, skip, text,
+    node_on, skip, take_turn_alone, text,
 };
 use crate::refusals::{behind_mount, demand};
 use crate::sandbox;
 use margay::testing::Process;
 use margay_client::operator::{Deadline, ask};
-use margay_wire::admin::{IoReport, IoRequest};
+use margay_wire::admin::{IoReport, IoRequest, TuningRequest};
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
@@ -324,4 +324,56 @@ fn a_second_mount_of_fuse_gets_no_second_node() {
     beside.spawn();
     assert_eq!(beside.wait().code(), Some(20), "without a mount");
     assert_eq!(say(&first, "kv get kv key"), "first");
+}
+
+#[test]
+fn a_node_serves_within_its_measured_limits_and_polls_only_if_pinned() {
+    // The measurement takes all of the disk.
+    take_turn_alone();
+    let cluster = Cluster::blank(0);
+    let mut node = plain(&cluster);
+    let mut measure = margay(&[
+        "check",
+        "disk",
+        "--measure",
+        "-o",
+        "json",
+        "--data",
+        text(node.data()),
+    ]);
+    let found: serde_json::Value =
+        serde_json::from_slice(&measure.output().unwrap().stdout).unwrap();
+    assert_eq!(fs::read_dir(node.data()).unwrap().count(), 0);
+    node.add_setting(&format!("disk.iops={}", found["measured"]["iops"]));
+    node.add_setting(&format!(
+        "disk.bandwidth={}",
+        found["measured"]["bandwidth_bytes"]
+    ));
+    node.add_setting("log.write_interval_us=20000");
+    node.add_setting("shards.poll_us=100");
+    node.format();
+    node.start();
+    form(&node);
+    assert!(node.log().contains("M198"), "{}", node.log());
+    let deadline = Deadline::after(Duration::from_secs(30));
+    let settings = ask(&node.address(), &TuningRequest::default(), deadline)
+        .unwrap()
+        .settings;
+    for (key, value) in [("shards.poll_us", "0"), ("log.write_interval_us", "20000")] {
+        assert!(
+            settings.contains(&(key.to_owned(), value.to_owned())),
+            "{settings:?}"
+        );
+    }
+    let refused = format!("{:?}", measure.output().unwrap());
+    assert!(refused.contains("stop the node first"), "{refused}");
+    node.kill();
+    node.set_cores(&margay::runtime::allowed_cores()[0].to_string());
+    for driver in ["auto", "epoll"] {
+        node.add_setting(&format!("io.driver={driver}"));
+        node.start();
+        assert_eq!(say(&node, "kv get kv key"), "first");
+        say(&node, "kv put kv other value");
+        assert!(node.stop().success());
+    }
 }

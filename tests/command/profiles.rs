@@ -33,6 +33,8 @@ fn every_profile_of_the_binary_is_valid_and_checks_what_a_node_needs() {
     for name in [
         "laptop",
         "vm",
+        "cloud",
+        "throughput",
         "nvme",
         "nvme-consumer",
         "low-latency",

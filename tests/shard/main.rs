@@ -13,6 +13,7 @@ mod appends;
 mod askers;
 mod backups;
 mod births;
+mod budgets;
 mod builds;
 mod caller;
 mod changes;

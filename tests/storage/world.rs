@@ -30,6 +30,7 @@ pub(crate) fn options() -> LogOptions {
         writes_in_flight: limits::WRITES_IN_FLIGHT,
         spares: 2,
         reserves_checkpoints: false,
+        write_interval_ns: 0,
         segments_max: 32,
         witness_idle: Duration::from_millis(5),
         fill_pause: Duration::ZERO,

@@ -25,6 +25,13 @@ CAP_BYTES = 448 << 20
 # The values of `io.driver` and `io.direct` that each node takes in turn. With `auto` in the place of `uring`, the walk
 # also runs where io_uring is refused.
 IO_TURNS = [("auto", "auto"), ("epoll", "auto"), ("auto", "off"), ("epoll", "off")]
+TUNING_TURNS: list[list[str]] = [
+    [],
+    ["disk.iops=1000", "disk.bandwidth=100MiB"],
+    ["log.write_interval_us=2000"],
+    ["shards.poll_us=50"],
+    ["disk.iops=3000", "log.write_interval_us=500"],
+]
 
 
 @dataclass(eq=False)
@@ -115,7 +122,8 @@ class Hosts:
     def io_settings(self, node: Node) -> list[str]:
         """Neighbours begin with different drivers, and each start changes it. A release may lack these settings."""
         driver, direct = IO_TURNS[(self._seed + self.everybody.index(node) + node.starts) % len(IO_TURNS)]
-        return [f"io.driver={driver}", f"io.direct={direct}"] if node.binary == self.margay else []
+        tuning = TUNING_TURNS[(self._seed + 2 * self.everybody.index(node) + node.starts) % len(TUNING_TURNS)]
+        return [f"io.driver={driver}", f"io.direct={direct}", *tuning] if node.binary == self.margay else []
 
     def launch(self, node: Node, cut_from: Node | None = None) -> None:
         """Starts the process, and does not wait for it."""

@@ -12,7 +12,7 @@ pub(crate) struct SettingOptions {
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<String>,
 
-    /// laptop, vm, nvme, nvme-consumer, low-latency, dense, wan, or a file
+    /// vm, cloud, nvme, low-latency, throughput, another name, or a file
     #[arg(long, value_name = "NAME|FILE")]
     pub(crate) profile: Option<String>,
 

@@ -24,6 +24,7 @@ mod outage;
 mod process;
 mod reaching;
 mod security;
+mod tuning;
 mod twins;
 mod whole;
 
@@ -143,6 +144,8 @@ impl Code {
             Self::DiskHangs => &log::DISK_HANGS,
             Self::TooFewReplicas => &whole::TOO_FEW_REPLICAS,
             Self::KeptEntriesLost => &log::KEPT_ENTRIES_LOST,
+            Self::PollingOff => &tuning::POLLING_OFF,
+            Self::WritesDelayed => &tuning::WRITES_DELAYED,
             Self::SlowWrite => &journal::SLOW_WRITE,
             Self::LeaderChanged => &journal::LEADER_CHANGED,
             Self::LeaderMissing => &journal::LEADER_MISSING,

@@ -30,6 +30,7 @@ pub use device::block::{Block, Pool, Slice};
 pub use device::budgets::Budgets;
 pub use device::budgets::Chore;
 pub use device::disk::{Aside, ColdTask, Disk, FileAccess, OpenMode, WriteToken};
+pub use device::disk_budget::DiskBudget;
 #[cfg(test)]
 pub(crate) use device::test_disk::TestDisk;
 pub use device::{block, disk};

@@ -27,6 +27,8 @@ pub struct LogOptions {
     pub retained_bytes: usize,
     /// How many durable writes may be in progress at once.
     pub writes_in_flight: usize,
+    /// The least time between the beginnings of two of them, unless a batch is full.
+    pub write_interval_ns: u64,
     /// Number of spare segments to keep ready, without the reserve.
     pub spares: usize,
     /// Whether the log also keeps spares for the next checkpoints, and refuses commands instead of using them up.
@@ -48,6 +50,7 @@ impl Default for LogOptions {
             pool_bytes: limits::BATCH_POOL_BYTES,
             retained_bytes: limits::BATCH_RETAINED_BYTES,
             writes_in_flight: limits::WRITES_IN_FLIGHT,
+            write_interval_ns: 0,
             spares: limits::SPARE_SEGMENTS,
             reserves_checkpoints: false,
             segments_max: limits::SEGMENTS_MAX,

@@ -61,6 +61,14 @@ pub struct Config {
     pub refuses_other_hosts: bool,
     /// `shards.cores`: the cores that run a shard.
     pub cores: Cores,
+    /// `shards.poll_us`.
+    pub poll_us: u64,
+    /// `disk.iops`.
+    pub disk_iops: Option<u64>,
+    /// `disk.bandwidth`.
+    pub disk_bytes_per_second: Option<u64>,
+    /// The settings that bear on speed, as they were written.
+    pub tuning: Vec<(String, String)>,
     /// `io.driver`.
     pub driver: Driver,
     /// `io.direct`.
@@ -82,6 +90,8 @@ pub struct Config {
 pub struct LogConfig {
     /// `log.in_flight_writes`: durable writes under way at once.
     pub in_flight_writes: u64,
+    /// `log.write_interval_us`: the least time between two of them.
+    pub write_interval_us: u64,
     /// `log.segment_bytes`: size of one segment file.
     pub segment_bytes: u64,
     /// `log.spares`: segments that are kept ready for use.
@@ -98,6 +108,7 @@ impl LogConfig {
         LogOptions {
             segment_bytes: self.segment_bytes,
             writes_in_flight: count(self.in_flight_writes),
+            write_interval_ns: self.write_interval_us * 1_000,
             spares: count(self.spares),
             reserves_checkpoints: self.reserves_checkpoints,
             ..LogOptions::default()
@@ -127,6 +138,18 @@ impl Config {
         }
     }
 
+    /// A measurement must not record a setting that has no effect.
+    pub fn turn_polling_off(&mut self) {
+        self.poll_us = 0;
+        for (_, text) in self
+            .tuning
+            .iter_mut()
+            .filter(|it| it.0 == setting::POLL.key)
+        {
+            *text = "0".to_owned();
+        }
+    }
+
     /// The descriptors that the HTTP port may take.
     #[must_use]
     pub fn http_descriptors(&self) -> usize {
@@ -140,6 +163,10 @@ impl Config {
         let http_listen = layers.value(&setting::HTTP_LISTEN, value::optional_address, problems);
         problems.extend(shared_port(layers, listen, http_listen.flatten()));
         let cores = layers.value(&setting::CORES, Cores::parse, problems);
+        let poll_us = layers.value(&setting::POLL, value::number, problems);
+        let iops = layers.value(&setting::DISK_IOPS, value::iops, problems);
+        let bandwidth = layers.value(&setting::DISK_BANDWIDTH, value::bandwidth, problems);
+        let write_interval_us = layers.value(&setting::WRITE_INTERVAL, value::number, problems);
         let driver = layers.value(&setting::IO_DRIVER, Driver::parse, problems);
         let direct_io = layers.value(&setting::IO_DIRECT, DirectIo::parse, problems);
         let in_flight_writes = layers.value(&setting::IN_FLIGHT_WRITES, value::number, problems);
@@ -161,16 +188,30 @@ impl Config {
             http_listen: http_listen?,
             refuses_other_hosts: refuses_other_hosts?,
             cores: cores?,
+            poll_us: poll_us?,
+            disk_iops: iops?,
+            disk_bytes_per_second: bandwidth?,
+            tuning: tuning(layers),
             driver: driver?,
             direct_io: direct_io?,
             log: LogConfig {
                 in_flight_writes: in_flight_writes?,
                 segment_bytes: segment_bytes?,
+                write_interval_us: write_interval_us?,
                 spares: spares?,
                 reserves_checkpoints: reserves?,
             },
         })
     }
+}
+
+/// The settings that bear on speed, with their texts.
+fn tuning(layers: &Layers) -> Vec<(String, String)> {
+    let subjects = ["shards.", "io.", "disk.", "log.", "memory.", "election."];
+    let keys = SETTINGS.iter().map(|it| it.key);
+    keys.filter(|key| subjects.iter().any(|it| key.starts_with(it)))
+        .filter_map(|key| Some((key.to_owned(), layers.get(key)?.0.trim().to_owned())))
+        .collect()
 }
 
 /// The problem if `http.listen` would take the port of `listen`.

@@ -24,7 +24,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Name and text of each profile in the binary.
-const PROFILES: [(&str, &str); 8] = [
+const PROFILES: [(&str, &str); 10] = [
     (
         Profile::BASE,
         include_str!("../../../tuning/profiles/base.toml"),
@@ -34,6 +34,7 @@ const PROFILES: [(&str, &str); 8] = [
         include_str!("../../../tuning/profiles/laptop.toml"),
     ),
     ("vm", include_str!("../../../tuning/profiles/vm.toml")),
+    ("cloud", include_str!("../../../tuning/profiles/cloud.toml")),
     ("nvme", include_str!("../../../tuning/profiles/nvme.toml")),
     (
         "nvme-consumer",
@@ -42,6 +43,10 @@ const PROFILES: [(&str, &str); 8] = [
     (
         "low-latency",
         include_str!("../../../tuning/profiles/low-latency.toml"),
+    ),
+    (
+        "throughput",
+        include_str!("../../../tuning/profiles/throughput.toml"),
     ),
     ("dense", include_str!("../../../tuning/profiles/dense.toml")),
     ("wan", include_str!("../../../tuning/profiles/wan.toml")),

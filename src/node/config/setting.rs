@@ -153,6 +153,46 @@ pub(super) const CORES: Setting = Setting {
     restart: Restart::Needed,
 };
 
+pub(super) const POLL: Setting = Setting {
+    key: "shards.poll_us",
+    default: Some("0"),
+    range: Some(Range::Count(0, 10_000)),
+    unit: "microseconds",
+    consequence: "for how long a shard polls after its last work before it sleeps; it saves the time to wake up, and \
+                  keeps the core busy; only pinned shards poll",
+    restart: Restart::Needed,
+};
+
+pub(super) const DISK_IOPS: Setting = Setting {
+    key: "disk.iops",
+    default: Some(NONE),
+    range: Some(Range::Count(10, 10_000_000)),
+    unit: "a second, or none",
+    consequence: "the operations that the disk allows this node; the logs write larger batches to stay below it, \
+                  instead of being throttled; `margay check disk --measure` finds it",
+    restart: Restart::Needed,
+};
+
+pub(super) const DISK_BANDWIDTH: Setting = Setting {
+    key: "disk.bandwidth",
+    default: Some(NONE),
+    range: Some(Range::Bytes(MEBIBYTE, MEBIBYTE << 20)),
+    unit: "bytes a second, or none",
+    consequence: "the bytes that the disk allows this node; background work gets what the logs leave, and load beyond \
+                  it is refused",
+    restart: Restart::Needed,
+};
+
+pub(super) const WRITE_INTERVAL: Setting = Setting {
+    key: "log.write_interval_us",
+    default: Some("0"),
+    range: Some(Range::Count(0, 20_000)),
+    unit: "microseconds",
+    consequence: "the least time between two durable writes of a shard; it saves processor time and wear, and a \
+                  command takes up to twice that much longer",
+    restart: Restart::Needed,
+};
+
 pub(super) const IO_DRIVER: Setting = Setting {
     key: "io.driver",
     default: Some("auto"),
@@ -305,14 +345,18 @@ pub(super) const HTTP_HOSTS: Setting = Setting {
 };
 
 /// All settings, in the order of the reference.
-pub const SETTINGS: [&Setting; 19] = [
+pub const SETTINGS: [&Setting; 23] = [
     &DATA,
     &LISTEN,
     &HTTP_LISTEN,
     &CORES,
+    &POLL,
     &IO_DRIVER,
     &IO_DIRECT,
+    &DISK_IOPS,
+    &DISK_BANDWIDTH,
     &IN_FLIGHT_WRITES,
+    &WRITE_INTERVAL,
     &SEGMENT_BYTES,
     &SPARES,
     &RESERVE_CHECKPOINTS,
@@ -328,7 +372,7 @@ pub const SETTINGS: [&Setting; 19] = [
 ];
 
 /// An operator should be able to know all settings.
-const SETTINGS_MAX: usize = 19;
+const SETTINGS_MAX: usize = 23;
 
 const _: () = assert!(SETTINGS.len() <= SETTINGS_MAX);
 

@@ -1,7 +1,7 @@
 //! Parses the values of settings.
 
 use super::endpoint::Endpoint;
-use super::setting::Setting;
+use super::setting::{NONE, Setting};
 use super::size::size;
 use core::net::SocketAddr;
 use std::path::PathBuf;
@@ -54,6 +54,21 @@ pub(super) fn blocks(setting: &Setting, text: &str) -> Result<u64, String> {
         return Err(format!("it must be a multiple of {BLOCK_BYTES}"));
     }
     Ok(bytes)
+}
+
+/// Operations a second, or `none`.
+pub(super) fn iops(setting: &Setting, text: &str) -> Result<Option<u64>, String> {
+    (text.trim() != NONE)
+        .then(|| number(setting, text.trim()))
+        .transpose()
+}
+
+/// Bytes a second, as in `125MiB` or `125 MiB/s`, or `none`.
+pub(super) fn bandwidth(setting: &Setting, text: &str) -> Result<Option<u64>, String> {
+    let text = text.trim().trim_end_matches("/s");
+    (text != NONE)
+        .then(|| within(setting, size(text)?))
+        .transpose()
 }
 
 /// A limit of memory, or `auto`.

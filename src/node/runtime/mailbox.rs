@@ -99,13 +99,18 @@ impl<T> Mailbox<T> {
         is_wanted.load(Ordering::Relaxed) && is_wanted.swap(false, Ordering::Relaxed)
     }
 
+    /// Is a letter there, or a wish to stop?
+    pub(crate) fn has_mail(&self) -> bool {
+        !self.shared.letters.is_empty()
+            || self.shared.has_answers.load(Ordering::Relaxed)
+            || self.shared.is_stop_wanted.load(Ordering::Relaxed)
+    }
+
     /// May the core sleep? Yes unless a letter is there, or a wish to stop; senders ring from now on.
     pub(crate) fn prepare_sleep(&self) -> bool {
         self.shared.asleep.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
-        let may_sleep = self.shared.letters.is_empty()
-            && !self.shared.has_answers.load(Ordering::Relaxed)
-            && !self.shared.is_stop_wanted.load(Ordering::Relaxed);
+        let may_sleep = !self.has_mail();
         if !may_sleep {
             self.awake();
         }

@@ -7,6 +7,7 @@ use crate::disk::names::{FileId, Names};
 use crate::disk::options::DiskOptions;
 use crate::disk::tasks::Task;
 use margay_engine::limits::MemoryUse;
+use margay_engine::storage::DiskBudget;
 use margay_engine::storage::FileAccess;
 use margay_types::Random;
 use std::cell::RefCell;
@@ -15,6 +16,7 @@ use std::io;
 use std::path::Path;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -34,6 +36,8 @@ pub(crate) struct State {
     write_count: u64,
     pub(crate) written_bytes: u64,
     pub(crate) busy_shards: u32,
+    /// The limits that its node was told.
+    pub(crate) budget: Option<Arc<DiskBudget>>,
     pub(crate) memory: Option<MemoryUse>,
     random: Random,
 }
@@ -60,6 +64,7 @@ impl State {
             write_count: 0,
             written_bytes: 0,
             busy_shards: 0,
+            budget: None,
             memory: None,
             random: Random::new(options.seed),
         }
@@ -74,6 +79,7 @@ impl State {
             spawned: Vec::new(),
             waiting: Vec::new(),
             random: self.random.clone(),
+            budget: self.budget.clone(),
             ..*self
         }
     }

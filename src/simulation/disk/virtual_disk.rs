@@ -28,6 +28,7 @@ use crate::disk::state::{State, Wait, bytes_in, power_is_off};
 use crate::disk::tasks::{Flag, Task, Tasks};
 use margay_engine::limits::MemoryUse;
 use margay_engine::storage::Chore;
+use margay_engine::storage::DiskBudget;
 use margay_engine::storage::block::{Block, Slice};
 use margay_engine::storage::disk::{ColdTask, Disk, FileAccess, OpenMode, WriteToken};
 use margay_types::ShardId;
@@ -38,6 +39,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -282,6 +284,11 @@ impl VirtualDisk {
         self.state.borrow_mut().memory = memory;
     }
 
+    /// The settings `disk.iops` and `disk.bandwidth`, from the next start on.
+    pub fn set_limits(&self, iops: Option<u64>, bytes_per_second: Option<u64>) {
+        self.state.borrow_mut().budget = DiskBudget::new(iops, bytes_per_second).map(Arc::new);
+    }
+
     fn decay(&self, path: &Path, change: impl FnOnce(&mut Contents)) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
         let FileId(at) = state.names.file(path)?;
@@ -468,6 +475,10 @@ impl Disk for VirtualDisk {
     async fn pause(&self, duration: Duration) -> io::Result<()> {
         let due = self.now() + duration;
         self.wait_until(due).await
+    }
+
+    fn budget(&self) -> Option<Arc<DiskBudget>> {
+        self.state.borrow().budget.clone()
     }
 
     fn book(&self, _: Chore, pause: Duration) -> Duration {

@@ -20,6 +20,8 @@ const FIRST_WITH_MEMORY: u64 = 7_500_000;
 const FIRST_WITH_PAUSES: u64 = 8_100_000;
 /// The same for [`Trial::Holes`] and [`Trial::Reserve`].
 const FIRST_WITH_HOLES: u64 = 9_500_000;
+/// The same for [`Trial::Paced`].
+const FIRST_WITH_PACING: u64 = 9_700_000;
 
 /// A fault or a checker that can be turned on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,11 +68,13 @@ pub enum Trial {
     Holes,
     /// Logs keep a reserve for their checkpoints.
     Reserve,
+    /// Nodes have budgets for their disks, or a least time between writes.
+    Paced,
 }
 
 impl Trial {
     /// All trials. Those that every run has come first.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 29] = [
         Self::Mistake(Mistake::New),
         Self::Mistake(Mistake::Apply),
         Self::Mistake(Mistake::Answer),
@@ -99,6 +103,7 @@ impl Trial {
         Self::Pauses,
         Self::Holes,
         Self::Reserve,
+        Self::Paced,
     ];
 
     /// Its name on the command line.
@@ -133,6 +138,7 @@ impl Trial {
             Self::Pauses => "pauses",
             Self::Holes => "holes",
             Self::Reserve => "reserve",
+            Self::Paced => "paced",
         }
     }
 
@@ -153,6 +159,7 @@ impl Trial {
             | Self::Options
             | Self::Holes
             | Self::Reserve
+            | Self::Paced
             | Self::Pauses => 4,
             Self::Moving | Self::BusyShards | Self::DamagedFrames | Self::Holds => 5,
             Self::Deleting => 8,
@@ -172,6 +179,7 @@ impl Trial {
             Self::ShortMemory | Self::Options => FIRST_WITH_MEMORY,
             Self::Pauses => FIRST_WITH_PAUSES,
             Self::Holes | Self::Reserve => FIRST_WITH_HOLES,
+            Self::Paced => FIRST_WITH_PACING,
             Self::Mistake(_)
             | Self::LargeState
             | Self::Replacing

@@ -133,6 +133,7 @@ pub fn log_options() -> LogOptions {
         writes_in_flight: 1,
         spares: 2,
         reserves_checkpoints: false,
+        write_interval_ns: 0,
         segments_max: 64,
         witness_idle: Duration::from_millis(5),
         fill_pause: Duration::from_millis(1),

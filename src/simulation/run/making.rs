@@ -38,6 +38,25 @@ const LARGE_FILLER_BYTES: u64 = 16_000;
 /// The other shards of a node with 32 cores.
 const BUSY_SHARDS: u32 = 31;
 
+/// Gives the nodes the settings that the trials ask for.
+fn configure(nodes: &mut [Node], options: &RunOptions) {
+    let mut random = Random::new(options.seed ^ 0x7061_6365);
+    for node in nodes {
+        node.log_options.reserves_checkpoints = options.trials.has(Trial::Reserve);
+        if options.trials.has(Trial::Principals) {
+            node.use_principals();
+        }
+        if options.trials.has(Trial::BusyShards) {
+            node.disk.set_busy_shards(BUSY_SHARDS);
+        }
+        if options.trials.has(Trial::Paced) {
+            let mut draw = |least: u64| random.chance(2, 3).then(|| least << random.below(6));
+            node.disk.set_limits(draw(200), draw(16 << 20));
+            node.log_options.write_interval_ns = draw(250_000).unwrap_or(0);
+        }
+    }
+}
+
 /// Builds the world that the seed and the options describe.
 #[must_use]
 pub fn make_world(options: &RunOptions, trace: Trace) -> World {
@@ -60,17 +79,7 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
         let nodes = nodes.iter_mut();
         nodes.for_each(|node| node.log_options = small_log_options());
     }
-    for node in &mut nodes {
-        node.log_options.reserves_checkpoints = options.trials.has(Trial::Reserve);
-    }
-    if options.trials.has(Trial::Principals) {
-        nodes.iter_mut().for_each(Node::use_principals);
-    }
-    if options.trials.has(Trial::BusyShards) {
-        for node in &nodes {
-            node.disk.set_busy_shards(BUSY_SHARDS);
-        }
-    }
+    configure(&mut nodes, options);
     if others.wants_checkpoints() {
         workload.filler_bytes_max = LARGE_FILLER_BYTES;
     }

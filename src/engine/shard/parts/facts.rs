@@ -21,6 +21,8 @@ pub struct NodeFacts {
     pub io: IoSettings,
     /// Its I/O driver.
     pub driver: IoReport,
+    /// Its settings that bear on speed.
+    pub settings: Vec<(String, String)>,
     /// The windows of its replicas, and their election timeout unless the cluster sets one.
     pub raft: Options,
     /// Its election timeout is never shorter, whatever the cluster sets.

@@ -2,6 +2,8 @@
 //!
 //! The numbers are plain, belong to the shard, and only grow. All times are those that the shard has read anyway.
 
+use crate::limits::WRITE_DELAYED_NS;
+use crate::shard::parts::stages::Stages;
 use crate::storage::Sequence;
 use margay_wire::code::Code;
 use std::collections::BTreeMap;
@@ -94,6 +96,8 @@ pub struct Counts {
     pub applies: Latencies,
     /// Durable writes of the log. Of those that overlap, the first one is timed.
     pub writes: Latencies,
+    /// For how long each of them was held back, if the node paces its writes.
+    pub holds: Latencies,
     pub queries: u64,
     pub elections_won: u64,
     pub refusals: BTreeMap<Code, u64>,
@@ -105,6 +109,7 @@ impl Counts {
         self.commands.add(&other.commands);
         self.applies.add(&other.applies);
         self.writes.add(&other.writes);
+        self.holds.add(&other.holds);
         self.queries += other.queries;
         self.elections_won += other.elections_won;
         for (code, count) in &other.refusals {
@@ -113,10 +118,19 @@ impl Counts {
     }
 }
 
+/// The time that went into long waits of writes, by their cause.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Delays {
+    pub(crate) budget_ns: u64,
+    pub(crate) device_ns: u64,
+}
+
 /// Keeps the counts of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
+    pub(crate) stages: Stages,
     counts: Counts,
+    delays: Delays,
     newest_submitted: Sequence,
     /// The write that is being timed, and when it began.
     timed: Option<(Sequence, u64)>,
@@ -150,19 +164,36 @@ impl Meters {
         *self.counts.refusals.entry(code).or_default() += 1;
     }
 
+    pub(crate) fn take_delays(&mut self) -> Delays {
+        std::mem::take(&mut self.delays)
+    }
+
+    pub(crate) fn on_write_held(&mut self, (held_ns, by_budget_ns): (u64, u64), now_ns: u64) {
+        self.counts.holds.record(held_ns);
+        self.stages.on_held(held_ns, now_ns);
+        if by_budget_ns >= WRITE_DELAYED_NS {
+            self.delays.budget_ns += by_budget_ns;
+        }
+    }
+
     /// Called in each turn in which a write is under way.
     #[inline]
     pub(crate) fn on_write_submitted(&mut self, newest: Sequence, now_ns: u64) {
         if newest > self.newest_submitted {
             self.newest_submitted = newest;
+            self.stages.on_submitted(newest, now_ns);
             self.timed.get_or_insert((newest, now_ns));
         }
     }
 
     #[inline]
     pub(crate) fn on_write_completed(&mut self, durable: Sequence, now_ns: u64) {
+        self.stages.on_durable(durable, now_ns);
         if let Some((_, since_ns)) = self.timed.take_if(|(timed, _)| *timed <= durable) {
             self.counts.writes.record(now_ns - since_ns);
+            if now_ns - since_ns >= WRITE_DELAYED_NS {
+                self.delays.device_ns += now_ns - since_ns;
+            }
         }
     }
 }

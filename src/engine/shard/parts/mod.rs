@@ -7,6 +7,7 @@
 //! | `alarms`, `log_clock`, `timing` | when a group is due, its log time, and the timeouts in force |
 //! | `facts`, `node_states`, `inventory`, `versions` | what is known of this node, other nodes, groups and versions |
 //! | `steps` | messages about changes of members that wait for the end of the turn |
+//! | `write_pacer`, `stages` | when the log may write, and where the time of a command goes |
 //! | `news`, `reason`, `meters`, `error` | lines of the log, reasons of `health`, counts, and why a shard ends |
 
 pub(crate) mod alarms;
@@ -20,9 +21,11 @@ pub(crate) mod news;
 pub(crate) mod node_states;
 pub(crate) mod reason;
 pub(crate) mod requests;
+pub(crate) mod stages;
 pub(crate) mod steps;
 pub(crate) mod timing;
 pub(crate) mod versions;
+pub(crate) mod write_pacer;
 
 pub(crate) use links::address::{ConnectionId, PeerId};
 pub(crate) use links::clock::Clock;

@@ -164,6 +164,8 @@ pub(crate) enum ColdDone<D: Disk> {
     Cleaning(Cleaned),
     /// The pause between two pieces for followers that are far behind is over.
     CatchUpsDue,
+    /// The log may write again, which the end of each turn tries.
+    WriteDue,
     /// An unloaded replica has read its own checkpoint.
     Reloaded {
         group: GroupId,

@@ -16,6 +16,7 @@ use crate::shard::parts::requests::responses::Responses;
 use crate::shard::parts::steps::Steps;
 use crate::shard::parts::timing::Timing;
 use crate::shard::parts::versions::{Format, Versions};
+use crate::shard::parts::write_pacer::WritePacer;
 use crate::shard::parts::{Clock, ConnectionId, Outbox, Requester, Seams, SiblingMessage, Word};
 use crate::shard::replica::catch_up::Pacer;
 use crate::shard::replica::checkpoint::{Pins, Workers};
@@ -29,7 +30,7 @@ use crate::shard::replica::older_disk::OlderDisk;
 use crate::shard::replica::pressure::memory::Memory;
 use crate::shard::replica::upkeep::Upkeep;
 use crate::storage::node_manifest::NodeManifest;
-use crate::storage::{Log, StorageError};
+use crate::storage::{Disk, Log, StorageError};
 use margay_machine::{Answers, Registry};
 use margay_raft::Effect;
 use margay_types::{ClusterId, GroupId, NodeId, Rules, ShardId};
@@ -49,6 +50,8 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) node: NodeId,
     /// The log of all groups.
     pub(crate) log: Log<S::Disk>,
+    /// `None` if it writes whenever a slot is free.
+    pub(super) write_pacer: Option<WritePacer>,
     /// The way out for frames.
     pub(crate) outbox: Exit<S::Outbox>,
     /// The source of time.
@@ -136,6 +139,7 @@ impl<S: Seams> ShardContext<S> {
         Self {
             cluster: manifest.cluster,
             node: manifest.node,
+            write_pacer: WritePacer::new(log.disk().budget(), log.options().write_interval_ns),
             log,
             outbox: Exit::new(outbox, facts.shard),
             clock,

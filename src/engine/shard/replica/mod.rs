@@ -12,6 +12,7 @@
 //! | `versions`, `shapes` | when a group raises its versions, and which types it remembers |
 //! | `divergence`, `older_disk`, `history` | what follows when results, promises or histories differ |
 //! | `skip`, `damage` | what becomes of a callback that fails everywhere, and of a segment that cannot be read |
+//! | `log_writes` | when the open batch is written |
 //! | `owners` | whose a session is |
 //! | `journal`, `slow_machine`, `reports` | what the node's log and the layers above learn |
 //!
@@ -28,6 +29,7 @@ pub(crate) mod group;
 pub(crate) mod history;
 pub(crate) mod journal;
 pub(crate) mod leader_balance;
+mod log_writes;
 pub(crate) mod members;
 pub(crate) mod older_disk;
 mod owners;

@@ -1,13 +1,12 @@
 //! Gives each group that has work its share of a turn. The order of these steps is in `turn::shard`.
 
-use crate::limits::{GROUPS_AT_ONCE, TICK_NS};
+use crate::limits::GROUPS_AT_ONCE;
 use crate::shard::parts::{Clock, Seams};
 use crate::shard::replica::pressure::memory;
 use crate::shard::replica::pressure::space::Space;
 use crate::shard::replica::{ColdDone, Group, Groups, ShardContext, catch_up, quiescence};
 use crate::storage::Sequence;
 use margay_types::GroupId;
-use std::time::Duration;
 
 /// A read of entries ended: the machines that wait for a place get their turn, and then the followers.
 pub(crate) fn give_load_places<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
@@ -48,16 +47,6 @@ pub(crate) fn apply_groups<S: Seams>(groups: &mut Groups, context: &mut ShardCon
     is_system_served
 }
 
-pub(crate) fn submit<S: Seams>(context: &mut ShardContext<S>) {
-    let submitted = context.log.submit();
-    context.fail_on_error(submitted);
-    if let Some(newest) = context.log.newest_submitted() {
-        let now_ns = context.now_ns;
-        context.pacer.on_write_submitted(newest, now_ns);
-        context.meters.on_write_submitted(newest, now_ns);
-    }
-}
-
 /// Sends what the turn made possible. If the log refused a write, nothing is sent, because the entry does not
 /// exist.
 pub(crate) fn flush_groups<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
@@ -93,9 +82,7 @@ pub(crate) fn tick<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>,
             group.maintain_sessions(context);
         }
     }
-    let idle = Duration::from_nanos(TICK_NS);
-    let told = context.log.on_idle(idle);
-    context.fail_on_error(told);
+    context.write_if_idle();
 }
 
 /// Sends and applies before the end of the turn, if many groups wait. Returns whether group 0 had its share.

@@ -187,18 +187,16 @@ impl<S: Seams> Shard<S> {
                 result,
             } => {
                 schedule::give_load_places(&mut self.groups, &mut self.context);
-                if let Err(error) = &result {
-                    self.context.on_unread(error);
-                }
+                let result = result.inspect_err(|error| self.context.on_unread(error));
                 self.with_replica(id, replica, |it, context| {
                     it.on_loaded(context, purpose, result)
                 });
             }
             ColdDone::Encoded {
-                group: id,
+                group,
                 replica,
                 piece,
-            } => self.with_replica(id, replica, |it, context| it.on_piece(context, piece)),
+            } => self.with_replica(group, replica, |it, context| it.on_piece(context, piece)),
             ColdDone::Arrived {
                 group: id,
                 replica,
@@ -242,6 +240,7 @@ impl<S: Seams> Shard<S> {
             }
             ColdDone::Free(bytes) => self.health.on_free_bytes(&mut context.log, bytes),
             ColdDone::CatchUpsDue => catch_up::on_catch_ups_due(groups, context),
+            ColdDone::WriteDue => {}
             ColdDone::Recorded {
                 files,
                 manifest,
@@ -303,7 +302,7 @@ impl<S: Seams> Shard<S> {
             return;
         }
         schedule::flush_groups(&mut self.groups, &mut self.context);
-        schedule::submit(&mut self.context);
+        self.context.submit();
         self.is_system_served |= schedule::apply_groups(&mut self.groups, &mut self.context);
         if std::mem::take(&mut self.is_system_served) {
             let (groups, context) = (&mut self.groups, &mut self.context);
@@ -316,7 +315,7 @@ impl<S: Seams> Shard<S> {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         upgrade::raise_format(system, &mut self.manifest);
         schedule::flush_groups(&mut self.groups, &mut self.context);
-        schedule::submit(&mut self.context);
+        self.context.submit();
         self.siblings.acknowledge(&mut self.context);
         self.context.flush_peers();
         if let Some(error) = self.context.failure.take() {

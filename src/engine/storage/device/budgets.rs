@@ -26,17 +26,38 @@ pub enum Chore {
 
 const CHORES: usize = Chore::Scrub as usize + 1;
 
-/// For each chore, when the last booked pause ends.
+/// Spans of time that are booked one behind the other, by any thread.
 #[derive(Debug, Default)]
-pub struct Budgets([AtomicU64; CHORES]);
+pub(super) struct Timeline(AtomicU64);
+
+impl Timeline {
+    /// Books a span. Returns the time until it begins.
+    pub(super) fn book(&self, span_ns: u64, now_ns: u64) -> u64 {
+        // Time that nobody has used is not saved up for a burst.
+        self.0.fetch_max(now_ns, Ordering::Relaxed);
+        self.0
+            .fetch_add(span_ns, Ordering::Relaxed)
+            .saturating_sub(now_ns)
+    }
+
+    /// The time until all spans have ended.
+    pub(super) fn ahead_ns(&self, now_ns: u64) -> u64 {
+        self.0.load(Ordering::Relaxed).saturating_sub(now_ns)
+    }
+
+    pub(super) fn forget_after(&self, end_ns: u64) {
+        self.0.fetch_min(end_ns, Ordering::Relaxed);
+    }
+}
+
+/// The pauses of each chore.
+#[derive(Debug, Default)]
+pub struct Budgets([Timeline; CHORES]);
 
 impl Budgets {
     /// Books a pause. Returns the time until it begins.
     pub fn book(&self, chore: Chore, pause_ns: u64, now_ns: u64) -> u64 {
-        let end_ns = &self.0[chore as usize];
-        // Time that nobody has used is not saved up for a burst.
-        end_ns.fetch_max(now_ns, Ordering::Relaxed);
-        end_ns.fetch_add(pause_ns, Ordering::Relaxed) - now_ns
+        self.0[chore as usize].book(pause_ns, now_ns)
     }
 }
 

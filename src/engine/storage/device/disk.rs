@@ -13,11 +13,13 @@
 use crate::limits::{MEMORY_EXHAUSTED_PERCENT, MemoryUse};
 use crate::storage::device::block::{Block, Slice};
 use crate::storage::device::budgets::Chore;
+use crate::storage::device::disk_budget::DiskBudget;
 use margay_types::GroupId;
 use std::future::Future;
 use std::io;
 use std::path::Path;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Identifies a write in progress by the sequence of its batch.
@@ -134,6 +136,17 @@ pub trait Disk: Clone + 'static {
     /// # Errors
     /// If the shard stops. The caller must then end, and not try again.
     fn pause(&self, duration: Duration) -> impl Future<Output = io::Result<()>>;
+
+    /// The limits of the device, if the node was told any.
+    fn budget(&self) -> Option<Arc<DiskBudget>> {
+        None
+    }
+
+    /// The pause after a piece of a chore: what those limits leave, or else the usual one.
+    fn chore_pause(&self, bytes: usize, usual: Duration) -> Duration {
+        self.budget()
+            .map_or(usual, |it| it.chore_pause(bytes as u64, usual))
+    }
 
     /// Books a pause of a chore in the budget of the node. Returns how much longer it must last, because earlier ones
     /// have not ended. That is zero if no other shard uses this disk.

@@ -3,5 +3,6 @@
 pub mod block;
 pub(crate) mod budgets;
 pub mod disk;
+pub(crate) mod disk_budget;
 #[cfg(test)]
 pub(crate) mod test_disk;

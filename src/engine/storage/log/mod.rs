@@ -239,11 +239,23 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Bytes of the records that wait for a write in progress to end. `None` if they can be written at once, or fill
-    /// more than a batch.
+    /// What [`Self::submit`] would begin to write now: the bytes of all records that wait, and whether a batch is full.
+    pub(crate) fn ready(&self) -> Option<(u64, bool)> {
+        let is_full = !self.full.is_empty();
+        let is_ready = is_full || (self.open.is_some() && !self.waits_for_spare());
+        let bytes = self
+            .full
+            .iter()
+            .chain(&self.open)
+            .map(|it| it.batch.records_bytes() as u64);
+        (is_ready && self.commit.has_slot()).then(|| (bytes.sum(), is_full))
+    }
+
+    /// Bytes of the records that wait for a write in progress to end, or for the interval between writes. `None` if
+    /// they can be written at once, or fill more than a batch.
     #[must_use]
-    pub fn waiting_bytes(&self) -> Option<usize> {
-        let waits = !self.commit.has_slot() && self.full.is_empty();
+    pub fn waiting_bytes(&self, is_in_interval: bool) -> Option<usize> {
+        let waits = (is_in_interval || !self.commit.has_slot()) && self.full.is_empty();
         Some(self.open.as_ref().filter(|_| waits)?.batch.records_bytes())
     }
 

@@ -275,7 +275,7 @@ impl<D: Disk> Spares<D> {
         if state.outrun_switches > 0 {
             Pace::Stop
         } else if state.ready_count() > limits::RESERVE_SEGMENTS {
-            Pace::After(self.pause)
+            Pace::After(self.disk.chore_pause(limits::FILL_BYTES, self.pause))
         } else {
             Pace::AtOnce
         }

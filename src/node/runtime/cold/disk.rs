@@ -12,9 +12,10 @@ use crate::runtime::kernel::ring::Product;
 use margay_engine::limits::MemoryUse;
 use margay_engine::shard::Clock;
 use margay_engine::storage::{
-    Aside, Block, Budgets, Chore, ColdTask, Disk, FileAccess, OpenMode, Slice, WriteToken,
+    Aside, Block, Budgets, Chore, ColdTask, Disk, DiskBudget, FileAccess, OpenMode, Slice,
+    WriteToken,
 };
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::ffi::CString;
 use std::io;
@@ -38,16 +39,26 @@ pub struct RingDisk {
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
     /// `None` if the node has no other shard.
     budgets: Option<Arc<Budgets>>,
+    budget: Option<Arc<DiskBudget>>,
+    /// Until the log writes, there is no command to protect: recovery reads as fast as it can.
+    has_written: Rc<Cell<bool>>,
     access: FileAccess,
 }
 
 impl RingDisk {
     /// The disk whose cold operations go through `io`.
-    pub(crate) fn new(io: Rc<Io>, budgets: Option<Arc<Budgets>>, access: FileAccess) -> Self {
+    pub(crate) fn new(
+        io: Rc<Io>,
+        budgets: Option<Arc<Budgets>>,
+        budget: Option<Arc<DiskBudget>>,
+        access: FileAccess,
+    ) -> Self {
         Self {
             io,
             writes: Rc::default(),
             budgets,
+            budget,
+            has_written: Rc::default(),
             access,
         }
     }
@@ -55,6 +66,17 @@ impl RingDisk {
     /// The next durable write for the ring.
     pub(crate) fn take_write(&self) -> Option<QueuedWrite> {
         self.writes.borrow_mut().pop_front()
+    }
+
+    /// Waits until the budget allows a read or write beside the log.
+    async fn admit(&self, bytes: usize) {
+        if let Some(budget) = self.budget.as_ref().filter(|_| self.has_written.get()) {
+            // When the shard stops, the operation itself says so.
+            let pause = async |it: Duration| drop(self.pause(it).await);
+            budget
+                .admit(bytes as u64, || BootClock.now_ns(), pause)
+                .await;
+        }
     }
 
     async fn run(&self, operation: Operation) -> io::Result<()> {
@@ -87,6 +109,7 @@ impl Disk for RingDisk {
             offset_bytes,
             bytes,
         };
+        self.has_written.set(true);
         self.writes.borrow_mut().push_back((token, operation));
     }
 
@@ -136,6 +159,7 @@ impl Disk for RingDisk {
         offset_bytes: u64,
         buffer: Block,
     ) -> (io::Result<usize>, Block) {
+        self.admit(buffer.written_bytes()).await;
         let finished = self
             .io
             .run(Operation::Read {
@@ -152,6 +176,7 @@ impl Disk for RingDisk {
     }
 
     async fn write(&self, file: &RingFile, offset_bytes: u64, bytes: Slice) -> io::Result<usize> {
+        self.admit(bytes.len()).await;
         let finished = self
             .io
             .run(Operation::Write {
@@ -232,7 +257,15 @@ impl Disk for RingDisk {
         }
     }
 
+    fn budget(&self) -> Option<Arc<DiskBudget>> {
+        self.budget.clone()
+    }
+
     fn book(&self, chore: Chore, pause: Duration) -> Duration {
+        // A removal moves no bytes.
+        if let Some(budget) = self.budget.as_ref().filter(|_| chore != Chore::Removal) {
+            return Duration::from_nanos(budget.book_chore(nanoseconds(pause), BootClock.now_ns()));
+        }
         let book = |it: &Budgets| it.book(chore, nanoseconds(pause), BootClock.now_ns());
         Duration::from_nanos(self.budgets.as_deref().map_or(0, book))
     }

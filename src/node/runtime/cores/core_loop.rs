@@ -3,7 +3,7 @@
 //! ```text
 //!     turn     completions -> shard;  letters;  end_turn;  sends, writes and cold requests -> ring
 //!     slice    for at most 200 µs: wake one cold task, yield; what it asks for -> ring
-//!     enter    block without a time limit when nothing can go on, else take what is there
+//!     enter    poll for a while and then block when nothing can go on, else take what is there
 //! ```
 //!
 //! Invariants:
@@ -98,11 +98,14 @@ pub(crate) struct CoreLoop<C> {
     pub(crate) accepts: usize,
     /// Whether a connection waited at the last look at the port.
     pub(crate) saw_waiting: bool,
+    /// For how long it polls after its last work, and when that was. A tick is no work.
+    poll_ns: u64,
+    pub(super) worked_ns: u64,
 }
 
 impl<C: Core + 'static> CoreLoop<C> {
     /// A loop that has not begun.
-    pub(crate) fn new(parts: Parts<C>) -> Self {
+    pub(crate) fn new(parts: Parts<C>, poll: Duration) -> Self {
         Self {
             sender: parts.mailbox.sender(),
             parts,
@@ -117,6 +120,8 @@ impl<C: Core + 'static> CoreLoop<C> {
             stop_by_ns: None,
             accepts: 0,
             saw_waiting: false,
+            poll_ns: nanoseconds(poll),
+            worked_ns: 0,
         }
     }
 
@@ -147,6 +152,9 @@ impl<C: Core + 'static> CoreLoop<C> {
             if is_quiet && self.is_drained() {
                 break;
             }
+            if is_quiet && self.poll_ns > 0 && self.poll()? {
+                continue;
+            }
             if is_quiet && self.parts.mailbox.prepare_sleep() {
                 self.enter(Wait::Block)?;
                 self.parts.mailbox.awake();
@@ -158,6 +166,19 @@ impl<C: Core + 'static> CoreLoop<C> {
             None => Ok(self.core),
             Some(failure) => Err(failure),
         }
+    }
+
+    /// Looks for work without sleeping, until the time for that is over. Returns whether there is some.
+    fn poll(&mut self) -> Result<bool, RuntimeError> {
+        while BootClock.now_ns() < self.worked_ns + self.poll_ns {
+            self.enter(Wait::Poll)?;
+            if self.parts.ring.has_completions() || self.parts.mailbox.has_mail() {
+                return Ok(true);
+            }
+            // The kernel ends a durable write on a thread of its own, which may need this core.
+            std::thread::yield_now();
+        }
+        Ok(false)
     }
 
     fn enter(&mut self, wait: Wait) -> Result<(), RuntimeError> {
@@ -220,6 +241,9 @@ impl<C: Core + 'static> CoreLoop<C> {
     fn take_completions(&mut self, now_ns: u64) {
         let end_ns = BootClock.now_ns() + nanoseconds(COMPLETIONS_TIME);
         while let Some(completion) = self.parts.ring.next_completion() {
+            if completion.purpose != Purpose::Tick {
+                self.worked_ns = now_ns;
+            }
             self.on_completion(completion, now_ns);
             if BootClock.now_ns() >= end_ns {
                 break;

@@ -31,7 +31,7 @@ use crate::runtime::sockets::outbox::{BacklogLimits, Outgoing, RingOutbox};
 use crate::runtime::sockets::tls::Securing;
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
-use margay_engine::storage::{Budgets, FileAccess};
+use margay_engine::storage::{Budgets, DiskBudget, FileAccess};
 use margay_types::ShardId;
 use std::any::Any;
 use std::cell::RefCell;
@@ -56,6 +56,10 @@ pub struct ExecutorConfig {
     pub access: FileAccess,
     /// Batches that each log writes at once.
     pub writes_in_flight: usize,
+    /// The limits of the disk.
+    pub disk_budget: Option<Arc<DiskBudget>>,
+    /// For how long a shard polls after its last work.
+    pub poll: Duration,
     /// Receive buffers of each shard.
     pub receive_buffers: ReceiveBufferSizes,
     /// Clients of each shard at most; the descriptor limit may allow fewer.
@@ -86,6 +90,8 @@ impl ExecutorConfig {
             driver: Driver::Auto,
             access: FileAccess::Direct,
             writes_in_flight: margay_engine::limits::WRITES_IN_FLIGHT,
+            disk_budget: None,
+            poll: Duration::ZERO,
             receive_buffers: ReceiveBufferSizes::USUAL,
             clients_max: crate::runtime::limits::CLIENTS_MAX,
             client_backlog_bytes_max: CLIENT_BACKLOG_BYTES_MAX,
@@ -336,7 +342,8 @@ impl<C: Core + 'static> Start<C> {
         let facts = shards.facts_of(self.shard);
         let io = Io::new();
         let _tasks = Tasked(Rc::clone(&io));
-        let disk = RingDisk::new(Rc::clone(&io), self.budgets.clone(), self.config.access);
+        let (budgets, budget) = (self.budgets.clone(), self.config.disk_budget.clone());
+        let disk = RingDisk::new(Rc::clone(&io), budgets, budget, self.config.access);
         let outgoing = Outgoing::new(BacklogLimits {
             client_bytes_max: self.config.client_backlog_bytes_max,
             clients_bytes_max: self.config.client_backlogs_bytes_max,
@@ -371,7 +378,7 @@ impl<C: Core + 'static> Start<C> {
             facts,
             shards,
         };
-        let core = tasks::run(CoreLoop::new(parts))?;
+        let core = tasks::run(CoreLoop::new(parts, self.config.poll))?;
         Ok(core.and_then(|core| core.failure()))
     }
 }

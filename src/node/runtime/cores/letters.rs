@@ -70,6 +70,7 @@ impl<C: Core + 'static> CoreLoop<C> {
             let Some(letter) = self.parts.mailbox.take() else {
                 break;
             };
+            self.worked_ns = now_ns;
             self.on_letter(letter, now_ns);
             let read_ns = BootClock.now_ns();
             if read_ns >= *end_ns.get_or_insert(read_ns + nanoseconds(LETTERS_TIME)) {

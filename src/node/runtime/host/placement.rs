@@ -48,6 +48,16 @@ pub struct HostCores {
 }
 
 impl HostCores {
+    /// Why these shards should not keep their cores busy, if there is a reason.
+    #[must_use]
+    pub fn against_polling(&self, shards: &[ShardPlacement]) -> Option<&'static str> {
+        if shards.contains(&ShardPlacement::Anywhere) {
+            return Some("they are not pinned");
+        }
+        let is_short = self.quota < self.allowed.len() && self.quota <= shards.len();
+        is_short.then_some("they would use up the quota of the control group")
+    }
+
     /// Asks the kernel.
     pub fn find() -> Self {
         let allowed = allowed_cores();

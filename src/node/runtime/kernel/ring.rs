@@ -192,6 +192,14 @@ impl Ring {
         }
     }
 
+    pub(crate) fn has_completions(&mut self) -> bool {
+        self.files.as_ref().is_some_and(FileThreads::has_outcomes)
+            || match &mut self.backend {
+                Backend::Uring(uring) => uring.has_outcomes(),
+                Backend::Epoll(epoll) => epoll.has_outcomes(),
+            }
+    }
+
     /// Takes the next completion that is there.
     pub(crate) fn next_completion(&mut self) -> Option<Completion> {
         let of_files = self.files.as_ref().and_then(FileThreads::next_outcome);

@@ -161,6 +161,10 @@ impl Uring {
         Ok(())
     }
 
+    pub(super) fn has_outcomes(&mut self) -> bool {
+        !self.kernel.completion().is_empty()
+    }
+
     pub(super) fn next_outcome(&mut self, all: &mut Slots<Started>) -> Option<Outcome> {
         loop {
             let entry = self.kernel.completion().next()?;

@@ -2,8 +2,8 @@
 
 use margay_types::{GroupId, ReplicaNumber};
 use margay_wire::admin::{
-    GroupStatus, HealthReason, LeaderHint, LogsReport, QuorumsReport, ShardStatus, StatusRequest,
-    UsageReport,
+    CommandTimes, GroupStatus, HealthReason, LeaderHint, LogsReport, QuorumsReport, ShardStatus,
+    StatusRequest, UsageReport,
 };
 
 /// A question to every shard.
@@ -21,6 +21,8 @@ pub(crate) enum Question {
     Quorums,
     /// What is in use. The answer of the disk comes with it.
     Usage(Option<u64>),
+    /// Where the time of commands goes.
+    Times,
 }
 
 /// The answer of one shard.
@@ -38,6 +40,8 @@ pub(crate) enum Part {
     Quorums(QuorumsReport),
     /// What it uses.
     Usage(Box<UsageReport>),
+    /// The times of its commands.
+    Times(CommandTimes),
 }
 
 /// The state of one shard.
@@ -71,5 +75,6 @@ parts! {
     behind: Behind -> u32;
     logs: Logs -> Box<LogsReport>;
     quorums: Quorums -> QuorumsReport;
+    times: Times -> CommandTimes;
     usage: Usage -> Box<UsageReport>;
 }

@@ -175,13 +175,28 @@ impl Pacer {
 impl<S: Seams> ShardContext<S> {
     /// The piece of a turn had this many bytes. Charges the shard and the node.
     pub(crate) fn on_paced_piece(&mut self, bytes: usize) {
+        if self.log.disk().budget().is_some() {
+            let usual_ns = self.pacer.rate.cost_ns(bytes);
+            self.pacer.due_ns = self.now_ns + self.pace_ns(Chore::CatchUp, bytes, usual_ns);
+            return;
+        }
         self.pacer.on_sent(bytes);
         let wait_ns = self.book_ns(Chore::CatchUp, self.pacer.rate.cost_ns(bytes));
         self.pacer.on_booked(bytes, wait_ns, self.now_ns);
     }
 
+    /// Books the pause after a piece of a chore. Returns the time until it ends.
+    pub(crate) fn pace_ns(&self, chore: Chore, bytes: usize, usual_ns: u64) -> u64 {
+        let pause = self
+            .log
+            .disk()
+            .chore_pause(bytes, Duration::from_nanos(usual_ns));
+        let pause_ns = u64::try_from(pause.as_nanos()).expect("a pause takes seconds at most");
+        pause_ns + self.book_ns(chore, pause_ns)
+    }
+
     /// [`Disk::book`], in the unit of the shard's clock.
-    pub(crate) fn book_ns(&self, chore: Chore, pause_ns: u64) -> u64 {
+    fn book_ns(&self, chore: Chore, pause_ns: u64) -> u64 {
         let wait = self.log.disk().book(chore, Duration::from_nanos(pause_ns));
         u64::try_from(wait.as_nanos()).expect("each shard has booked only a few pauses")
     }
@@ -193,13 +208,9 @@ impl<S: Seams> ShardContext<S> {
     }
 
     pub(super) fn begin_pause(&mut self, pause: Option<Duration>) {
-        let Some(pause) = pause else { return };
-        let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
-        self.log.disk().spawn(Box::pin(async move {
-            if disk.pause(pause).await.is_ok() {
-                inbox.push(ColdDone::CatchUpsDue);
-            }
-        }));
+        if let Some(pause) = pause {
+            self.wake_after(pause, ColdDone::CatchUpsDue);
+        }
     }
 }
 

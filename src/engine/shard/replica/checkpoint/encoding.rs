@@ -289,10 +289,16 @@ async fn deliver_pieces<D: Disk>(
         });
         return Ok(());
     }
+    let hurried_ns = disk
+        .budget()
+        .map_or(0, |it| it.hurried_ns(CHECKPOINT_CHUNK_BYTES as u64));
+    let hurried_pause = HURRIED_PAUSE.max(Duration::from_nanos(hurried_ns));
     loop {
         let pause = match flow.is_hurried.get() {
-            true => HURRIED_PAUSE,
-            false => CHUNK_PAUSE,
+            true => hurried_pause,
+            false => disk
+                .chore_pause(CHECKPOINT_CHUNK_BYTES, CHUNK_PAUSE)
+                .max(hurried_pause),
         };
         let piece = if flow.is_given_up.get() {
             Piece::GivenUp

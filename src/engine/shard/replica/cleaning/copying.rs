@@ -154,6 +154,8 @@ pub(super) fn on_source_read<S: Seams>(
     let Some(source) = context.cleaner.copier.source else {
         return;
     };
+    // Each byte is read and written.
+    let moved_bytes = loaded.iter().map(|it| 2 * it.1.bytes.len()).sum();
     let mut has_room = true;
     for (id, loaded) in loaded {
         context.doubt_segments(&loaded.damaged);
@@ -172,7 +174,7 @@ pub(super) fn on_source_read<S: Seams>(
     }
     let pause_ns = match source.is_urgent {
         true => 0,
-        false => COPY_PAUSE_NS + context.book_ns(Chore::Copying, COPY_PAUSE_NS),
+        false => context.pace_ns(Chore::Copying, moved_bytes, COPY_PAUSE_NS),
     };
     let (copier, now_ns) = (&mut context.cleaner.copier, context.now_ns);
     copier.next_ns = now_ns + pause_ns;

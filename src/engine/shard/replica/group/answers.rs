@@ -3,6 +3,7 @@
 use crate::limits::OVERLOADED_RETRY_MS;
 use crate::shard::parts::requests::attachments::Attachment;
 use crate::shard::parts::requests::requester::Purpose;
+use crate::shard::parts::stages::Stages;
 use crate::shard::parts::{Requester, Seams};
 use crate::shard::replica::group::duplicates::Duplicate;
 use crate::shard::replica::{Leader, ShardContext};
@@ -101,6 +102,9 @@ impl Leader<'_> {
             (requester.map(|to| to.purpose), appended_ns)
         {
             context.meters.on_command(context.now_ns - appended_ns);
+        }
+        if Stages::is_sampled(self.id(), index) {
+            context.on_sample_applied((self.id(), index));
         }
         for answer in answers.iter() {
             let head = ResponseHead {

@@ -6,6 +6,7 @@
 
 use crate::limits::{APPEND_BYTES_MAX, GROUP_WINDOW_BYTES};
 use crate::shard::parts::Seams;
+use crate::shard::parts::stages::Stages;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::record::{self, RecordView};
 use crate::storage::{Entries, Lent, NewEntry};
@@ -204,7 +205,11 @@ impl Group {
     pub(crate) fn flush<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         let is_small = |bytes| bytes < DEFERRED_BYTES_MAX;
-        if !(context.log.waiting_bytes().is_some_and(is_small) && self.replica.may_defer_flush()) {
+        let pacer = context.write_pacer.as_ref();
+        let waiting_bytes = context
+            .log
+            .waiting_bytes(pacer.is_some_and(|it| it.is_in_interval(context.now_ns)));
+        if !(waiting_bytes.is_some_and(is_small) && self.replica.may_defer_flush()) {
             self.prepare_lease(context);
             let mut effects = std::mem::take(&mut context.effects);
             self.replica.flush(&mut effects);
@@ -285,6 +290,7 @@ impl Group {
             Effect::SaveHardState { write, hard_state } => {
                 let written = context.log.save_hard_state(group, hard_state, write);
                 context.fail_on_error(written);
+                context.hurry_write();
             }
             Effect::SaveMemory { ref memory } => {
                 let is_new = self.replica.compares_lineages();
@@ -309,6 +315,7 @@ impl Group {
             } => {
                 let mut leader = self.as_leader().expect("only a leader makes entries");
                 leader.store(context, Proposed { position, write }, kind, &[payload]);
+                context.hurry_write();
             }
             Effect::Send { to, ref message } => {
                 if let Some(node) = self.routing().node_of(to) {
@@ -326,9 +333,13 @@ impl Group {
                     context.news.tell(news);
                 }
             }
-            Effect::Commit { .. }
-            | Effect::RoleChanged { .. }
-            | Effect::ConfigurationChanged { .. } => {}
+            Effect::Commit { index } => {
+                context
+                    .meters
+                    .stages
+                    .on_committed(group, index, context.now_ns)
+            }
+            Effect::RoleChanged { .. } | Effect::ConfigurationChanged { .. } => {}
         }
     }
 
@@ -343,8 +354,15 @@ impl Group {
     ) {
         let (_, new) = received.split_at(received.partition_point(|it| it.index() < first));
         let (new, _) = new.split_at(new.partition_point(|it| it.index() <= last));
+        let term_before = context
+            .write_pacer
+            .as_ref()
+            .map(|_| context.log.last(self.id()).term);
         let written = context.log.append_all_received(new, write);
         context.fail_on_error(written);
+        if term_before.is_some_and(|it| it < context.log.last(self.id()).term) {
+            context.hurry_write();
+        }
         for record in new {
             self.tail.last = record.index();
             self.machine.triggers.on_appended(record.bytes().len());
@@ -435,6 +453,13 @@ impl Leader<'_> {
         };
         let written = context.log.append_entry(&entry, write);
         context.fail_on_error(written);
+        if Stages::is_sampled(entry.group, position.index) {
+            let (entry, batch) = ((entry.group, position.index), context.log.newest());
+            context
+                .meters
+                .stages
+                .on_appended(entry, batch, context.now_ns);
+        }
         self.tail.last = position.index;
         let payload_bytes = payload.iter().map(|piece| piece.len()).sum();
         self.machine

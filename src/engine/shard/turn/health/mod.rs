@@ -18,6 +18,7 @@ mod space_forecast;
 mod status;
 mod surveys;
 mod usage;
+mod write_delays;
 
 use crate::codes::Code;
 use crate::limits::FULL_RATIO;
@@ -37,6 +38,7 @@ use margay_wire::admin::HealthReason;
 use quorums::LinkWatch;
 use space_forecast::SpaceForecast;
 use surveys::Surveys;
+use write_delays::WriteDelays;
 
 pub(crate) use kept::report_kept;
 pub use samples::{Inventory, KeyspaceInventory, Pulse};
@@ -46,6 +48,7 @@ pub use samples::{Inventory, KeyspaceInventory, Pulse};
 pub(crate) struct Health {
     started_ns: u64,
     disk_watch: DiskWatch,
+    write_delays: WriteDelays,
     forecast: SpaceForecast,
     headroom: Headroom,
     laggards: Laggards,
@@ -84,6 +87,14 @@ impl Health {
     ) {
         self.headroom.look(groups, context);
         self.disk_watch.check(groups, context);
+        if context.log.disk().budget().is_some()
+            && let Some(text) = self.write_delays.check(&mut context.meters, context.now_ns)
+        {
+            context.record(
+                Code::WritesDelayed,
+                &format!("shard {}: {text}", context.facts.shard),
+            );
+        }
         self.forecast.update(groups, context, repairs);
         self.check_laggards(groups, context);
         self.links.check(context);

@@ -13,7 +13,10 @@ use crate::shard::parts::{Requester, Seams, SiblingMessage, Word};
 use crate::shard::replica::ShardContext;
 use crate::shard::turn::shard::Shard;
 use margay_types::ShardId;
-use margay_wire::admin::{HealthReason, LogsRequest, QuorumsRequest, StatusRequest, UsageRequest};
+use margay_wire::admin::{
+    CommandTimes, HealthReason, LogsRequest, QuorumsRequest, StatusRequest, TuningReport,
+    TuningRequest, UsageRequest,
+};
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
@@ -114,6 +117,7 @@ impl<S: Seams> Shard<S> {
         match question {
             Question::Status(asked) => Part::Status(self.status_part(asked)),
             Question::Usage(_) => Part::Usage(Box::new(usage_part(&self.groups, &self.context))),
+            Question::Times => Part::Times(self.context.meters.stages.times()),
             Question::Leaders => Part::Leaders(cluster_map::leader_hints(&self.groups)),
             Question::Behind => Part::Behind(upgrade::count_behind(&self.groups, &self.context)),
             Question::Quorums => Part::Quorums(quorums_part(
@@ -199,6 +203,14 @@ impl<S: Seams> Shard<S> {
                 let usage =
                     merge_usage(parts.filter_map(Part::usage).map(|it| *it), disk_room_bytes);
                 self.context.send_answer::<UsageRequest>(to, &usage)
+            }
+            Question::Times => {
+                let mut report = TuningReport::default();
+                report.settings.clone_from(&self.context.facts.settings);
+                report.times = parts
+                    .filter_map(Part::times)
+                    .fold(report.times, CommandTimes::plus);
+                self.context.send_answer::<TuningRequest>(to, &report)
             }
             Question::Quorums => {
                 let mut report = merge_quorums(parts.filter_map(Part::quorums));

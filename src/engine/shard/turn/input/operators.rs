@@ -50,6 +50,7 @@ impl<S: Seams> Shard<S> {
             Asked::Status(asked) => return self.survey(to, Question::Status(asked)),
             Asked::Logs(_) => return self.survey(to, Question::Logs),
             Asked::Quorums(_) => return self.survey(to, Question::Quorums),
+            Asked::Tuning(_) => return self.survey(to, Question::Times),
             Asked::Usage(_) => {
                 return {
                     let question = self.health.ask_disk(&self.context, to);

@@ -53,7 +53,8 @@ pub async fn is_intact<D: Disk>(disk: &D, wanted: &ToCheck) -> Option<bool> {
         };
         offset = batch.end();
         if offset - paused >= PIECE_BYTES {
-            disk.pace(Chore::Scrub, PAUSE).await.ok()?;
+            let pause = disk.chore_pause((offset - paused) as usize, PAUSE);
+            disk.pace(Chore::Scrub, pause).await.ok()?;
             paused = offset;
         }
     }

@@ -1,0 +1,144 @@
+//! Follows a sample of the commands of a shard's leaders, to tell where their time goes.
+
+use crate::storage::Sequence;
+use margay_types::{GroupId, Index};
+use margay_wire::admin::CommandTimes;
+
+/// One entry in so many is followed. A prime, so that it does not keep step with the batches of clients.
+const SAMPLED_EVERY: u64 = 127;
+/// While so many are followed, no other is begun.
+const FOLLOWED_MAX: usize = 4;
+/// An entry whose leader has stepped down is never reported as applied.
+const FORGOTTEN_NS: u64 = 2_000_000_000;
+const NOT_YET: u64 = u64::MAX;
+
+#[derive(Debug)]
+struct Sample {
+    entry: (GroupId, Index),
+    batch: Sequence,
+    appended_ns: u64,
+    paced_ns: u64,
+    submitted_ns: u64,
+    durable_ns: u64,
+    committed_ns: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Stages {
+    followed: Vec<Sample>,
+    times: CommandTimes,
+}
+
+impl Stages {
+    #[inline]
+    pub(crate) fn is_sampled(group: GroupId, index: Index) -> bool {
+        (index.number() + u64::from(group.number())).is_multiple_of(SAMPLED_EVERY)
+    }
+
+    pub(crate) fn times(&self) -> CommandTimes {
+        self.times
+    }
+
+    #[cold]
+    pub(crate) fn on_appended(&mut self, entry: (GroupId, Index), batch: Sequence, now_ns: u64) {
+        self.followed
+            .retain(|it| it.entry != entry && now_ns - it.appended_ns < FORGOTTEN_NS);
+        if self.followed.len() < FOLLOWED_MAX {
+            self.followed.push(Sample {
+                entry,
+                batch,
+                appended_ns: now_ns,
+                paced_ns: 0,
+                submitted_ns: NOT_YET,
+                durable_ns: NOT_YET,
+                committed_ns: NOT_YET,
+            });
+        }
+    }
+
+    /// The write that begins now was held back for this long.
+    pub(super) fn on_held(&mut self, held_ns: u64, now_ns: u64) {
+        for sample in self
+            .followed
+            .iter_mut()
+            .filter(|it| it.submitted_ns == NOT_YET)
+        {
+            sample.paced_ns += held_ns.min(now_ns - sample.appended_ns);
+        }
+    }
+
+    pub(super) fn on_submitted(&mut self, newest: Sequence, now_ns: u64) {
+        for sample in self.followed.iter_mut().filter(|it| it.batch <= newest) {
+            sample.submitted_ns = sample.submitted_ns.min(now_ns);
+        }
+    }
+
+    pub(super) fn on_durable(&mut self, durable: Sequence, now_ns: u64) {
+        for sample in self.followed.iter_mut().filter(|it| it.batch <= durable) {
+            sample.durable_ns = sample.durable_ns.min(now_ns);
+        }
+    }
+
+    pub(crate) fn on_committed(&mut self, group: GroupId, index: Index, now_ns: u64) {
+        let is_meant = |it: &&mut Sample| it.entry.0 == group && it.entry.1 <= index;
+        for sample in self.followed.iter_mut().filter(is_meant) {
+            sample.committed_ns = sample.committed_ns.min(now_ns);
+        }
+    }
+
+    /// `held_since_ns` is set while the log's next write is held back: followers may commit without it.
+    #[cold]
+    pub(crate) fn on_applied(
+        &mut self,
+        entry: (GroupId, Index),
+        held_since_ns: Option<u64>,
+        now_ns: u64,
+    ) {
+        let Some(sample) = self.followed.extract_if(.., |it| it.entry == entry).next() else {
+            return;
+        };
+        let committed_ns = sample.committed_ns.min(now_ns);
+        let durable_ns = sample.durable_ns.min(committed_ns);
+        let submitted_ns = sample.submitted_ns.min(durable_ns);
+        let batch_ns = submitted_ns - sample.appended_ns;
+        let held_ns = held_since_ns.map_or(0, |it| submitted_ns.saturating_sub(it));
+        self.times.commands += 1;
+        self.times.batch_ns += batch_ns;
+        self.times.paced_ns += batch_ns.min(sample.paced_ns + held_ns);
+        self.times.disk_ns += durable_ns - submitted_ns;
+        self.times.quorum_ns += committed_ns - durable_ns;
+        self.times.apply_ns += now_ns - committed_ns;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stages_add_up_also_if_followers_commit_first() {
+        let (mut stages, entry) = (Stages::default(), (GroupId::new(1), Index::new(7)));
+        let all = |it: CommandTimes| {
+            [
+                it.batch_ns,
+                it.paced_ns,
+                it.disk_ns,
+                it.quorum_ns,
+                it.apply_ns,
+            ]
+        };
+        stages.on_appended(entry, Sequence(2), 100);
+        stages.on_durable(Sequence(1), 104);
+        stages.on_held(6, 110);
+        stages.on_submitted(Sequence(2), 110);
+        stages.on_durable(Sequence(2), 130);
+        stages.on_committed(entry.0, entry.1, 160);
+        stages.on_applied(entry, Some(150), 200);
+        let first = stages.times();
+        assert_eq!(all(first), [10, 6, 20, 30, 40]);
+        stages.on_appended(entry, Sequence(3), 300);
+        stages.on_committed(entry.0, entry.1, 350);
+        stages.on_applied(entry, Some(290), 351);
+        assert_eq!(all(stages.times().since(first)), [50, 50, 0, 0, 1]);
+    }
+}

@@ -1,0 +1,102 @@
+//! Starts the writes of the log, at the pace that the settings of the node ask for.
+
+use crate::limits::{TICK_NS, WRITE_HOLD_NS_MAX};
+use crate::shard::parts::write_pacer::{Ready, Verdict, WritePacer};
+use crate::shard::parts::{Clock, Seams};
+use crate::shard::replica::{ColdDone, ShardContext};
+use crate::storage::{Disk, Log, StorageError};
+use margay_types::{GroupId, Index};
+use std::time::Duration;
+
+impl<S: Seams> ShardContext<S> {
+    /// Writes the open batch, if a slot is free and its time has come.
+    pub(crate) fn submit(&mut self) {
+        if self.write_pacer.is_none() {
+            let submitted = self.log.submit();
+            self.fail_on_error(submitted);
+        } else {
+            self.submit_paced();
+        }
+        if let Some(newest) = self.log.newest_submitted() {
+            self.pacer.on_write_submitted(newest, self.now_ns);
+            self.meters.on_write_submitted(newest, self.now_ns);
+        }
+    }
+
+    #[inline(never)]
+    fn submit_paced(&mut self) {
+        let (newest, hold_ns_max) = (self.log.newest(), self.hold_ns_max());
+        let verdict = match (&mut self.write_pacer, self.log.ready()) {
+            (Some(pacer), Some((bytes, is_full))) => pacer.on_ready(
+                Ready {
+                    bytes,
+                    is_full,
+                    newest,
+                },
+                hold_ns_max,
+                self.now_ns,
+            ),
+            // The log may still have a failure to report.
+            (None, _) | (_, None) => Verdict::Write,
+        };
+        match verdict {
+            Verdict::Write => self.write_counted(Log::submit),
+            Verdict::WakeAfter(ns) => self.wake_after(Duration::from_nanos(ns), ColdDone::WriteDue),
+            Verdict::Wait => {}
+        }
+    }
+
+    /// Each tick: a log that has nothing else to write writes a witness.
+    pub(super) fn write_if_idle(&mut self) {
+        let pacer = self.write_pacer.as_ref();
+        if pacer.is_none_or(|it| it.is_idle(self.hold_ns_max(), self.now_ns)) {
+            self.write_counted(|log| log.on_idle(Duration::from_nanos(TICK_NS)));
+        }
+    }
+
+    fn write_counted(&mut self, write: fn(&mut Log<S::Disk>) -> Result<(), StorageError>) {
+        let before_bytes = self.log.written_bytes();
+        let written = write(&mut self.log);
+        self.fail_on_error(written);
+        if let Some(pacer) = &mut self.write_pacer
+            && let bytes @ 1.. = self.log.written_bytes() - before_bytes
+            && let Some(newest) = self.log.newest_submitted()
+        {
+            let held = pacer.on_submitted(newest, bytes, self.now_ns);
+            self.meters.on_write_held(held, self.now_ns);
+        }
+    }
+
+    /// An election depends on the newest record.
+    pub(super) fn hurry_write(&mut self) {
+        if let Some(pacer) = &mut self.write_pacer {
+            pacer.hurry(self.log.newest());
+        }
+    }
+
+    /// An entry that was followed through its write has been applied.
+    #[cold]
+    pub(super) fn on_sample_applied(&mut self, entry: (GroupId, Index)) {
+        let held_since_ns = self
+            .write_pacer
+            .as_ref()
+            .and_then(WritePacer::held_since_ns);
+        let now_ns = self.clock.now_ns().max(self.now_ns);
+        self.meters.stages.on_applied(entry, held_since_ns, now_ns);
+    }
+
+    fn hold_ns_max(&self) -> u64 {
+        let election_ticks = self.timing.options().election_ticks_min.number();
+        WRITE_HOLD_NS_MAX.min(u64::from(election_ticks) * TICK_NS / 3)
+    }
+
+    /// Makes `done` an input after a pause, which may be shorter than a tick.
+    pub(super) fn wake_after(&self, pause: Duration, done: ColdDone<S::Disk>) {
+        let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
+        self.log.disk().spawn(Box::pin(async move {
+            if disk.pause(pause).await.is_ok() {
+                inbox.push(done);
+            }
+        }));
+    }
+}

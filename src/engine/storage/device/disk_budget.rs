@@ -1,0 +1,184 @@
+//! What the disk of a node can do in a second, shared by its shards without a lock.
+//!
+//! A volume that is asked for more serves a burst and then stalls. So each operation books its time here:
+//!
+//! | who | gets |
+//! | --- | --- |
+//! | the logs | all, in the order in which they ask. A log that waits has a larger batch |
+//! | other reads and writes | two thirds at most, piece by piece, so that a log never waits behind many |
+//! | of those, chores that can wait | half of the bytes and a quarter of the operations; less if the logs need it |
+
+use super::budgets::Timeline;
+use crate::limits::{DISK_BUDGET_PERCENT, DISK_BURST_NS, DISK_DEBT_NS_MAX, DISK_OPERATION_BYTES};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// However busy the logs are, chores are slowed only by this factor.
+const SLOWEST_CHORES: u64 = 5;
+
+/// The limits of a disk, and what is booked of them.
+#[derive(Debug, Default)]
+pub struct DiskBudget {
+    /// The time of one operation, and of one MiB. Zero without that limit.
+    operation_ns: u64,
+    mebibyte_ns: u64,
+    operations: Timeline,
+    bytes: Timeline,
+    cold: Timeline,
+    chores: Timeline,
+    /// How far the bytes were booked ahead at the last operation.
+    backlog_ns: AtomicU64,
+}
+
+impl DiskBudget {
+    /// `None` without any limit.
+    #[must_use]
+    pub fn new(iops: Option<u64>, bytes_per_second: Option<u64>) -> Option<Self> {
+        let second_ns = 100_000_000_000 / DISK_BUDGET_PERCENT;
+        iops.or(bytes_per_second).map(|_| Self {
+            operation_ns: iops.map_or(0, |it| second_ns.div_ceil(it)),
+            mebibyte_ns: bytes_per_second.map_or(0, |it| (second_ns << 20).div_ceil(it)),
+            ..Self::default()
+        })
+    }
+
+    const fn operations_ns(&self, bytes: u64) -> u64 {
+        bytes.div_ceil(DISK_OPERATION_BYTES) * self.operation_ns
+    }
+
+    const fn bytes_ns(&self, bytes: u64) -> u64 {
+        (bytes * self.mebibyte_ns) >> 20
+    }
+
+    /// The time that an operation of this size takes of the tighter limit.
+    pub(crate) fn cost_ns(&self, bytes: u64) -> u64 {
+        self.operations_ns(bytes).max(self.bytes_ns(bytes))
+    }
+
+    /// Books the next write of a log, whose size is not known yet. Returns the time until it may begin.
+    pub(crate) fn book_write(&self, now_ns: u64) -> u64 {
+        let bytes_ns = self.bytes.ahead_ns(now_ns + DISK_BURST_NS);
+        self.operations
+            .book(self.operation_ns, now_ns)
+            .max(bytes_ns)
+    }
+
+    /// Counts an operation that begins now.
+    pub(crate) fn charge(&self, bytes: u64, is_booked: bool, now_ns: u64) {
+        let booked_ns = u64::from(is_booked) * self.operation_ns;
+        self.operations
+            .book(self.operations_ns(bytes).saturating_sub(booked_ns), now_ns);
+        self.backlog_ns
+            .store(self.bytes.book(self.bytes_ns(bytes), now_ns), Relaxed);
+        self.operations.forget_after(now_ns + DISK_DEBT_NS_MAX);
+        self.bytes.forget_after(now_ns + DISK_DEBT_NS_MAX);
+    }
+
+    /// The time until all that is booked is paid for.
+    pub(crate) fn debt_ns(&self, now_ns: u64) -> u64 {
+        self.operations
+            .ahead_ns(now_ns)
+            .max(self.bytes.ahead_ns(now_ns))
+    }
+
+    /// Waits until a read or write beside the log may begin, and counts it.
+    pub async fn admit(&self, bytes: u64, now_ns: impl Fn() -> u64, pause: impl AsyncFn(Duration)) {
+        let mut left = bytes;
+        while left > 0 {
+            let piece = left.min(DISK_OPERATION_BYTES);
+            let wait_ns = self.cold.book(self.hurried_ns(piece), now_ns());
+            if wait_ns > 0 {
+                pause(Duration::from_nanos(wait_ns)).await;
+            }
+            self.charge(piece, false, now_ns());
+            left -= piece;
+        }
+    }
+
+    /// The pause after a piece of work that must hurry.
+    pub(crate) fn hurried_ns(&self, bytes: u64) -> u64 {
+        self.cost_ns(bytes) * 3 / 2
+    }
+
+    /// The pause after a piece of a chore. It is shorter than the usual one only if both limits are known.
+    pub(crate) fn chore_pause(&self, bytes: u64, usual: Duration) -> Duration {
+        let share_ns = (4 * self.operations_ns(bytes)).max(2 * self.bytes_ns(bytes));
+        let yielded_ns = SLOWEST_CHORES * self.backlog_ns.load(Relaxed);
+        let pause = Duration::from_nanos(yielded_ns.clamp(share_ns, SLOWEST_CHORES * share_ns));
+        match self.operation_ns.min(self.mebibyte_ns) {
+            0 => pause.max(usual),
+            _ => pause,
+        }
+    }
+
+    /// Books such a pause behind those of all chores and shards. Returns the time until it begins.
+    pub fn book_chore(&self, pause_ns: u64, now_ns: u64) -> u64 {
+        self.chores.book(pause_ns, now_ns)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+    use std::task::{Context, Waker};
+
+    const SECOND_NS: u64 = 1_000_000_000;
+
+    fn budget() -> DiskBudget {
+        DiskBudget::new(Some(1_000), Some(100 << 20)).unwrap()
+    }
+
+    /// The writes that each of these busy logs makes in a second.
+    fn writes(budget: &DiskBudget, logs: usize, bytes: u64) -> Vec<u64> {
+        let mut logs: Vec<_> = (0..logs).map(|_| (budget.book_write(0), 0)).collect();
+        while let Some((now_ns, count)) = logs.iter_mut().min().filter(|it| it.0 < SECOND_NS) {
+            budget.charge(bytes, true, *now_ns);
+            *now_ns += budget.book_write(*now_ns);
+            *count += 1;
+        }
+        logs.into_iter().map(|it| it.1).collect()
+    }
+
+    #[test]
+    fn busy_logs_share_the_tighter_limit_and_a_large_write_counts_as_several() {
+        assert_eq!(writes(&budget(), 1, 4096), [900]);
+        assert_eq!(writes(&budget(), 4, 4096), [225; 4]);
+        assert_eq!(writes(&budget(), 1, 1 << 20), [91]);
+        let few = DiskBudget::new(Some(1_000), None).unwrap();
+        assert_eq!(writes(&few, 1, 1 << 20), [225]);
+    }
+
+    #[test]
+    fn what_was_overdrawn_is_forgotten_soon() {
+        let budget = budget();
+        budget.charge(1 << 30, false, 0);
+        assert_eq!(budget.debt_ns(0), DISK_DEBT_NS_MAX);
+        assert_eq!(budget.book_write(DISK_DEBT_NS_MAX), 0);
+    }
+
+    #[test]
+    fn chores_yield_to_the_logs_and_do_not_starve() {
+        let (budget, usual) = (budget(), Duration::from_secs(1));
+        assert_eq!(budget.chore_pause(1 << 20, usual).as_millis(), 22);
+        writes(&budget, 8, 2 << 20);
+        assert_eq!(budget.chore_pause(1 << 20, usual).as_millis(), 111);
+        let partial = DiskBudget::new(Some(1_000), None).unwrap();
+        assert_eq!(partial.chore_pause(1 << 20, usual), usual);
+    }
+
+    #[test]
+    fn a_log_waits_for_one_piece_of_a_large_read() {
+        let (budget, now_ns) = (budget(), Cell::new(0));
+        let pause =
+            async |it: Duration| now_ns.update(|ns| ns + u64::try_from(it.as_nanos()).unwrap());
+        let admitted = std::pin::pin!(budget.admit(60 << 20, || now_ns.get(), pause));
+        assert!(
+            admitted
+                .poll(&mut Context::from_waker(Waker::noop()))
+                .is_ready()
+        );
+        assert_eq!(now_ns.get() / 10_000_000, 99);
+        assert_eq!(budget.book_write(now_ns.get()), budget.operation_ns);
+    }
+}

@@ -304,3 +304,29 @@ fn a_kv_is_not_created_while_a_binary_without_it_may_be_put_back() {
         );
     }
 }
+
+#[test]
+fn a_version_that_the_last_release_lacks_is_neither_offered_nor_taken_before_finalize() {
+    for (rules, newest) in [(Rules::TRUST, 3), (Rules::GRACE, 4)] {
+        let mut world = formed_by(rules, 1, 0);
+        let mut operator = operator(&mut world);
+        let offers = operator
+            .insist(&mut world, &UpgradeRequest::default())
+            .machines;
+        assert_eq!(
+            offers.iter().find(|it| it.name == "kv").unwrap().newest,
+            newest
+        );
+        let asked = KeyspaceCreate {
+            machine: "kv".to_owned(),
+            machine_version: 4,
+            ..keyspace(1)
+        };
+        let answer = operator.insist(&mut world, &asked);
+        assert_eq!(
+            matches!(answer, KeyspaceCreated::Created(_)),
+            newest == 4,
+            "{answer:?}"
+        );
+    }
+}

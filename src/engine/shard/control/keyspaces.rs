@@ -216,6 +216,11 @@ fn settings_of<S: Seams>(
 ) -> Result<Vec<u8>, KeyspaceRefusal> {
     let unknown = |_| KeyspaceRefusal::UnknownMachine;
     let (oldest, newest) = context.registry.versions(&asked.machine).map_err(unknown)?;
+    // Under older rules, releases have let an operator name any version.
+    let newest = match context.rules() >= Rules::TRUST {
+        true => context.versions.offered(&asked.machine, (oldest, newest)),
+        false => newest,
+    };
     let in_force = context.versions.of(&asked.machine);
     // Other nodes may have an older binary. A caller that has checked them names a version that all have.
     let is_safe = context.registry.can_begin_with(&asked.machine, oldest);
@@ -238,9 +243,7 @@ fn settings_of<S: Seams>(
     };
     let settings = match settings_of(version)? {
         // Only a newer version may have these options.
-        None if asked.machine_version <= 1 && in_force.is_none() => {
-            settings_of(context.versions.offered(&asked.machine, (oldest, newest)))?
-        }
+        None if asked.machine_version <= 1 && in_force.is_none() => settings_of(newest)?,
         settings => settings,
     };
     settings.ok_or(KeyspaceRefusal::BadOptions)

@@ -84,12 +84,18 @@ pub(crate) fn answer<S: Seams>(
     if context.cluster.is_zero() {
         return Err(Refusal::NotFormed);
     }
+    let mut machines = context.machine_offers();
+    for offer in &mut machines {
+        offer.newest = context
+            .versions
+            .offered(&offer.name, (offer.oldest, offer.newest));
+    }
     let answer = Upgrade {
         node: context.node,
         binary: context.facts.version.clone(),
         rules_newest: Rules::NEWEST,
         rules_in_force: context.rules(),
-        machines: context.machine_offers(),
+        machines,
         groups_behind,
         lacking,
     };

@@ -127,7 +127,7 @@ impl<S: Seams> ShardContext<S> {
             Some(MachineOffer {
                 name: name.to_owned(),
                 oldest,
-                newest: self.versions.offered(name, (oldest, newest)),
+                newest,
                 in_force: self.versions.of(name),
             })
         });

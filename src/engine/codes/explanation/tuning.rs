@@ -16,7 +16,7 @@ pub(super) const WRITES_DELAYED: Explanation = Explanation {
     meaning: "The node has `disk.iops` or `disk.bandwidth`, and a log spent a fifth of its time in waits of 15 ms or \
               more. If it waited for its budget, the load needs more than those settings allow. If it waited for the \
               device, that does less than they say: burst credit has run out, or another program uses the disk.",
-    danger: "Commands take longer. Load beyond the budget is refused, and clients repeat it. Nothing is lost.",
+    danger: "Commands take longer. Leaders refuse load beyond their budget, and clients repeat it. Nothing is lost.",
     done: "Went on writing. The same cause is told once in five minutes.",
     remedy: "Stop the node, run `margay check disk --measure`, and correct the settings. If they are right, get a \
              faster volume. Fewer shards need fewer operations.",

@@ -131,6 +131,8 @@ pub(crate) struct Meters {
     pub(crate) stages: Stages,
     counts: Counts,
     delays: Delays,
+    /// A device that stalls beyond the budget is not to blame.
+    is_overdrawn: bool,
     newest_submitted: Sequence,
     /// The write that is being timed, and when it began.
     timed: Option<(Sequence, u64)>,
@@ -168,7 +170,13 @@ impl Meters {
         std::mem::take(&mut self.delays)
     }
 
-    pub(crate) fn on_write_held(&mut self, (held_ns, by_budget_ns): (u64, u64), now_ns: u64) {
+    pub(crate) fn on_write_held(
+        &mut self,
+        (held_ns, by_budget_ns): (u64, u64),
+        is_overdrawn: bool,
+        now_ns: u64,
+    ) {
+        self.is_overdrawn = is_overdrawn;
         self.counts.holds.record(held_ns);
         self.stages.on_held(held_ns, now_ns);
         if by_budget_ns >= WRITE_DELAYED_NS {
@@ -192,7 +200,15 @@ impl Meters {
         if let Some((_, since_ns)) = self.timed.take_if(|(timed, _)| *timed <= durable) {
             self.counts.writes.record(now_ns - since_ns);
             if now_ns - since_ns >= WRITE_DELAYED_NS {
-                self.delays.device_ns += now_ns - since_ns;
+                let Delays {
+                    budget_ns,
+                    device_ns,
+                } = &mut self.delays;
+                *(if self.is_overdrawn {
+                    budget_ns
+                } else {
+                    device_ns
+                }) += now_ns - since_ns;
             }
         }
     }

@@ -92,7 +92,7 @@ impl WritePacer {
 
     pub(crate) fn on_ready(&mut self, ready: Ready, hold_ns_max: u64, now_ns: u64) -> Verdict {
         if let Some(budget) = &self.budget {
-            let needed_ns = budget.debt_ns(now_ns) + budget.cost_ns(ready.bytes);
+            let needed_ns = budget.load_ns(ready.bytes, now_ns);
             self.overdrawn_until_ns = now_ns + needed_ns.saturating_sub(hold_ns_max);
         }
         if self.queued.0 <= self.submitted {

@@ -63,7 +63,8 @@ impl<S: Seams> ShardContext<S> {
             && let Some(newest) = self.log.newest_submitted()
         {
             let held = pacer.on_submitted(newest, bytes, self.now_ns);
-            self.meters.on_write_held(held, self.now_ns);
+            self.meters
+                .on_write_held(held, pacer.is_overdrawn(self.now_ns), self.now_ns);
         }
     }
 

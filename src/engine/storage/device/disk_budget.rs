@@ -75,10 +75,19 @@ impl DiskBudget {
     }
 
     /// The time until all that is booked is paid for.
-    pub(crate) fn debt_ns(&self, now_ns: u64) -> u64 {
+    fn debt_ns(&self, now_ns: u64) -> u64 {
         self.operations
             .ahead_ns(now_ns)
             .max(self.bytes.ahead_ns(now_ns))
+    }
+
+    /// The time until a batch of this size is paid for, as far as fewer commands would shorten it. A small batch is one
+    /// operation, however many commands it has.
+    pub(crate) fn load_ns(&self, bytes: u64, now_ns: u64) -> u64 {
+        match bytes > DISK_OPERATION_BYTES {
+            true => self.debt_ns(now_ns) + self.cost_ns(bytes),
+            false => self.bytes.ahead_ns(now_ns) + self.bytes_ns(bytes),
+        }
     }
 
     /// Waits until a read or write beside the log may begin, and counts it.
@@ -86,7 +95,13 @@ impl DiskBudget {
         let mut left = bytes;
         while left > 0 {
             let piece = left.min(DISK_OPERATION_BYTES);
-            let wait_ns = self.cold.book(self.hurried_ns(piece), now_ns());
+            let (share_ns, debt_ns) = (
+                self.hurried_ns(piece),
+                self.debt_ns(now_ns() + DISK_BURST_NS),
+            );
+            let wait_ns = self
+                .cold
+                .book(share_ns + debt_ns.min(2 * share_ns), now_ns());
             if wait_ns > 0 {
                 pause(Duration::from_nanos(wait_ns)).await;
             }
@@ -105,10 +120,16 @@ impl DiskBudget {
         let share_ns = (4 * self.operations_ns(bytes)).max(2 * self.bytes_ns(bytes));
         let yielded_ns = SLOWEST_CHORES * self.backlog_ns.load(Relaxed);
         let pause = Duration::from_nanos(yielded_ns.clamp(share_ns, SLOWEST_CHORES * share_ns));
-        match self.operation_ns.min(self.mebibyte_ns) {
-            0 => pause.max(usual),
-            _ => pause,
+        if self.has_both_limits() {
+            pause
+        } else {
+            pause.max(usual)
         }
+    }
+
+    /// Only then do chores share what is left, in place of their usual paces.
+    pub const fn has_both_limits(&self) -> bool {
+        self.operation_ns > 0 && self.mebibyte_ns > 0
     }
 
     /// Books such a pause behind those of all chores and shards. Returns the time until it begins.
@@ -147,6 +168,16 @@ mod tests {
         assert_eq!(writes(&budget(), 1, 1 << 20), [91]);
         let few = DiskBudget::new(Some(1_000), None).unwrap();
         assert_eq!(writes(&few, 1, 1 << 20), [225]);
+    }
+
+    #[test]
+    fn many_logs_with_small_batches_are_no_load_to_refuse() {
+        let budget = budget();
+        (0..500).for_each(|_| budget.charge(4096, false, 0));
+        assert_eq!(
+            [4096, 1 << 20].map(|it| budget.load_ns(it, 0) / 100_000_000),
+            [0, 5]
+        );
     }
 
     #[test]

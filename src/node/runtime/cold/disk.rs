@@ -263,7 +263,11 @@ impl Disk for RingDisk {
 
     fn book(&self, chore: Chore, pause: Duration) -> Duration {
         // A removal moves no bytes.
-        if let Some(budget) = self.budget.as_ref().filter(|_| chore != Chore::Removal) {
+        if let Some(budget) = self
+            .budget
+            .as_ref()
+            .filter(|it| it.has_both_limits() && chore != Chore::Removal)
+        {
             return Duration::from_nanos(budget.book_chore(nanoseconds(pause), BootClock.now_ns()));
         }
         let book = |it: &Budgets| it.book(chore, nanoseconds(pause), BootClock.now_ns());

@@ -1,6 +1,6 @@
 //! Nodes at the marks of their memory.
 
-use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
+use crate::client::{Client, GROUP, Session, Told, formed, group, leader_of};
 use crate::deletions::delete;
 use crate::histories::ask;
 use crate::machine::CLEANS_UP_TO;
@@ -292,14 +292,16 @@ fn followers_without_their_state_cause_one_checkpoint() {
     stage.write(40, 200 << 10);
     stage.world.steps(100);
     stage.write(1, 10);
-    let before = state(&mut stage.world, stage.leader).unwrap().0;
     stage.set_all(95);
-    stage.world.steps(1_000);
-    let entries = state(&mut stage.world, stage.leader)
-        .unwrap()
-        .0
-        .since(before);
-    assert_eq!(entries, 1);
+    let newest = |_| {
+        stage.world.steps(5);
+        group(&mut stage.world, stage.leader, GROUP)
+            .unwrap()
+            .checkpoint
+    };
+    let mut checkpoints: Vec<_> = (0..200).map(newest).collect();
+    checkpoints.dedup();
+    assert_eq!(checkpoints.len(), 2, "{checkpoints:?}");
 }
 
 #[test]

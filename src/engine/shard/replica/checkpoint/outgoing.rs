@@ -99,9 +99,12 @@ impl Outgoing {
         }
     }
 
-    /// Has the member heard of the checkpoint at this index?
-    pub(super) fn has_offered(&self, index: Index) -> bool {
-        self.at.index == index && self.offered_ns.is_some()
+    /// Has the member heard of the checkpoint at this index, and had time to answer?
+    pub(super) fn has_offered(&self, index: Index, now_ns: u64) -> bool {
+        self.at.index == index
+            && self
+                .offered_ns
+                .is_some_and(|it| now_ns - it >= STREAM_REPEAT_NS / 10)
     }
 
     /// Is it time to offer the checkpoint, for the first time or again?

@@ -86,7 +86,9 @@ impl Group {
         let is_old = stopped.is_some_and(|it| {
             it.index > at.index && (it.reason != StopReason::Refused || self.is_unloaded())
         });
-        self.machine.triggers.needs_newer_state = is_old;
+        if std::mem::replace(&mut self.machine.triggers.needs_newer_state, is_old) && !is_old {
+            self.replica.set_wants_checkpoint(false);
+        }
         if is_old {
             // In a quiet group nothing else would make this replica ask for one.
             context.upkeep.add(self.id());

@@ -476,7 +476,8 @@ impl Leader<'_> {
     ) {
         let newest = self.checkpoints.newest;
         let mut streams = self.state.streams.outgoing.iter();
-        let awaits_offer = streams.any(|it| it.to == member && !it.has_offered(newest));
+        let awaits_offer =
+            streams.any(|it| it.to == member && !it.has_offered(newest, context.now_ns));
         let lacks_newest = |it: MemberProgress| {
             it.number == member
                 && if it.applies {

@@ -3,7 +3,7 @@
 //! ```text
 //!   80 %  low         `health` has a reason
 //!   90 %  full        as on a full disk: leaders hand over, or refuse what grows the state (`space`, `admission`)
-//!   94 %  exhausted   caches shrink, followers apply nothing; if that lasts, the largest state is dropped (`unloading`)
+//!   94 %  exhausted   caches shrink, followers apply nothing; later the largest state is dropped (`unloading`)
 //!   97 %  critical    so do leaders
 //! ```
 //!

@@ -40,6 +40,7 @@ pub use format::{
     batch, directory, log_manifest, node_manifest, payload, record, segment, witness,
 };
 pub use log::Log;
+pub(crate) use log::Ready;
 pub use log::append::NewEntry;
 pub use log::copying::{Copied, Source};
 pub use log::kept::LoadedKept;

@@ -8,7 +8,6 @@ use crate::local::settings::{self, SettingOptions};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_engine::codes::{Code, Failure};
-use margay_engine::storage::FileAccess;
 use margay_node::config::{DirectIo, Fact};
 use margay_node::runtime::DirectoryLock;
 use margay_node::runtime::disk_probe::{self, DiskFacts};
@@ -63,13 +62,10 @@ impl CheckDisk {
         let mut layers = self.settings.layers(globals);
         let config = settings::resolve(console, &layers)?;
         let mut host = this_host(&config, Some(&config.data))?;
-        let access = host
-            .probed
-            .insert(probe(&config.data, config.direct_io)?)
-            .access();
+        let disk = host.probed.insert(probe(&config.data, config.direct_io)?);
         let measured = self
             .measure
-            .then(|| Limits::measure(&config.data, access))
+            .then(|| Limits::measure(&config.data, disk))
             .transpose()?;
         let report = Report::new(&host, profile(&mut layers), Fact::is_of_disk);
         let exit = report.exit();
@@ -144,7 +140,7 @@ impl Measured {
 }
 
 impl Limits {
-    fn measure(directory: &Path, access: FileAccess) -> Result<Self, Failure> {
+    fn measure(directory: &Path, disk: &DiskFacts) -> Result<Self, Failure> {
         // A node would stall meanwhile, and its writes would be missing in the result.
         if let Ok(Some(process)) = DirectoryLock::holder_of(directory) {
             return Err(Failure::new(Code::DirectoryLocked)
@@ -152,7 +148,7 @@ impl Limits {
                 .with("process", process)
                 .remedy("stop the node first, or leave out --measure"));
         }
-        let prepared = Measurement::prepare(temporary_folder(directory)?.path(), access);
+        let prepared = Measurement::prepare(temporary_folder(directory)?.path(), disk);
         let limits = prepared
             .and_then(Measurement::run)
             .map_err(|error| failed(directory, &error))?;

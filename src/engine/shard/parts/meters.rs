@@ -118,19 +118,13 @@ impl Counts {
     }
 }
 
-/// The time that went into long waits of writes, by their cause.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Delays {
-    pub(crate) budget_ns: u64,
-    pub(crate) device_ns: u64,
-}
-
 /// Keeps the counts of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
-    pub(crate) stages: Stages,
+    stages: Stages,
     counts: Counts,
-    delays: Delays,
+    /// The time that went into long waits of writes: for the budget, and for the device.
+    delays_ns: (u64, u64),
     /// A device that stalls beyond the budget is not to blame.
     is_overdrawn: bool,
     newest_submitted: Sequence,
@@ -166,8 +160,12 @@ impl Meters {
         *self.counts.refusals.entry(code).or_default() += 1;
     }
 
-    pub(crate) fn take_delays(&mut self) -> Delays {
-        std::mem::take(&mut self.delays)
+    pub(crate) fn stages(&mut self) -> &mut Stages {
+        &mut self.stages
+    }
+
+    pub(crate) fn take_delays_ns(&mut self) -> (u64, u64) {
+        std::mem::take(&mut self.delays_ns)
     }
 
     pub(crate) fn on_write_held(
@@ -180,7 +178,7 @@ impl Meters {
         self.counts.holds.record(held_ns);
         self.stages.on_held(held_ns, now_ns);
         if by_budget_ns >= WRITE_DELAYED_NS {
-            self.delays.budget_ns += by_budget_ns;
+            self.delays_ns.0 += by_budget_ns;
         }
     }
 
@@ -200,10 +198,7 @@ impl Meters {
         if let Some((_, since_ns)) = self.timed.take_if(|(timed, _)| *timed <= durable) {
             self.counts.writes.record(now_ns - since_ns);
             if now_ns - since_ns >= WRITE_DELAYED_NS {
-                let Delays {
-                    budget_ns,
-                    device_ns,
-                } = &mut self.delays;
+                let (budget_ns, device_ns) = &mut self.delays_ns;
                 *(if self.is_overdrawn {
                     budget_ns
                 } else {

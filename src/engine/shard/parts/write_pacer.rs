@@ -9,18 +9,8 @@
 //! a log that would have to overdraws the budget, and its leaders refuse commands until that is made up for.
 
 use crate::limits::WRITE_UNIT_BYTES;
-use crate::storage::{DiskBudget, Sequence};
+use crate::storage::{DiskBudget, Ready, Sequence};
 use std::sync::Arc;
-
-/// A batch that could be written now.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Ready {
-    /// Of all records that wait.
-    pub(crate) bytes: u64,
-    pub(crate) is_full: bool,
-    /// The last batch that waits.
-    pub(crate) newest: Sequence,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -55,13 +45,17 @@ pub(crate) struct WritePacer {
 }
 
 impl WritePacer {
-    /// `None` if there is nothing to keep to.
-    pub(crate) fn new(budget: Option<Arc<DiskBudget>>, interval_ns: u64) -> Option<Self> {
-        (budget.is_some() || interval_ns > 0).then(|| Self {
+    pub(crate) fn new(budget: Option<Arc<DiskBudget>>, interval_ns: u64) -> Self {
+        Self {
             budget,
             interval_ns,
             ..Self::default()
-        })
+        }
+    }
+
+    /// Is there anything to keep to?
+    pub(crate) fn is_on(&self) -> bool {
+        self.budget.is_some() || self.interval_ns > 0
     }
 
     pub(crate) fn hurry(&mut self, batch: Sequence) {
@@ -156,7 +150,7 @@ mod tests {
 
     #[test]
     fn the_interval_holds_back_neither_an_idle_log_nor_a_full_batch_nor_a_vote() {
-        let pacer = &mut WritePacer::new(None, 5 * MS).unwrap();
+        let pacer = &mut WritePacer::new(None, 5 * MS);
         assert_eq!(ask(pacer, 1, false, 10), Verdict::Write);
         pacer.on_submitted(Sequence(1), 4096, 10 * MS);
         let verdicts = [11, 12, 15].map(|ms| ask(pacer, 2, false, ms));
@@ -174,7 +168,7 @@ mod tests {
     #[test]
     fn a_queue_of_full_batches_waits_only_once_and_overdraws() {
         let budget = DiskBudget::new(None, Some(1 << 20)).map(Arc::new);
-        let pacer = &mut WritePacer::new(budget, 0).unwrap();
+        let pacer = &mut WritePacer::new(budget, 0);
         pacer.on_submitted(Sequence(1), 2 << 20, 0);
         assert_eq!(ask(pacer, 9, true, 0), Verdict::WakeAfter(100 * MS));
         for batch in 2..=9 {

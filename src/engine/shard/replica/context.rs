@@ -50,8 +50,8 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) node: NodeId,
     /// The log of all groups.
     pub(crate) log: Log<S::Disk>,
-    /// `None` if it writes whenever a slot is free.
-    pub(super) write_pacer: Option<WritePacer>,
+    /// Decides when it writes.
+    pub(super) write_pacer: WritePacer,
     /// The way out for frames.
     pub(crate) outbox: Exit<S::Outbox>,
     /// The source of time.

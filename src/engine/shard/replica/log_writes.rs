@@ -1,7 +1,7 @@
 //! Starts the writes of the log, at the pace that the settings of the node ask for.
 
 use crate::limits::{TICK_NS, WRITE_HOLD_NS_MAX};
-use crate::shard::parts::write_pacer::{Ready, Verdict, WritePacer};
+use crate::shard::parts::write_pacer::Verdict;
 use crate::shard::parts::{Clock, Seams};
 use crate::shard::replica::{ColdDone, ShardContext};
 use crate::storage::{Disk, Log, StorageError};
@@ -11,7 +11,7 @@ use std::time::Duration;
 impl<S: Seams> ShardContext<S> {
     /// Writes the open batch, if a slot is free and its time has come.
     pub(crate) fn submit(&mut self) {
-        if self.write_pacer.is_none() {
+        if !self.write_pacer.is_on() {
             let submitted = self.log.submit();
             self.fail_on_error(submitted);
         } else {
@@ -25,21 +25,13 @@ impl<S: Seams> ShardContext<S> {
 
     #[inline(never)]
     fn submit_paced(&mut self) {
-        let (newest, hold_ns_max) = (self.log.newest(), self.hold_ns_max());
-        let verdict = match (&mut self.write_pacer, self.log.ready()) {
-            (Some(pacer), Some((bytes, is_full))) => pacer.on_ready(
-                Ready {
-                    bytes,
-                    is_full,
-                    newest,
-                },
-                hold_ns_max,
-                self.now_ns,
-            ),
-            // The log may still have a failure to report.
-            (None, _) | (_, None) => Verdict::Write,
-        };
-        match verdict {
+        let (hold_ns_max, now_ns) = (self.hold_ns_max(), self.now_ns);
+        let verdict = self
+            .log
+            .ready()
+            .map(|it| self.write_pacer.on_ready(it, hold_ns_max, now_ns));
+        // Without a batch, the log may still have a failure to report.
+        match verdict.unwrap_or(Verdict::Write) {
             Verdict::Write => self.write_counted(Log::submit),
             Verdict::WakeAfter(ns) => self.wake_after(Duration::from_nanos(ns), ColdDone::WriteDue),
             Verdict::Wait => {}
@@ -48,8 +40,7 @@ impl<S: Seams> ShardContext<S> {
 
     /// Each tick: a log that has nothing else to write writes a witness.
     pub(super) fn write_if_idle(&mut self) {
-        let pacer = self.write_pacer.as_ref();
-        if pacer.is_none_or(|it| it.is_idle(self.hold_ns_max(), self.now_ns)) {
+        if self.write_pacer.is_idle(self.hold_ns_max(), self.now_ns) {
             self.write_counted(|log| log.on_idle(Duration::from_nanos(TICK_NS)));
         }
     }
@@ -58,7 +49,8 @@ impl<S: Seams> ShardContext<S> {
         let before_bytes = self.log.written_bytes();
         let written = write(&mut self.log);
         self.fail_on_error(written);
-        if let Some(pacer) = &mut self.write_pacer
+        let pacer = &mut self.write_pacer;
+        if pacer.is_on()
             && let bytes @ 1.. = self.log.written_bytes() - before_bytes
             && let Some(newest) = self.log.newest_submitted()
         {
@@ -70,20 +62,17 @@ impl<S: Seams> ShardContext<S> {
 
     /// An election depends on the newest record.
     pub(super) fn hurry_write(&mut self) {
-        if let Some(pacer) = &mut self.write_pacer {
-            pacer.hurry(self.log.newest());
-        }
+        self.write_pacer.hurry(self.log.newest());
     }
 
     /// An entry that was followed through its write has been applied.
     #[cold]
     pub(super) fn on_sample_applied(&mut self, entry: (GroupId, Index)) {
-        let held_since_ns = self
-            .write_pacer
-            .as_ref()
-            .and_then(WritePacer::held_since_ns);
+        let held_since_ns = self.write_pacer.held_since_ns();
         let now_ns = self.clock.now_ns().max(self.now_ns);
-        self.meters.stages.on_applied(entry, held_since_ns, now_ns);
+        self.meters
+            .stages()
+            .on_applied(entry, held_since_ns, now_ns);
     }
 
     fn hold_ns_max(&self) -> u64 {

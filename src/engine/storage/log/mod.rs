@@ -84,6 +84,15 @@ pub(super) struct PlacedBatch {
     pub(super) waiting: Vec<(GroupId, WriteId)>,
 }
 
+/// The batches that wait, if the first could be written now.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ready {
+    /// Of all their records.
+    pub(crate) bytes: u64,
+    pub(crate) is_full: bool,
+    pub(crate) newest: Sequence,
+}
+
 /// The log of a shard; see the module.
 pub struct Log<D: Disk> {
     pub(super) disk: D,
@@ -239,8 +248,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// What [`Self::submit`] would begin to write now: the bytes of all records that wait, and whether a batch is full.
-    pub(crate) fn ready(&self) -> Option<(u64, bool)> {
+    /// What [`Self::submit`] would begin to write now.
+    pub(crate) fn ready(&self) -> Option<Ready> {
         let is_full = !self.full.is_empty();
         let is_ready = is_full || (self.open.is_some() && !self.waits_for_spare());
         let bytes = self
@@ -248,7 +257,11 @@ impl<D: Disk> Log<D> {
             .iter()
             .chain(&self.open)
             .map(|it| it.batch.records_bytes() as u64);
-        (is_ready && self.commit.has_slot()).then(|| (bytes.sum(), is_full))
+        (is_ready && self.commit.has_slot()).then(|| Ready {
+            bytes: bytes.sum(),
+            is_full,
+            newest: self.newest(),
+        })
     }
 
     /// Bytes of the records that wait for a write in progress to end, or for the interval between writes. `None` if

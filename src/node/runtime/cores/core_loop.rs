@@ -172,7 +172,7 @@ impl<C: Core + 'static> CoreLoop<C> {
     fn poll(&mut self) -> Result<bool, RuntimeError> {
         while BootClock.now_ns() < self.worked_ns + self.poll_ns {
             self.enter(Wait::Poll)?;
-            if self.parts.ring.has_completions() || self.parts.mailbox.has_mail() {
+            if self.parts.ring.peek() || self.parts.mailbox.has_mail() {
                 return Ok(true);
             }
             // The kernel ends a durable write on a thread of its own, which may need this core.

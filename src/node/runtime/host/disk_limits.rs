@@ -1,10 +1,10 @@
 //! Measures how many durable writes and how many bytes a disk takes in a second.
 
-use super::disk_probe::ProbeFile;
+use super::disk_probe::{DiskFacts, ProbeFile};
 use crate::runtime::clock::BootClock;
 use margay_engine::limits::WRITE_UNIT_BYTES;
 use margay_engine::shard::Clock;
-use margay_engine::storage::{Block, FileAccess};
+use margay_engine::storage::Block;
 use rustix::fs::OFlags;
 use rustix::io::ReadWriteFlags;
 use std::path::Path;
@@ -36,8 +36,9 @@ impl Measurement {
     ///
     /// # Errors
     /// If the file system refuses.
-    pub fn prepare(folder: &Path, access: FileAccess) -> io::Result<Self> {
-        let open = |it: u64| ProbeFile::open(&folder.join(it.to_string()), OFlags::CREATE, access);
+    pub fn prepare(folder: &Path, disk: &DiskFacts) -> io::Result<Self> {
+        let open =
+            |it: u64| ProbeFile::open(&folder.join(it.to_string()), OFlags::CREATE, disk.access());
         Ok(Self((0..WRITERS).map(open).collect::<Result<_, _>>()?))
     }
 

@@ -192,10 +192,11 @@ impl Ring {
         }
     }
 
-    pub(crate) fn has_completions(&mut self) -> bool {
+    /// Returns whether a completion is there.
+    pub(crate) fn peek(&mut self) -> bool {
         self.files.as_ref().is_some_and(FileThreads::has_outcomes)
             || match &mut self.backend {
-                Backend::Uring(uring) => uring.has_outcomes(),
+                Backend::Uring(uring) => uring.peek(),
                 Backend::Epoll(epoll) => epoll.has_outcomes(),
             }
     }

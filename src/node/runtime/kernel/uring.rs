@@ -161,7 +161,7 @@ impl Uring {
         Ok(())
     }
 
-    pub(super) fn has_outcomes(&mut self) -> bool {
+    pub(super) fn peek(&mut self) -> bool {
         !self.kernel.completion().is_empty()
     }
 

@@ -63,10 +63,8 @@ impl Leader<'_> {
         let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
         let sizes = (payload_bytes, context.memory.under_way_bytes_max());
         // A group with nothing under way goes on: others may be what overdraws the disk.
-        let pacer = context.write_pacer.as_ref();
         if is_behind(&self.state.waiters, sizes, context.now_ns, age_ns_max)
-            || (pacer.is_some_and(|it| it.is_overdrawn(context.now_ns))
-                && self.state.waiters.bytes() > 0)
+            || (context.write_pacer.is_overdrawn(context.now_ns) && self.state.waiters.bytes() > 0)
             || self.admit_upkeep(context, payload_bytes).is_err()
         {
             return Err(self

@@ -205,10 +205,8 @@ impl Group {
     pub(crate) fn flush<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         let is_small = |bytes| bytes < DEFERRED_BYTES_MAX;
-        let pacer = context.write_pacer.as_ref();
-        let waiting_bytes = context
-            .log
-            .waiting_bytes(pacer.is_some_and(|it| it.is_in_interval(context.now_ns)));
+        let is_in_interval = context.write_pacer.is_in_interval(context.now_ns);
+        let waiting_bytes = context.log.waiting_bytes(is_in_interval);
         if !(waiting_bytes.is_some_and(is_small) && self.replica.may_defer_flush()) {
             self.prepare_lease(context);
             let mut effects = std::mem::take(&mut context.effects);
@@ -336,7 +334,7 @@ impl Group {
             Effect::Commit { index } => {
                 context
                     .meters
-                    .stages
+                    .stages()
                     .on_committed(group, index, context.now_ns)
             }
             Effect::RoleChanged { .. } | Effect::ConfigurationChanged { .. } => {}
@@ -356,8 +354,8 @@ impl Group {
         let (new, _) = new.split_at(new.partition_point(|it| it.index() <= last));
         let term_before = context
             .write_pacer
-            .as_ref()
-            .map(|_| context.log.last(self.id()).term);
+            .is_on()
+            .then(|| context.log.last(self.id()).term);
         let written = context.log.append_all_received(new, write);
         context.fail_on_error(written);
         if term_before.is_some_and(|it| it < context.log.last(self.id()).term) {
@@ -457,7 +455,7 @@ impl Leader<'_> {
             let (entry, batch) = ((entry.group, position.index), context.log.newest());
             context
                 .meters
-                .stages
+                .stages()
                 .on_appended(entry, batch, context.now_ns);
         }
         self.tail.last = position.index;

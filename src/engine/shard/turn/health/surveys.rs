@@ -117,7 +117,7 @@ impl<S: Seams> Shard<S> {
         match question {
             Question::Status(asked) => Part::Status(self.status_part(asked)),
             Question::Usage(_) => Part::Usage(Box::new(usage_part(&self.groups, &self.context))),
-            Question::Times => Part::Times(self.context.meters.stages.times()),
+            Question::Times => Part::Times(self.context.meters.stages().times()),
             Question::Leaders => Part::Leaders(cluster_map::leader_hints(&self.groups)),
             Question::Behind => Part::Behind(upgrade::count_behind(&self.groups, &self.context)),
             Question::Quorums => Part::Quorums(quorums_part(

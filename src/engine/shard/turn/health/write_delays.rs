@@ -21,8 +21,8 @@ impl WriteDelays {
             return None;
         }
         self.since_ns = now_ns;
-        let delays = meters.take_delays();
-        let (delayed_ns, cause) = (delays.budget_ns, BUDGET).max((delays.device_ns, DEVICE));
+        let (budget_ns, device_ns) = meters.take_delays_ns();
+        let (delayed_ns, cause) = (budget_ns, BUDGET).max((device_ns, DEVICE));
         let is_known = self
             .told
             .is_some_and(|it| it.0 == cause && now_ns - it.1 < WRITE_DELAYS_REPEAT_NS);

@@ -27,8 +27,8 @@ INVALID_RUN = 11
 class ControlGroup:
     """Processes that share a limit of one resource, under either version of the kernel's interface."""
 
-    def __init__(self, resource):
-        root, name = Path("/sys/fs/cgroup"), f"margay-{resource}-{os.getpid()}"
+    def __init__(self, resource, suffix=""):
+        root, name = Path("/sys/fs/cgroup"), f"margay-{resource}-{os.getpid()}{suffix}"
         self.is_unified = (root / "cgroup.controllers").exists()
         if self.is_unified:
             (root / "cgroup.subtree_control").write_text(f"+{resource}")

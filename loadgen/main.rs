@@ -50,8 +50,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     let verb = command_line::parse(std::env::args_os().collect());
     let done = verb.and_then(|verb| match &verb {
-        Verb::Run(options) => match &options.pair {
-            Some(servers) => studies::pair::execute(options, servers),
+        Verb::Run(options) => match options.sides() {
+            Some(sides) => studies::pair::execute(options, &sides),
             None => run::run(options),
         },
         Verb::Sweep(options) => studies::sweep::execute(options),

@@ -1,13 +1,14 @@
 //! The command line: verbs, options, and checks for options that contradict each other.
 
-use crate::plan::condition::{Condition, Metric};
+use crate::plan::condition::{Condition, Figure};
 use crate::plan::etcd::{self, Etcd};
 use crate::plan::fault::Fault;
+use crate::plan::nodes::{Nodes, Setting, setting};
 use crate::plan::rate::{Arrival, Rate};
 use crate::plan::reads::{Level, Readers};
 use crate::plan::target::Target;
 use crate::plan::tls::TlsOptions;
-use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
+use clap::{Arg, ArgGroup, Args, Parser, Subcommand, ValueEnum, value_parser};
 
 use margay_client::input::{Endpoint, size, time};
 use margay_resources::bench::SEQUENCE_BYTES;
@@ -23,6 +24,9 @@ const CONNECTIONS_DEFAULT_MAX: u16 = 8;
 
 /// The largest payload: the limit of a command without its header.
 const SIZE_BYTES_MAX: u32 = (1 << 20) - 24;
+
+/// The options of `run` that the verbs which build on it refuse.
+const ONLY_OF_RUN: [&str; 6] = ["pair", "b_profile", "b_set", "rounds", "fault", "fail_if"];
 
 /// The exit codes of `failure::Exit`.
 const EXIT_CODES: &str = "\
@@ -69,6 +73,7 @@ pub(crate) enum Output {
 /// Put a cluster under load; without --endpoints, start one for the run
 #[derive(Args, Clone, Debug, PartialEq)]
 #[command(after_help = EXIT_CODES)]
+#[command(group(ArgGroup::new("sides").args(["pair", "b_profile", "b_set"]).multiple(true)))]
 pub(crate) struct Run {
     /// Nodes of the cluster to test; one is enough
     #[arg(short, long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = endpoint)]
@@ -90,14 +95,29 @@ pub(crate) struct Run {
     #[arg(long, value_name = "BINARY", conflicts_with = "endpoints")]
     pub(crate) server: Option<PathBuf>,
 
+    #[command(flatten)]
+    pub(crate) nodes: Nodes,
+
     /// Measure two server programs in interleaved rounds, and compare them
     #[arg(long, value_name = "BINARY_A,BINARY_B", value_parser = pair)]
     #[arg(conflicts_with_all = ["endpoints", "server"])]
-    pub(crate) pair: Option<[PathBuf; 2]>,
+    pair: Option<[PathBuf; 2]>,
 
-    /// Runs of each program of --pair
-    #[arg(long, default_value_t = 6, requires = "pair")]
-    #[arg(conflicts_with_all = ["endpoints", "server"])]
+    /// Measure a pair whose side b has this profile in place of --profile
+    #[arg(long, value_name = "NAME|FILE", conflicts_with = "endpoints")]
+    b_profile: Option<String>,
+
+    /// Measure a pair whose side b has this setting on top of --set. May be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = setting, conflicts_with = "endpoints")]
+    b_set: Vec<Setting>,
+
+    /// Runs of each side of a pair
+    #[arg(
+        long,
+        default_value_t = 6,
+        requires = "sides",
+        conflicts_with = "endpoints"
+    )]
     #[arg(value_parser = value_parser!(u16).range(2..=999))]
     pub(crate) rounds: u16,
 
@@ -196,8 +216,7 @@ pub(crate) struct Run {
 #[derive(Args, Clone, Debug, PartialEq)]
 #[command(mut_arg("rate", |it| it.default_value("1k").help("First rate; each step doubles it")))]
 #[command(mut_arg("patience", |it| it.help("Longest wait for a free client [default: 1s more than --slo]")))]
-#[command(mut_arg("pair", |it| it.hide(true)), mut_arg("rounds", |it| it.hide(true)))]
-#[command(mut_arg("fault", |it| it.hide(true)), mut_arg("fail_if", |it| it.hide(true)))]
+#[command(mut_args(|it| hidden(it, &ONLY_OF_RUN)))]
 pub(crate) struct Sweep {
     /// Narrow down the highest rate that holds to 5 %, then measure at 70 % of it
     #[arg(long)]
@@ -243,9 +262,14 @@ pub(crate) struct Compare {
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     pub(crate) fail_below: Option<f64>,
 
-    /// What to compare [default: done/s,p50,p99,p99.9]
+    /// What to compare and judge; cpu/op and bytes/op are the servers' processor time and written bytes
+    /// [default: done/s,p50,p99,p99.9]
     #[arg(long, value_name = "METRIC,..", value_delimiter = ',')]
-    pub(crate) metrics: Vec<Metric>,
+    pub(crate) metrics: Vec<Figure>,
+
+    /// Parts of the load that may differ between the two sets, such as groups or rate
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
+    pub(crate) vary: Vec<String>,
 
     /// Format of the result
     #[arg(short, long, value_enum, default_value_t = Output::Table)]
@@ -282,6 +306,18 @@ impl Run {
         let variable = || std::env::var("MARGAY_CLUSTER").ok();
         let name = self.cluster.clone().or_else(variable)?.trim().to_owned();
         (!name.is_empty() && !self.endpoints.is_empty()).then_some(name)
+    }
+
+    /// The two sides, if this is a pair.
+    pub(crate) fn sides(&self) -> Option<[Self; 2]> {
+        let (mut a, mut b) = (self.clone(), self.clone());
+        if let Some(servers) = self.pair.clone() {
+            [a.server, b.server] = servers.map(Some);
+        }
+        b.nodes = self.nodes.with(&self.b_set);
+        b.nodes.profile = self.b_profile.clone().or(b.nodes.profile);
+        (self.pair.is_some() || self.b_profile.is_some() || !self.b_set.is_empty())
+            .then_some([a, b])
     }
 
     /// The number of nodes to start; `None` if endpoints are given.
@@ -347,6 +383,13 @@ impl Run {
         }
     }
 
+    /// Fails if it has one of [`ONLY_OF_RUN`].
+    fn demand_plain(&self) -> Result<(), &'static str> {
+        let is_plain = self.sides().is_none() && self.fault.is_empty() && self.fail_if.is_empty();
+        let text = "pairs, --fault and --fail-if belong to `run`; this verb is judged by --slo";
+        is_plain.then_some(()).ok_or(text)
+    }
+
     /// Fails if options contradict each other.
     pub(crate) fn contradiction(&self) -> Result<(), &'static str> {
         if self.duration.is_zero() {
@@ -393,20 +436,35 @@ impl Run {
     }
 }
 
+impl Compare {
+    /// A comparison without limits.
+    pub(crate) fn of([base, new]: [PathBuf; 2], output: Output) -> Self {
+        Self {
+            base,
+            new,
+            fail_below: None,
+            metrics: Vec::new(),
+            vary: Vec::new(),
+            output,
+        }
+    }
+}
+
 impl Sweep {
     /// Fails if options contradict each other.
     pub(crate) fn contradiction(&self) -> Result<(), &'static str> {
         let run = &self.run;
-        if run.pair.is_some() || !run.fault.is_empty() || !run.fail_if.is_empty() {
-            return Err(
-                "--pair, --fault and --fail-if belong to `run`; a sweep is judged by --slo",
-            );
-        }
+        run.demand_plain()?;
         if run.rate.is_some_and(|it| it.per_s() > self.to.per_s()) {
             return Err("--to must not be less than --rate, the first rate of the sweep");
         }
         run.contradiction()
     }
+}
+
+fn hidden(option: Arg, names: &[&str]) -> Arg {
+    let is_hidden = option.is_hide_set() || names.contains(&option.get_id().as_str());
+    option.hide(is_hidden)
 }
 
 fn pair(text: &str) -> Result<[PathBuf; 2], &'static str> {
@@ -577,6 +635,9 @@ mod tests {
             "--pair a,b,c",
             "--pair a,b --rounds 1",
             "--rounds 3",
+            "--set log.spares",
+            "--set listen=127.0.0.1:1",
+            "--b-profile vm -e n1",
             "--rounds 3 --server margay",
         ] {
             let contradiction = parse(text).map(|run| run.contradiction());
@@ -588,5 +649,16 @@ mod tests {
         assert_eq!(open.arrival(), Arrival::Poisson);
         let reads = parse("--reads 0.5 --level causal").expect("it makes sense");
         assert_eq!(reads.contradiction(), Ok(()));
+    }
+
+    #[test]
+    fn settings_of_side_b_make_a_pair_and_come_last() {
+        let run = parse("--server m --rounds 2 --profile vm --set a=1 --b-set a=2").unwrap();
+        let words = run.sides().unwrap().map(|it| it.nodes.words().join(" "));
+        assert_eq!(
+            words,
+            ["--profile=vm --set=a=1", "--profile=vm --set=a=1 --set=a=2"]
+        );
+        assert_eq!(parse("--set a=1").unwrap().sides(), None);
     }
 }

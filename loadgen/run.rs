@@ -23,6 +23,7 @@ use crate::reports::report::{
     Checked, FloorUs, Generator, Margay, Operation, Operations, PerSecond, Report, SCHEMA, Shape,
     Topology,
 };
+use crate::reports::write_time::WriteTime;
 use crate::reports::{report_text, verdict};
 use crate::servers::build;
 use crate::servers::cluster::{self, Cluster, NodeFacts};
@@ -200,7 +201,7 @@ pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Te
             round: None,
         });
     };
-    let processes = Processes::prepare(nodes, options.server.as_deref())?;
+    let processes = Processes::prepare(nodes, options.server.as_deref(), &options.nodes)?;
     let host = Host::of(Some(processes.directory()));
     let version = processes.version().unwrap_or_default();
     introduce(console, &version, &host);
@@ -308,7 +309,16 @@ fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>)
         let cpu = cpu.filter(|_| count > 0)?;
         Some(cpu.as_secs_f64() * 1e6 / count as f64)
     };
+    let given = options.nodes.set.iter().cloned();
+    let settings = given.chain(facts.settings.clone()).collect();
+    let program = cluster
+        .processes()
+        .map(|it| it.program().display().to_string());
     Report {
+        server: program.or_else(|| Some(options.endpoints.join(","))),
+        profile: options.nodes.profile.clone(),
+        write_time: WriteTime::new(load.times, &settings),
+        settings,
         schema: SCHEMA,
         margay: Margay::parse(&facts.version),
         host: Host::of(cluster.directory()),
@@ -419,6 +429,9 @@ fn show(console: Console, report: &Report, directory: Option<&Path>) -> Result<(
     }
     for remark in report_text::remarks(report) {
         console.stage(&remark);
+    }
+    if let Some(write) = &report.write_time {
+        console.stage(&report_text::write_time(write));
     }
     if let Some(generator) = &report.generator {
         console.stage(&report_text::generator(generator, &report.workload));

@@ -17,6 +17,9 @@ use crate::servers::processes::Processes;
 use crate::servers::usage::{self, Cores};
 use crate::stop::Stop;
 use margay_client::clock::now_ns;
+use margay_types::NodeId;
+use margay_wire::admin::CommandTimes;
+use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::thread;
 use std::time::Duration;
@@ -41,6 +44,8 @@ pub(crate) struct Load {
     /// The shares of this machine's time that were busy, and stolen.
     pub(crate) cores: Option<(f64, f64)>,
     pub(crate) faults: Vec<Inflicted>,
+    /// Of all nodes that told them at both ends of the measured time.
+    pub(crate) times: CommandTimes,
 }
 
 /// Fails if nothing was measured. A later failure stands in place of the tally.
@@ -53,6 +58,7 @@ struct Reading {
     client_cpu: Option<Duration>,
     written_bytes: Option<u64>,
     cores: Option<Cores>,
+    times: BTreeMap<NodeId, CommandTimes>,
 }
 
 /// Ends the run if its thread panics. Otherwise the others would wait for it for ever.
@@ -98,7 +104,12 @@ pub(crate) fn drive(
     let (measured, tallied) = all.expect("a run has a thread");
     let written = after.written_bytes.zip(before.written_bytes);
     let cores = after.cores.zip(before.cores);
+    let times = after
+        .times
+        .iter()
+        .filter_map(|(node, it)| Some(it.since(*before.times.get(node)?)));
     let load = Load {
+        times: times.fold(CommandTimes::default(), CommandTimes::plus),
         faults: faults.inflicted_by(measured.elapsed_s),
         measured,
         started: before.wall_time,
@@ -190,6 +201,10 @@ impl Reading {
             client_cpu: usage::cpu_time("self"),
             written_bytes: processes.and_then(Processes::written_bytes),
             cores: Cores::now(),
+            times: match options.fault.is_empty() {
+                true => cluster.command_times(),
+                false => BTreeMap::new(),
+            },
         }
     }
 }

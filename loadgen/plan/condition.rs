@@ -35,6 +35,14 @@ pub(crate) enum Metric {
     Errors,
 }
 
+/// What runs are compared by: a result, or what an operation cost the servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Figure {
+    Of(Metric),
+    Cpu,
+    Written,
+}
+
 impl Condition {
     /// Parses an objective such as `p99=2ms`. The condition is true if it is missed.
     pub(crate) fn of_objective(text: &str) -> Result<Self, String> {
@@ -137,6 +145,37 @@ impl FromStr for Metric {
         let names = Self::ALL.map(Self::name).join(", ");
         let found = Self::ALL.into_iter().find(|metric| metric.name() == text);
         found.ok_or_else(|| format!("`{text}` is none of {names}"))
+    }
+}
+
+impl Figure {
+    pub(crate) const COSTS: [Self; 2] = [Self::Cpu, Self::Written];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Of(metric) => metric.name(),
+            Self::Cpu => "cpu/op",
+            Self::Written => "bytes/op",
+        }
+    }
+
+    /// Turns a ratio of new to base so that more is better.
+    pub(crate) fn gain(self, ratio: f64) -> f64 {
+        if self == Self::Of(Metric::Done) {
+            ratio
+        } else {
+            ratio.recip()
+        }
+    }
+}
+
+impl FromStr for Figure {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let cost = Self::COSTS.into_iter().find(|it| it.name() == text);
+        let found = cost.map_or_else(|| text.parse().map(Self::Of), Ok);
+        found.map_err(|names| format!("{names}, cpu/op, bytes/op"))
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod condition;
 pub(crate) mod etcd;
 pub(crate) mod fault;
 pub(crate) mod keys;
+pub(crate) mod nodes;
 pub(crate) mod rate;
 pub(crate) mod reads;
 pub(crate) mod schedule;

@@ -5,3 +5,4 @@ pub(crate) mod report;
 pub(crate) mod report_text;
 pub(crate) mod saved;
 pub(crate) mod verdict;
+pub(crate) mod write_time;

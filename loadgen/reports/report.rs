@@ -5,8 +5,10 @@ use crate::host::facts::Host;
 use crate::latency::histogram::{Latencies, Second};
 use crate::latency::lateness::Punctuality;
 use crate::plan::condition::Metric;
+use crate::reports::write_time::WriteTime;
 use crate::servers::faults::Inflicted;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The version of the layout.
 pub(crate) const SCHEMA: u32 = 1;
@@ -15,7 +17,7 @@ pub(crate) const SCHEMA: u32 = 1;
 const STALL_SHARE_MIN: f64 = 0.25;
 
 /// The whole report of a run.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Report {
     pub(crate) schema: u32,
     pub(crate) margay: Margay,
@@ -84,6 +86,17 @@ pub(crate) struct Report {
     /// The programs that were not optimised. A run with any is no measurement.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) unoptimised: Vec<&'static str>,
+    /// The program of started nodes, or the endpoints of others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) server: Option<String>,
+    /// The profile that started nodes were given.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) profile: Option<String>,
+    /// The settings that the nodes report, and those of `--set`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) settings: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) write_time: Option<WriteTime>,
 }
 
 /// Whether the numbers of a run show the cluster.
@@ -106,7 +119,7 @@ pub(crate) struct Margay {
 }
 
 /// The cluster under load.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Topology {
     /// Whether it was started for this run.
     pub(crate) spawned: bool,
@@ -120,7 +133,7 @@ pub(crate) struct Topology {
 }
 
 /// The load that the user asked for.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Shape {
     pub(crate) clients: u32,
     pub(crate) in_flight: u16,

@@ -66,22 +66,13 @@ pub(crate) fn report() -> Report {
             effect_chain: "5c1e90a2b3c4d5e6".to_owned(),
             repeated: 1_199,
         }),
-        generator: None,
-        client_threads_busy: Vec::new(),
-        client_waiting: None,
-        host_busy: None,
-        host_stolen: None,
-        faults: Vec::new(),
-        verdict: None,
-        unoptimised: Vec::new(),
-        round: None,
-        command: Vec::new(),
         per_second: vec![PerSecond {
             second: 1,
             per_s: 200_000.0,
             p99_us: Some(4_800.0),
             max_us: Some(61_000.0),
         }],
+        ..Report::default()
     }
 }
 
@@ -102,10 +93,7 @@ fn workload() -> Shape {
         duration_s: 5.0,
         connections: 8,
         threads: 1,
-        patience_s: None,
-        fault: Vec::new(),
-        batch: None,
-        outstanding: None,
+        ..Shape::default()
     }
 }
 

@@ -5,8 +5,9 @@
 use crate::host::facts::{Disk, Host};
 use crate::host::floor::FloorLine;
 use crate::latency::histogram::Second;
-use crate::plan::condition::Metric;
+use crate::plan::condition::{Figure, Metric};
 use crate::reports::report::{Checked, Generator, LatencyUs, Margay, Operation, Report, Shape};
+use crate::reports::write_time::WriteTime;
 use std::path::Path;
 
 /// The column of the remark at the end of a line.
@@ -202,6 +203,39 @@ pub(crate) fn cores(report: &Report) -> Option<String> {
         percent(report.host_busy?),
         percent(report.host_stolen?)
     ))
+}
+
+/// The stages of a write, and what bears on the largest.
+pub(crate) fn write_time(write: &WriteTime) -> String {
+    let stages = write
+        .stages()
+        .map(|(name, us)| format!("{name} {}", time(us)));
+    format!(
+        "a write  {} (means, at the leader)\nlargest  {}",
+        stages.join(" + "),
+        write.advice
+    )
+}
+
+/// A run in one line.
+pub(crate) fn brief(report: &Report) -> String {
+    let cell = |it: Metric| {
+        format!(
+            "{} {:<9}",
+            it.name(),
+            value(it, report.operations.value(it))
+        )
+    };
+    Metric::MAIN.map(cell).join(" ").trim_end().to_owned()
+}
+
+/// Formats the value of a figure.
+pub(crate) fn figure(figure: Figure, number: f64) -> String {
+    match figure {
+        Figure::Of(metric) => value(metric, Some(number)),
+        Figure::Cpu => format!("{number:.1} us"),
+        Figure::Written => count(rounded(number)),
+    }
 }
 
 /// Formats a share.

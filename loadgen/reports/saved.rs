@@ -4,12 +4,15 @@ use crate::failure::{Exit, Failure};
 use crate::host::facts::Host;
 use crate::latency::histogram::histogram;
 use crate::latency::interval_log;
+use crate::plan::condition::Figure;
 use crate::reports::report::{Margay, Operations, PerSecond, SCHEMA, Verdict};
+use crate::reports::write_time::WriteTime;
 use crate::servers::faults::Inflicted;
 use hdrhistogram::Histogram;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -42,6 +45,13 @@ pub(crate) struct Saved {
     pub(crate) command: Vec<String>,
     #[serde(default)]
     pub(crate) unoptimised: Vec<String>,
+    server: Option<String>,
+    profile: Option<String>,
+    #[serde(default, rename = "settings")]
+    pub(crate) node_settings: BTreeMap<String, String>,
+    pub(crate) write_time: Option<WriteTime>,
+    server_cpu_us_per_operation: Option<f64>,
+    log_bytes_per_operation: Option<f64>,
 }
 
 impl Saved {
@@ -86,6 +96,48 @@ impl Saved {
         let durable = durable.map(|it| if it == "no" { it } else { "yes" });
         conditions.extend(durable.map(|it| ("durable".to_owned(), it.into())));
         conditions
+    }
+
+    /// All that is known of how the run came about, by name.
+    pub(crate) fn facts(&self) -> BTreeMap<String, String> {
+        let (host, mut facts) = (&self.host, self.node_settings.clone());
+        let known = [
+            ("server", self.server.clone()),
+            ("version", Some(self.margay.version.clone())),
+            ("commit", self.margay.commit.clone()),
+            ("profile", self.profile.clone().or(Some("none".to_owned()))),
+            ("driver", self.driver.clone()),
+            ("tls", Some(false.to_string())),
+            ("kernel", Some(host.kernel.clone())),
+            ("cores", Some(format!("{} x {}", host.cores, host.cpu))),
+            ("file system", host.disk.clone().map(|it| it.file_system)),
+        ];
+        facts.extend(
+            known
+                .into_iter()
+                .filter_map(|(name, it)| Some((name.to_owned(), it?))),
+        );
+        facts.extend(
+            self.conditions()
+                .into_iter()
+                .map(|(key, it)| (key, it.to_string())),
+        );
+        facts
+    }
+
+    /// A figure of one kind of operation, or of all. `None` if it is missing or 0, and so has no ratio.
+    pub(crate) fn figure(&self, figure: Figure, kind: Option<&str>) -> Option<f64> {
+        let alone = self
+            .operations
+            .apart()
+            .find(|(name, _)| Some(*name) == kind);
+        let found = match figure {
+            Figure::Of(metric) if kind.is_some() => alone?.1.value(metric),
+            Figure::Of(metric) => self.operations.value(metric),
+            Figure::Cpu => self.server_cpu_us_per_operation,
+            Figure::Written => self.log_bytes_per_operation,
+        };
+        found.filter(|it| *it > 0.0)
     }
 
     /// The offered rate; `None` in a closed loop.

@@ -14,8 +14,8 @@ use crate::stop::Stop;
 use margay_client::operator::{self, ChoiceError, Deadline, OperatorError};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{
-    Durability, IoRequest, IoSettings, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Map,
-    ReplicaRole, Status, StatusRequest,
+    CommandTimes, Durability, IoRequest, IoSettings, KeyspaceCreate, KeyspaceCreated,
+    KeyspaceRefusal, Map, ReplicaRole, Status, StatusRequest, TuningReport, TuningRequest,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -29,6 +29,9 @@ const PAGE_GROUPS: u32 = 1_024;
 
 /// How long one request to the cluster may take.
 const ASK_TIME: Duration = Duration::from_secs(5);
+
+/// The same for a question beside the load. A node that is down must not hold the measurement up.
+const GLANCE_TIME: Duration = Duration::from_secs(1);
 
 /// The pause between two checks whether something is ready.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -68,6 +71,8 @@ pub(crate) struct NodeFacts {
     pub(crate) durable: Option<&'static str>,
     /// Their I/O drivers, each once, with the reason if it is not io_uring. `None` if no node tells.
     pub(crate) driver: Option<String>,
+    /// Their settings that bear on speed. Where nodes differ, each value is named once.
+    pub(crate) settings: BTreeMap<String, String>,
 }
 
 impl Cluster {
@@ -219,7 +224,16 @@ impl Cluster {
             .flat_map(driver)
             .map(|it| it.to_string())
             .collect();
+        let told_settings = self.tuning(ASK_TIME).flat_map(|(_, it)| it.settings);
+        let mut settings = BTreeMap::<_, String>::new();
+        for (key, value) in BTreeSet::from_iter(told_settings) {
+            settings
+                .entry(key)
+                .and_modify(|all| *all += &format!(" and {value}"))
+                .or_insert(value);
+        }
         NodeFacts {
+            settings,
             driver: drivers
                 .into_iter()
                 .reduce(|all, next| format!("{all} and {next}")),
@@ -231,6 +245,20 @@ impl Cluster {
                 .unwrap_or_default(),
             durable: durable(&statuses),
         }
+    }
+
+    /// Where the time of commands has gone so far, at each node that tells.
+    pub(crate) fn command_times(&self) -> BTreeMap<NodeId, CommandTimes> {
+        self.tuning(GLANCE_TIME)
+            .map(|(node, it)| (node, it.times))
+            .collect()
+    }
+
+    fn tuning(&self, time: Duration) -> impl Iterator<Item = (NodeId, TuningReport)> {
+        self.addresses.iter().filter_map(move |(node, address)| {
+            let told = operator::ask(address, &TuningRequest::default(), Deadline::after(time));
+            Some((*node, told.ok()?))
+        })
     }
 
     fn wait_for_leaders(&mut self, stop: &Stop) -> Result<(), Failure> {

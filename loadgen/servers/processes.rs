@@ -7,6 +7,7 @@ use super::left_over::{own, remove_left_over};
 use super::port::Port;
 use super::process::{Process, last_lines};
 use crate::failure::{Exit, Failure};
+use crate::plan::nodes::Nodes;
 use crate::servers::usage;
 use crate::tls::unfit;
 use margay_client::tls::{self, Choice, Tls};
@@ -16,7 +17,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -26,8 +27,8 @@ const PREFIX: &str = "margay-";
 /// How many lines of a node's output are shown if it has ended.
 const LINES_SHOWN: usize = 8;
 
-/// The nodes share this machine, so none is pinned. The kernel distributes their shards, one per node.
-const CORES: &str = "anywhere:1";
+/// The nodes share this machine, so none is pinned unless `--set` says so. Each has one shard.
+const CORES: &str = "--set=shards.cores=anywhere:1";
 
 /// The name in the certificate of the load.
 const PRINCIPAL: &str = "loadgen";
@@ -46,6 +47,8 @@ struct Node {
 pub(crate) struct Processes {
     nodes: Vec<Node>,
     program: PathBuf,
+    /// The options that give the nodes their settings.
+    settings: Vec<String>,
     /// The variables that give the nodes and their commands TLS. Empty without it.
     variables: Vec<(&'static str, OsString)>,
     // Removed after the processes have ended, because fields are dropped in this order.
@@ -55,13 +58,19 @@ pub(crate) struct Processes {
 }
 
 impl Processes {
-    /// Makes a directory and chooses free ports. Starts no process yet.
-    pub(crate) fn prepare(count: u16, server: Option<&Path>) -> Result<Self, Failure> {
+    /// Makes a directory and chooses free ports. Fails if the server refuses the settings. Starts no node yet.
+    pub(crate) fn prepare(
+        count: u16,
+        server: Option<&Path>,
+        nodes: &Nodes,
+    ) -> Result<Self, Failure> {
         let program = server.map_or_else(server_program, named_program)?;
-        let parent = std::env::temp_dir();
+        let parent = nodes.parent.clone().unwrap_or_else(std::env::temp_dir);
         remove_left_over(&parent, PREFIX);
         let owned = || {
-            let directory = tempfile::Builder::new().prefix(PREFIX).tempdir()?;
+            let directory = tempfile::Builder::new()
+                .prefix(PREFIX)
+                .tempdir_in(&parent)?;
             let owner = own(directory.path())?;
             Ok((directory, owner))
         };
@@ -74,13 +83,39 @@ impl Processes {
             port,
             process: None,
         };
-        Ok(Self {
+        let processes = Self {
+            settings: [vec![CORES.to_owned()], nodes.words()].concat(),
             nodes: (1..).zip(ports).map(node).collect(),
             program,
             variables: Vec::new(),
             directory,
             _owner: owner,
-        })
+        };
+        if !nodes.words().is_empty() {
+            let checked = processes.check(&["config"])?;
+            if !checked.status.success() {
+                let said = [checked.stdout, checked.stderr].concat();
+                return Err(
+                    Failure::new(Exit::Usage, "the server refuses these settings")
+                        .with("program", processes.program.display())
+                        .with("it said", String::from_utf8_lossy(&said).trim()),
+                );
+            }
+        }
+        Ok(processes)
+    }
+
+    /// Runs `margay check` with the settings of the nodes, on their disk.
+    pub(crate) fn check(&self, words: &[&str]) -> Result<Output, Failure> {
+        let mut command = sealed(&self.program, &self.variables);
+        command.arg("check").args(words).args(&self.settings);
+        let output = command.arg("--data").arg(self.directory()).output();
+        output.map_err(|error| Failure::of_path("run this server", &self.program, &error))
+    }
+
+    /// The program that the nodes run.
+    pub(crate) fn program(&self) -> &Path {
+        &self.program
     }
 
     /// The directory with the data of all nodes.
@@ -143,7 +178,9 @@ impl Processes {
         let start = || -> io::Result<Child> {
             let output = File::create(&node.output)?;
             sealed(&program, &self.variables)
-                .args(["run", "--cores", CORES, "--set"])
+                .arg("run")
+                .args(&self.settings)
+                .arg("--set")
                 .arg(format!("listen=127.0.0.1:{}", node.port.number()))
                 .arg("--data")
                 .arg(&node.data)
@@ -288,7 +325,7 @@ fn sealed(program: &Path, variables: &[(&str, OsString)]) -> Command {
 }
 
 /// The whole path of a server that the user named. A bare name would be looked up in PATH, and might find another.
-pub(crate) fn named_program(path: &Path) -> Result<PathBuf, Failure> {
+fn named_program(path: &Path) -> Result<PathBuf, Failure> {
     let find = || {
         let program = path.canonicalize()?;
         if program.is_dir() {
@@ -352,6 +389,7 @@ mod tests {
         Processes {
             nodes: vec![node],
             program: PathBuf::from("sh"),
+            settings: Vec::new(),
             variables: Vec::new(),
             _owner: own(directory.path()).expect("it is new"),
             directory,

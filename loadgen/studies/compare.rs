@@ -3,10 +3,11 @@
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::options::{Compare, Output};
-use crate::plan::condition::Metric;
+use crate::plan::condition::{Figure, Metric};
 use crate::reports::report::{Operations, SCHEMA};
-use crate::reports::report_text::value;
+use crate::reports::report_text::figure;
 use crate::reports::saved::Saved;
+use crate::studies::differences::{self, Difference};
 use crate::studies::ratio::Ratio;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -35,12 +36,13 @@ struct Comparison {
     /// How many of all runs had an unoptimised program.
     unoptimised_count: usize,
     metrics: Vec<Row>,
+    differences: Vec<Difference>,
 }
 
 #[derive(Debug, Serialize)]
 struct Row {
     #[serde(skip)]
-    metric: Metric,
+    metric: Figure,
     /// With the kind of operation, if the runs have both.
     name: String,
     #[serde(flatten)]
@@ -131,7 +133,7 @@ fn side(directory: &Path) -> Result<Vec<Saved>, Failure> {
 impl Comparison {
     fn new(base: &[Saved], new: &[Saved], options: &Compare) -> Result<Self, Failure> {
         let all = || base.iter().chain(new);
-        all().try_for_each(|run| demand_alike(&base[0], run))?;
+        let differences = differences::between(base, new, &options.vary)?;
         let is_one_round = |(a, b): (&Saved, &Saved)| a.round.is_some() && a.round == b.round;
         let paired = base.len() == new.len() && base.iter().zip(new).all(is_one_round);
         let method = if paired {
@@ -139,19 +141,31 @@ impl Comparison {
         } else {
             Ratio::unpaired
         };
-        let row = |(kind, metric)| {
+        let row = |(kind, metric), limit| {
             let ratio = method(&values(base, kind, metric)?, &values(new, kind, metric)?);
-            let mut row = Row::new(metric, ratio, options.fail_below);
+            let mut row = Row::new(metric, ratio, limit);
             if let Some(kind) = kind {
                 row.name = format!("{kind} {}", row.name);
             }
             Ok(row)
         };
         let metrics = if options.metrics.is_empty() {
-            &Metric::MAIN[..]
+            &Metric::MAIN.map(Figure::Of)[..]
         } else {
             &options.metrics
         };
+        let judged = subjects(&base[0].operations, metrics)
+            .into_iter()
+            .map(|it| row(it, options.fail_below));
+        let mut metrics = judged.collect::<Result<Vec<_>, Failure>>()?;
+        if options.metrics.is_empty() {
+            // Costs are shown where the runs have them, and judged only on request.
+            metrics.extend(
+                Figure::COSTS
+                    .into_iter()
+                    .flat_map(|it| row((None, it), None)),
+            );
+        }
         let verdicts = all().filter_map(|run| run.verdict.as_ref());
         Ok(Self {
             schema: SCHEMA,
@@ -166,10 +180,8 @@ impl Comparison {
             new_drivers: new.iter().filter_map(|run| run.driver.clone()).collect(),
             valid: all().all(Saved::is_valid),
             unoptimised_count: all().filter(|run| !run.unoptimised.is_empty()).count(),
-            metrics: subjects(&base[0].operations, metrics)
-                .into_iter()
-                .map(row)
-                .collect::<Result<_, Failure>>()?,
+            metrics,
+            differences,
         })
     }
 
@@ -190,8 +202,12 @@ impl Comparison {
         } else {
             format!("from     {base} and {new} runs, not paired: a change of the host looks like one of the server")
         });
-        for (side, drivers) in [("base", &self.base_drivers), ("new", &self.new_drivers)] {
-            lines.extend(drivers.iter().map(|it| format!("driver   {side}: {it}")));
+        lines.extend(self.differences.iter().map(|it| format!("differs  {it}")));
+        if self.differences.is_empty() {
+            lines.push("differs  nothing that the runs have recorded".to_owned());
+        }
+        if self.base_drivers == self.new_drivers {
+            lines.extend(self.base_drivers.iter().map(|it| format!("driver   {it}")));
         }
         if limited > 0 {
             lines.push(format!(
@@ -216,13 +232,8 @@ impl Comparison {
 }
 
 impl Row {
-    fn new(metric: Metric, ratio: Ratio, fail_below: Option<f64>) -> Self {
-        // Turned so that more is better for every metric.
-        let (worst, middle, best) = if metric == Metric::Done {
-            (ratio.low, ratio.ratio, ratio.high)
-        } else {
-            (ratio.high.recip(), ratio.ratio.recip(), ratio.low.recip())
-        };
+    fn new(metric: Figure, ratio: Ratio, fail_below: Option<f64>) -> Self {
+        let [worst, middle, best] = ratio.gains(metric);
         let verdict = if worst > 1.0 {
             "better"
         } else if best < 1.0 {
@@ -253,7 +264,7 @@ impl Row {
     }
 
     fn line(&self) -> String {
-        let [base, new] = [self.ratio.base, self.ratio.new].map(|it| value(self.metric, Some(it)));
+        let [base, new] = [self.ratio.base, self.ratio.new].map(|it| figure(self.metric, it));
         let interval = format!("{:.3} .. {:.3}", self.ratio.low, self.ratio.high);
         let limit = match self.limit {
             Some(Limit::Missed) => "; BEYOND THE LIMIT",
@@ -270,10 +281,10 @@ impl Row {
 }
 
 /// What the rows compare. With reads and writes, each has its own latencies: the slower kind would hide the other.
-fn subjects(operations: &Operations, metrics: &[Metric]) -> Vec<(Option<&'static str>, Metric)> {
+fn subjects(operations: &Operations, metrics: &[Figure]) -> Vec<(Option<&'static str>, Figure)> {
     let mut subjects = Vec::new();
     for metric in metrics {
-        if operations.kinds().count() < 2 || matches!(metric, Metric::Done | Metric::Errors) {
+        if operations.kinds().count() < 2 || !matches!(metric, Figure::Of(it) if it.is_latency()) {
             subjects.push((None, *metric));
         } else {
             subjects.extend(operations.apart().map(|(kind, _)| (Some(kind), *metric)));
@@ -282,40 +293,17 @@ fn subjects(operations: &Operations, metrics: &[Metric]) -> Vec<(Option<&'static
     subjects
 }
 
-fn values(runs: &[Saved], kind: Option<&str>, metric: Metric) -> Result<Vec<f64>, Failure> {
+fn values(runs: &[Saved], kind: Option<&str>, metric: Figure) -> Result<Vec<f64>, Failure> {
     let of = |run: &Saved| {
-        let alone = run.operations.apart().find(|(name, _)| Some(*name) == kind);
-        alone
-            .map_or(run.operations.clone(), |(_, alone)| alone)
-            .value(metric)
-            .filter(|it| *it > 0.0)
-            .ok_or_else(|| {
-                let title = format!(
-                    "{} has no ratio: it is 0 or missing in a run",
-                    metric.name()
-                );
-                Failure::new(Exit::Usage, title).with("run", run.directory.display())
-            })
+        run.figure(metric, kind).ok_or_else(|| {
+            let title = format!(
+                "{} has no ratio: it is 0 or missing in a run",
+                metric.name()
+            );
+            Failure::new(Exit::Usage, title).with("run", run.directory.display())
+        })
     };
     runs.iter().map(of).collect()
-}
-
-fn demand_alike(first: &Saved, other: &Saved) -> Result<(), Failure> {
-    let others = other.conditions();
-    for (key, value) in first.conditions() {
-        if let Some(differing) = others.get(&key).filter(|it| **it != value) {
-            return Err(Failure::new(
-                Exit::Usage,
-                format!("the runs did not measure the same: `{key}` differs"),
-            )
-            .with("one", format!("{value} in {}", first.directory.display()))
-            .with(
-                "other",
-                format!("{differing} in {}", other.directory.display()),
-            ));
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -342,11 +330,8 @@ mod tests {
             }
         }
         let options = Compare {
-            base,
-            new,
             fail_below: Some(0.97),
-            metrics: Vec::new(),
-            output: Output::Table,
+            ..Compare::of([base, new], Output::Table)
         };
         (out, options)
     }
@@ -393,7 +378,11 @@ mod tests {
     #[test]
     fn more_is_better_for_rates_and_worse_for_latencies() {
         let judged = |metric, new: [f64; 2]| {
-            let row = Row::new(metric, Ratio::paired(&[1.0; 2], &new), Some(0.97));
+            let row = Row::new(
+                Figure::Of(metric),
+                Ratio::paired(&[1.0; 2], &new),
+                Some(0.97),
+            );
             (row.verdict, row.limit.unwrap())
         };
         assert_eq!(judged(Metric::Done, [1.1; 2]), ("better", Limit::Kept));
@@ -411,8 +400,45 @@ mod tests {
 
     #[test]
     fn reads_and_writes_have_latencies_of_their_own() {
-        let rows = subjects(&open_report().operations, &[Metric::Done, Metric::P50]);
+        let rows = subjects(
+            &open_report().operations,
+            &[Metric::Done, Metric::P50].map(Figure::Of),
+        );
         let kinds: Vec<_> = rows.into_iter().map(|(kind, _)| kind).collect();
         assert_eq!(kinds, [None, Some("write"), Some("read")]);
+    }
+
+    #[test]
+    fn all_that_differs_is_named_and_the_load_differs_only_on_request() {
+        let (_out, mut options) = rounds(|it| {
+            (it.cluster.groups, it.cluster.tls) = (1, true);
+            it.settings.insert("log.spares".to_owned(), "4".to_owned());
+        });
+        assert!(
+            execute(&options)
+                .unwrap_err()
+                .to_string()
+                .contains("--vary")
+        );
+        options.vary = vec!["groups".to_owned(), "size".to_owned()];
+        let text = table(&options).unwrap();
+        for words in [
+            "groups: 4 -> 1",
+            "tls: false -> true",
+            "log.spares: unknown -> 4",
+        ] {
+            assert!(text.contains(words), "{text}");
+        }
+        options.vary.push("group".to_owned());
+        assert!(execute(&options).unwrap_err().title().contains("`group`"));
+    }
+
+    #[test]
+    fn costs_are_judged_only_on_request() {
+        let (_out, mut options) = rounds(|it| it.server_cpu_us_per_operation = Some(9.0));
+        assert!(table(&options).unwrap().contains("9.0 us     2.000"));
+        assert_eq!(execute(&options), Ok(()));
+        options.metrics = vec!["cpu/op".parse().unwrap()];
+        assert_eq!(execute(&options).unwrap_err().exit(), Exit::ConditionFalse);
     }
 }

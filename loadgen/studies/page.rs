@@ -6,7 +6,7 @@ use crate::options::{Compare, Output, Page};
 use crate::plan::condition::{Condition, Metric};
 use crate::reports::directory::Directory;
 use crate::reports::report::PerSecond;
-use crate::reports::report_text::{count, head, percent, value};
+use crate::reports::report_text::{count, head, percent, time, value};
 use crate::reports::saved::{Saved, read_json};
 use crate::studies::picture::{Axis, Line, NAMES_MAX, Picture};
 use crate::studies::sweep::{self, Summary};
@@ -87,6 +87,7 @@ impl<'a> Section<'a> {
         );
         parts.extend(self.comparison());
         parts.push(self.table());
+        parts.extend(self.write_times());
         if self.runs.iter().any(|run| !run.is_valid()) {
             parts.push("In the pictures, invalid runs are dashed or crossed out.".to_owned());
         }
@@ -114,16 +115,10 @@ impl<'a> Section<'a> {
 
     /// The result of a pair.
     fn comparison(&self) -> Option<String> {
-        let [base, new] = pair::SIDES.map(|side| self.directory.join(side));
-        let table = compare::table(&Compare {
-            base,
-            new,
-            fail_below: None,
-            metrics: Vec::new(),
-            output: Output::Table,
-        })?;
+        let sides = pair::SIDES.map(|side| self.directory.join(side));
+        let table = compare::table(&Compare::of(sides, Output::Table))?;
         Some(format!(
-            "The first program is `a` (base), the second `b` (new).\n\n```\n{table}\n```"
+            "The first side is `a` (base), the second `b` (new).\n\n```\n{table}\n```"
         ))
     }
 
@@ -150,6 +145,19 @@ impl<'a> Section<'a> {
             }
         }
         table
+    }
+
+    fn write_times(&self) -> Option<String> {
+        let row = |run: &Saved| {
+            let (write, name) = (run.write_time.as_ref()?, self.name(run).replace('|', "\\|"));
+            let cells = write.stages().map(|(_, us)| time(us)).join(" | ");
+            Some(format!("\n| {name} | {cells} | {} |", write.advice))
+        };
+        let rows: String = self.runs.iter().filter_map(row).collect();
+        let head = "The mean time of a write at its leader:\n\n\
+            | run | batch | disk | quorum | applying | largest |\n\
+            | --- | ---: | ---: | ---: | ---: | --- |";
+        (!rows.is_empty()).then(|| format!("{head}{rows}"))
     }
 
     fn name(&self, run: &Saved) -> String {
@@ -314,6 +322,8 @@ fn setting(run: &Saved) -> String {
         .into_iter()
         .filter(|(key, value)| key != "rate_per_s" && !value.is_null());
     let settings: Vec<String> = settings
+        .map(|(key, value)| (key, value.to_string()))
+        .chain(run.node_settings.clone())
         .map(|(key, value)| format!("`{key}={value}`"))
         .collect();
     let command: Vec<String> = run.command.iter().map(|word| quoted(word)).collect();

@@ -3,6 +3,7 @@
 //! Noise multiplies, so all is computed on logarithms, by Student's t. One run is one sample: the seconds of a run
 //! depend on each other, and would give an interval that is far too narrow.
 
+use crate::plan::condition::Figure;
 use serde::Serialize;
 
 /// The 97.5th percentile of Student's t, from one degree of freedom on.
@@ -45,6 +46,13 @@ impl Ratio {
         let freedom = variance.powi(2) / (weight(&base) + weight(&new));
         // Without any variance it is not a number, which `max` drops.
         Self::new(&base, &new, variance, freedom.max(1.0))
+    }
+
+    /// The worst end of the interval, the ratio and the best end, turned so that more is better.
+    pub(crate) fn gains(self, figure: Figure) -> [f64; 3] {
+        let mut gains = [self.low, self.ratio, self.high].map(|it| figure.gain(it));
+        gains.sort_by(f64::total_cmp);
+        gains
     }
 
     fn new(base: &Mean, new: &Mean, variance: f64, freedom: f64) -> Self {

@@ -1,0 +1,100 @@
+//! Where the time of a write went at its leader, and which setting bears on that.
+
+use margay_wire::admin::CommandTimes;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The settings that hold a write back on purpose.
+const PACING: [&str; 3] = ["disk.iops", "disk.bandwidth", "log.write_interval_us"];
+
+/// Means over a sample of the commands of the measured time. [`CommandTimes`] defines the stages.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct WriteTime {
+    commands: u64,
+    batch_us: f64,
+    paced_us: f64,
+    disk_us: f64,
+    quorum_us: f64,
+    apply_us: f64,
+    /// Names the largest stage, and its setting.
+    pub(crate) advice: String,
+}
+
+impl WriteTime {
+    /// `None` if the sample is empty.
+    pub(crate) fn new(times: CommandTimes, settings: &BTreeMap<String, String>) -> Option<Self> {
+        let mean_us = |sum_ns: u64| sum_ns as f64 / 1e3 / times.commands as f64;
+        (times.commands > 0).then(|| Self {
+            commands: times.commands,
+            batch_us: mean_us(times.batch_ns),
+            paced_us: mean_us(times.paced_ns),
+            disk_us: mean_us(times.disk_ns),
+            quorum_us: mean_us(times.quorum_ns),
+            apply_us: mean_us(times.apply_ns),
+            advice: advice(times, settings),
+        })
+    }
+
+    /// Each stage, with its microseconds.
+    pub(crate) const fn stages(&self) -> [(&'static str, f64); 4] {
+        [
+            ("batch", self.batch_us),
+            ("disk", self.disk_us),
+            ("quorum", self.quorum_us),
+            ("applying", self.apply_us),
+        ]
+    }
+}
+
+fn advice(times: CommandTimes, settings: &BTreeMap<String, String>) -> String {
+    let is_set = |key: &&str| {
+        settings
+            .get(*key)
+            .is_some_and(|it| it != "none" && it != "0")
+    };
+    let pacing = Vec::from_iter(PACING.into_iter().filter(is_set)).join(" or ");
+    let batch = match times.paced_ns > times.batch_ns / 2 {
+        true => &format!("batch: {pacing} held the writes back"),
+        false => {
+            "batch: earlier writes were under way; try log.in_flight_writes, or disk.iops if it throttles"
+        }
+    };
+    let quorum = match pacing.is_empty() {
+        true => {
+            "quorum: the network and the followers; try shards.poll_us, or disk.iops if they throttle"
+        }
+        false => &format!("quorum: the network and the followers, whose writes wait for {pacing}"),
+    };
+    let disk = "disk: if it throttles, set disk.iops and disk.bandwidth below its limits";
+    let apply = "applying: spread the load over more groups and more shards.cores";
+    let stages = [
+        (times.batch_ns, batch),
+        (times.disk_ns, disk),
+        (times.quorum_ns, quorum),
+        (times.apply_ns, apply),
+    ];
+    stages.into_iter().max().unwrap_or_default().1.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_stage_names_its_setting() {
+        let settings = [("disk.iops", "500"), ("log.write_interval_us", "0")];
+        let settings = settings
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into();
+        let mut times = CommandTimes::default();
+        assert!(WriteTime::new(times, &settings).is_none());
+        (times.commands, times.batch_ns, times.disk_ns) = (2, 8_000, 3_000);
+        let told = |times| WriteTime::new(times, &settings).unwrap();
+        assert_eq!(told(times).stages()[..2], [("batch", 4.0), ("disk", 1.5)]);
+        assert!(told(times).advice.contains("log.in_flight_writes"));
+        times.paced_ns = 7_000;
+        assert_eq!(told(times).advice, "batch: disk.iops held the writes back");
+        times.apply_ns = 9_000;
+        assert!(told(times).advice.contains("shards.cores"));
+    }
+}

@@ -1,0 +1,81 @@
+//! What differs between the sides of a comparison. Servers may differ freely, and loads only where the user says so.
+
+use crate::failure::{Exit, Failure};
+use crate::reports::saved::Saved;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// One fact, with the values that the runs of each side have.
+#[derive(Debug, Serialize)]
+pub(super) struct Difference {
+    name: String,
+    base: BTreeSet<String>,
+    new: BTreeSet<String>,
+}
+
+/// All differences. Fails if the loads differ within a side, or in a part that `vary` does not name.
+pub(super) fn between(
+    base: &[Saved],
+    new: &[Saved],
+    vary: &[String],
+) -> Result<Vec<Difference>, Failure> {
+    let keys = [base, new].into_iter().flat_map(|it| it[0].conditions());
+    let keys: BTreeSet<String> = keys.map(|(key, _)| key).collect();
+    if let Some(name) = vary
+        .iter()
+        .find(|name| !keys.iter().any(|key| is_named(key, name)))
+    {
+        return Err(
+            Failure::new(Exit::Usage, format!("--vary: the load has no `{name}`"))
+                .with("it has", Vec::from_iter(keys).join(", ")),
+        );
+    }
+    for side in [base, new] {
+        side.iter()
+            .try_for_each(|run| demand_alike(&side[0], run, &[]))?;
+    }
+    demand_alike(&base[0], &new[0], vary)
+        .map_err(|it| it.remedy("if that is what you compare, name it in --vary"))?;
+    let sides = [base, new].map(|side| Vec::from_iter(side.iter().map(Saved::facts)));
+    let names: BTreeSet<&String> = sides.iter().flatten().flat_map(BTreeMap::keys).collect();
+    let difference = |name: &String| {
+        let value =
+            |facts: &BTreeMap<_, String>| facts.get(name).map_or("unknown", |it| it).to_owned();
+        let [base, new] = sides
+            .each_ref()
+            .map(|side| BTreeSet::from_iter(side.iter().map(value)));
+        let name = name.clone();
+        (base != new).then_some(Difference { name, base, new })
+    };
+    Ok(names.into_iter().filter_map(difference).collect())
+}
+
+/// A key of `run.json` also goes by the name of its option, which has no unit.
+fn is_named(key: &str, name: &str) -> bool {
+    let unit = key.strip_prefix(&name.replace('-', "_"));
+    matches!(unit, Some("" | "_s" | "_per_s" | "_bytes"))
+}
+
+fn demand_alike(first: &Saved, other: &Saved, vary: &[String]) -> Result<(), Failure> {
+    let others = other.conditions();
+    for (key, value) in first.conditions() {
+        if let Some(differing) = others.get(&key).filter(|it| **it != value)
+            && !vary.iter().any(|name| is_named(&key, name))
+        {
+            let title = format!("the runs did not measure the same: `{key}` differs");
+            let place = |value, run: &Saved| format!("{value} in {}", run.directory.display());
+            return Err(Failure::new(Exit::Usage, title)
+                .with("one", place(&value, first))
+                .with("other", place(differing, other)));
+        }
+    }
+    Ok(())
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [base, new] = [&self.base, &self.new].map(|it| Vec::from_iter(it.clone()).join(" or "));
+        write!(formatter, "{}: {base} -> {new}", self.name)
+    }
+}

@@ -190,13 +190,28 @@ impl Saved {
         let mut below: Vec<PathBuf> = fs::read_dir(directory)
             .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect())
             .map_err(|error| unreadable(directory, error))?;
-        below.sort();
+        below.sort_by_cached_key(|it| natural(&it.to_string_lossy()));
         let mut runs = Vec::new();
         for path in below.iter().filter(|path| depth > 0 && path.is_dir()) {
             runs.extend(Self::find(path, depth - 1)?);
         }
         Ok(runs)
     }
+}
+
+/// A key by which `c16` comes before `c128`.
+fn natural(name: &str) -> Vec<(usize, Vec<u8>)> {
+    let parts = name
+        .as_bytes()
+        .chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit());
+    let width = |part: &[u8]| {
+        if part[0].is_ascii_digit() {
+            part.len()
+        } else {
+            usize::MAX
+        }
+    };
+    parts.map(|it| (width(it), it.to_vec())).collect()
 }
 
 /// Reads a file with one object.

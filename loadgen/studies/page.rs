@@ -88,7 +88,7 @@ impl<'a> Section<'a> {
         parts.extend(self.comparison());
         parts.push(self.table());
         parts.extend(self.write_times());
-        if self.runs.iter().any(|run| !run.is_valid()) {
+        if self.runs.iter().any(|run| !self.counts(run)) {
             parts.push("In the pictures, invalid runs are dashed or crossed out.".to_owned());
         }
         let (drawn, all) = (self.drawn().len(), self.runs.len());
@@ -132,7 +132,6 @@ impl<'a> Section<'a> {
         );
         for run in &self.runs {
             let name = self.name(run);
-            // A late generator makes a run invalid, but a rate that holds all the same counts in a sweep.
             let result = self.sweep.as_ref().and_then(|it| it.result_of(&name));
             let verdict = result.as_deref().unwrap_or(run.verdict_text());
             let name = name.replace('|', "\\|");
@@ -158,6 +157,11 @@ impl<'a> Section<'a> {
             | run | batch | disk | quorum | applying | largest |\n\
             | --- | ---: | ---: | ---: | ---: | --- |";
         (!rows.is_empty()).then(|| format!("{head}{rows}"))
+    }
+
+    /// A late generator makes a run invalid, but a rate that holds all the same counts in a sweep.
+    fn counts(&self, run: &Saved) -> bool {
+        run.is_valid() || self.sweep.iter().any(|it| it.has_held(&self.name(run)))
     }
 
     fn name(&self, run: &Saved) -> String {
@@ -246,7 +250,7 @@ impl<'a> Section<'a> {
             .map(line)
             .collect();
         let marks = Vec::from_iter(knee.map(|rate| (rate as f64, "knee".to_owned())));
-        let invalid = self.runs.iter().filter(|run| !run.is_valid());
+        let invalid = self.runs.iter().filter(|run| !self.counts(run));
         Picture {
             crosses: invalid
                 .flat_map(|run| metrics.map(|it| point(run, it)))
@@ -262,7 +266,7 @@ impl<'a> Section<'a> {
             for (kind, latencies) in run.latencies()? {
                 lines.push(Line {
                     name: format!("{name} {kind}"),
-                    is_valid: run.is_valid(),
+                    is_valid: self.counts(run),
                     points: curve(&latencies),
                 });
             }
@@ -278,7 +282,7 @@ impl<'a> Section<'a> {
             for stretch in run.per_second.split(|it| height(it).is_none()) {
                 lines.push(Line {
                     name: name.clone(),
-                    is_valid: run.is_valid(),
+                    is_valid: self.counts(run),
                     points: stretch.iter().filter_map(point).collect(),
                 });
             }

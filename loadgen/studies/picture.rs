@@ -4,6 +4,7 @@ use crate::reports::report_text::{count, rounded};
 use plotters::coord::Shift;
 use plotters::coord::ranged1d::{AsRangedCoord, ValueFormatter};
 use plotters::prelude::*;
+use plotters::style::text_anchor::{HPos, Pos, VPos};
 use std::error::Error;
 use std::ops::Range;
 
@@ -32,7 +33,7 @@ const COLOURS: [RGBColor; 7] = [
     RGBColor(0, 0, 0),
 ];
 
-/// How many names of lines can be told apart.
+/// How many names of lines can be told apart by colour alone. With more, lines bear numbers.
 pub(crate) const NAMES_MAX: usize = COLOURS.len();
 
 /// One picture.
@@ -117,7 +118,7 @@ impl Picture {
             let scale = (low * 0.99..high * 1.01).log_scale();
             self.draw_chart(&above, names, scale, low..high)?;
         }
-        for ((name, colour), number) in names.iter().zip(COLOURS.iter().cycle()).zip(0..) {
+        for ((name, colour), number) in names.iter().zip(colours()).zip(0..) {
             let columns = i32::from(LEGEND_COLUMNS);
             let x = 82 + number % columns * i32::from(LEGEND_COLUMN_WIDTH);
             let y = number / columns * i32::from(LEGEND_ROW_HEIGHT);
@@ -125,7 +126,11 @@ impl Picture {
                 [(x, y + 4), (x + 18, y + 8)],
                 colour.filled(),
             ))?;
-            legend.draw(&Text::new(*name, (x + 24, y), FONT))?;
+            let name = match names.len() > NAMES_MAX {
+                true => format!("{}: {name}", number + 1),
+                false => (*name).to_owned(),
+            };
+            legend.draw(&Text::new(name, (x + 24, y), FONT))?;
         }
         Ok(area.present()?)
     }
@@ -165,7 +170,7 @@ impl Picture {
             .x_desc(self.axis.unit())
             .label_style(FONT)
             .draw()?;
-        for (name, colour) in names.iter().zip(COLOURS.iter().cycle()) {
+        for (name, colour) in names.iter().zip(colours()) {
             for line in self.lines.iter().filter(|line| line.name == *name) {
                 let (stroke, mut dot) = (colour.stroke_width(2), colour.filled());
                 match line.is_valid {
@@ -180,11 +185,9 @@ impl Picture {
                 }
             }
         }
-        chart.draw_series(
-            self.crosses
-                .iter()
-                .map(|it| Cross::new(*it, 6, BLACK.stroke_width(2))),
-        )?;
+        let cross = |place: &(f64, f64)| Cross::new(*place, 6, BLACK.stroke_width(2));
+        chart.draw_series(self.crosses.iter().map(cross))?;
+        self.draw_numbers(area, names, |place| chart.backend_coord(&place))?;
         let marks = self
             .marks
             .iter()
@@ -205,6 +208,36 @@ impl Picture {
         }
         Ok(())
     }
+
+    /// Each name has its number at another part of its lines, so that lines which run together do not hide them.
+    fn draw_numbers(
+        &self,
+        area: &Area<'_>,
+        names: &[&str],
+        pixel: impl Fn((f64, f64)) -> (i32, i32),
+    ) -> Drawn {
+        if names.len() <= NAMES_MAX {
+            return Ok(());
+        }
+        let font = TextStyle::from((FONT.0, 14)).pos(Pos::new(HPos::Center, VPos::Center));
+        for ((name, colour), number) in names.iter().zip(colours()).zip(1..) {
+            let lines = self.lines.iter().filter(|line| line.name == *name);
+            let place = |it: &Line| it.drawn().nth(it.points.len() * number / (names.len() + 1));
+            for centre in lines.filter_map(place).map(&pixel) {
+                area.draw(&Circle::new(centre, 9, WHITE.filled()))?;
+                area.draw(&Circle::new(centre, 9, colour))?;
+                area.draw(&Text::new(number.to_string(), centre, &font))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// After [`COLOURS`] come dark hues at steps of the golden angle, which never repeat.
+fn colours() -> impl Iterator<Item = RGBAColor> {
+    let more =
+        (0..).map(|step| HSLColor((f64::from(step) * 0.381_966).fract(), 0.7, 0.33).to_rgba());
+    COLOURS.iter().map(Color::to_rgba).chain(more)
 }
 
 impl Line {
@@ -321,5 +354,25 @@ mod tests {
             );
         }
         assert_eq!(svg(Axis::Rate, &[]), None);
+    }
+
+    #[test]
+    fn many_lines_have_a_colour_and_a_number_each() {
+        let line = |number| Line {
+            name: format!("run{number}"),
+            is_valid: true,
+            points: vec![(1.0, 20.0), (2.0, 30.0)],
+        };
+        let picture = Picture::new(Axis::Nines, (1..=20).map(line).collect(), Vec::new());
+        let svg = picture.svg().unwrap();
+        assert!(
+            svg.contains("17: run17") && svg.contains(">\n17\n<"),
+            "{svg}"
+        );
+        let marks = svg
+            .lines()
+            .filter(|it| it.starts_with("<rect") && !it.contains("#FFFFFF"));
+        let fills = marks.map(|it| it.split("fill=").nth(1));
+        assert_eq!(std::collections::BTreeSet::from_iter(fills).len(), 20);
     }
 }

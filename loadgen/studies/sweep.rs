@@ -136,6 +136,13 @@ impl Summary {
         step.map(Step::result)
     }
 
+    /// Whether the step in this directory held.
+    pub(crate) fn has_held(&self, directory: &str) -> bool {
+        self.steps
+            .iter()
+            .any(|it| it.directory == directory && it.missed.is_empty())
+    }
+
     /// Puts the result into words. Fails if no rate held, or the generator may have set the limit.
     fn conclude(&mut self, knee: &Knee) -> Result<(), Failure> {
         self.knee_per_s = knee.held;

@@ -51,7 +51,7 @@ const BUILT_IN: [(&str, &str); 7] = [
 pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Verb, Failure> {
     let matches = Arguments::command().get_matches_from(&words);
     let mut workload = None;
-    if let Some(("run" | "sweep", typed)) = matches.subcommand()
+    if let Some(("run" | "sweep" | "tune", typed)) = matches.subcommand()
         && let Some(path) = typed.get_one::<PathBuf>("workload")
     {
         let options = read(path)
@@ -72,6 +72,7 @@ pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Verb, Failure> {
     let sense = match &verb {
         Verb::Run(run) => run.contradiction(),
         Verb::Sweep(sweep) => sweep.contradiction(),
+        Verb::Tune(tune) => tune.run.demand_plain().and(tune.run.contradiction()),
         Verb::Etcd(etcd) => etcd.load.contradiction(),
         Verb::Compare(_) | Verb::Report(_) | Verb::Floor(_) => Ok(()),
     };

@@ -12,6 +12,8 @@
 //!
 //!   studies ──> several runs: sweeps over rates, pairs of servers, comparisons, and pages with pictures
 //!
+//!   tune ──> pairs of runs that find the settings for a disk and a load
+//!
 //!   etcd ──> a load on etcd's API, of a door or of etcd itself
 //!
 //!   host::floor ──> the latency of the disk and the network without Margay
@@ -25,6 +27,7 @@ mod etcd;
 mod options;
 mod run;
 mod studies;
+mod tune;
 
 mod checks;
 mod console;
@@ -55,6 +58,7 @@ fn main() -> ExitCode {
             None => run::run(options),
         },
         Verb::Sweep(options) => studies::sweep::execute(options),
+        Verb::Tune(options) => tune::execute(options),
         Verb::Compare(options) => studies::compare::execute(options),
         Verb::Report(options) => studies::page::execute(options),
         Verb::Floor(options) => {

@@ -8,6 +8,7 @@ use crate::plan::rate::{Arrival, Rate};
 use crate::plan::reads::{Level, Readers};
 use crate::plan::target::Target;
 use crate::plan::tls::TlsOptions;
+use crate::plan::tune::Tuning;
 use clap::{Arg, ArgGroup, Args, Parser, Subcommand, ValueEnum, value_parser};
 
 use margay_client::input::{Endpoint, size, time};
@@ -38,7 +39,7 @@ Exit codes:
    5  the cluster refused a request
    6  a request may have been carried out or not
   10  the check failed: a command was lost or applied twice, or replicas differ;
-      or a limit was missed: --fail-if, --fail-below, or --slo at every rate
+      or a limit was missed: --fail-if, --fail-below, or --slo at every rate or setting
   11  a run is invalid: the generator was too slow or suspended, over 1 % was never sent,
       or all reads or all writes failed; or --fail-below needs more rounds to decide";
 
@@ -55,6 +56,7 @@ pub(crate) struct Arguments {
 pub(crate) enum Verb {
     Run(Run),
     Sweep(Sweep),
+    Tune(Tune),
     Compare(Compare),
     Report(Page),
     Floor(Floor),
@@ -89,7 +91,7 @@ pub(crate) struct Run {
     /// Nodes of the cluster to start for this run [default: 3]
     #[arg(long, value_name = "NODES", conflicts_with = "endpoints")]
     #[arg(value_parser = value_parser!(u16).range(1..=7))]
-    spawn: Option<u16>,
+    pub(crate) spawn: Option<u16>,
 
     /// Program that the started nodes run [default: `margay` beside loadgen, or in PATH]
     #[arg(long, value_name = "BINARY", conflicts_with = "endpoints")]
@@ -230,6 +232,22 @@ pub(crate) struct Sweep {
     /// Highest rate to try
     #[arg(long, value_name = "PER_SECOND", default_value = "100M")]
     pub(crate) to: Rate,
+
+    #[command(flatten)]
+    pub(crate) run: Run,
+}
+
+/// Try settings on your disk and load, and write a profile of those that help
+#[derive(Args, Clone, Debug, PartialEq)]
+#[command(mut_args(|it| hidden(it, &ONLY_OF_RUN)))]
+#[command(mut_args(|it| hidden(it, &["endpoints", "cluster", "spawn", "check"])))]
+#[command(mut_args(|it| hidden(it, &["tls_ca", "tls_cert", "tls_key"])))]
+#[command(mut_arg("profile", |it| it.help("Profile to start from")))]
+#[command(mut_arg("warmup", |it| it.help("Longest warm-up of a run")))]
+#[command(mut_arg("duration", |it| it.default_value("1m").help("Longest measurement of a run")))]
+pub(crate) struct Tune {
+    #[command(flatten)]
+    pub(crate) tuning: Tuning,
 
     #[command(flatten)]
     pub(crate) run: Run,
@@ -384,7 +402,7 @@ impl Run {
     }
 
     /// Fails if it has one of [`ONLY_OF_RUN`].
-    fn demand_plain(&self) -> Result<(), &'static str> {
+    pub(crate) fn demand_plain(&self) -> Result<(), &'static str> {
         let is_plain = self.sides().is_none() && self.fault.is_empty() && self.fail_if.is_empty();
         let text = "pairs, --fault and --fail-if belong to `run`; this verb is judged by --slo";
         is_plain.then_some(()).ok_or(text)
@@ -518,6 +536,7 @@ mod tests {
         {
             Verb::Run(run) => Ok(run),
             Verb::Sweep(_)
+            | Verb::Tune(_)
             | Verb::Compare(_)
             | Verb::Report(_)
             | Verb::Floor(_)

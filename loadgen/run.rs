@@ -56,7 +56,7 @@ pub(crate) struct Testbed {
 pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let console = Console::new(options.output);
     let stop = Stop::on_signals()?;
-    let out = Directory::of(options)?;
+    let out = Directory::of(options.out.as_deref(), options.output)?;
     let mut testbed = prepare(options, console, &stop)?;
     let (report, ended) = testbed.measure(options, out.as_ref(), console, &stop)?;
     show(console, &report, out.as_ref().map(Directory::path))?;
@@ -206,17 +206,23 @@ pub(crate) fn prepare(options: &Run, console: Console, stop: &Stop) -> Result<Te
     let version = processes.version().unwrap_or_default();
     introduce(console, &version, &host);
     // Measured before the nodes start, so that they do not use the disk at the same time.
-    let floor = measure_line(processes.directory())?;
+    // `tune` has no time for it in each of its runs.
+    let has_floor = options.nodes.parent.is_none();
+    let floor = has_floor
+        .then(|| measure_line(processes.directory()))
+        .transpose()?;
     let started_ns = now_ns();
     let cluster = Cluster::spawn(processes, options, stop)?;
     let facts = cluster.node_facts();
     cluster::announce(console, &cluster, &facts, since(started_ns));
-    console.stage(&report_text::floor(floor));
-    console.stage(&report_text::note(&host));
+    if let Some(floor) = floor {
+        console.stage(&report_text::floor(floor));
+        console.stage(&report_text::note(&host));
+    }
     Ok(Testbed {
         cluster,
         facts,
-        floor: Some(floor),
+        floor,
         round: None,
     })
 }

@@ -1,30 +1,61 @@
 //! Turns Ctrl-C and SIGTERM into a flag. Every wait checks it and returns, so everything is removed on the way out.
 
 use crate::failure::{Exit, Failure};
+use margay_client::clock::now_ns;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Set when the run was asked to stop.
+/// Set when the run was asked to stop, or its time is over.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Stop(Arc<AtomicBool>);
+pub(crate) struct Stop {
+    is_raised: Arc<AtomicBool>,
+    /// On the clock of `now_ns`.
+    end: Option<Duration>,
+}
 
 impl Stop {
     /// A flag that is set by the first signal from now on.
     pub(crate) fn on_signals() -> Result<Self, Failure> {
         let stop = Self::default();
         for signal in [SIGINT, SIGTERM, SIGHUP] {
-            flag::register(signal, Arc::clone(&stop.0))
+            flag::register(signal, Arc::clone(&stop.is_raised))
                 .map_err(|error| Failure::of_io("watch for signals", &error))?;
         }
         Ok(stop)
     }
 
-    /// Fails if the run was asked to stop.
+    /// The same flag, which also stops after this time at the latest.
+    pub(crate) fn within(&self, time: Duration) -> Self {
+        let end = Some(Duration::from_nanos(now_ns()) + time.min(self.left()));
+        Self {
+            end,
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn left(&self) -> Duration {
+        self.end.map_or(Duration::MAX, |it| {
+            it.saturating_sub(Duration::from_nanos(now_ns()))
+        })
+    }
+
+    /// Fails if the run was asked to stop, or its time is over.
     pub(crate) fn check(&self) -> Result<(), Failure> {
-        if self.0.load(Ordering::Relaxed) {
+        self.demand_no_signal()?;
+        match self.left().is_zero() {
+            true => Err(Failure::new(
+                Exit::NotReached,
+                "the time for this run is over",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn demand_no_signal(&self) -> Result<(), Failure> {
+        if self.is_raised.load(Ordering::Relaxed) {
             return Err(Failure::new(
                 Exit::NotReached,
                 "stopped by a signal, before the end",
@@ -59,7 +90,7 @@ mod tests {
     fn a_raised_flag_ends_every_wait() {
         let stop = Stop::default();
         assert_eq!(stop.check(), Ok(()));
-        stop.0.store(true, Ordering::Relaxed);
+        stop.is_raised.store(true, Ordering::Relaxed);
         let ended = stop.pause(Duration::from_secs(3600));
         assert_eq!(
             ended.map_err(|failure| failure.exit()),

@@ -10,4 +10,5 @@ pub(crate) mod reads;
 pub(crate) mod schedule;
 pub(crate) mod target;
 pub(crate) mod tls;
+pub(crate) mod tune;
 pub(crate) mod workload;

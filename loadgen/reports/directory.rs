@@ -3,7 +3,7 @@
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::latency::histogram::Recorder;
-use crate::options::{Output, Run};
+use crate::options::Output;
 use crate::plan::workload::Kind;
 use crate::reports::report::Report;
 use rustix::time::{ClockId, clock_gettime};
@@ -22,9 +22,9 @@ pub(crate) struct Directory(PathBuf);
 impl Directory {
     /// Makes the directory for the report. This is done before the run, so that no time is spent on a result that
     /// cannot be saved. Removes an older report, which could be mistaken for the result of a failed run.
-    pub(crate) fn of(options: &Run) -> Result<Option<Self>, Failure> {
-        let directory = match (&options.out, options.output) {
-            (Some(directory), _) => directory.clone(),
+    pub(crate) fn of(out: Option<&Path>, output: Output) -> Result<Option<Self>, Failure> {
+        let directory = match (out, output) {
+            (Some(directory), _) => directory.to_owned(),
             (None, Output::Json) => return Ok(None),
             (None, Output::Table) => {
                 let name = date_and_time(wall_time().as_secs());
@@ -33,8 +33,7 @@ impl Directory {
         };
         if directory.join("run.json").exists() {
             let path = directory.display();
-            Console::new(options.output)
-                .stage(&format!("note    the report in {path}/ is replaced"));
+            Console::new(output).stage(&format!("note    the report in {path}/ is replaced"));
         }
         let directory = Self::at(directory)?;
         for name in ["run.json", "write.hlog", "read.hlog"] {
@@ -44,8 +43,8 @@ impl Directory {
     }
 
     /// Makes the directory for several runs. It must be empty, because older runs would be taken for a part of them.
-    pub(crate) fn for_several(options: &Run) -> Result<Self, Failure> {
-        let Some(path) = &options.out else {
+    pub(crate) fn for_several(out: Option<&Path>) -> Result<Self, Failure> {
+        let Some(path) = out else {
             return Self::new_in(
                 Path::new(OUT_DEFAULT),
                 &date_and_time(wall_time().as_secs()),
@@ -58,7 +57,7 @@ impl Directory {
                     .remedy("name a new one, so that older runs are not mixed with these"),
             );
         }
-        Self::at(path.clone())
+        Self::at(path.to_owned())
     }
 
     /// Makes this directory, unless it exists.
@@ -117,6 +116,16 @@ impl Directory {
         self.file(name, |out| writeln!(out, "{text}"))
     }
 
+    /// Removes these folders of it, and then itself if nothing else is there. What cannot be removed stays.
+    pub(crate) fn discard(&self, folders: &[&str]) {
+        for folder in folders {
+            let _ = fs::remove_dir_all(self.0.join(folder));
+        }
+        if fs::remove_dir(&self.0).is_ok() && self.0.starts_with(OUT_DEFAULT) {
+            let _ = fs::remove_dir(OUT_DEFAULT);
+        }
+    }
+
     /// Removes a file of an earlier run, which would look like a part of this one.
     fn remove(&self, name: &str) -> Result<(), Failure> {
         let path = self.0.join(name);
@@ -170,8 +179,6 @@ fn date_and_time(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::options::{Arguments, Verb};
-    use clap::Parser;
 
     #[test]
     fn two_runs_in_one_minute_have_a_directory_each() {
@@ -203,12 +210,7 @@ mod tests {
         for path in [&report, &other] {
             fs::write(path, "old").expect("it can be written");
         }
-        let out = parent.path().to_str().expect("it is text");
-        let Verb::Run(options) = Arguments::parse_from(["loadgen", "run", "--out", out]).verb
-        else {
-            unreachable!("`run` was typed");
-        };
-        Directory::of(&options).expect("it is there");
+        Directory::of(Some(parent.path()), Output::Table).expect("it is there");
         assert!(!report.exists() && other.exists());
     }
 

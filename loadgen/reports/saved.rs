@@ -5,7 +5,7 @@ use crate::host::facts::Host;
 use crate::latency::histogram::histogram;
 use crate::latency::interval_log;
 use crate::plan::condition::Figure;
-use crate::reports::report::{Margay, Operations, PerSecond, SCHEMA, Verdict};
+use crate::reports::report::{Margay, Operations, PerSecond, Report, SCHEMA, Verdict};
 use crate::reports::write_time::WriteTime;
 use crate::servers::faults::Inflicted;
 use hdrhistogram::Histogram;
@@ -55,6 +55,11 @@ pub(crate) struct Saved {
 }
 
 impl Saved {
+    /// A run as it would be read back, without its directory.
+    pub(crate) fn of(report: &Report) -> Self {
+        serde_json::from_str(&report.json()).expect("a report can be read back")
+    }
+
     /// The run in this directory, or else those below it, in the order of their names. There is at least one.
     pub(crate) fn all_in(directory: &Path) -> Result<Vec<Self>, Failure> {
         let runs = Self::find(directory, DEPTH_MAX)?;

@@ -23,6 +23,8 @@ use tempfile::TempDir;
 
 /// The first part of the names of temporary directories.
 const PREFIX: &str = "margay-";
+/// The same in a directory of the user, whose own folders may well begin with the name of the server.
+const GUEST_PREFIX: &str = "loadgen-trial-";
 
 /// How many lines of a node's output are shown if it has ended.
 const LINES_SHOWN: usize = 8;
@@ -65,11 +67,14 @@ impl Processes {
         nodes: &Nodes,
     ) -> Result<Self, Failure> {
         let program = server.map_or_else(server_program, named_program)?;
-        let parent = nodes.parent.clone().unwrap_or_else(std::env::temp_dir);
-        remove_left_over(&parent, PREFIX);
+        let (parent, prefix) = match &nodes.parent {
+            Some(parent) => (parent.clone(), GUEST_PREFIX),
+            None => (std::env::temp_dir(), PREFIX),
+        };
+        remove_left_over(&parent, prefix);
         let owned = || {
             let directory = tempfile::Builder::new()
-                .prefix(PREFIX)
+                .prefix(prefix)
                 .tempdir_in(&parent)?;
             let owner = own(directory.path())?;
             Ok((directory, owner))

@@ -13,5 +13,5 @@ mod knee;
 pub(crate) mod page;
 pub(crate) mod pair;
 mod picture;
-mod ratio;
+pub(crate) mod ratio;
 pub(crate) mod sweep;

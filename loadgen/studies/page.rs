@@ -13,7 +13,7 @@ use crate::studies::sweep::{self, Summary};
 use crate::studies::{compare, pair};
 use hdrhistogram::Histogram;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Points of a percentile curve from one nine to the next.
 const POINTS_PER_NINE: f64 = 25.0;
@@ -31,6 +31,22 @@ pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
         .out
         .clone()
         .unwrap_or_else(|| options.directories[0].join("report.md"));
+    let written = write(
+        &path,
+        "# Margay under load".to_owned(),
+        &options.directories,
+    )?;
+    written
+        .iter()
+        .try_for_each(|it| Console::new(Output::Table).result(&it.to_string_lossy()))
+}
+
+/// Writes a page with this opening, and returns its files.
+pub(crate) fn write(
+    path: &Path,
+    opening: String,
+    directories: &[PathBuf],
+) -> Result<Vec<PathBuf>, Failure> {
     let stem = path
         .file_name()
         .and_then(|name| name.to_str()?.strip_suffix(".md"));
@@ -40,9 +56,9 @@ pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
                 .with("path", path.display()),
         );
     };
-    let mut parts = vec!["# Margay under load".to_owned()];
+    let mut parts = vec![opening];
     let mut files = Vec::new();
-    for (directory, number) in options.directories.iter().zip(1..) {
+    for (directory, number) in directories.iter().zip(1..) {
         let section = Section::read(directory)?;
         parts.extend(section.paragraphs());
         for picture in section.pictures()? {
@@ -58,10 +74,7 @@ pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
     for (name, text) in &files {
         out.write(name, text)?;
     }
-    for (name, _) in files {
-        Console::new(Output::Table).result(&parent.join(name).to_string_lossy())?;
-    }
-    Ok(())
+    Ok(files.iter().map(|(name, _)| parent.join(name)).collect())
 }
 
 impl<'a> Section<'a> {
@@ -115,10 +128,12 @@ impl<'a> Section<'a> {
 
     /// The result of a pair.
     fn comparison(&self) -> Option<String> {
-        let sides = pair::SIDES.map(|side| self.directory.join(side));
+        let mut known = [pair::SIDES, pair::TUNED_SIDES].into_iter();
+        let [base, new] = known.find(|it| self.directory.join(it[0]).exists())?;
+        let sides = [base, new].map(|side| self.directory.join(side));
         let table = compare::table(&Compare::of(sides, Output::Table))?;
         Some(format!(
-            "The first side is `a` (base), the second `b` (new).\n\n```\n{table}\n```"
+            "The first side is `{base}` (base), the second `{new}` (new).\n\n```\n{table}\n```"
         ))
     }
 
@@ -390,7 +405,7 @@ mod tests {
 
     #[test]
     fn an_outage_is_a_gap_and_the_command_can_be_pasted() {
-        let mut run: Saved = serde_json::from_str(&report().json()).unwrap();
+        let mut run = Saved::of(&report());
         run.per_second = vec![run.per_second[0]; 3];
         run.per_second[1].max_us = None;
         run.command = vec!["--fail-if".to_owned(), "p99>5ms".to_owned()];

@@ -14,6 +14,8 @@ use crate::studies::compare;
 
 /// The directories of the two sides.
 pub(crate) const SIDES: [&str; 2] = ["a", "b"];
+/// The same in the pairs of `tune`.
+pub(crate) const TUNED_SIDES: [&str; 2] = ["before", "after"];
 
 /// The order of the sides in a round, counted from 1.
 pub(crate) const fn turns(round: u16) -> [usize; 2] {
@@ -31,7 +33,7 @@ pub(crate) fn execute(options: &Run, runs: &[Run; 2]) -> Result<(), Failure> {
     let servers = [describe(&runs[0])?, describe(&runs[1])?];
     let console = Console::new(options.output);
     let stop = Stop::on_signals()?;
-    let out = Directory::for_several(options)?;
+    let out = Directory::for_several(options.out.as_deref())?;
     let sides = SIDES.map(|side| out.path().join(side));
     for (side, server) in sides.iter().zip(&servers) {
         console.stage(&format!("report   {}/  for {server}", side.display(),));

@@ -59,7 +59,7 @@ struct Step {
 pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
     let console = Console::new(options.run.output);
     let stop = Stop::on_signals()?;
-    let out = Directory::for_several(&options.run)?;
+    let out = Directory::for_several(options.run.out.as_deref())?;
     let mut testbed = prepare(&options.run, console, &stop)?;
     let mut run = options.run.clone();
     // A sweep overloads on purpose. Without a patience, the queue of such a step would overflow and end it.

@@ -204,6 +204,13 @@ const ROOMS: [Room; 65] = [
             "load", "reports", "servers", "latency", "plan", "options", "*",
         ],
     ),
+    room(
+        "loadgen",
+        "tune",
+        &[
+            "studies", "run", "reports", "servers", "plan", "options", "*",
+        ],
+    ),
     room("loadgen", "checks", &["servers", "options", "*"]),
     room("loadgen", "servers", &["plan", "options", "*"]),
     room("loadgen", "host", &["latency", "options", "*"]),

@@ -1,0 +1,61 @@
+//! The options of `loadgen tune`, apart from those of its load.
+
+use crate::plan::condition::{Condition, Figure, Metric};
+use crate::plan::nodes::{Setting, setting};
+use crate::plan::rate::Rate;
+use clap::{Args, ValueEnum};
+use margay_client::input::{rate, size, time};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// What should get better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Goal {
+    /// A lower p99, best at the --rate that you expect.
+    Latency,
+    /// More operations a second; with --rate, less processor time for each.
+    Throughput,
+}
+
+#[derive(Args, Clone, Debug, PartialEq)]
+pub(crate) struct Tuning {
+    /// Directory on the disk to tune for; only a temporary folder in it is written
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoints", "spawn"])]
+    pub(crate) data: PathBuf,
+
+    /// What should get better
+    #[arg(long, value_enum)]
+    pub(crate) goal: Goal,
+
+    /// Longest time for all of it
+    #[arg(long, default_value = "10m", value_parser = time)]
+    pub(crate) time: Duration,
+
+    /// Writes a second that the disk sustains [default: measured]
+    #[arg(long, value_name = "PER_SECOND", value_parser = rate)]
+    pub(crate) iops: Option<u64>,
+
+    /// Bytes a second that the disk sustains, such as 125MiB [default: measured]
+    #[arg(long, value_name = "BYTES", value_parser = size)]
+    pub(crate) bandwidth: Option<u64>,
+
+    /// Try these values in place of the usual candidates. May be repeated
+    #[arg(long = "try", value_name = "KEY=VALUE,..", value_parser = setting)]
+    pub(crate) tries: Vec<Setting>,
+
+    /// Latencies that the result must keep, such as p99=10ms; otherwise end with 10
+    #[arg(long, value_name = "PERCENTILE=TIME,..", value_delimiter = ',')]
+    #[arg(value_parser = Condition::of_objective)]
+    pub(crate) slo: Vec<Condition>,
+}
+
+impl Goal {
+    /// What decides. At a fixed rate, every setting that keeps up does as many operations.
+    pub(crate) const fn figure(self, rate: Option<Rate>) -> Figure {
+        match (self, rate) {
+            (Self::Latency, _) => Figure::Of(Metric::P99),
+            (Self::Throughput, None) => Figure::Of(Metric::Done),
+            (Self::Throughput, Some(_)) => Figure::Cpu,
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! The result of `tune`: a profile, a page, and an object whose keys are an interface.
+
+use super::levers::hidden_cost;
+use super::search::{Fate, Found, Rounds, Tried, words};
+use super::trials::{CONFIRMATION, START};
+use crate::console::Console;
+use crate::failure::{Exit, Failure};
+use crate::options::{Output, Tune};
+use crate::plan::condition::{Condition, Figure, Metric};
+use crate::reports::directory::Directory;
+use crate::reports::report::SCHEMA;
+use crate::reports::report_text::{figure, value};
+use crate::reports::saved::Saved;
+use crate::servers::build;
+use crate::studies::page;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+const PROFILE: &str = "profile.toml";
+const PAGE: &str = "report.md";
+
+/// A figure that is at least this good has not become a cost.
+const UNCHANGED_MIN: f64 = 0.95;
+
+pub(super) struct Advice<'a> {
+    options: &'a Tune,
+    goal: Figure,
+    start: Saved,
+    found: Found,
+}
+
+impl<'a> Advice<'a> {
+    pub(super) const fn new(options: &'a Tune, start: Saved, found: Found) -> Self {
+        Self {
+            options,
+            goal: options.tuning.goal.figure(options.run.rate),
+            start,
+            found,
+        }
+    }
+
+    /// Writes and prints it. Fails after that if no candidate was decided, or an objective is missed.
+    pub(super) fn give(&self, out: &Directory, console: Console) -> Result<(), Failure> {
+        let (text, json) = (self.text(), self.json().to_string());
+        console.stage(&format!("\n{text}"));
+        let mut opening = format!("# Tuning for {}\n\n```\n{text}\n```", self.goal.name());
+        if self.found.is_confirmed {
+            let profile = self.profile();
+            out.write(PROFILE, &profile)?;
+            opening += &format!("\n\n```toml\n{profile}\n```");
+            console.stage(&format!(
+                "use      margay run --profile {}",
+                out.path().join(PROFILE).display()
+            ));
+        }
+        out.write("tune.json", &json)?;
+        let shown = self
+            .found
+            .confirmation
+            .side(0)
+            .next()
+            .map_or(START, |_| CONFIRMATION);
+        page::write(&out.path().join(PAGE), opening, &[out.path().join(shown)])?;
+        console.stage(&format!("report   {}", out.path().join(PAGE).display()));
+        if console.output() == Output::Json {
+            console.result(&json)?;
+        }
+        self.demand_goal()
+    }
+
+    fn demand_goal(&self) -> Result<(), Failure> {
+        if self
+            .found
+            .tried
+            .iter()
+            .all(|it| it.rounds.side(0).next().is_none())
+        {
+            return Err(Failure::new(
+                Exit::Invalid,
+                "no candidate could be measured",
+            ));
+        }
+        let missed = self.missed();
+        if missed.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new(
+            Exit::ConditionFalse,
+            "no setting that was tried reaches --slo",
+        )
+        .with("at best", missed.join("\n"))
+        .remedy("lower the load, or take a faster disk: `loadgen floor` shows its own latency"))
+    }
+
+    /// The objectives that the recommended settings miss, by the median of their runs.
+    fn missed(&self) -> Vec<String> {
+        let found = &self.found;
+        let mut runs = Vec::from_iter(found.confirmation.side(found.is_confirmed.into()));
+        if runs.is_empty() {
+            let unchanged = found.tried.iter().take_while(|it| it.fate != Fate::Won);
+            runs.extend(
+                unchanged
+                    .flat_map(|it| it.rounds.side(0))
+                    .chain([&self.start]),
+            );
+        }
+        let told = |slo: &Condition| {
+            let mut values =
+                Vec::from_iter(runs.iter().filter_map(|it| it.operations.value(slo.metric)));
+            values.sort_by(f64::total_cmp);
+            let median = values.get(values.len() / 2).copied();
+            let text = format!(
+                "{} is {} ({})",
+                slo.metric.name(),
+                value(slo.metric, median),
+                slo.text
+            );
+            median.is_none_or(|it| slo.is_true_of(it)).then_some(text)
+        };
+        self.options.tuning.slo.iter().filter_map(told).collect()
+    }
+
+    fn text(&self) -> String {
+        let line = |tried: &Tried| {
+            let fate = match tried.fate {
+                Fate::Won => "won",
+                Fate::NoGain => "no steady gain",
+                Fate::Harmful => "it breaks --slo, or fails operations",
+                Fate::Unfinished => "a run did not finish",
+                Fate::NoTime => "undecided, for lack of --time",
+            };
+            let change = change(&tried.rounds, self.goal).map(|it| format!("; {it}"));
+            format!(
+                "tried    {}: {fate}{}",
+                words(&tried.candidate),
+                change.unwrap_or_default()
+            )
+        };
+        let mut lines = Vec::from_iter(self.found.tried.iter().map(line));
+        lines.extend(self.proof().map(|it| format!("again    {it}")));
+        lines.extend(self.notes().iter().map(|it| format!("note     {it}")));
+        let has_winner = self.found.tried.iter().any(|it| it.fate == Fate::Won);
+        lines.push(match (self.found.is_confirmed, has_winner) {
+            (true, _) => format!(
+                "result   confirmed; cost: {}",
+                costs(&self.found.confirmation, None)
+            ),
+            (false, true) => {
+                "result   nothing helped for sure: new rounds did not confirm it; more --time may"
+                    .to_owned()
+            }
+            (false, false) => "result   nothing helped: keep your settings".to_owned(),
+        });
+        lines.join("\n")
+    }
+
+    fn proof(&self) -> Option<String> {
+        let rounds = &self.found.confirmation;
+        let (ratio, count) = (rounds.ratio(self.goal)?, rounds.side(0).count());
+        Some(format!(
+            "{} in {count} new rounds: ratio {:.2}, 95 % interval {:.2} .. {:.2}",
+            change(rounds, self.goal)?,
+            ratio.ratio,
+            ratio.low,
+            ratio.high
+        ))
+    }
+
+    /// What limits the worth of the result.
+    fn notes(&self) -> Vec<String> {
+        let unoptimised = Vec::from_iter(self.start.unoptimised.iter().map(String::as_str));
+        let mut notes = Vec::from_iter(
+            build::complaint(&unoptimised).map(|it| format!("NO MEASUREMENT: {it}")),
+        );
+        let rounds = self
+            .found
+            .tried
+            .iter()
+            .map(|it| &it.rounds)
+            .chain([&self.found.confirmation]);
+        let runs = Vec::from_iter(rounds.flat_map(|it| it.side(0).chain(it.side(1))));
+        let verdicts = runs.iter().flat_map(|it| &it.verdict);
+        let limited = verdicts
+            .filter(|it| it.limited_by_generator || !it.valid)
+            .count();
+        if limited > 0 {
+            notes.push(format!("{limited} of {} runs were invalid or limited by the generator, which can hide a gain", runs.len()));
+        }
+        if self.goal == Figure::Of(Metric::P99) && self.options.run.rate.is_none() {
+            notes.push("without --rate, this is the latency of a node at its limit".to_owned());
+        }
+        notes
+    }
+
+    /// Each recommended key, with its value and the rounds that it won.
+    fn recommended(&self) -> BTreeMap<&str, (&str, &Rounds)> {
+        let won = self
+            .found
+            .tried
+            .iter()
+            .filter(|it| self.found.is_confirmed && it.fate == Fate::Won);
+        won.flat_map(|it| {
+            it.candidate
+                .iter()
+                .map(|(key, value)| (&key[..], (&value[..], &it.rounds)))
+        })
+        .collect()
+    }
+
+    fn profile(&self) -> String {
+        let nodes = &self.options.run.nodes;
+        let parent = nodes.profile.as_deref().unwrap_or("base");
+        // The server looks for a relative path beside the profile that names it.
+        let file = Path::new(parent)
+            .canonicalize()
+            .ok()
+            .filter(|it| it.is_file());
+        let parent = file.map_or(parent.to_owned(), |it| it.display().to_string());
+        let mut lines = vec!["# Found by `loadgen tune` on one node. Each line was measured against the best before it.".to_owned()];
+        lines.extend(self.proof().map(|it| format!("# Together: {it}")));
+        lines.extend(self.notes().iter().map(|it| format!("# Note: {it}")));
+        lines.push(format!("extends = {}\n\n[node]", toml::Value::from(parent)));
+        let given = nodes
+            .set
+            .iter()
+            .map(|(key, value)| (&key[..], (&value[..], "from --set".to_owned())));
+        let won = self
+            .recommended()
+            .into_iter()
+            .map(|(key, (value, rounds))| {
+                let gain = change(rounds, self.goal).unwrap_or_default();
+                (
+                    key,
+                    (
+                        value,
+                        format!("gain: {gain}; cost: {}", costs(rounds, hidden_cost(key))),
+                    ),
+                )
+            });
+        for (key, (value, why)) in BTreeMap::from_iter(given.chain(won)) {
+            let value = value
+                .parse()
+                .map_or_else(|_| value.into(), toml::Value::Integer);
+            lines.push(format!("{key} = {value}  # {why}"));
+        }
+        lines.join("\n")
+    }
+
+    fn json(&self) -> Value {
+        let tried = self.found.tried.iter().map(|it| {
+            let settings = BTreeMap::from_iter(it.candidate.clone());
+            json!({"settings": settings, "result": it.fate, "ratio": it.rounds.ratio(self.goal)})
+        });
+        let settings = self
+            .recommended()
+            .into_iter()
+            .map(|(key, (value, _))| (key, value));
+        json!({
+            "schema": SCHEMA,
+            "metric": self.goal.name(),
+            "changed": self.found.is_confirmed,
+            "settings": BTreeMap::from_iter(settings),
+            "confirmation": self.found.confirmation.ratio(self.goal),
+            "tried": Vec::from_iter(tried),
+            "missed": self.missed(),
+            "notes": self.notes(),
+        })
+    }
+}
+
+fn change(rounds: &Rounds, of: Figure) -> Option<String> {
+    let ratio = rounds.ratio(of)?;
+    Some(format!(
+        "{} {} -> {}",
+        of.name(),
+        figure(of, ratio.base),
+        figure(of, ratio.new)
+    ))
+}
+
+/// The figures that got worse, and a cost that is known otherwise.
+fn costs(rounds: &Rounds, known: Option<&str>) -> String {
+    let figures = [Metric::Done, Metric::P50, Metric::P99]
+        .map(Figure::Of)
+        .into_iter()
+        .chain(Figure::COSTS);
+    let worse = figures.filter(|of| {
+        rounds
+            .ratio(*of)
+            .is_some_and(|it| of.gain(it.ratio) < UNCHANGED_MIN)
+    });
+    let costs = worse
+        .filter_map(|of| change(rounds, of))
+        .chain(known.map(str::to_owned));
+    costs
+        .reduce(|all, next| format!("{all}, {next}"))
+        .unwrap_or("none seen".to_owned())
+}

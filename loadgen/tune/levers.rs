@@ -1,0 +1,111 @@
+//! The candidates of `tune`, the most promising first: if time is short, the last ones are left out.
+
+use super::search::Candidate;
+use super::site::Site;
+use crate::console::Console;
+use crate::failure::Failure;
+use crate::plan::nodes::Setting;
+use crate::plan::tune::{Goal, Tuning};
+use crate::reports::report_text::count;
+use crate::reports::saved::Saved;
+
+const IOPS: &str = "disk.iops";
+const BANDWIDTH: &str = "disk.bandwidth";
+const POLL: &str = "shards.poll_us";
+const INTERVAL: &str = "log.write_interval_us";
+const IN_FLIGHT: &str = "log.in_flight_writes";
+const SPARES: &str = "log.spares";
+
+/// A budget right at the limit of a device may still meet its throttle, so this part of it is tried as well.
+const MARGIN_PERCENT: u64 = 80;
+
+/// The candidates that the user has named.
+pub(super) fn named(tuning: &Tuning) -> Vec<Candidate> {
+    let mut candidates = vec![limits(tuning.iops, tuning.bandwidth)];
+    for (key, values) in &tuning.tries {
+        candidates.extend(
+            values
+                .split(',')
+                .map(|it| vec![(key.clone(), it.trim().to_owned())]),
+        );
+    }
+    candidates.retain(|it| !it.is_empty());
+    candidates
+}
+
+/// The candidates for a goal that this server takes, and that the node of `start` does not have already.
+pub(super) fn usual(
+    tuning: &Tuning,
+    site: &Site,
+    start: &Saved,
+    console: Console,
+) -> Result<Vec<Candidate>, Failure> {
+    let mut candidates = Vec::new();
+    if start.node_settings.contains_key(IOPS) {
+        let (iops, bandwidth) = disk(tuning, site, console)?;
+        let part = |percent| limits(Some(iops * percent / 100), Some(bandwidth * percent / 100));
+        candidates.extend([100, MARGIN_PERCENT].map(part));
+    } else {
+        console.stage("note     this server has no disk.iops, so the disk's limits are not tried");
+    }
+    let others: &[(&str, u32)] = match tuning.goal {
+        Goal::Latency => &[
+            (POLL, 2_000),
+            (IN_FLIGHT, 2),
+            (IN_FLIGHT, 1),
+            (INTERVAL, 0),
+            (INTERVAL, 1_000),
+        ],
+        Goal::Throughput => &[
+            (INTERVAL, 2_000),
+            (IN_FLIGHT, 2),
+            (IN_FLIGHT, 1),
+            (POLL, 2_000),
+            (POLL, 0),
+            (SPARES, 8),
+        ],
+    };
+    let others = others
+        .iter()
+        .filter(|(key, _)| *key != POLL || site.is_pinned());
+    candidates.extend(others.map(|(key, value)| vec![((*key).to_owned(), value.to_string())]));
+    let is_new = |(key, value): &Setting| start.node_settings.get(key) != Some(value);
+    candidates.retain(|it| it.iter().any(is_new) && site.demand_accepted(it).is_ok());
+    Ok(candidates)
+}
+
+/// What a setting costs that no short run shows.
+pub(super) fn hidden_cost(key: &str) -> Option<&'static str> {
+    match key {
+        IOPS | BANDWIDTH => Some("the node uses no more of the disk than this"),
+        POLL => Some("polling keeps a core busy"),
+        INTERVAL => Some("a write may wait this long"),
+        SPARES => Some("each spare takes disk space"),
+        _ => None,
+    }
+}
+
+fn disk(tuning: &Tuning, site: &Site, console: Console) -> Result<(u64, u64), Failure> {
+    if let Some(given) = tuning.iops.zip(tuning.bandwidth) {
+        return Ok(given);
+    }
+    let (iops, bandwidth) = site.measure_disk()?;
+    console.stage(&format!(
+        "disk     {} writes and {} MiB a second",
+        count(iops),
+        count(bandwidth >> 20)
+    ));
+    console.stage(
+        "note     a volume with burst credit looks faster than it is: give --iops and --bandwidth",
+    );
+    Ok((
+        tuning.iops.unwrap_or(iops),
+        tuning.bandwidth.unwrap_or(bandwidth),
+    ))
+}
+
+fn limits(iops: Option<u64>, bandwidth: Option<u64>) -> Candidate {
+    let both = [(IOPS, iops), (BANDWIDTH, bandwidth)].into_iter();
+    both.filter_map(|(key, it)| Some((key.to_owned(), it?.to_string())))
+        .collect()
+}

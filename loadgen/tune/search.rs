@@ -1,0 +1,308 @@
+//! The decisions of `tune`. They follow from the runs alone: there is no clock, file or process here.
+//!
+//! Each candidate meets the best settings so far, until it has won or lost. Among many candidates one wins by chance,
+//! so those rounds prove nothing. The proof is a number of new rounds, fixed before they begin, of all that was taken
+//! against the start. Without a true gain, it succeeds once in forty searches at most.
+
+use crate::failure::Failure;
+use crate::plan::condition::{Condition, Figure, Metric};
+use crate::plan::nodes::Setting;
+use crate::reports::saved::Saved;
+use crate::studies::ratio::Ratio;
+use serde::Serialize;
+
+/// A smaller gain is not worth a setting.
+const GAIN_MIN: f64 = 1.05;
+
+/// So many rounds decide on a candidate whose interval stays wide. One stall of the host decides nothing.
+const WINS: usize = 4;
+const LOSSES: usize = 2;
+
+/// The fewest rounds that have an interval.
+pub(super) const ROUNDS_MIN: usize = 2;
+
+/// The rounds that are kept back for the confirmation, and the most that it takes.
+const CONFIRMING: usize = 6;
+const CONFIRMING_MAX: usize = 10;
+
+/// Settings that are tried together.
+pub(super) type Candidate = Vec<Setting>;
+
+/// What a round is for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Stage<'a> {
+    /// The candidate with this number.
+    Trial(usize, &'a [Setting]),
+    Confirmation,
+}
+
+/// Where runs come from: nodes, or the seeded noise of a test.
+pub(super) trait Bench {
+    /// How many more rounds there is time for.
+    fn rounds_left(&self) -> usize;
+
+    /// One run of each side. `None` if one did not come to its end.
+    fn round(
+        &mut self,
+        stage: Stage<'_>,
+        number: u16,
+        sides: [&[Setting]; 2],
+    ) -> Result<Option<[Saved; 2]>, Failure>;
+}
+
+/// The runs of two sides, round by round.
+#[derive(Debug, Default)]
+pub(super) struct Rounds(Vec<[Saved; 2]>);
+
+/// What became of a candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Fate {
+    Won,
+    NoGain,
+    Harmful,
+    Unfinished,
+    NoTime,
+}
+
+#[derive(Debug)]
+pub(super) struct Tried {
+    pub(super) candidate: Candidate,
+    pub(super) rounds: Rounds,
+    pub(super) fate: Fate,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub(super) tried: Vec<Tried>,
+    pub(super) confirmation: Rounds,
+    /// Whether the candidates that won are recommended.
+    pub(super) is_confirmed: bool,
+}
+
+pub(super) struct Search<'a> {
+    goal: Figure,
+    slo: &'a [Condition],
+}
+
+/// The rounds that a search usually takes.
+pub(super) const fn rounds_for(candidates: usize) -> usize {
+    candidates * (WINS + LOSSES) / 2 + CONFIRMING
+}
+
+/// Settings as the command line has them.
+pub(super) fn words(settings: &[Setting]) -> String {
+    Vec::from_iter(settings.iter().map(|(key, value)| format!("{key}={value}"))).join(" ")
+}
+
+impl<'a> Search<'a> {
+    pub(super) const fn new(goal: Figure, slo: &'a [Condition]) -> Self {
+        Self { goal, slo }
+    }
+
+    pub(super) fn run(
+        &self,
+        candidates: &[Candidate],
+        bench: &mut impl Bench,
+    ) -> Result<Found, Failure> {
+        let reserve = (bench.rounds_left() / 2).clamp(ROUNDS_MIN, CONFIRMING);
+        let (mut found, mut best) = (Found::default(), Vec::new());
+        for (candidate, number) in candidates.iter().cloned().zip(1..) {
+            let (with, mut rounds) = ([&best[..], &candidate].concat(), Rounds::default());
+            let fate = loop {
+                if let Some(fate) = self.fate(&rounds, bench.rounds_left().saturating_sub(reserve))
+                {
+                    break fate;
+                }
+                if !rounds.add(bench, Stage::Trial(number, &candidate), [&best, &with])? {
+                    break Fate::Unfinished;
+                }
+            };
+            if fate == Fate::Won {
+                best = with;
+            }
+            found.tried.push(Tried {
+                candidate,
+                rounds,
+                fate,
+            });
+        }
+        if best.is_empty() {
+            return Ok(found);
+        }
+        let rounds = &mut found.confirmation;
+        for _ in 0..bench.rounds_left().clamp(ROUNDS_MIN, CONFIRMING_MAX) {
+            if !rounds.add(bench, Stage::Confirmation, [&[], &best])? {
+                break;
+            }
+        }
+        found.is_confirmed = self.is_shown(rounds) && !self.is_harmful(rounds);
+        Ok(found)
+    }
+
+    /// `None` if another round should decide.
+    fn fate(&self, rounds: &Rounds, rounds_left: usize) -> Option<Fate> {
+        let count = rounds.0.len();
+        if count < ROUNDS_MIN {
+            return (count == 0 && rounds_left < ROUNDS_MIN).then_some(Fate::NoTime);
+        }
+        let gain = |[a, b]: &[Saved; 2]| {
+            Some(
+                self.goal
+                    .gain(b.figure(self.goal, None)? / a.figure(self.goal, None)?),
+            )
+        };
+        let wins = rounds
+            .0
+            .iter()
+            .filter(|it| gain(it) >= Some(GAIN_MIN))
+            .count();
+        if count - wins >= LOSSES {
+            Some(Fate::NoGain)
+        } else if self.is_shown(rounds) || wins == WINS || (rounds_left == 0 && wins == count) {
+            Some(if self.is_harmful(rounds) {
+                Fate::Harmful
+            } else {
+                Fate::Won
+            })
+        } else {
+            (rounds_left == 0).then_some(Fate::NoTime)
+        }
+    }
+
+    fn is_shown(&self, rounds: &Rounds) -> bool {
+        let gains = rounds.ratio(self.goal).map(|it| it.gains(self.goal));
+        gains.is_some_and(|[worst, middle, _]| worst > 1.0 && middle >= GAIN_MIN)
+    }
+
+    /// Does the new side fail more operations, or worsen a latency that is then beyond its objective?
+    fn is_harmful(&self, rounds: &Rounds) -> bool {
+        let errors = |side| {
+            rounds
+                .side(side)
+                .filter_map(|it| it.operations.value(Metric::Errors))
+                .sum::<f64>()
+        };
+        let is_broken = |slo: &Condition| {
+            let ratio = rounds.ratio(Figure::Of(slo.metric));
+            ratio.is_some_and(|it| it.ratio > 1.0 && slo.is_true_of(it.new))
+        };
+        errors(1) > errors(0) || self.slo.iter().any(is_broken)
+    }
+}
+
+impl Rounds {
+    pub(super) fn side(&self, side: usize) -> impl Iterator<Item = &Saved> {
+        self.0.iter().map(move |it| &it[side])
+    }
+
+    /// As `compare` has it. `None` if the rounds are too few, or one lacks the figure.
+    pub(super) fn ratio(&self, figure: Figure) -> Option<Ratio> {
+        let values = |side| {
+            self.side(side)
+                .map(|it| it.figure(figure, None))
+                .collect::<Option<Vec<_>>>()
+        };
+        let (base, new) = (values(0)?, values(1)?);
+        (base.len() >= ROUNDS_MIN).then(|| Ratio::paired(&base, &new))
+    }
+
+    /// Returns whether the round came to its end.
+    fn add(
+        &mut self,
+        bench: &mut impl Bench,
+        stage: Stage<'_>,
+        sides: [&[Setting]; 2],
+    ) -> Result<bool, Failure> {
+        let number = u16::try_from(self.0.len() + 1).expect("a stage has few rounds");
+        Ok(bench
+            .round(stage, number, sides)?
+            .map(|it| self.0.push(it))
+            .is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::report::tests::report;
+    use margay_types::Random;
+
+    /// The value of each setting multiplies the p99, and divides the p50. One run in thirty meets a stall.
+    struct Noise {
+        random: Random,
+        run: Saved,
+        rounds_left: usize,
+    }
+
+    impl Bench for Noise {
+        fn rounds_left(&self) -> usize {
+            self.rounds_left
+        }
+
+        fn round(
+            &mut self,
+            _: Stage<'_>,
+            _: u16,
+            sides: [&[Setting]; 2],
+        ) -> Result<Option<[Saved; 2]>, Failure> {
+            self.rounds_left = self.rounds_left.checked_sub(1).expect("it keeps its time");
+            Ok(Some(sides.map(|settings| {
+                let effect: f64 = settings
+                    .iter()
+                    .map(|it| it.1.parse::<f64>().unwrap())
+                    .product();
+                let noise = 1.0 + (self.random.next_number() % 500) as f64 / 1e3;
+                let stall = if self.random.next_number().is_multiple_of(30) {
+                    8.0
+                } else {
+                    1.0
+                };
+                let mut run = self.run.clone();
+                let latency = run
+                    .operations
+                    .write
+                    .as_mut()
+                    .unwrap()
+                    .latency_us
+                    .as_mut()
+                    .unwrap();
+                latency.p99 *= effect * noise * stall;
+                latency.p50 /= effect;
+                run
+            })))
+        }
+    }
+
+    /// In how many of 200 searches a change is recommended.
+    fn changes(effects: [&str; 5], rounds_left: usize, slo: &[Condition]) -> usize {
+        let candidates = effects.map(|it| vec![("key".to_owned(), it.to_owned())]);
+        let is_changed = |seed: &u64| {
+            let mut noise = Noise {
+                random: Random::new(*seed),
+                run: Saved::of(&report()),
+                rounds_left,
+            };
+            let found = Search::new(Figure::Of(Metric::P99), slo).run(&candidates, &mut noise);
+            found.unwrap().is_confirmed
+        };
+        (0..200).filter(is_changed).count()
+    }
+
+    #[test]
+    fn candidates_that_are_all_the_same_are_hardly_ever_recommended() {
+        for rounds in [4, 7, rounds_for(5), 100] {
+            let count = changes(["1"; 5], rounds, &[]);
+            assert!(count <= 5, "{count} in {rounds} rounds");
+        }
+    }
+
+    #[test]
+    fn a_true_gain_is_found_unless_it_breaks_an_objective() {
+        let effects = ["1", "2", "0.2", "1", "1"];
+        let count = changes(effects, rounds_for(5), &[]);
+        assert!(count >= 190, "{count}");
+        let slo = [Condition::of_objective("p50=1ms").unwrap()];
+        assert!(changes(effects, rounds_for(5), &slo) <= 5);
+    }
+}

@@ -1,0 +1,171 @@
+//! Where `tune` runs its node: the directory with its disk, and the cores.
+
+use crate::failure::{Exit, Failure};
+use crate::options::{Run, Tune};
+use crate::plan::nodes::Setting;
+use crate::servers::processes::Processes;
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+use serde_json::Value;
+use std::fs::{File, TryLockError};
+use std::path::Path;
+
+/// Twice the log of a new shard with the default settings.
+const SHARD_BYTES_MIN: u64 = 512 << 20;
+
+const CORES: &str = "shards.cores";
+
+pub(super) struct Site {
+    run: Run,
+    allowed: Vec<usize>,
+    /// Empty if the shards are not pinned.
+    of_shards: Vec<usize>,
+}
+
+impl Site {
+    /// Fails if the directory or the starting settings are not fit.
+    pub(super) fn survey(options: &Tune) -> Result<Self, Failure> {
+        let mut run = options.run.clone();
+        (run.spawn, run.nodes.parent) = (Some(1), Some(options.tuning.data.clone()));
+        let set =
+            sched_getaffinity(None).map_err(|it| Failure::of_io("find the cores", &it.into()))?;
+        let allowed = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|it| set.is_set(*it)));
+        let of_shards = match run.nodes.set.iter().rfind(|(key, _)| key == CORES) {
+            Some((_, list)) => listed(list),
+            None => {
+                let free = allowed.iter().copied().skip(run.threads.into());
+                let cores = Vec::from_iter(free.take(run.groups() as usize));
+                let list = Vec::from_iter(cores.iter().map(usize::to_string)).join(",");
+                run.nodes
+                    .set
+                    .extend((!cores.is_empty()).then(|| (CORES.to_owned(), list)));
+                cores
+            }
+        };
+        demand_fit(
+            &options.tuning.data,
+            SHARD_BYTES_MIN * of_shards.len().max(1) as u64,
+        )?;
+        let site = Self {
+            run,
+            allowed,
+            of_shards,
+        };
+        site.demand_accepted(&[])?;
+        Ok(site)
+    }
+
+    /// The user's load on one node here, with these further settings.
+    pub(super) fn run_with(&self, settings: &[Setting]) -> Run {
+        let mut run = self.run.clone();
+        run.nodes = run.nodes.with(settings);
+        run
+    }
+
+    pub(super) fn demand_accepted(&self, settings: &[Setting]) -> Result<(), Failure> {
+        self.processes(settings).map(drop)
+    }
+
+    pub(super) const fn is_pinned(&self) -> bool {
+        !self.of_shards.is_empty()
+    }
+
+    /// Keeps the threads of `load` off the cores of the shards. A node that is started later does not inherit that.
+    pub(super) fn apart<Done>(&self, load: impl FnOnce() -> Done) -> Done {
+        let keep_off = |cores: &[usize]| {
+            let mut set = CpuSet::new();
+            self.allowed
+                .iter()
+                .filter(|it| !cores.contains(it))
+                .for_each(|it| set.set(*it));
+            // It fails if no core is left. Then they are shared, and the verdict of each run shows it.
+            let _ = sched_setaffinity(None, &set);
+        };
+        keep_off(&self.of_shards);
+        let done = load();
+        keep_off(&[]);
+        done
+    }
+
+    /// The writes and the bytes that the disk takes in a second.
+    pub(super) fn measure_disk(&self) -> Result<(u64, u64), Failure> {
+        let output = self
+            .processes(&[])?
+            .check(&["disk", "--measure", "-o", "json"])?;
+        // The exit code is that of other checks.
+        let told: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let [iops, bandwidth] = ["iops", "bandwidth_bytes"].map(|it| told["measured"][it].as_u64());
+        iops.zip(bandwidth).ok_or_else(|| {
+            Failure::new(Exit::Configuration, "cannot measure the disk")
+                .with("server", String::from_utf8_lossy(&output.stderr).trim())
+                .remedy("give its limits with --iops and --bandwidth")
+        })
+    }
+
+    fn processes(&self, settings: &[Setting]) -> Result<Processes, Failure> {
+        Processes::prepare(
+            0,
+            self.run.server.as_deref(),
+            &self.run.nodes.with(settings),
+        )
+    }
+}
+
+/// The cores of a list such as `0,2-5`. The server judges its form.
+fn listed(list: &str) -> Vec<usize> {
+    let range = |part: &str| {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        Some(first.trim().parse().ok()?..=CpuSet::MAX_CPU.min(last.trim().parse().ok()?))
+    };
+    list.split(',').filter_map(range).flatten().collect()
+}
+
+fn demand_fit(data: &Path, needed_bytes: u64) -> Result<(), Failure> {
+    let disk = rustix::fs::statvfs(data)
+        .map_err(|error| Failure::of_path("use the directory of --data", data, &error.into()))?;
+    let unfit = |title| Failure::new(Exit::Configuration, title).with("path", data.display());
+    if let Ok(Err(TryLockError::WouldBlock)) =
+        File::open(data.join("lock")).map(|it| it.try_lock_shared())
+    {
+        return Err(unfit("a node uses this directory")
+            .with(
+                "reason",
+                "the trials would take its disk, and it would disturb them",
+            )
+            .remedy("stop that node, or tune on another machine of the same kind"));
+    }
+    let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+    if free_bytes < needed_bytes {
+        return Err(unfit("the disk has too little space")
+            .with("free", format!("{} MiB", free_bytes >> 20))
+            .with("needed", format!("{} MiB", needed_bytes >> 20)));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_that_is_missing_full_or_in_use_is_refused_with_the_cause() {
+        let data = tempfile::tempdir().unwrap();
+        let told = |name, bytes| {
+            demand_fit(&data.path().join(name), bytes)
+                .unwrap_err()
+                .to_string()
+        };
+        let lock = File::create(data.path().join("lock")).unwrap();
+        assert!(told("none", 0).contains("No such file"));
+        assert!(told("", u64::MAX).contains("too little space"));
+        lock.lock().unwrap();
+        assert!(told("", 0).contains("a node uses"));
+    }
+
+    #[test]
+    fn only_a_list_pins_shards() {
+        assert_eq!(
+            (listed("0,2-4"), listed("anywhere:2")),
+            (vec![0, 2, 3, 4], vec![])
+        );
+    }
+}

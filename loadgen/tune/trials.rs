@@ -1,0 +1,202 @@
+//! The runs of `tune`, and how they share its time.
+//!
+//! Each run has a new node, which has filled its spare segments before the load begins. On a slow disk that takes as
+//! long as the load. A first run shows how long, and the rest of the time is divided by that.
+
+use super::search::{Bench, ROUNDS_MIN, Stage, rounds_for, words};
+use super::site::Site;
+use crate::console::Console;
+use crate::failure::{Exit, Failure};
+use crate::options::Run;
+use crate::plan::nodes::Setting;
+use crate::reports::directory::Directory;
+use crate::reports::report::Report;
+use crate::reports::report_text::brief;
+use crate::reports::saved::Saved;
+use crate::run::prepare;
+use crate::stop::Stop;
+use crate::studies::pair::{TUNED_SIDES, turns};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub(super) const START: &str = "start";
+pub(super) const CONFIRMATION: &str = "confirmation";
+const TRIALS: &str = "trials";
+pub(super) const FOLDERS: [&str; 3] = [START, TRIALS, CONFIRMATION];
+
+/// The shortest load of a run, with its warm-up. With less time, fewer candidates are tried.
+const LOAD_MIN: Duration = Duration::from_secs(1);
+
+/// A run is given up after this many times the usual, so that one bad candidate leaves time for the others.
+const OVERRUN: u32 = 6;
+
+pub(super) struct Trials<'a> {
+    site: &'a Site,
+    out: &'a Directory,
+    stop: &'a Stop,
+    console: Console,
+    /// The time for the warm-up and the measurement of each run.
+    load: Duration,
+    /// What each run so far has taken besides.
+    overheads: Vec<Duration>,
+}
+
+impl<'a> Trials<'a> {
+    pub(super) fn new(site: &'a Site, out: &'a Directory, stop: &'a Stop) -> Self {
+        let console = Console::new(site.run_with(&[]).output);
+        Self {
+            site,
+            out,
+            stop,
+            console,
+            load: LOAD_MIN,
+            overheads: Vec::new(),
+        }
+    }
+
+    /// Runs the starting settings once.
+    pub(super) fn run_first(&mut self) -> Result<Saved, Failure> {
+        let first = self.measure(&[], &self.out.path().join(START), None);
+        let first = first.map_err(|it| {
+            if self.stop.left().is_zero() {
+                too_short()
+            } else {
+                it
+            }
+        })?;
+        self.console.stage(&format!("start    {}", brief(&first)));
+        if self.rounds_left() < 2 * ROUNDS_MIN {
+            self.divide_time(1)?;
+        }
+        Ok(Saved::of(&first))
+    }
+
+    /// Chooses the length of all further runs. Fails if not even one candidate can be tried and confirmed.
+    pub(super) fn divide_time(&mut self, candidates: usize) -> Result<(), Failure> {
+        self.stop.demand_no_signal()?;
+        let share = self
+            .stop
+            .left()
+            .div_f64(2.0 * (rounds_for(candidates) + 1) as f64);
+        self.load = share.saturating_sub(self.overhead()).max(LOAD_MIN);
+        let run_s = self.run_time().as_secs_f64();
+        if self.rounds_left() < 2 * ROUNDS_MIN {
+            let runs = 4 * ROUNDS_MIN;
+            return Err(too_short().with(
+                "reason",
+                format!("a run takes {run_s:.1} s, and a result needs {runs} more"),
+            ));
+        }
+        let measured_s = self.run_with(&[]).duration.as_secs_f64();
+        self.console.stage(&format!("plan     candidates: {candidates}; a run takes {run_s:.1} s, and measures for {measured_s:.1} s"));
+        Ok(())
+    }
+
+    fn run_with(&self, settings: &[Setting]) -> Run {
+        let mut run = self.site.run_with(settings);
+        run.warmup = run.warmup.min(self.load / 5);
+        run.duration = run.duration.min(self.load - run.warmup);
+        run
+    }
+
+    fn overhead(&self) -> Duration {
+        self.overheads
+            .iter()
+            .sum::<Duration>()
+            .div_f64(self.overheads.len().max(1) as f64)
+    }
+
+    fn run_time(&self) -> Duration {
+        let run = self.run_with(&[]);
+        self.overhead() + run.warmup + run.duration
+    }
+
+    fn measure(
+        &mut self,
+        settings: &[Setting],
+        path: &Path,
+        round: Option<String>,
+    ) -> Result<Report, Failure> {
+        let (run, left) = (self.run_with(settings), self.stop.left());
+        let (console, stop) = match round {
+            Some(_) => (
+                self.console.without_stages(),
+                self.stop
+                    .within((self.run_time() * OVERRUN).max(left / OVERRUN)),
+            ),
+            None => (self.console, self.stop.clone()),
+        };
+        stop.check()?;
+        let directory = Directory::at(path.to_owned())?;
+        let mut testbed = prepare(&run, console, &stop)?;
+        testbed.round = round;
+        let (report, ended) = self
+            .site
+            .apart(|| testbed.measure(&run, Some(&directory), console, &stop))?;
+        ended?;
+        drop(testbed);
+        self.overheads
+            .push((left - self.stop.left()).saturating_sub(run.warmup + run.duration));
+        Ok(report)
+    }
+}
+
+impl Bench for Trials<'_> {
+    fn rounds_left(&self) -> usize {
+        usize::try_from(self.stop.left().as_nanos() / (2 * self.run_time().as_nanos()))
+            .unwrap_or(usize::MAX)
+    }
+
+    fn round(
+        &mut self,
+        stage: Stage<'_>,
+        number: u16,
+        sides: [&[Setting]; 2],
+    ) -> Result<Option<[Saved; 2]>, Failure> {
+        let (folder, title) = match stage {
+            Stage::Trial(at, candidate) => (
+                format!("{TRIALS}/{at}"),
+                format!("try {at:<4} {}", words(candidate)),
+            ),
+            Stage::Confirmation => (
+                CONFIRMATION.to_owned(),
+                "confirm  all that has won, against the start".to_owned(),
+            ),
+        };
+        if number == 1 {
+            self.console.stage(&format!("\n{title}"));
+        }
+        let paths: [PathBuf; 2] =
+            TUNED_SIDES.map(|side| self.out.path().join(format!("{folder}/{side}/{number:03}")));
+        let mut runs = [None, None];
+        for side in turns(number) {
+            let name = format!("  round {number:<2} {:<6}", TUNED_SIDES[side]);
+            let round = format!("{}-{folder}-{number}", std::process::id());
+            match self.measure(sides[side], &paths[side], Some(round)) {
+                Ok(report) => {
+                    let left_s = self.stop.left().as_secs();
+                    self.console
+                        .stage(&format!("{name}  {:<60} [{left_s} s left]", brief(&report)));
+                    runs[side] = Some(Saved::of(&report));
+                }
+                Err(failure) if failure.exit() == Exit::ConditionFalse => return Err(failure),
+                Err(failure) => {
+                    self.stop.demand_no_signal()?;
+                    self.console.end_progress();
+                    self.console.stage(&format!("{name}  {failure}"));
+                    // Half a round would keep `compare` from reading the whole ones.
+                    paths
+                        .iter()
+                        .for_each(|it| drop(std::fs::remove_dir_all(it)));
+                    break;
+                }
+            }
+        }
+        let [before, after] = runs;
+        Ok(before.zip(after).map(Into::into))
+    }
+}
+
+fn too_short() -> Failure {
+    Failure::new(Exit::Usage, "--time is too short for this disk and load")
+}

@@ -3,7 +3,7 @@
 //! Each key of the file becomes the option of the same name, so both have the same values, limits and errors.
 
 use crate::failure::{Exit, Failure};
-use crate::options::{Arguments, Verb};
+use crate::options::{Arguments, Sweep, Verb};
 use clap::parser::ValueSource;
 use clap::{CommandFactory, Parser};
 use std::ffi::OsString;
@@ -71,9 +71,15 @@ pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Verb, Failure> {
     let verb = Arguments::parse_from(words).verb;
     let sense = match &verb {
         Verb::Run(run) => run.contradiction(),
-        Verb::Sweep(sweep) => sweep.contradiction(),
+        Verb::Sweep(Sweep { steps, run }) => run
+            .demand_plain()
+            .and(steps.can_begin_at(run.rate))
+            .and(run.contradiction()),
         Verb::Tune(tune) => tune.run.demand_plain().and(tune.run.contradiction()),
-        Verb::Etcd(etcd) => etcd.load.contradiction(),
+        Verb::Etcd(etcd) => etcd
+            .load
+            .contradiction()
+            .and(etcd.steps.can_begin_at(etcd.load.rate)),
         Verb::Compare(_) | Verb::Report(_) | Verb::Floor(_) => Ok(()),
     };
     match (

@@ -65,7 +65,7 @@ fn main() -> ExitCode {
             stop::obey_as_init();
             floor::execute(options)
         }
-        Verb::Etcd(options) => etcd::execute(&options.load, options.output),
+        Verb::Etcd(options) => etcd::execute(options),
     });
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -6,6 +6,7 @@ use crate::plan::fault::Fault;
 use crate::plan::nodes::{Nodes, Setting, setting};
 use crate::plan::rate::{Arrival, Rate};
 use crate::plan::reads::{Level, Readers};
+use crate::plan::steps::Steps;
 use crate::plan::target::Target;
 use crate::plan::tls::TlsOptions;
 use crate::plan::tune::Tuning;
@@ -167,7 +168,7 @@ pub(crate) struct Run {
     arrival: Option<Arrival>,
 
     /// With --rate: how long an operation may wait for a free client. After that it is counted but not sent
-    /// [default: no limit]
+    /// [default: until 5s after the measurement]
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) patience: Option<Duration>,
 
@@ -220,18 +221,8 @@ pub(crate) struct Run {
 #[command(mut_arg("patience", |it| it.help("Longest wait for a free client [default: 1s more than --slo]")))]
 #[command(mut_args(|it| hidden(it, &ONLY_OF_RUN)))]
 pub(crate) struct Sweep {
-    /// Narrow down the highest rate that holds to 5 %, then measure at 70 % of it
-    #[arg(long)]
-    pub(crate) find_knee: bool,
-
-    /// Latencies that a rate must keep, such as p99=2ms or p50=1ms,max=50ms
-    #[arg(long, value_name = "PERCENTILE=TIME,..", value_delimiter = ',')]
-    #[arg(value_parser = Condition::of_objective)]
-    pub(crate) slo: Vec<Condition>,
-
-    /// Highest rate to try
-    #[arg(long, value_name = "PER_SECOND", default_value = "100M")]
-    pub(crate) to: Rate,
+    #[command(flatten)]
+    pub(crate) steps: Steps,
 
     #[command(flatten)]
     pub(crate) run: Run,
@@ -256,9 +247,21 @@ pub(crate) struct Tune {
 /// Put load on etcd's API: on a door of Margay, on etcd, or on both in turns
 #[derive(Args, Clone, Debug, PartialEq)]
 #[command(after_help = etcd::HELP)]
+#[command(mut_group("Steps", |it| it.requires("sweep")))]
 pub(crate) struct EtcdRun {
     #[command(flatten)]
     pub(crate) load: Etcd,
+
+    /// Begin at --rate and double it, as `loadgen sweep` does
+    #[arg(long, requires = "rate", conflicts_with_all = ["against", "rounds"])]
+    pub(crate) sweep: bool,
+
+    #[command(flatten)]
+    pub(crate) steps: Steps,
+
+    /// Directory to write the reports to
+    #[arg(long, value_name = "DIR")]
+    pub(crate) out: Option<PathBuf>,
 
     /// Format of the result
     #[arg(short, long, value_enum, default_value_t = Output::Table)]
@@ -465,18 +468,6 @@ impl Compare {
             vary: Vec::new(),
             output,
         }
-    }
-}
-
-impl Sweep {
-    /// Fails if options contradict each other.
-    pub(crate) fn contradiction(&self) -> Result<(), &'static str> {
-        let run = &self.run;
-        run.demand_plain()?;
-        if run.rate.is_some_and(|it| it.per_s() > self.to.per_s()) {
-            return Err("--to must not be less than --rate, the first rate of the sweep");
-        }
-        run.contradiction()
     }
 }
 

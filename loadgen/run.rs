@@ -11,20 +11,17 @@ use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::host::facts::Host;
 use crate::host::floor::{FloorLine, measure_line};
-use crate::load::crew::{self, Load};
-use crate::load::measure::Measured;
+use crate::load::crew;
+use crate::load::results::Load;
 use crate::load::worker::Tallied;
 use crate::options::{Output, Run};
 use crate::plan::rate::Rate;
 use crate::plan::target::Target;
-use crate::plan::workload::Kind;
 use crate::reports::directory::Directory;
-use crate::reports::report::{
-    Checked, FloorUs, Generator, Margay, Operation, Operations, PerSecond, Report, SCHEMA, Shape,
-    Topology,
-};
+use crate::reports::report::{Checked, FloorUs, Margay, Report, Shape, Topology};
+use crate::reports::report_text;
+use crate::reports::verdict::{self, demand_valid};
 use crate::reports::write_time::WriteTime;
-use crate::reports::{report_text, verdict};
 use crate::servers::build;
 use crate::servers::cluster::{self, Cluster, NodeFacts};
 use crate::servers::processes::Processes;
@@ -36,7 +33,6 @@ use margay_resources::bench::{Bench, GrandTotal, Total};
 use margay_types::GroupId;
 use margay_wire::client::QueryLevel;
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
 /// How long one request may take, apart from those of the load. A disk may still be busy with that.
@@ -59,7 +55,14 @@ pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let out = Directory::of(options.out.as_deref(), options.output)?;
     let mut testbed = prepare(options, console, &stop)?;
     let (report, ended) = testbed.measure(options, out.as_ref(), console, &stop)?;
-    show(console, &report, out.as_ref().map(Directory::path))?;
+    show(console, &report);
+    console.stage(&report_text::durable(
+        &report,
+        out.as_ref().map(Directory::path),
+    ));
+    if console.output() == Output::Json {
+        console.result(&report.json())?;
+    }
     ended?;
     Failure::first_of(demand_valid(&report), demand_limits(options, &report))
 }
@@ -81,11 +84,8 @@ impl Testbed {
         }
         let proven = tallied.and_then(|it| prove(&self.cluster, options, it, &before, stop));
         let mut report = report(options, self, &load, proven.clone().unwrap_or_default());
-        report.incomplete = proven.as_ref().err().map(|it| it.title().to_owned());
-        report.verdict = Some(verdict::of(&report, &demand_valid(&report)));
-        let recorder = &load.measured.recorder;
-        let kept = out.map_or(Ok(()), |out| out.keep(&report, recorder, load.started));
-        Ok((report, proven.and(kept)))
+        let ended = load.conclude(&mut report, proven.map(drop), out);
+        Ok((report, ended))
     }
 }
 
@@ -116,59 +116,6 @@ fn prove(
     }
     let after = totals(cluster, options)?;
     judge(cluster, &mut tallied, (before, &after), stop).map(Some)
-}
-
-/// Fails if the measurement is invalid, so that scripts do not take it for the speed of the cluster. The report is
-/// printed in any case.
-fn demand_valid(report: &Report) -> Result<(), Failure> {
-    let mut kinds = report.operations.kinds();
-    if let Some(kind) = kinds.find(|it| it.errors > 0 && it.count == 0) {
-        let title = "the run is invalid: all operations of one kind failed";
-        return Err(Failure::new(Exit::Invalid, title)
-            .with("failed", kind.errors)
-            .remedy("margay health   shows what is wrong with the cluster"));
-    }
-    if let Some(generator) = &report.generator
-        && !generator.valid
-    {
-        let late = format!("by {:.0} us (p99)", generator.late_us_p99);
-        let title =
-            "the run is invalid: the generator was too slow, or too many operations were not sent";
-        let remedy = if report.is_limited_by_generator() {
-            "lower --rate, or raise --threads and give each thread a core of its own"
-        } else if generator.unsent_count > 0 {
-            "lower --rate, or raise --in-flight or --patience"
-        } else {
-            "give the generator a core of its own"
-        };
-        return Err(Failure::new(Exit::Invalid, title)
-            .with("late", late)
-            .with("busy", busy_text(report))
-            .with("not sent", generator.unsent_count)
-            .remedy(remedy));
-    }
-    if let Some(stalled_s) = report.distorting_stall_s()
-        && !report.cluster.spawned
-    {
-        let title = "the run is invalid: the generator was suspended";
-        return Err(Failure::new(Exit::Invalid, title)
-            .with("suspended for", format!("{stalled_s:.1} s"))
-            .remedy("give it a core of its own, and a --warmup for its first burst"));
-    }
-    // A cluster that was started for the run only shows that it works, not how fast it is.
-    if report.is_limited_by_generator() && !report.cluster.spawned {
-        let title =
-            "the run is invalid: the generator was busy all the time, so it measured its own limit";
-        return Err(Failure::new(Exit::Invalid, title)
-            .with("busy", busy_text(report))
-            .remedy("raise --threads, and give each thread a core of its own"));
-    }
-    Ok(())
-}
-
-fn busy_text(report: &Report) -> String {
-    let busy = report.client_busy.unwrap_or_default();
-    format!("{:.0} % of the time", busy * 100.0)
 }
 
 /// Prepares the cluster, and prints the stages until it is ready.
@@ -307,14 +254,7 @@ fn judge(
 }
 
 fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>) -> Report {
-    let (cluster, facts, measured) = (&testbed.cluster, &testbed.facts, &load.measured);
-    let busy = measured.busy.iter().copied().reduce(f64::max);
-    let operations = operations(options, measured);
-    let count = operations.count();
-    let per_operation = |cpu: Option<Duration>| {
-        let cpu = cpu.filter(|_| count > 0)?;
-        Some(cpu.as_secs_f64() * 1e6 / count as f64)
-    };
+    let (cluster, facts) = (&testbed.cluster, &testbed.facts);
     let given = options.nodes.set.iter().cloned();
     let settings = given.chain(facts.settings.clone()).collect();
     let program = cluster
@@ -325,21 +265,9 @@ fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>)
         profile: options.nodes.profile.clone(),
         write_time: WriteTime::new(load.times, &settings),
         settings,
-        schema: SCHEMA,
         margay: Margay::parse(&facts.version),
         host: Host::of(cluster.directory()),
         cluster: topology(cluster, facts, options),
-        workload: shape(options),
-        server_cpu_us_per_operation: per_operation(load.server_cpu),
-        client_cpu_us_per_operation: per_operation(load.client_cpu),
-        client_busy: busy,
-        client_stalled_s: Some(measured.stalled_s).filter(|stalled_s| *stalled_s > 0.0),
-        incomplete: None,
-        server_rss_bytes_max: load.server_resident_bytes_max,
-        log_bytes_per_operation: load
-            .server_written_bytes
-            .filter(|_| count > 0)
-            .map(|bytes| bytes as f64 / count as f64),
         floor: testbed.floor.map(|floor| FloorUs {
             sync_write_us_p50: floor.sync_write_us_p50,
             round_trip_us_p50: floor.round_trip_us_p50,
@@ -347,32 +275,9 @@ fn report(options: &Run, testbed: &Testbed, load: &Load, check: Option<Checked>)
         durable: facts.durable,
         driver: facts.driver.clone(),
         check,
-        generator: measured.lateness.as_ref().map(|lateness| {
-            Generator::new(
-                lateness.punctuality(),
-                (measured.refused_count, busy),
-                &operations,
-            )
-        }),
-        operations,
-        client_threads_busy: measured.busy.clone(),
-        client_waiting: measured.waiting.iter().copied().reduce(f64::max),
-        host_busy: load.cores.map(|(busy, _)| busy),
-        host_stolen: load.cores.map(|(_, stolen)| stolen),
-        faults: load.faults.clone(),
-        verdict: None,
         unoptimised: build::unoptimised(&facts.version),
         round: testbed.round.clone(),
-        command: std::env::args_os()
-            .map(|word| word.to_string_lossy().into_owned())
-            .collect(),
-        per_second: measured
-            .recorder
-            .seconds()
-            .iter()
-            .copied()
-            .map(PerSecond::from)
-            .collect(),
+        ..load.report(shape(options))
     }
 }
 
@@ -387,15 +292,6 @@ fn topology(cluster: &Cluster, facts: &NodeFacts, options: &Run) -> Topology {
             Some(_) => options.tls.is_for_started_nodes(),
             None => options.tls.is_chosen(),
         },
-    }
-}
-
-fn operations(options: &Run, load: &Measured) -> Operations {
-    let operation =
-        |kind, errors| Operation::new(load.recorder.latencies(kind), errors, load.elapsed_s);
-    Operations {
-        write: (options.reads < 1.0).then(|| operation(Kind::Write, load.errors.writes)),
-        read: (options.reads > 0.0).then(|| operation(Kind::Read, load.errors.reads)),
     }
 }
 
@@ -422,10 +318,12 @@ fn shape(options: &Run) -> Shape {
         threads: options.threads,
         patience_s: options.patience.map(|it| it.as_secs_f64()),
         fault: options.fault.iter().map(ToString::to_string).collect(),
+        ..Shape::default()
     }
 }
 
-fn show(console: Console, report: &Report, directory: Option<&Path>) -> Result<(), Failure> {
+/// Prints what was measured, and the verdict.
+pub(crate) fn show(console: Console, report: &Report) {
     console.stage(&report_text::table(report));
     if report.cluster.machine == "bench" {
         console.stage("note     the machine `bench` stores nothing; --machine map --keys 1M loads one that does");
@@ -451,16 +349,12 @@ fn show(console: Console, report: &Report, directory: Option<&Path>) -> Result<(
     if let Some(check) = &report.check {
         console.stage(&report_text::checked(check));
     }
-    console.stage(&report_text::durable(report, directory));
-    if console.output() == Output::Json {
-        console.result(&report.json())?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::reports::report::Generator;
     use crate::reports::report::tests::report;
 
     fn late(valid: bool) -> Report {

@@ -1,111 +1,26 @@
 //! Makes the calls of jobs on the connections to one cluster.
 
-use super::http2::{Arrival, Connection};
+use super::http2::Arrival;
 use super::jobs::{Answers, Call, Job, Outcome};
 use super::keys::Keys;
 use super::ledger::Ledger;
-use super::messages::{self, Compare, Login, Number, Step, Token, Txn, Watch};
+use super::link::Link;
+use super::messages::{self, Compare, Number, Step, Txn, Watch};
+use super::route::Route;
+use super::space::Space;
 use crate::failure::{Exit, Failure};
-use crate::load::worker::{DRAIN_TIME, nanoseconds};
+use crate::load::worker::{DRAIN_TIME, TURN_NS_MAX, nanoseconds};
 use crate::plan::etcd::Etcd;
 use crate::stop::Stop;
 use margay_client::clock::now_ns;
-use prost::Message;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::event::{Timespec, poll};
 use std::collections::VecDeque;
-use std::fmt::Display;
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
 
-const CONNECT_TIME: Duration = Duration::from_secs(5);
-/// Longest wait in one turn. Signals are checked after it.
-const TURN_NS_MAX: u64 = 100_000_000;
+/// How long the writes of a load that was stopped may take to arrive, before its keys are removed.
+const SETTLE_NS: u64 = 3_000_000_000;
 const READ_BYTES: usize = 256 << 10;
 /// No lease ends by itself in a round, and that of a failed call does not stay for long.
 const LEASE_SECONDS: i64 = 60;
-const CLOSED: &str = "it has closed the connection, as one that wants TLS would";
-
-struct Link {
-    address: String,
-    socket: TcpStream,
-    connection: Connection<Call>,
-}
-
-impl Link {
-    fn connect(address: &str, user: Option<&(String, String)>) -> io::Result<Self> {
-        let mut socket = Err(ErrorKind::AddrNotAvailable.into());
-        for resolved in address.to_socket_addrs()? {
-            socket =
-                socket.or_else(|_: io::Error| TcpStream::connect_timeout(&resolved, CONNECT_TIME));
-        }
-        let socket = socket?;
-        socket.set_nodelay(true)?;
-        let mut link = Self {
-            address: address.to_owned(),
-            socket,
-            connection: Connection::new(),
-        };
-        if let Some((name, password)) = user.cloned() {
-            link.log_in(&Login { name, password })?;
-        }
-        link.socket.set_nonblocking(true)?;
-        Ok(link)
-    }
-
-    /// As etcd's clients do, it goes on without a token where the users are off.
-    fn log_in(&mut self, login: &Login) -> io::Result<()> {
-        let call = Call {
-            job: Job::Get(0),
-            began_ns: 0,
-            floors: (0, 0),
-        };
-        self.connection.call(messages::LOGIN, login, call, false);
-        self.socket.set_read_timeout(Some(DRAIN_TIME))?;
-        let (mut answer, mut buffer) = (None, [0; 1_024]);
-        while answer.is_none() {
-            self.socket
-                .write_all(&std::mem::take(&mut self.connection.out))?;
-            let count = self.socket.read(&mut buffer)?;
-            if count == 0 {
-                return Err(io::Error::other(CLOSED));
-            }
-            let deliver = |_, arrival: Arrival<'_>| {
-                answer = Some(match arrival {
-                    Arrival::Message(bytes) => Token::decode(bytes).map_err(|it| it.to_string()),
-                    Arrival::Failure(reason) => Err(reason.unwrap_or_default()),
-                });
-            };
-            self.connection
-                .receive(&buffer[..count], deliver)
-                .map_err(io::Error::other)?;
-        }
-        match answer.transpose() {
-            Ok(answer) => self.connection.show(answer.unwrap_or_default().token),
-            Err(reason) if reason.contains("authentication is not enabled") => {}
-            Err(reason) => return Err(io::Error::other(format!("the login failed: {reason}"))),
-        }
-        Ok(())
-    }
-
-    fn flush(&mut self) -> Result<(), Failure> {
-        if self.connection.out.is_empty() {
-            return Ok(());
-        }
-        match self.socket.write(&self.connection.out) {
-            Ok(sent) => drop(self.connection.out.drain(..sent)),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-            Err(error) => return Err(unreached(&self.address, error)),
-        }
-        Ok(())
-    }
-}
-
-fn unreached(address: &str, reason: impl Display) -> Failure {
-    Failure::new(Exit::NotReached, "cannot use an endpoint")
-        .with("endpoint", address)
-        .with("reason", reason)
-}
 
 /// The connections to one cluster.
 pub(super) struct Calls<'a> {
@@ -115,6 +30,7 @@ pub(super) struct Calls<'a> {
     /// A link for each operation that may begin.
     free: VecDeque<usize>,
     keys: Keys,
+    space: &'a mut Space,
     answers: Answers<'a>,
     buffer: Vec<u8>,
     /// When the last outcome came, or nothing was under way.
@@ -124,16 +40,16 @@ pub(super) struct Calls<'a> {
 impl<'a> Calls<'a> {
     pub(super) fn connect(
         options: &'a Etcd,
-        endpoints: &[String],
+        route: &Route,
         ledger: &'a mut Ledger,
+        space: &'a mut Space,
         stop: &'a Stop,
     ) -> Result<Self, Failure> {
         let count = usize::from(options.connections);
-        let addresses = endpoints.iter().cycle().take(count);
-        let links = addresses.map(|it| {
-            Link::connect(it, options.user.as_ref()).map_err(|error| unreached(it, error))
-        });
+        let links = (0..count).map(|it| Link::connect(route, it)?.unblocked());
+        space.on_status(None, 0);
         Ok(Self {
+            space,
             options,
             stop,
             links: links.collect::<Result<_, _>>()?,
@@ -160,17 +76,27 @@ impl<'a> Calls<'a> {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.free.len() == self.links.len() * usize::from(self.options.in_flight)
+        self.under_way() == 0
     }
 
-    /// Begins an operation, if there is room.
-    pub(super) fn begin(&mut self, job: Job, began_ns: u64) {
+    fn under_way(&self) -> usize {
+        self.links.len() * usize::from(self.options.in_flight) - self.free.len()
+    }
+
+    /// Begins an operation, if there is room. Fails if it might fill the store.
+    pub(super) fn begin(&mut self, job: Job, began_ns: u64) -> Result<(), Failure> {
+        if !matches!(job, Job::Get(_) | Job::ReadBack(_)) {
+            self.space
+                .try_write()
+                .map_err(|it| it.with("endpoint", self.links[0].address()))?;
+        }
         if self.is_idle() {
             self.heard_ns = now_ns();
         }
         if let Some(link) = self.free.pop_front() {
             self.send(link, job, began_ns);
         }
+        Ok(())
     }
 
     fn send(&mut self, link: usize, job: Job, began_ns: u64) {
@@ -179,10 +105,13 @@ impl<'a> Calls<'a> {
             &mut self.keys,
             &self.answers.ledger,
         );
-        let call = |of_key| Call {
-            job,
-            began_ns,
-            floors: (ledger.newest(), of_key),
+        let floors = |of_key| (ledger.newest(), of_key);
+        let call = |of_key| {
+            Some(Call {
+                job,
+                began_ns,
+                floors: floors(of_key),
+            })
         };
         match job {
             Job::Put(key) => {
@@ -213,14 +142,10 @@ impl<'a> Calls<'a> {
                 };
                 connection.call(messages::TXN, &txn, call(known), false);
             }
-            Job::Grant(_) => connection.call(
-                messages::GRANT,
-                &Number {
-                    number: LEASE_SECONDS,
-                },
-                call(0),
-                false,
-            ),
+            Job::Grant(_) => {
+                let number = LEASE_SECONDS;
+                connection.call(messages::GRANT, &Number { number }, call(0), false);
+            }
             Job::PutLeased(key, lease) => connection.call(
                 messages::PUT,
                 &keys.put(key, began_ns, lease),
@@ -233,14 +158,10 @@ impl<'a> Calls<'a> {
             Job::Revoke(_, number) => {
                 connection.call(messages::REVOKE, &Number { number }, call(0), false)
             }
-            Job::Watch(_) => connection.call(
-                messages::WATCH,
-                &Watch {
-                    create: Some(Keys::all()),
-                },
-                call(0),
-                true,
-            ),
+            Job::Watch(_) => {
+                let create = Some(Keys::all());
+                connection.call(messages::WATCH, &Watch { create }, call(0), true);
+            }
         }
     }
 
@@ -266,12 +187,12 @@ impl<'a> Calls<'a> {
         let mut jobs = jobs.peekable();
         while jobs.peek().is_some() || !self.is_idle() {
             while let Some(job) = jobs.next_if(|_| self.has_room()) {
-                self.begin(job, now_ns());
+                self.begin(job, now_ns())?;
             }
             for outcome in self.turn(u64::MAX)? {
                 if let Outcome::Failed(reason) = outcome {
                     let failure = Failure::new(Exit::Refused, "a call has failed")
-                        .with("endpoint", &self.links[0].address);
+                        .with("endpoint", self.links[0].address());
                     return Err(failure.with("reason", reason.unwrap_or_default()));
                 }
             }
@@ -286,10 +207,7 @@ impl<'a> Calls<'a> {
 
     fn demand_life(&self) -> Result<(), Failure> {
         match self.is_silent() {
-            true => Err(unreached(
-                &self.links[0].address,
-                format!("no answer for {} s", DRAIN_TIME.as_secs()),
-            )),
+            true => Err(self.links[0].silence()),
             false => Ok(()),
         }
     }
@@ -297,29 +215,12 @@ impl<'a> Calls<'a> {
     /// Sends what waits, and takes what comes until this time at most.
     pub(super) fn turn(&mut self, until_ns: u64) -> Result<Vec<Outcome>, Failure> {
         self.stop.check()?;
-        self.links.iter_mut().try_for_each(Link::flush)?;
-        let wanted = |link: &Link| match link.connection.out.is_empty() {
-            true => PollFlags::IN,
-            false => PollFlags::IN | PollFlags::OUT,
-        };
-        let mut polled: Vec<PollFd<'_>> = self
-            .links
-            .iter()
-            .map(|it| PollFd::new(&it.socket, wanted(it)))
-            .collect();
-        let wait_ns = until_ns.saturating_sub(now_ns()).min(TURN_NS_MAX);
-        // A signal ends the wait early, and nothing is ready then.
-        let _ = poll(
-            &mut polled,
-            Some(&Timespec {
-                tv_sec: 0,
-                tv_nsec: wait_ns.cast_signed(),
-            }),
-        );
-        let ready: Vec<usize> = (0..polled.len())
-            .filter(|at| !polled[*at].revents().is_empty())
-            .collect();
-        ready.into_iter().try_for_each(|link| self.receive(link))?;
+        if self.space.take_look(now_ns(), self.under_way() as u64) {
+            self.links[0]
+                .connection
+                .call(messages::STATUS, &(), None, false);
+        }
+        self.exchange(until_ns)?;
         if let Some(wrong) = self.answers.wrong.take().filter(|_| self.options.check) {
             return Err(self.failed_check(wrong));
         }
@@ -337,30 +238,52 @@ impl<'a> Calls<'a> {
     pub(super) fn failed_check(&self, found: String) -> Failure {
         let failure = Failure::new(Exit::ConditionFalse, "the check failed");
         failure
-            .with("endpoint", &self.links[0].address)
+            .with("endpoint", self.links[0].address())
             .with("found", found)
     }
 
+    fn exchange(&mut self, until_ns: u64) -> Result<(), Failure> {
+        self.links.iter_mut().try_for_each(Link::flush)?;
+        let mut polled = Vec::from_iter(self.links.iter().map(Link::polled));
+        let wait_ns = until_ns.saturating_sub(now_ns()).min(TURN_NS_MAX);
+        // A signal ends the wait early, and nothing is ready then.
+        let _ = poll(
+            &mut polled,
+            Some(&Timespec {
+                tv_sec: 0,
+                tv_nsec: wait_ns.cast_signed(),
+            }),
+        );
+        let ready: Vec<usize> = (0..polled.len())
+            .filter(|at| !polled[*at].revents().is_empty())
+            .collect();
+        ready.into_iter().try_for_each(|link| self.receive(link))
+    }
+
     fn receive(&mut self, at: usize) -> Result<(), Failure> {
-        let link = &mut self.links[at];
-        let bytes = match link.socket.read(&mut self.buffer) {
-            Ok(0) => {
-                return Err(unreached(&link.address, CLOSED));
-            }
-            Ok(count) => &self.buffer[..count],
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
-            Err(error) => return Err(unreached(&link.address, error)),
+        let deliver = |call, arrival: Arrival<'_>| match call {
+            Some(call) => self
+                .free
+                .extend(self.answers.take(call, arrival).then_some(at)),
+            None => self
+                .space
+                .on_status(arrival.decoded().ok().as_ref(), now_ns()),
         };
-        let deliver = |call, arrival: Arrival<'_>| {
-            self.free
-                .extend(self.answers.take(call, arrival).then_some(at))
-        };
-        link.connection
-            .receive(bytes, deliver)
-            .map_err(|it| unreached(&link.address, it))?;
+        self.links[at].receive(&mut self.buffer, deliver)?;
         for call in std::mem::take(&mut self.answers.following) {
             self.send(at, call.job, call.began_ns);
         }
         Ok(())
+    }
+}
+
+impl Drop for Calls<'_> {
+    fn drop(&mut self) {
+        let end_ns = now_ns() + SETTLE_NS;
+        while self.options.remove_keys && !self.is_idle() && now_ns() < end_ns {
+            if self.exchange(end_ns).is_err() {
+                break;
+            }
+        }
     }
 }

@@ -2,6 +2,8 @@
 
 /// `:method: POST` and `:scheme: http` in the static table.
 const POST_HTTP: [u8; 2] = [0x83, 0x86];
+/// The same with `https`. Only then does etcd look at the certificate for its user.
+const POST_HTTPS: [u8; 2] = [0x83, 0x87];
 /// The index of the newest field of the dynamic table.
 const NEWEST: usize = 62;
 
@@ -24,11 +26,12 @@ pub(super) struct Encoder {
     values: Vec<String>,
     /// Every request shows it.
     pub(super) token: Option<String>,
+    pub(super) is_https: bool,
 }
 
 impl Encoder {
     pub(super) fn write_request(&mut self, path: &'static str, out: &mut Vec<u8>) {
-        out.extend(POST_HTTP);
+        out.extend(if self.is_https { POST_HTTPS } else { POST_HTTP });
         let fields = [
             (":path", path),
             (":authority", "etcd"),

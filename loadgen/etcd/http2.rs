@@ -41,6 +41,16 @@ pub(super) enum Arrival<'a> {
     Failure(Option<String>),
 }
 
+impl Arrival<'_> {
+    /// The answer, or why there is none.
+    pub(super) fn decoded<Answer: prost::Message + Default>(self) -> Result<Answer, String> {
+        match self {
+            Self::Message(bytes) => Answer::decode(bytes).map_err(|it| it.to_string()),
+            Self::Failure(reason) => Err(reason.unwrap_or_default()),
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Stream<Tag> {
     tag: Tag,
@@ -122,6 +132,15 @@ impl<Tag: Copy> Connection<Tag> {
     /// All later calls show this token.
     pub(super) fn show(&mut self, token: String) {
         self.encoder.token = Some(token);
+    }
+
+    pub(super) const fn use_https(&mut self) {
+        self.encoder.is_https = true;
+    }
+
+    /// Has the other side spoken HTTP/2 at all?
+    pub(super) const fn is_greeted(&self) -> bool {
+        self.is_greeted
     }
 
     /// Begins a call with one request.
@@ -208,7 +227,7 @@ impl<Tag: Copy> Connection<Tag> {
         {
             let len = u32::from_be_bytes([0, a, b, c]);
             if len as usize > FRAME_BYTES_MAX || (!self.is_greeted && kind != SETTINGS) {
-                return Err("it does not speak gRPC without TLS".to_owned());
+                return Err("it does not speak gRPC".to_owned());
             }
             let Some((payload, behind)) = behind.split_at_checked(len as usize) else {
                 break;

@@ -64,6 +64,12 @@ impl Keys {
         )
     }
 
+    /// The mean size of a key with its value.
+    pub(super) fn mean_bytes(&mut self) -> u64 {
+        let kinds = (0..).take(KINDS.len()).map(|it| self.of(it));
+        (kinds.map(|(key, bytes)| key.len() + bytes).sum::<usize>() / KINDS.len()) as u64
+    }
+
     pub(super) fn get(&mut self, key: u32) -> Range {
         Range {
             key: self.of(key).0,

@@ -10,6 +10,8 @@ pub(super) const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 pub(super) const RENEW: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 pub(super) const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
 pub(super) const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
+pub(super) const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
+pub(super) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 /// The target of a comparison that looks at the revision of the last change.
 pub(super) const MOD_REVISION: i32 = 2;
@@ -59,7 +61,7 @@ pub(super) struct Done {
     pub(super) header: Option<Header>,
 }
 
-/// Also the keys of a watcher.
+/// Also the keys of a watcher, and those to delete.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Range {
     #[prost(bytes = "vec", tag = "1")]
@@ -154,4 +156,22 @@ pub(super) struct Watched {
     pub(super) canceled: bool,
     #[prost(message, repeated, tag = "11")]
     pub(super) events: Vec<Event>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Deleted {
+    #[prost(uint64, tag = "2")]
+    pub(super) deleted: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Status {
+    #[prost(string, tag = "2")]
+    pub(super) version: String,
+    #[prost(uint64, tag = "3")]
+    pub(super) size_bytes: u64,
+    #[prost(uint64, optional, tag = "9")]
+    pub(super) used_bytes: Option<u64>,
+    #[prost(uint64, tag = "12")]
+    pub(super) quota_bytes: u64,
 }

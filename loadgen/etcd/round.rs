@@ -2,98 +2,218 @@
 
 use super::calls::Calls;
 use super::jobs::{Job, Outcome};
+use crate::console::Console;
 use crate::failure::Failure;
 use crate::latency::histogram::Recorder;
-use crate::load::measure::{THIS_THREAD, used};
-use crate::load::worker::{TIMER_SLACK_NS, nanoseconds};
-use crate::plan::etcd::{Etcd, Op};
+use crate::load::accounts::Errors;
+use crate::load::measure::{Effort, Measured};
+use crate::load::pacer::{Pacer, QueueFull};
+use crate::load::results::{Load, Reading};
+use crate::load::worker::{TIMER_SLACK_NS, nanoseconds, stall_ns};
+use crate::plan::etcd::Op;
 use crate::plan::keys::Drawer;
-use crate::plan::rate::Arrival;
 use crate::plan::schedule::Schedule;
-use crate::plan::workload::Kind;
-use crate::reports::report::Operation;
-use crate::servers::usage;
+use crate::plan::workload::{Kind, Workload};
+use crate::reports::report_text::progress;
 use margay_client::clock::now_ns;
 use rustix::thread::set_current_timer_slack;
-use serde::Serialize;
 use std::num::NonZeroU64;
 
-/// The recorder has two kinds. Here they are all operations, and the events of watchers.
-const OPERATIONS: Kind = Kind::Write;
+/// Watchers read what the puts write.
 const EVENTS: Kind = Kind::Read;
 
-/// The results of a round.
-#[derive(Debug, Serialize)]
-pub(super) struct Round {
-    pub(super) operations: Operation,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) events: Option<Operation>,
-    /// The share of the time in which the generator was busy.
-    pub(super) client_busy: Option<f64>,
-    /// The first reason that the cluster gave for a failure.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) failure: Option<String>,
-}
+/// To the pacer, all connections are one client.
+const CLIENT: usize = 0;
 
-/// Which operations begin, and when.
-struct Source {
-    op: Op,
+pub(super) struct Round<'a> {
+    calls: Calls<'a>,
+    console: Console,
     drawer: Drawer,
-    /// `None` in a closed loop. A send that lacks room keeps its time.
-    schedule: Option<Schedule>,
+    /// It draws only one kind.
+    workload: Workload,
+    kind: Kind,
+    /// `None` in a closed loop.
+    pacer: Option<Pacer>,
+    recorder: Recorder,
+    start_ns: u64,
     end_ns: u64,
+    time_ns: u64,
+    stalled_ns: u64,
+    /// Of the whole round, with its warm-up.
+    done_count: u64,
+    seen_count: u64,
+    failed_count: u64,
+    /// The first reason that the cluster gave for a failure.
+    failure: Option<String>,
 }
 
-impl Source {
-    fn new(options: &Etcd, begin_ns: u64, end_ns: u64) -> Self {
-        let arrival = options.arrival.unwrap_or(Arrival::Constant);
-        Self {
-            op: options.op,
-            drawer: Drawer::new(options.skew, options.keys, begin_ns),
-            schedule: options
-                .rate
-                .map(|rate| Schedule::new(rate, arrival, begin_ns, begin_ns)),
+/// What a round has measured, its first failed call, and why it ended early.
+pub(super) type Ended = (Load, Option<String>, Result<(), Failure>);
+
+impl<'a> Round<'a> {
+    pub(super) fn begin(mut calls: Calls<'a>, console: Console) -> Result<Self, Failure> {
+        calls.watch()?;
+        // If this fails, sends leave up to 50 microseconds later.
+        let _ = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
+        let options = calls.options;
+        let mut workload = Workload::new(options.size, options.reads(), 0);
+        let time_ns = now_ns();
+        let start_ns = time_ns + nanoseconds(options.warmup);
+        let end_ns = start_ns + nanoseconds(options.duration);
+        let pacer = options.rate.map(|rate| {
+            let schedule = Schedule::new(rate, options.arrival(), time_ns, time_ns);
+            let patience_ns = options.patience.map_or(u64::MAX, nanoseconds);
+            let mut pacer = Pacer::new(schedule, 1).give_up_after(patience_ns);
+            pacer.measure(start_ns, end_ns);
+            pacer
+        });
+        Ok(Self {
+            calls,
+            console,
+            drawer: Drawer::new(options.skew, options.keys, time_ns),
+            kind: workload.draw(),
+            workload,
+            pacer,
+            recorder: Recorder::new(start_ns),
+            start_ns,
             end_ns,
+            time_ns,
+            stalled_ns: 0,
+            done_count: 0,
+            seen_count: 0,
+            failed_count: 0,
+            failure: None,
+        })
+    }
+
+    /// Fails if the warm-up does.
+    pub(super) fn measure(mut self) -> Result<Ended, Failure> {
+        self.run_until(self.start_ns)?;
+        let (before, effort) = (Reading::of_host(), Effort::now());
+        let ended = self.run_until(self.end_ns);
+        let elapsed_s = self.recorder.elapsed_s(self.time_ns);
+        let (after, [busy, waiting]) = (Reading::of_host(), effort.shares_of(elapsed_s));
+        self.recorder.close();
+        let ended = ended.and_then(|()| self.await_answers());
+        self.pacer.iter_mut().for_each(Pacer::give_up);
+        self.count_unsent();
+        self.recorder.finish(self.time_ns);
+        self.console.end_progress();
+        let measured = Measured {
+            errors: match self.kind {
+                Kind::Write => Errors {
+                    writes: self.failed_count,
+                    reads: self.unseen_count(),
+                },
+                Kind::Read => Errors {
+                    writes: 0,
+                    reads: self.failed_count,
+                },
+            },
+            recorder: self.recorder,
+            elapsed_s,
+            lateness: self.pacer.map(|it| it.lateness),
+            refused_count: 0,
+            busy,
+            waiting,
+            stalled_s: self.stalled_ns as f64 / 1e9,
+        };
+        Ok((
+            Load::between(&before, &after, measured),
+            self.failure,
+            ended,
+        ))
+    }
+
+    fn run_until(&mut self, until_ns: u64) -> Result<(), Failure> {
+        while self.time_ns < until_ns {
+            self.issue()?;
+            self.turn(until_ns)?;
         }
+        Ok(())
     }
 
-    /// When the next operation is due. `None` after the last one.
-    fn due_ns(&self, now_ns: u64) -> Option<u64> {
-        Some(self.schedule.as_ref().map_or(now_ns, Schedule::next_ns))
-            .filter(|it| *it < self.end_ns)
+    fn await_answers(&mut self) -> Result<(), Failure> {
+        self.issue()?;
+        while !self.calls.is_idle() || (self.unseen_count() > 0 && !self.calls.is_silent()) {
+            self.turn(u64::MAX)?;
+            self.issue()?;
+        }
+        let (watchers, seen, done) = (
+            u64::from(self.calls.options.watchers()),
+            self.seen_count,
+            self.done_count,
+        );
+        let possible = done * watchers..=(done + self.failed_count) * watchers;
+        if self.calls.options.check && !possible.contains(&seen) {
+            return Err(self.calls.failed_check(format!(
+                "{watchers} watchers got {seen} events of {done} puts"
+            )));
+        }
+        Ok(())
     }
 
-    fn take(&mut self, now_ns: u64) -> Option<(Job, u64)> {
-        self.due_ns(now_ns).filter(|it| *it <= now_ns)?;
-        let job = match self.op {
+    fn unseen_count(&self) -> u64 {
+        (self.done_count * u64::from(self.calls.options.watchers())).saturating_sub(self.seen_count)
+    }
+
+    fn issue(&mut self) -> Result<(), Failure> {
+        let job = match self.calls.options.op {
             Op::Put | Op::Watch => Job::Put,
             Op::Get => Job::Get,
             Op::Txn => Job::Txn,
             Op::Lease => Job::Grant,
         };
-        Some((
-            job(self.drawer.draw()),
-            self.schedule.as_mut().map_or(now_ns, Schedule::take),
-        ))
+        let Some(pacer) = &mut self.pacer else {
+            while self.calls.has_room() && self.time_ns < self.end_ns {
+                self.calls.begin(job(self.drawer.draw()), self.time_ns)?;
+            }
+            return Ok(());
+        };
+        pacer
+            .on_time(self.time_ns, &mut self.workload)
+            .map_err(QueueFull::failure)?;
+        loop {
+            if self.calls.has_room() {
+                pacer.on_room(CLIENT, self.time_ns);
+            }
+            let Some((intent, _)) = pacer.next() else {
+                break;
+            };
+            self.calls
+                .begin(job(self.drawer.draw()), intent.intended_ns)?;
+            pacer.on_issued();
+        }
+        // Taken before the write, which on a shared core may run the server first.
+        pacer.on_left(now_ns());
+        self.count_unsent();
+        Ok(())
     }
-}
 
-/// Counts the outcomes of a round.
-struct Tally {
-    recorder: Recorder,
-    start_ns: u64,
-    is_closed_loop: bool,
-    /// Of the whole round, with its warm-up.
-    done_count: u64,
-    seen_count: u64,
-    failed_count: u64,
-    failure: Option<String>,
-}
+    fn count_unsent(&mut self) {
+        while let Some(intent) = self.pacer.as_mut().and_then(Pacer::take_given_up) {
+            if intent.intended_ns >= self.start_ns {
+                self.recorder
+                    .record_undone(intent.kind, self.time_ns - intent.intended_ns);
+            }
+        }
+    }
 
-impl Tally {
-    fn take(&mut self, outcome: Outcome, now_ns: u64) {
+    fn turn(&mut self, until_ns: u64) -> Result<(), Failure> {
+        let due_ns = self.pacer.as_ref().map_or(u64::MAX, Pacer::due_ns);
+        let outcomes = self.calls.turn(due_ns.min(until_ns))?;
+        let last_ns = std::mem::replace(&mut self.time_ns, now_ns());
+        self.stalled_ns += stall_ns(self.time_ns.saturating_sub(last_ns.max(self.start_ns)));
+        outcomes.into_iter().for_each(|it| self.record(it));
+        if let Some(second) = self.recorder.on_time(self.time_ns) {
+            self.console.progress(&progress(second, self.failed_count));
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, outcome: Outcome) {
         let (kind, began_ns, count) = match outcome {
-            Outcome::Done(began_ns) => (OPERATIONS, began_ns, &mut self.done_count),
+            Outcome::Done(began_ns) => (self.kind, began_ns, &mut self.done_count),
             Outcome::Seen(began_ns) => (EVENTS, began_ns, &mut self.seen_count),
             Outcome::Failed(reason) => {
                 self.failed_count += 1;
@@ -101,77 +221,11 @@ impl Tally {
             }
         };
         *count += 1;
-        if (if self.is_closed_loop {
-            now_ns
-        } else {
-            began_ns
-        }) >= self.start_ns
-        {
-            self.recorder.record(kind, now_ns.saturating_sub(began_ns));
-        } else if now_ns >= self.start_ns {
+        if self.pacer.as_ref().map_or(self.time_ns, |_| began_ns) >= self.start_ns {
+            self.recorder
+                .record(kind, self.time_ns.saturating_sub(began_ns));
+        } else if self.time_ns >= self.start_ns {
             self.recorder.count_earlier(kind);
         }
     }
-}
-
-pub(super) fn measure(mut calls: Calls<'_>) -> Result<Round, Failure> {
-    let options = calls.options;
-    calls.watch()?;
-    // If this fails, sends leave up to 50 microseconds later.
-    let _ = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
-    let (begin_ns, busy_before) = (now_ns(), usage::cpu_time(THIS_THREAD));
-    let start_ns = begin_ns + nanoseconds(options.warmup);
-    let end_ns = start_ns + nanoseconds(options.duration);
-    let (mut source, watchers) = (
-        Source::new(options, begin_ns, end_ns),
-        u64::from(options.watchers()),
-    );
-    let mut tally = Tally {
-        recorder: Recorder::new(start_ns),
-        start_ns,
-        is_closed_loop: options.rate.is_none(),
-        done_count: 0,
-        seen_count: 0,
-        failed_count: 0,
-        failure: None,
-    };
-    let (mut time_ns, mut closed_ns) = (begin_ns, None);
-    while closed_ns.is_none()
-        || source.due_ns(time_ns).is_some()
-        || !calls.is_idle()
-        || (tally.seen_count < tally.done_count * watchers && !calls.is_silent())
-    {
-        while calls.has_room()
-            && let Some((job, began_ns)) = source.take(time_ns)
-        {
-            calls.begin(job, began_ns);
-        }
-        let due_ns = source.due_ns(time_ns).filter(|_| calls.has_room());
-        let outcomes = calls.turn(due_ns.unwrap_or(closed_ns.map_or(end_ns, |_| u64::MAX)))?;
-        time_ns = now_ns();
-        outcomes.into_iter().for_each(|it| tally.take(it, time_ns));
-        if time_ns >= end_ns && closed_ns.is_none() {
-            tally.recorder.close();
-            closed_ns = Some(time_ns);
-        }
-    }
-    let possible = tally.done_count * watchers..=(tally.done_count + tally.failed_count) * watchers;
-    if options.check && !possible.contains(&tally.seen_count) {
-        return Err(calls.failed_check(format!(
-            "{watchers} watchers got {} events of {} puts",
-            tally.seen_count, tally.done_count
-        )));
-    }
-    tally.recorder.finish(time_ns);
-    let elapsed_s = tally.recorder.elapsed_s(closed_ns.unwrap_or(time_ns));
-    let operation =
-        |kind, errors| Operation::new(tally.recorder.latencies(kind), errors, elapsed_s);
-    let busy = used(usage::cpu_time(THIS_THREAD), busy_before);
-    Ok(Round {
-        operations: operation(OPERATIONS, tally.failed_count),
-        events: (watchers > 0)
-            .then(|| operation(EVENTS, possible.start().saturating_sub(tally.seen_count))),
-        client_busy: busy.map(|it| nanoseconds(it) as f64 / (time_ns - begin_ns) as f64),
-        failure: tally.failure,
-    })
 }

@@ -7,19 +7,15 @@ use crate::checks::repeat::Members;
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::load::gate::Gate;
-use crate::load::measure::{Measured, used};
+use crate::load::measure::Measured;
+use crate::load::results::{Load, Reading};
 use crate::load::worker::{Assignment, Tallied, Worker, nanoseconds};
 use crate::options::Run;
-use crate::reports::directory::wall_time;
 use crate::servers::cluster::Cluster;
-use crate::servers::faults::{Faults, Inflicted};
+use crate::servers::faults::Faults;
 use crate::servers::processes::Processes;
-use crate::servers::usage::{self, Cores};
 use crate::stop::Stop;
 use margay_client::clock::now_ns;
-use margay_types::NodeId;
-use margay_wire::admin::CommandTimes;
-use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::thread;
 use std::time::Duration;
@@ -30,36 +26,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// Its longest pause. The gate wakes it earlier if anything happens.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The results of the measured time.
-#[derive(Debug)]
-pub(crate) struct Load {
-    pub(crate) measured: Measured,
-    /// When it started, since the epoch.
-    pub(crate) started: Duration,
-    pub(crate) server_cpu: Option<Duration>,
-    pub(crate) client_cpu: Option<Duration>,
-    pub(crate) server_resident_bytes_max: Option<u64>,
-    /// How many bytes all nodes wrote to their disks.
-    pub(crate) server_written_bytes: Option<u64>,
-    /// The shares of this machine's time that were busy, and stolen.
-    pub(crate) cores: Option<(f64, f64)>,
-    pub(crate) faults: Vec<Inflicted>,
-    /// Of all nodes that told them at both ends of the measured time.
-    pub(crate) times: CommandTimes,
-}
-
 /// Fails if nothing was measured. A later failure stands in place of the tally.
 type Driven<Results> = Result<(Results, Result<Tallied, Failure>), Failure>;
-
-/// What was used up to one moment.
-struct Reading {
-    wall_time: Duration,
-    server_cpu: Option<Duration>,
-    client_cpu: Option<Duration>,
-    written_bytes: Option<u64>,
-    cores: Option<Cores>,
-    times: BTreeMap<NodeId, CommandTimes>,
-}
 
 /// Ends the run if its thread panics. Otherwise the others would wait for it for ever.
 struct Alarm<'a>(&'a Gate);
@@ -102,23 +70,10 @@ pub(crate) fn drive(
         )
     });
     let (measured, tallied) = all.expect("a run has a thread");
-    let written = after.written_bytes.zip(before.written_bytes);
-    let cores = after.cores.zip(before.cores);
-    let times = after
-        .times
-        .iter()
-        .filter_map(|(node, it)| Some(it.since(*before.times.get(node)?)));
-    let load = Load {
-        times: times.fold(CommandTimes::default(), CommandTimes::plus),
-        faults: faults.inflicted_by(measured.elapsed_s),
-        measured,
-        started: before.wall_time,
-        server_cpu: used(after.server_cpu, before.server_cpu),
-        client_cpu: used(after.client_cpu, before.client_cpu),
-        server_resident_bytes_max: cluster.processes().and_then(Processes::resident_bytes_max),
-        server_written_bytes: written.map(|(after, before)| after.saturating_sub(before)),
-        cores: cores.and_then(|(after, before)| after.shares_since(before)),
-    };
+    let inflicted = faults.inflicted_by(measured.elapsed_s);
+    let mut load = Load::between(&before, &after, measured);
+    load.faults = inflicted;
+    load.server_resident_bytes_max = cluster.processes().and_then(Processes::resident_bytes_max);
     Ok((load, gate.check().and(tallied)))
 }
 
@@ -189,24 +144,6 @@ fn await_end(
         faults.on_time(cluster, now)?;
     }
     Ok(())
-}
-
-impl Reading {
-    fn now(cluster: &Cluster, options: &Run) -> Self {
-        // A killed node takes its counters with it, and the sum of the others would pass for the whole.
-        let processes = cluster.processes().filter(|_| options.fault.is_empty());
-        Self {
-            wall_time: wall_time(),
-            server_cpu: processes.and_then(Processes::cpu_time),
-            client_cpu: usage::cpu_time("self"),
-            written_bytes: processes.and_then(Processes::written_bytes),
-            cores: Cores::now(),
-            times: match options.fault.is_empty() {
-                true => cluster.command_times(),
-                false => BTreeMap::new(),
-            },
-        }
-    }
 }
 
 impl Drop for Alarm<'_> {

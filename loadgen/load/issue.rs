@@ -7,8 +7,8 @@
 //! ```
 
 use crate::checks::repeat_link::Repeated;
-use crate::failure::{Exit, Failure};
-use crate::load::pacer::{Pacer, QUEUE_MAX, QueueFull};
+use crate::failure::Failure;
+use crate::load::pacer::{Pacer, QueueFull};
 use crate::load::worker::Worker;
 use crate::plan::reads::Readers;
 use crate::plan::workload::Kind;
@@ -36,7 +36,7 @@ impl Worker<'_> {
         if let Some(mut pacer) = self.pacer.take() {
             let paced = self.pace(&mut pacer, now_ns);
             self.pacer = Some(pacer);
-            return paced.map_err(|QueueFull| self.too_far_behind());
+            return paced.map_err(QueueFull::failure);
         }
         let mut free = std::mem::take(&mut self.accounts.free);
         if self.is_issuing {
@@ -87,21 +87,6 @@ impl Worker<'_> {
             self.driver.flush();
             pacer.on_left(self.driver.now_ns());
         }
-    }
-
-    fn too_far_behind(&self) -> Failure {
-        let title = "the run is invalid: the cluster is too far behind the offered rate";
-        let failure = Failure::new(Exit::NotReached, title);
-        let failure = match self.options.rate {
-            Some(rate) => failure.with("offered", format!("{rate} per second and thread")),
-            None => failure,
-        };
-        failure
-            .with(
-                "waiting",
-                format!("{QUEUE_MAX} operations, for a free client"),
-            )
-            .remedy("lower --rate, or raise --clients or --in-flight")
     }
 
     fn has_room(&self, client: usize) -> bool {

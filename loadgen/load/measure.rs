@@ -68,13 +68,12 @@ impl Worker<'_> {
         let until_ns = start_ns + nanoseconds(self.options.duration);
         self.accounts.recorder = Some(Recorder::new(start_ns));
         let refused_before = self.driver.protocol.refused_count();
-        let busy_before = usage::cpu_time(THIS_THREAD);
-        let waiting_before = usage::waiting_time(THIS_THREAD);
+        let effort = Effort::now();
         let ended = self.run_until(until_ns);
         let stalled_s = Duration::from_nanos(self.stalled_ns).as_secs_f64();
-        let busy = used(usage::cpu_time(THIS_THREAD), busy_before);
-        let waiting = used(usage::waiting_time(THIS_THREAD), waiting_before);
         let end_ns = self.driver.now_ns();
+        let elapsed_s = Duration::from_nanos(end_ns.saturating_sub(start_ns)).as_secs_f64();
+        let [busy, waiting] = effort.shares_of(elapsed_s);
         if let Some(recorder) = &mut self.accounts.recorder {
             recorder.close();
         }
@@ -89,19 +88,14 @@ impl Worker<'_> {
         let recorder = self.accounts.recorder.take();
         let mut recorder = recorder.expect("it was put there above");
         recorder.finish(now_ns);
-        let elapsed_s = recorder.elapsed_s(end_ns);
-        let share = |time: Option<Duration>| {
-            let time = time.filter(|_| elapsed_s > 0.0);
-            Vec::from_iter(time.map(|time| time.as_secs_f64() / elapsed_s))
-        };
         let measured = Measured {
             recorder,
             elapsed_s,
             errors: self.accounts.errors,
             lateness: self.pacer.take().map(|pacer| pacer.lateness),
             refused_count: self.driver.protocol.refused_count() - refused_before,
-            busy: share(busy),
-            waiting: share(waiting),
+            busy,
+            waiting,
             stalled_s,
         };
         (measured, ended)
@@ -143,8 +137,27 @@ impl Worker<'_> {
     }
 }
 
+/// How long this thread has run, and how long it has waited for a core.
+pub(crate) struct Effort([Option<Duration>; 2]);
+
+impl Effort {
+    pub(crate) fn now() -> Self {
+        Self([
+            usage::cpu_time(THIS_THREAD),
+            usage::waiting_time(THIS_THREAD),
+        ])
+    }
+
+    /// Both as shares of the seconds since then, in the form of [`Measured`].
+    pub(crate) fn shares_of(&self, elapsed_s: f64) -> [Vec<f64>; 2] {
+        let now = Self::now();
+        let times = [0, 1].map(|at| used(now.0[at], self.0[at]).filter(|_| elapsed_s > 0.0));
+        times.map(|time| Vec::from_iter(time.map(|it| it.as_secs_f64() / elapsed_s)))
+    }
+}
+
 /// The name under which `/proc` shows a thread to itself.
-pub(crate) const THIS_THREAD: &str = "thread-self";
+const THIS_THREAD: &str = "thread-self";
 
 /// The time between two readings, if both exist.
 pub(crate) fn used(after: Option<Duration>, before: Option<Duration>) -> Option<Duration> {

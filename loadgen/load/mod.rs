@@ -9,6 +9,7 @@
 //!     │        queues        what to send, if the machine is `queue`
 //!     │        keys          the same for `map` and `kv`; `passes` fills them and reads them back
 //!     └──> measure           what is recorded, and when the measured time ends
+//!          results           what was used meanwhile, and the report of both
 //! ```
 
 pub(crate) mod accounts;
@@ -20,4 +21,5 @@ pub(crate) mod measure;
 pub(crate) mod pacer;
 pub(crate) mod passes;
 pub(crate) mod queues;
+pub(crate) mod results;
 pub(crate) mod worker;

@@ -15,6 +15,7 @@
 //!   run fails.
 //! * A client is in the turn at most once.
 
+use crate::failure::{Exit, Failure};
 use crate::latency::lateness::{Departure, Lateness};
 use crate::plan::schedule::Schedule;
 use crate::plan::workload::{Kind, Workload};
@@ -23,6 +24,10 @@ use std::collections::VecDeque;
 /// Most sends that may wait for room: a few seconds at the highest rate. A cluster that is this far behind does not
 /// recover, and its latencies would only show the length of the run.
 pub(crate) const QUEUE_MAX: usize = 1 << 22;
+
+/// Without a patience, sends wait this long after the end of the schedule. The backlog of an overload would otherwise
+/// load the cluster for many times the length of the run.
+const OVERTIME_NS: u64 = 5_000_000_000;
 
 /// More sends wait for room than [`QUEUE_MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +68,15 @@ pub(crate) struct Pacer {
     /// Sends that were issued but not flushed yet.
     leaving: Vec<Departure>,
     pub(crate) lateness: Lateness,
+}
+
+impl QueueFull {
+    pub(crate) fn failure(self) -> Failure {
+        let title = "the run is invalid: the cluster is too far behind the offered rate";
+        Failure::new(Exit::NotReached, title)
+            .with("waiting", format!("{QUEUE_MAX} operations"))
+            .remedy("lower --rate, raise --in-flight, or set a --patience")
+    }
 }
 
 impl Room {
@@ -131,8 +145,11 @@ impl Pacer {
         if self.queue.is_empty() {
             self.woke_ns = now_ns;
         }
-        let is_given_up =
-            |intent: &mut Intent| now_ns.saturating_sub(intent.intended_ns) > self.patience_ns;
+        let is_over =
+            self.patience_ns == u64::MAX && now_ns.saturating_sub(self.end_ns) > OVERTIME_NS;
+        let is_given_up = |intent: &mut Intent| {
+            is_over || now_ns.saturating_sub(intent.intended_ns) > self.patience_ns
+        };
         while let Some(intent) = self.queue.pop_front_if(is_given_up) {
             self.lateness.on_given_up(intent.intended_ns);
             self.given_up.push(intent);

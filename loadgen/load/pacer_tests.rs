@@ -174,3 +174,15 @@ fn what_waits_longer_than_the_patience_is_not_sent_and_counted() {
 fn empty() -> Pacer {
     Pacer::new(Schedule::new(Rate::new(1), Arrival::Constant, 0, 7), 0)
 }
+
+#[test]
+fn a_backlog_does_not_outlast_the_schedule_for_long() {
+    let mut world = World::new(1, 1);
+    world.pacer.measure(0, 100 * MS);
+    let last_ns = 100 * MS + OVERTIME_NS;
+    for (now_ns, waiting) in [(last_ns, 99), (last_ns + 1, 0)] {
+        world.turn(now_ns, now_ns);
+        assert_eq!(world.pacer.waiting_count(), waiting);
+    }
+    assert_eq!(world.pacer.lateness.punctuality().unsent_count, 99);
+}

@@ -40,7 +40,7 @@ use std::time::Duration;
 const SESSION_TIMEOUT_MS: u32 = 30_000;
 
 /// Longest wait in one turn. Signals are checked after it.
-const TURN_NS_MAX: u64 = 100_000_000;
+pub(crate) const TURN_NS_MAX: u64 = 100_000_000;
 
 /// A turn longer than this was not just waiting for answers: this process was stopped, or had no processor.
 const STALL_NS_MIN: u64 = 2 * TURN_NS_MAX;
@@ -341,10 +341,7 @@ impl<'a> Worker<'a> {
             .turn(until_ns)
             .map_err(|error| Failure::of_io("wait for connections by epoll", &error))?;
         let now_ns = self.driver.now_ns();
-        let took_ns = now_ns.saturating_sub(self.turned_ns);
-        if took_ns > STALL_NS_MIN {
-            self.stalled_ns += took_ns - TURN_NS_MAX;
-        }
+        self.stalled_ns += stall_ns(now_ns.saturating_sub(self.turned_ns));
         self.turned_ns = now_ns;
         while let Some(completion) = self.driver.protocol.next_completion() {
             self.accounts.on_completion(completion, now_ns);
@@ -420,6 +417,15 @@ fn drawn() -> Result<(ClientId, u64), Failure> {
         .expect("24 bytes are more than 16");
     let seed = seed.first_chunk().expect("8 bytes are left");
     Ok((ClientId::new(*client), u64::from_le_bytes(*seed)))
+}
+
+/// How long the generator stood still in a turn of this length.
+pub(crate) const fn stall_ns(took_ns: u64) -> u64 {
+    if took_ns > STALL_NS_MIN {
+        took_ns - TURN_NS_MAX
+    } else {
+        0
+    }
 }
 
 pub(crate) fn nanoseconds(time: Duration) -> u64 {

@@ -6,6 +6,7 @@ use crate::plan::target::key_count;
 use clap::{Args, ValueEnum, value_parser};
 use margay_client::input::{size, time};
 use serde::Serialize;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// A value begins with the number of its key, and the time of its put.
@@ -14,7 +15,8 @@ pub(crate) const VALUE_BYTES_MIN: u32 = 12;
 const VALUE_BYTES_MAX: u32 = 60 << 10;
 
 pub(crate) const HELP: &str = "\
-Only keys below loadgen/ are written. They stay, and nothing is compacted.
+Only keys below loadgen/ are written. They stay without --remove-keys, and nothing is compacted.
+The load stops, with exit code 5, before a store reaches 80 % of its quota.
 
 Examples:
   loadgen etcd 127.0.0.1:2379 --op get --check
@@ -37,22 +39,66 @@ pub(crate) enum Op {
     Watch,
 }
 
+/// A door, or a member of etcd.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Endpoint {
+    pub(crate) address: String,
+    /// `None` if it has no scheme.
+    pub(crate) has_tls: Option<bool>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TlsFiles {
+    pub(crate) authorities: PathBuf,
+    /// The certificate of the generator, and its key.
+    pub(crate) own: Option<(PathBuf, PathBuf)>,
+}
+
 /// A load on etcd's API.
 #[derive(Args, Clone, Debug, PartialEq)]
 pub(crate) struct Etcd {
-    /// Doors or members of one cluster, without TLS; connections are spread over them
+    /// Doors or members of one cluster; connections are spread over them
     #[arg(value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = address)]
     #[arg(required = true, num_args = 1)]
-    pub(crate) endpoints: Vec<String>,
+    pub(crate) endpoints: Vec<Endpoint>,
 
     /// Another cluster, to compare with
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = address)]
-    pub(crate) against: Vec<String>,
+    pub(crate) against: Vec<Endpoint>,
 
     /// Log in at each cluster whose users are on
     #[arg(long, value_name = "NAME:PASSWORD", value_parser = user)]
     #[arg(env = "ETCDCTL_USER", hide_env_values = true)]
     pub(crate) user: Option<(String, String)>,
+
+    /// Authorities of the servers; with it, all endpoints have TLS but those with http://
+    #[arg(long, value_name = "FILE", visible_alias = "cacert")]
+    tls_ca: Option<PathBuf>,
+
+    /// Your certificate, if the servers ask for one
+    #[arg(long, value_name = "FILE", visible_alias = "cert", requires_all = ["tls_ca", "tls_key"])]
+    tls_cert: Option<PathBuf>,
+
+    /// Its key
+    #[arg(
+        long,
+        value_name = "FILE",
+        visible_alias = "key",
+        requires = "tls_cert"
+    )]
+    tls_key: Option<PathBuf>,
+
+    /// These files for the cluster of --against, if it has others
+    #[arg(long, value_name = "CA[,CERT,KEY]", requires = "against", value_parser = tls_files)]
+    against_tls: Option<TlsFiles>,
+
+    /// Size that a store must stay below [default: the quota that it tells, or else 2GiB]
+    #[arg(long, value_name = "BYTES", value_parser = size)]
+    pub(crate) quota: Option<u64>,
+
+    /// Delete all keys below loadgen/ at the end, also after a failure or Ctrl-C
+    #[arg(long)]
+    pub(crate) remove_keys: bool,
 
     /// Measurements of each cluster [default: 1, or 5 with --against]
     #[arg(long, value_parser = value_parser!(u16).range(1..=999))]
@@ -101,7 +147,12 @@ pub(crate) struct Etcd {
 
     /// Distribution of the operations of --rate over time [default: constant]
     #[arg(long, value_enum, requires = "rate")]
-    pub(crate) arrival: Option<Arrival>,
+    arrival: Option<Arrival>,
+
+    /// How long an operation of --rate may wait for room. After that it is counted but not sent
+    /// [default: until 5s after the measurement]
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "rate")]
+    pub(crate) patience: Option<Duration>,
 
     /// Time before each measurement
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = time)]
@@ -118,6 +169,31 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
+    /// The one or two clusters, each with its files.
+    pub(crate) fn clusters(&self) -> impl Iterator<Item = (&[Endpoint], Option<TlsFiles>)> {
+        let own = self.tls_cert.clone().zip(self.tls_key.clone());
+        let files = self
+            .tls_ca
+            .clone()
+            .map(|authorities| TlsFiles { authorities, own });
+        let other = self.against_tls.clone().or(files.clone());
+        let both = [(&self.endpoints[..], files), (&self.against[..], other)];
+        both.into_iter().filter(|it| !it.0.is_empty())
+    }
+
+    pub(crate) fn is_one_run(&self) -> bool {
+        self.rounds() == 1 && self.against.is_empty()
+    }
+
+    /// The share of reads among the operations.
+    pub(crate) fn reads(&self) -> f64 {
+        (self.op == Op::Get).into()
+    }
+
+    pub(crate) fn arrival(&self) -> Arrival {
+        self.arrival.unwrap_or(Arrival::Constant)
+    }
+
     pub(crate) fn rounds(&self) -> u16 {
         self.rounds
             .unwrap_or(if self.against.is_empty() { 1 } else { 5 })
@@ -135,7 +211,8 @@ impl Etcd {
         if self.watchers.is_some() && self.op != Op::Watch {
             return Err("--watchers needs --op watch");
         }
-        if self.against.iter().any(|it| self.endpoints.contains(it)) {
+        let is_own = |other: &Endpoint| self.endpoints.iter().any(|it| it.address == other.address);
+        if self.against.iter().any(is_own) {
             return Err("--against must name another cluster");
         }
         Ok(())
@@ -143,23 +220,30 @@ impl Etcd {
 }
 
 /// Reads an address, also as the URL that etcd's tools take.
-fn address(text: &str) -> Result<String, &'static str> {
-    let text = text.trim();
-    if text.starts_with("https://") {
-        return Err("this verb has no TLS: give both clusters a port without it");
-    }
-    let address = text
-        .strip_prefix("http://")
-        .unwrap_or(text)
-        .trim_end_matches('/');
+fn address(text: &str) -> Result<Endpoint, &'static str> {
+    let text = text.trim().trim_end_matches('/');
+    let (has_tls, address) = match text.split_once("://") {
+        Some((scheme @ ("http" | "https"), address)) => (Some(scheme == "https"), address),
+        Some(_) | None => (None, text),
+    };
     match address.rsplit_once(':') {
         Some((host, port))
             if !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok() =>
         {
-            Ok(address.to_owned())
+            let address = address.to_owned();
+            Ok(Endpoint { address, has_tls })
         }
         Some(_) | None => Err("write a host and a port, such as 10.0.0.1:2379"),
     }
+}
+
+fn tls_files(text: &str) -> Result<TlsFiles, &'static str> {
+    let (authorities, own) = match Vec::from_iter(text.split(','))[..] {
+        [ca] => (ca.into(), None),
+        [ca, certificate, key] => (ca.into(), Some((certificate.into(), key.into()))),
+        _ => return Err("name one file or three, such as ca.crt,client.crt,client.key"),
+    };
+    Ok(TlsFiles { authorities, own })
 }
 
 fn user(text: &str) -> Result<(String, String), &'static str> {
@@ -182,14 +266,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_may_be_a_url_without_tls() {
-        assert_eq!(address("http://[::1]:2379/").as_deref(), Ok("[::1]:2379"));
-        for (text, cause) in [
-            ("https://a:1", "no TLS"),
-            ("a", "a port"),
-            (":1", "a host"),
-            ("unix://a:1", "a host"),
-        ] {
+    fn an_address_may_be_a_url() {
+        let url = address("https://[::1]:2379/").unwrap();
+        assert_eq!((&url.address[..], url.has_tls), ("[::1]:2379", Some(true)));
+        for (text, cause) in [("a", "a port"), (":1", "a host"), ("unix://a:1", "a host")] {
             assert!(address(text).unwrap_err().contains(cause), "{text}");
         }
     }

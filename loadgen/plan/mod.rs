@@ -8,6 +8,7 @@ pub(crate) mod nodes;
 pub(crate) mod rate;
 pub(crate) mod reads;
 pub(crate) mod schedule;
+pub(crate) mod steps;
 pub(crate) mod target;
 pub(crate) mod tls;
 pub(crate) mod tune;

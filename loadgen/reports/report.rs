@@ -5,6 +5,7 @@ use crate::host::facts::Host;
 use crate::latency::histogram::{Latencies, Second};
 use crate::latency::lateness::Punctuality;
 use crate::plan::condition::Metric;
+use crate::plan::etcd::Op;
 use crate::reports::write_time::WriteTime;
 use crate::servers::faults::Inflicted;
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,9 @@ use std::collections::BTreeMap;
 
 /// The version of the layout.
 pub(crate) const SCHEMA: u32 = 1;
+
+/// Stands for the machine and the server behind etcd's API. Nodes, shards and groups are unknown there, and 0.
+pub(crate) const ETCD: &str = "etcd";
 
 /// A pause of the generator below this share of the longest latency has not caused it.
 const STALL_SHARE_MIN: f64 = 0.25;
@@ -97,6 +101,9 @@ pub(crate) struct Report {
     pub(crate) settings: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) write_time: Option<WriteTime>,
+    /// The first reason that etcd's API gave for a failed call.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failure: Option<String>,
 }
 
 /// Whether the numbers of a run show the cluster.
@@ -165,6 +172,15 @@ pub(crate) struct Shape {
     pub(crate) key_bytes: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) skew: Option<String>,
+    /// What an operation on etcd's API is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) op: Option<Op>,
+    /// Their events are the reads of the report.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) watchers: Option<u16>,
+    /// Whether the sizes are those of Kubernetes; `size_bytes` is 0 then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) kubernetes: Option<bool>,
 }
 
 /// The results for each kind of operation.

@@ -6,7 +6,9 @@ use crate::host::facts::{Disk, Host};
 use crate::host::floor::FloorLine;
 use crate::latency::histogram::Second;
 use crate::plan::condition::{Figure, Metric};
-use crate::reports::report::{Checked, Generator, LatencyUs, Margay, Operation, Report, Shape};
+use crate::reports::report::{
+    Checked, ETCD, Generator, LatencyUs, Margay, Operation, Report, Shape,
+};
 use crate::reports::write_time::WriteTime;
 use std::path::Path;
 
@@ -18,10 +20,15 @@ const CHAIN_DIGITS: usize = 6;
 
 /// The first line: versions, machine and disk.
 pub(crate) fn head(margay: &Margay, host: &Host) -> String {
+    let name = if margay.version.starts_with(ETCD) {
+        ""
+    } else {
+        "margay "
+    };
     let commit = margay.commit.as_deref();
     let commit = commit.map(|commit| format!(" ({commit})"));
     let mut line = format!(
-        "margay {}{}  {}kernel {}  {}",
+        "{name}{}{}  {}kernel {}  {}",
         margay.version,
         commit.unwrap_or_default(),
         // Only a host whose nodes were started for the run has their disk.
@@ -83,7 +90,10 @@ pub(crate) fn table(report: &Report) -> String {
     let shape = &report.workload;
     let operations = [
         (" write", report.operations.write, 1.0 - shape.reads),
-        (" read", report.operations.read, shape.reads),
+        match shape.watchers {
+            Some(watchers) => (" event", report.operations.read, watchers.into()),
+            None => (" read", report.operations.read, shape.reads),
+        },
     ];
     for (name, operation, share) in operations {
         if let Some(operation) = operation {

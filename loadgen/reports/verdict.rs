@@ -1,9 +1,9 @@
 //! Says in words whether the generator or its host limited a run, and which limits of the user it missed.
 
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::latency::lateness::PART_MAX;
 use crate::plan::condition::Condition;
-use crate::reports::report::{BUSY_MAX, Operations, Report, Verdict};
+use crate::reports::report::{BUSY_MAX, ETCD, Operations, Report, Verdict};
 use crate::reports::report_text::{count, percent, time, value};
 use crate::servers::build;
 
@@ -56,6 +56,70 @@ pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
         limited_by_host,
         text,
     }
+}
+
+/// Fails if the measurement is invalid, so that scripts do not take it for the speed of the cluster. The report is
+/// printed in any case.
+pub(crate) fn demand_valid(report: &Report) -> Result<(), Failure> {
+    let mut kinds = report.operations.kinds();
+    // Calls to etcd's API are not sent again, so a quick refusal would pass for speed.
+    if report.cluster.machine == ETCD && kinds.any(|it| it.errors > it.count) {
+        return Err(
+            Failure::new(Exit::Invalid, "the run is invalid: most operations failed")
+                .with("first", report.failure.as_deref().unwrap_or_default()),
+        );
+    }
+    let faster = match report.cluster.machine {
+        ETCD => "lower the load, or give the generator a core of its own",
+        _ => "lower the load, or raise --threads and give each thread a core of its own",
+    };
+    if let Some(kind) = kinds.find(|it| it.errors > 0 && it.count == 0) {
+        let title = "the run is invalid: all operations of one kind failed";
+        return Err(Failure::new(Exit::Invalid, title)
+            .with("failed", kind.errors)
+            .remedy("margay health   shows what is wrong with the cluster"));
+    }
+    if let Some(generator) = &report.generator
+        && !generator.valid
+    {
+        let late = format!("by {:.0} us (p99)", generator.late_us_p99);
+        let title =
+            "the run is invalid: the generator was too slow, or too many operations were not sent";
+        let remedy = if report.is_limited_by_generator() {
+            faster
+        } else if generator.unsent_count > 0 {
+            "lower --rate, or raise --in-flight or --patience"
+        } else {
+            "give the generator a core of its own"
+        };
+        return Err(Failure::new(Exit::Invalid, title)
+            .with("late", late)
+            .with("busy", busy_text(report))
+            .with("not sent", generator.unsent_count)
+            .remedy(remedy));
+    }
+    if let Some(stalled_s) = report.distorting_stall_s()
+        && !report.cluster.spawned
+    {
+        let title = "the run is invalid: the generator was suspended";
+        return Err(Failure::new(Exit::Invalid, title)
+            .with("suspended for", format!("{stalled_s:.1} s"))
+            .remedy("give it a core of its own, and a --warmup for its first burst"));
+    }
+    // A cluster that was started for the run only shows that it works, not how fast it is.
+    if report.is_limited_by_generator() && !report.cluster.spawned {
+        let title =
+            "the run is invalid: the generator was busy all the time, so it measured its own limit";
+        return Err(Failure::new(Exit::Invalid, title)
+            .with("busy", busy_text(report))
+            .remedy(faster));
+    }
+    Ok(())
+}
+
+fn busy_text(report: &Report) -> String {
+    let busy = report.client_busy.unwrap_or_default();
+    format!("{:.0} % of the time", busy * 100.0)
 }
 
 /// The conditions that are true, each with what was measured. A latency that was never measured passes no limit.

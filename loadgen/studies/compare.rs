@@ -18,7 +18,7 @@ const SAME_WIDTH_MAX: f64 = 1.1;
 
 /// The result. Like those of a run, its keys are an interface.
 #[derive(Debug, Serialize)]
-struct Comparison {
+pub(crate) struct Comparison {
     schema: u32,
     /// Whether the runs are the interleaved rounds of one pair.
     paired: bool,
@@ -131,7 +131,7 @@ fn side(directory: &Path) -> Result<Vec<Saved>, Failure> {
 }
 
 impl Comparison {
-    fn new(base: &[Saved], new: &[Saved], options: &Compare) -> Result<Self, Failure> {
+    pub(crate) fn new(base: &[Saved], new: &[Saved], options: &Compare) -> Result<Self, Failure> {
         let all = || base.iter().chain(new);
         let differences = differences::between(base, new, &options.vary)?;
         let is_one_round = |(a, b): (&Saved, &Saved)| a.round.is_some() && a.round == b.round;
@@ -192,7 +192,7 @@ impl Comparison {
         (!names.is_empty()).then(|| names.join(", "))
     }
 
-    fn table(&self) -> String {
+    pub(crate) fn table(&self) -> String {
         let mut lines =
             vec![" metric       base       new        ratio   95 % interval    verdict".to_owned()];
         lines.extend(self.metrics.iter().map(Row::line));

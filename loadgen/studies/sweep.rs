@@ -8,6 +8,7 @@ use crate::failure::{Exit, Failure};
 use crate::options::{Output, Sweep};
 use crate::plan::condition::{Condition, Metric};
 use crate::plan::rate::Rate;
+use crate::plan::steps::Steps;
 use crate::reports::directory::Directory;
 use crate::reports::report::{Operations, Report, SCHEMA};
 use crate::reports::report_text::{count, value};
@@ -16,7 +17,6 @@ use crate::run::prepare;
 use crate::stop::Stop;
 use crate::studies::knee::Knee;
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
 
 /// The file with the [`Summary`], beside the directories of the steps.
 pub(crate) const FILE: &str = "sweep.json";
@@ -55,17 +55,35 @@ struct Step {
     windows_full: bool,
 }
 
-/// Runs the steps, prints a line for each, and keeps their reports.
 pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
     let console = Console::new(options.run.output);
     let stop = Stop::on_signals()?;
     let out = Directory::for_several(options.run.out.as_deref())?;
     let mut testbed = prepare(&options.run, console, &stop)?;
     let mut run = options.run.clone();
-    // A sweep overloads on purpose. Without a patience, the queue of such a step would overflow and end it.
-    let slo_us = options.slo.iter().map(|it| it.limit).fold(0.0, f64::max);
-    run.patience
-        .get_or_insert(Duration::from_secs_f64(1.0 + slo_us / 1e6));
+    run.patience.get_or_insert(options.steps.patience());
+    conduct(
+        &options.steps,
+        run.rate,
+        &out,
+        console,
+        |rate, directory| {
+            run.rate = Some(Rate::new(rate.per_s().max(run.threads.into())));
+            let (report, ended) = testbed.measure(&run, Some(directory), console, &stop)?;
+            ended.map(|()| report)
+        },
+    )
+}
+
+/// Runs the steps, prints a line for each, and keeps their summary.
+pub(crate) fn conduct(
+    options: &Steps,
+    first: Option<Rate>,
+    out: &Directory,
+    console: Console,
+    mut measure: impl FnMut(Rate, &Directory) -> Result<Report, Failure>,
+) -> Result<(), Failure> {
+    let first = first.expect("the options of a sweep have a rate");
     let mut summary = Summary {
         schema: SCHEMA,
         slo: options.slo.iter().map(|it| it.text.clone()).collect(),
@@ -75,12 +93,10 @@ pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
         "\n{}",
         row("offered", |it| it.name().to_owned(), "result")
     ));
-    let searched = search(options, |rate| {
-        run.rate = Some(Rate::new(rate));
+    let searched = search(options, first, |rate| {
         let name = format!("{:02}-{rate}", summary.steps.len() + 1);
         let directory = Directory::at(out.path().join(&name))?;
-        let (report, ended) = testbed.measure(&run, Some(&directory), console, &stop)?;
-        ended?;
+        let report = measure(Rate::new(rate), &directory)?;
         let step = Step::new(name, &report, &options.slo);
         summary.driver.clone_from(&report.driver);
         console.stage(&step.line());
@@ -105,10 +121,10 @@ pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
 }
 
 fn search(
-    options: &Sweep,
+    options: &Steps,
+    first: Rate,
     mut try_rate: impl FnMut(u64) -> Result<bool, Failure>,
 ) -> Result<Knee, Failure> {
-    let first = options.run.rate.expect("it has a default in a sweep");
     let mut knee = Knee::between(first.per_s(), options.to.per_s());
     while let Some(rate) = knee.next_rate()
         && (options.find_knee || knee.failed.is_none())
@@ -120,7 +136,7 @@ fn search(
         }
     }
     if let (true, Some(held), Some(_)) = (options.find_knee, knee.held, knee.failed) {
-        try_rate(working_rate(held).max(options.run.threads.into()))?;
+        try_rate(working_rate(held).max(1))?;
     }
     Ok(knee)
 }
@@ -180,8 +196,9 @@ impl Summary {
         if is_invalid {
             let title =
                 "the sweep is invalid: the generator was too slow, so the knee may be higher";
-            return Err(Failure::new(Exit::Invalid, title)
-                .remedy("raise --threads, and give each thread a core of its own"));
+            return Err(Failure::new(Exit::Invalid, title).remedy(
+                "give each thread of the generator a core of its own; `sweep` has --threads",
+            ));
         }
         if knee.held.is_none() {
             return Err(Failure::new(Exit::ConditionFalse, "no rate holds")

@@ -140,14 +140,18 @@ impl<'a> Advice<'a> {
         let mut lines = Vec::from_iter(self.found.tried.iter().map(line));
         lines.extend(self.proof().map(|it| format!("again    {it}")));
         lines.extend(self.notes().iter().map(|it| format!("note     {it}")));
-        let has_winner = self.found.tried.iter().any(|it| it.fate == Fate::Won);
-        lines.push(match (self.found.is_confirmed, has_winner) {
+        let is_open = self
+            .found
+            .tried
+            .iter()
+            .any(|it| matches!(it.fate, Fate::Won | Fate::NoTime));
+        lines.push(match (self.found.is_confirmed, is_open) {
             (true, _) => format!(
                 "result   confirmed; cost: {}",
                 costs(&self.found.confirmation, None)
             ),
             (false, true) => {
-                "result   nothing helped for sure: new rounds did not confirm it; more --time may"
+                "result   nothing helped for sure: keep your settings, or give more --time"
                     .to_owned()
             }
             (false, false) => "result   nothing helped: keep your settings".to_owned(),
@@ -296,4 +300,36 @@ fn costs(rounds: &Rounds, known: Option<&str>) -> String {
     costs
         .reduce(|all, next| format!("{all}, {next}"))
         .unwrap_or("none seen".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::{Arguments, Verb};
+    use crate::reports::report::tests::report;
+    use clap::Parser;
+
+    #[test]
+    fn a_profile_has_what_was_given_and_the_last_winner_of_each_key() {
+        let line = "loadgen tune --data d --goal latency --profile vm \
+            --set a.b=8MiB --set a.c=1 --slo p99=1ms";
+        let Verb::Tune(options) = Arguments::parse_from(line.split(' ')).verb else {
+            unreachable!("`tune` was typed");
+        };
+        let tried = [("2", Fate::Won), ("3", Fate::Won), ("4", Fate::NoGain)];
+        let tried = tried.map(|(value, fate)| Tried {
+            candidate: vec![("a.c".to_owned(), value.to_owned())],
+            rounds: Rounds::default(),
+            fate,
+        });
+        let found = Found {
+            tried: tried.into(),
+            is_confirmed: true,
+            ..Found::default()
+        };
+        let advice = Advice::new(&options, Saved::of(&report()), found);
+        let expected = "extends = 'vm'\n[node]\na.b = '8MiB'\na.c = 3";
+        assert_eq!(advice.profile().parse::<toml::Table>(), expected.parse());
+        assert_eq!(advice.missed(), ["p99 is 4.8 ms (p99=1ms)"]);
+    }
 }

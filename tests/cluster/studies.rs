@@ -173,7 +173,7 @@ fn a_pair_runs_in_turns_and_its_page_has_the_comparison() {
         .expect("it is ours");
     let load = "--spawn 1 --groups 1 --clients 2 --warmup 0s --duration 3s --out p -o json";
     let compared = desk.run(
-        &format!("run --pair ./margay,./margay --rounds 2 {load}"),
+        &format!("run --pair ./margay,./margay --b-set log.spares=3 --rounds 2 {load}"),
         &[0],
     );
     assert_eq!(compared["paired"], true, "{compared}");
@@ -182,6 +182,35 @@ fn a_pair_runs_in_turns_and_its_page_has_the_comparison() {
     desk.run("report p --out page.md", &[0]);
     let page = fs::read_to_string(desk.path("page.md")).expect("it was written");
     assert!(page.contains("2 interleaved rounds"), "{page}");
+    // The size of segments comes from the environment, so only the nodes can have told it.
+    for words in ["log.spares: 2 -> 3", "`log.segment_bytes=", "| quorum |"] {
+        assert!(page.contains(words), "{words} in {page}");
+    }
     fs::create_dir(desk.path("p/b/003")).expect("it is ours");
     desk.run("compare p/a p/b", &[INVALID]);
+}
+
+/// On a slow host the time is too short, which is a result as well.
+#[test]
+fn tuning_names_a_goal_that_it_misses_and_leaves_no_data() {
+    let desk = Desk::new();
+    fs::create_dir(desk.path("d")).expect("it is ours");
+    let tune = "tune --data d --goal latency --groups 1 --clients 1 --rate 200 --warmup 0s \
+        --duration 100ms --time 15s --slo p99=1us --out t -o json";
+    desk.run(&format!("{tune} --try log.spares=0"), &[USAGE]);
+    let found = desk.run(
+        &format!("{tune} --try log.spares=2"),
+        &[LIMIT_MISSED, INVALID, USAGE],
+    );
+    assert_eq!(
+        found["missed"][0].is_string(),
+        desk.path("t/report.md").exists(),
+        "{found}"
+    );
+    assert_eq!(
+        found["changed"] == true,
+        desk.path("t/profile.toml").exists(),
+        "{found}"
+    );
+    fs::remove_dir(desk.path("d")).expect("it is empty");
 }

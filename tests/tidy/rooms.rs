@@ -189,7 +189,7 @@ const ROOMS: [Room; 65] = [
         "loadgen",
         "load",
         &[
-            "reports", "checks", "servers", "latency", "plan", "options", "*",
+            "reports", "checks", "servers", "host", "latency", "plan", "options", "*",
         ],
     ),
     room(
@@ -201,7 +201,7 @@ const ROOMS: [Room; 65] = [
         "loadgen",
         "etcd",
         &[
-            "load", "reports", "servers", "latency", "plan", "options", "*",
+            "studies", "run", "load", "reports", "latency", "plan", "options", "*",
         ],
     ),
     room(

@@ -74,10 +74,34 @@ fn every_kind_of_load_passes_its_check_at_two_stores_in_turns() {
             "{report}"
         );
     }
+    overload_is_cut_off_and_gets_a_page(&door);
+}
+
+/// No door keeps this rate with five calls at a time.
+fn overload_is_cut_off_and_gets_a_page(door: &Door) {
+    let out = tempfile::tempdir().unwrap();
+    let words = "--rate 1M --connections 1 --duration 100ms --patience 20ms -o json --out";
+    let output = loadgen(door, words).arg(out.path()).output().unwrap();
+    assert_eq!(output.status.code(), Some(11), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let round = &report["sides"][0]["rounds"][0];
+    assert!(
+        round["generator"]["unsent_count"].as_u64() > Some(0),
+        "{report}"
+    );
+    let page = Command::new(generator())
+        .arg("report")
+        .arg(out.path())
+        .output()
+        .unwrap();
+    assert!(
+        out.path().join("report-1-percentiles.svg").exists(),
+        "{page:?}"
+    );
 }
 
 #[test]
-fn a_lost_key_fails_the_check_and_a_full_store_is_named() {
+fn a_lost_key_fails_the_check_and_no_store_is_filled() {
     let cluster = cluster(1);
     let small = [
         "keyspace",
@@ -92,7 +116,7 @@ fn a_lost_key_fails_the_check_and_a_full_store_is_named() {
     let door = Door::start(&cluster);
     let mut reader = Verb::of(
         &cluster,
-        loadgen(&door, "--op get --rate 200 --duration 60s"),
+        loadgen(&door, "--op get --rate 200 --duration 60s -o json"),
     );
     let all = json!({"key": base64("loadgen/"), "range_end": base64("loadgen0")});
     crate::harness::eventually("the keys", || {
@@ -103,12 +127,16 @@ fn a_lost_key_fails_the_check_and_a_full_store_is_named() {
     door.call("kv/deleterange", &all);
     reader.demand_exit(10);
 
-    let output = loadgen(&door, "--size 60KiB").output().unwrap();
+    let output = loadgen(&door, "--size 60KiB --remove-keys -o json")
+        .output()
+        .unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
-        output.status.code() == Some(5) && said.contains("database space exceeded"),
+        output.status.code() == Some(5) && said.contains("before the store is full"),
         "{said}"
     );
+    assert!(door.call("kv/range", &all)["kvs"].is_null(), "{said}");
+    assert!(door.call("maintenance/status", &json!({}))["errors"].is_null());
 }
 
 #[test]
@@ -116,11 +144,12 @@ fn a_user_logs_in_where_the_users_are_on() {
     let cluster = cluster(1);
     let door = Door::start(&cluster);
     let run = |user: &str| {
-        let words = format!("--rate 200 --duration 100ms --connections 1 --user {user}");
+        let words = format!("--rate 200 --duration 100ms --connections 1 --user {user} -o json");
         let output = loadgen(&door, &words)
             .env("ETCDCTL_PASSWORD", "root")
             .output()
             .unwrap();
+        assert!(!String::from_utf8_lossy(&output.stdout).contains("root:root"));
         (
             output.status.code(),
             String::from_utf8(output.stderr).unwrap(),

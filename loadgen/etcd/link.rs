@@ -1,0 +1,210 @@
+//! One connection to etcd's API: a socket, perhaps TLS, and gRPC on top.
+
+use super::http2::{Arrival, Connection};
+use super::jobs::Call;
+use super::messages::{self, Login, Token};
+use super::route::Route;
+use crate::failure::{Exit, Failure};
+use crate::load::worker::DRAIN_TIME;
+use prost::Message;
+use rustix::event::{PollFd, PollFlags};
+use rustls::ClientConnection;
+use std::fmt::Display;
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+const CONNECT_TIME: Duration = Duration::from_secs(5);
+
+/// Many times the metrics of etcd.
+const METRICS_BYTES_MAX: u64 = 16 << 20;
+
+pub(super) struct Link {
+    address: String,
+    socket: TcpStream,
+    tls: Option<ClientConnection>,
+    /// A call that is no part of the load has no tag.
+    pub(super) connection: Connection<Option<Call>>,
+}
+
+impl Link {
+    /// The connection with this number. As etcd's clients do, it goes on without a token where the users are off.
+    pub(super) fn connect(route: &Route, number: usize) -> Result<Self, Failure> {
+        let address = &route.addresses[number % route.addresses.len()];
+        let mut link = Self::open(route, address, "h2").map_err(|it| unreached(address, it))?;
+        if let Some((name, password)) = route.user.clone() {
+            match link.ask(messages::LOGIN, &Login { name, password })? {
+                Ok(Token { token }) => link.connection.show(token),
+                Err(reason) if reason.contains("authentication is not enabled") => {}
+                Err(reason) => return Err(link.failure(format!("the login failed: {reason}"))),
+            }
+        }
+        Ok(link)
+    }
+
+    /// A number from the page `/metrics` of the first endpoint, if it has one.
+    pub(super) fn metric(route: &Route, name: &str) -> Option<f64> {
+        fn find(mut stream: impl Read + Write, name: &str) -> Option<f64> {
+            stream
+                .write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")
+                .ok()?;
+            let lines = BufReader::new(stream.take(METRICS_BYTES_MAX)).lines();
+            lines
+                .map_while(Result::ok)
+                .find_map(|it| it.strip_prefix(name)?.trim().parse().ok())
+        }
+        let link = Self::open(route, &route.addresses[0], "http/1.1").ok()?;
+        match link.tls {
+            Some(tls) => find(rustls::StreamOwned::new(tls, link.socket), name),
+            None => find(link.socket, name),
+        }
+    }
+
+    fn open(route: &Route, address: &str, protocol: &str) -> io::Result<Self> {
+        let mut socket = Err(ErrorKind::AddrNotAvailable.into());
+        for resolved in address.to_socket_addrs()? {
+            socket =
+                socket.or_else(|_: io::Error| TcpStream::connect_timeout(&resolved, CONNECT_TIME));
+        }
+        let mut link = Self {
+            address: address.to_owned(),
+            socket: socket?,
+            tls: None,
+            connection: Connection::new(),
+        };
+        link.socket.set_nodelay(true)?;
+        link.socket.set_read_timeout(Some(DRAIN_TIME))?;
+        if let Some(config) = route.tls.clone() {
+            let host = address
+                .rsplit_once(':')
+                .unwrap_or_default()
+                .0
+                .trim_matches(['[', ']']);
+            let name = host.to_owned().try_into().map_err(io::Error::other)?;
+            let tls = link.tls.insert(
+                ClientConnection::new_with_alpn(config, name, vec![protocol.into()])
+                    .map_err(io::Error::other)?,
+            );
+            tls.set_buffer_limit(None);
+            tls.complete_io(&mut link.socket)
+                .map_err(|it| io::Error::other(format!("the handshake of TLS failed: {it}")))?;
+            link.connection.use_https();
+        }
+        Ok(link)
+    }
+
+    /// Makes one call and waits for it, before [`Self::unblocked`]. The inner error is the refusal of the server.
+    pub(super) fn ask<Answer: Message + Default>(
+        &mut self,
+        path: &'static str,
+        request: &impl Message,
+    ) -> Result<Result<Answer, String>, Failure> {
+        self.connection.call(path, request, None, false);
+        loop {
+            self.flush()?;
+            let mut answer = None;
+            if !self.receive(&mut [0; 1_024], |_, it| answer = Some(it.decoded()))? {
+                return Err(self.silence());
+            }
+            if let Some(answer) = answer {
+                return Ok(answer);
+            }
+        }
+    }
+
+    /// From now on, nothing waits for the socket.
+    pub(super) fn unblocked(self) -> Result<Self, Failure> {
+        self.socket
+            .set_nonblocking(true)
+            .map_err(|it| self.failure(it))?;
+        Ok(self)
+    }
+
+    pub(super) fn polled(&self) -> PollFd<'_> {
+        let mut wanted = PollFlags::IN;
+        wanted.set(PollFlags::OUT, self.has_unsent());
+        PollFd::new(&self.socket, wanted)
+    }
+
+    fn has_unsent(&self) -> bool {
+        !self.connection.out.is_empty() || self.tls.as_ref().is_some_and(|it| it.wants_write())
+    }
+
+    pub(super) fn flush(&mut self) -> Result<(), Failure> {
+        match self.has_unsent().then(|| self.write()) {
+            Some(Err(error)) if error.kind() != ErrorKind::WouldBlock => Err(self.failure(error)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn write(&mut self) -> io::Result<()> {
+        let out = &mut self.connection.out;
+        let Some(tls) = &mut self.tls else {
+            return self.socket.write(out).map(|sent| drop(out.drain(..sent)));
+        };
+        tls.writer().write_all(out)?;
+        out.clear();
+        tls.write_tls(&mut self.socket).map(drop)
+    }
+
+    /// Reads once. Returns whether anything was there.
+    pub(super) fn receive(
+        &mut self,
+        buffer: &mut [u8],
+        deliver: impl FnMut(Option<Call>, Arrival<'_>),
+    ) -> Result<bool, Failure> {
+        let taken = match self.socket.read(buffer) {
+            Ok(0) => Err("it has closed the connection".to_owned()),
+            Ok(count) => self.take(&buffer[..count], deliver),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
+            Err(error) => Err(error.to_string()),
+        };
+        taken.map(|()| true).map_err(|it| self.failure(it))
+    }
+
+    fn take(
+        &mut self,
+        mut bytes: &[u8],
+        mut deliver: impl FnMut(Option<Call>, Arrival<'_>),
+    ) -> Result<(), String> {
+        let Some(tls) = &mut self.tls else {
+            return self.connection.receive(bytes, deliver);
+        };
+        while !bytes.is_empty() && tls.read_tls(&mut bytes).map_err(|it| it.to_string())? > 0 {
+            tls.process_new_packets().map_err(|it| it.to_string())?;
+            let mut reader = tls.reader();
+            while let Ok(plain @ [_, ..]) = reader.fill_buf() {
+                let count = plain.len();
+                self.connection.receive(plain, &mut deliver)?;
+                reader.consume(count);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn address(&self) -> &str {
+        &self.address
+    }
+
+    pub(super) fn silence(&self) -> Failure {
+        unreached(
+            &self.address,
+            format!("no answer for {} s", DRAIN_TIME.as_secs()),
+        )
+    }
+
+    fn failure(&self, reason: impl Display) -> Failure {
+        let failure = unreached(&self.address, reason);
+        match (self.connection.is_greeted(), &self.tls) {
+            (true, _) => failure,
+            (false, None) => failure.remedy("if it wants TLS, give --tls-ca"),
+            (false, Some(_)) => failure.remedy("give a --tls-cert and --tls-key that it trusts"),
+        }
+    }
+}
+
+fn unreached(address: &str, reason: impl Display) -> Failure {
+    Failure::new(Exit::NotReached, "cannot use an endpoint")
+        .with("endpoint", address)
+        .with("reason", reason)
+}

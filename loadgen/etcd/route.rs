@@ -1,0 +1,77 @@
+//! The way to one cluster: its addresses, their TLS, and the user.
+//!
+//! The TLS of Margay's own clients does not fit here: etcd may take clients without a certificate, and needs ALPN.
+
+use crate::failure::Failure;
+use crate::plan::etcd::{Endpoint, TlsFiles};
+use crate::tls::unfit;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
+use std::path::Path;
+use std::sync::Arc;
+
+pub(super) struct Route {
+    /// At least one.
+    pub(super) addresses: Vec<String>,
+    pub(super) tls: Option<Arc<ClientConfig>>,
+    pub(super) user: Option<(String, String)>,
+}
+
+impl Route {
+    /// Addresses without a scheme have TLS if there are files for it.
+    pub(super) fn new(
+        endpoints: &[Endpoint],
+        files: Option<TlsFiles>,
+        user: Option<(String, String)>,
+    ) -> Result<Self, Failure> {
+        let any = |has_tls| endpoints.iter().any(|it| it.has_tls == Some(has_tls));
+        let tls = match (any(true), any(false), files) {
+            (true, true, _) => return Err(unfit("one cluster has both http:// and https://")),
+            (true, false, None) => {
+                return Err(unfit(
+                    "https:// needs --tls-ca, the authority of the servers",
+                ));
+            }
+            (_, false, Some(files)) => Some(Arc::new(config(&files)?)),
+            (false, ..) => None,
+        };
+        let addresses = endpoints.iter().map(|it| it.address.clone()).collect();
+        Ok(Self {
+            addresses,
+            tls,
+            user,
+        })
+    }
+}
+
+fn config(files: &TlsFiles) -> Result<ClientConfig, Failure> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates(&files.authorities)?);
+    #[allow(deprecated, reason = "the nodes have no other provider either")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let builder = builder.map_err(unfit)?.with_root_certificates(roots);
+    match &files.own {
+        Some((certificate, path)) => {
+            let key = PrivateKeyDer::from_pem_file(path)
+                .map_err(|it| unfit(it).with("key", path.display()))?;
+            builder
+                .with_client_auth_cert(certificates(certificate)?, key)
+                .map_err(unfit)
+        }
+        None => Ok(builder.with_no_client_auth()),
+    }
+}
+
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    CertificateDer::pem_file_iter(path)
+        .and_then(Iterator::collect)
+        .and_then(|all: Vec<_>| {
+            (!all.is_empty())
+                .then_some(all)
+                .ok_or(pem::Error::NoItemsFound)
+        })
+        .map_err(|it| unfit(it).with("certificates", path.display()))
+}

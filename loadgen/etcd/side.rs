@@ -1,0 +1,202 @@
+//! One cluster behind etcd's API, from the filling of its keys to their removal.
+
+use super::calls::Calls;
+use super::jobs::Job;
+use super::keys::Keys;
+use super::ledger::Ledger;
+use super::link::Link;
+use super::messages::{self, Deleted, Status};
+use super::round::Round;
+use super::route::Route;
+use super::space::Space;
+use crate::console::Console;
+use crate::failure::{Exit, Failure};
+use crate::plan::etcd::{Etcd, Op};
+use crate::plan::rate::Rate;
+use crate::reports::directory::Directory;
+use crate::reports::report::{ETCD, Margay, Report, Shape, Topology};
+use crate::reports::report_text::{count, rounded};
+use crate::stop::Stop;
+
+pub(super) struct Side<'a> {
+    route: Route,
+    console: Console,
+    stop: &'a Stop,
+    version: String,
+    ledger: Ledger,
+    space: Space,
+    pub(super) reports: Vec<Report>,
+    /// The answers that `--check` has judged, once it has passed.
+    pub(super) checked: Option<u64>,
+}
+
+impl<'a> Side<'a> {
+    /// Asks the store how much room it has. Writes nothing.
+    pub(super) fn reach(
+        route: Route,
+        options: &Etcd,
+        console: Console,
+        stop: &'a Stop,
+    ) -> Result<Self, Failure> {
+        let mut status: Status = Link::connect(&route, 0)?
+            .ask(messages::STATUS, &())?
+            .unwrap_or_else(|reason| {
+                console.stage(&format!(
+                    "note     its size is unknown, so only this load is counted: {reason}"
+                ));
+                Status::default()
+            });
+        // Before 3.6, etcd has its quota only among its metrics.
+        if status.quota_bytes == 0 {
+            let told = Link::metric(&route, "etcd_server_quota_backend_bytes");
+            status.quota_bytes = told.map_or(0, rounded);
+        }
+        let space = Space::new(&status, options.quota, Keys::new(options).mean_bytes());
+        console.stage(&format!(
+            "store    {} uses {}",
+            route.addresses[0],
+            space.text()
+        ));
+        if status.quota_bytes == 0 && options.quota.is_none() {
+            console.stage(
+                "note     it does not tell its quota: give --quota if it is not etcd's default",
+            );
+        }
+        let version = format!("{ETCD} API {}", status.version);
+        Ok(Self {
+            route,
+            console,
+            stop,
+            version,
+            ledger: Ledger::new(options),
+            space,
+            reports: Vec::new(),
+            checked: None,
+        })
+    }
+
+    pub(super) fn endpoints(&self) -> &[String] {
+        &self.route.addresses
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.route.addresses[0]
+    }
+
+    pub(super) fn fill(&mut self, options: &Etcd) -> Result<(), Failure> {
+        if options.op == Op::Lease {
+            return Ok(());
+        }
+        self.console.stage(&format!(
+            "fill     {} keys at {}",
+            options.keys,
+            self.name()
+        ));
+        self.calls(options)?
+            .run_all((0..options.keys).map(Job::Put))
+    }
+
+    /// Measures once. The report is kept even if that fails after the warm-up.
+    pub(super) fn measure(
+        &mut self,
+        options: &Etcd,
+        out: Option<&Directory>,
+        round: Option<String>,
+    ) -> Result<Report, Failure> {
+        let console = self.console;
+        let (load, failure, ended) = Round::begin(self.calls(options)?, console)?.measure()?;
+        if let Some(failure) = &failure {
+            console.stage(&format!("failure  the first at {}: {failure}", self.name()));
+        }
+        let mut report = Report {
+            margay: Margay {
+                version: self.version.clone(),
+                commit: None,
+            },
+            cluster: Topology {
+                machine: ETCD,
+                tls: self.route.tls.is_some(),
+                ..Topology::default()
+            },
+            server: Some(self.endpoints().join(",")),
+            round,
+            failure,
+            ..load.report(shape(options))
+        };
+        let ended = load.conclude(&mut report, ended, out);
+        self.reports.push(report.clone());
+        ended.map(|()| report)
+    }
+
+    /// Reads all keys back, if the load is checked.
+    pub(super) fn check(&mut self, options: &Etcd) -> Result<(), Failure> {
+        if options.check {
+            let written = self.ledger.written();
+            self.calls(options)?
+                .run_all(written.into_iter().map(Job::ReadBack))?;
+            let answers = count(*self.checked.insert(self.ledger.checked_count()));
+            self.console.stage(&format!(
+                "checked  {answers} answers of {}, and each key at the end",
+                self.name()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Removes the keys, or says that they stay. A compaction would take the history of the store's own users, too.
+    pub(super) fn leave(&self, options: &Etcd) -> Result<(), Failure> {
+        let name = self.name();
+        if !options.remove_keys {
+            self.console.stage(&format!(
+                "keys     stay below loadgen/ at {name}; --remove-keys deletes them"
+            ));
+            return Ok(());
+        }
+        let answer = Link::connect(&self.route, 0)?.ask(messages::DELETE, &Keys::all())?;
+        let Deleted { deleted } = answer.map_err(|reason| {
+            Failure::new(Exit::Refused, "cannot remove the keys")
+                .with("endpoint", name)
+                .with("reason", reason)
+        })?;
+        self.console.stage(&format!(
+            "removed  {} keys at {name}; its next compaction frees their space",
+            count(deleted)
+        ));
+        Ok(())
+    }
+
+    fn calls<'b>(&'b mut self, options: &'b Etcd) -> Result<Calls<'b>, Failure> {
+        Calls::connect(
+            options,
+            &self.route,
+            &mut self.ledger,
+            &mut self.space,
+            self.stop,
+        )
+    }
+}
+
+fn shape(options: &Etcd) -> Shape {
+    Shape {
+        op: Some(options.op),
+        watchers: Some(options.watchers()).filter(|it| *it > 0),
+        kubernetes: Some(options.kubernetes),
+        clients: options.connections.into(),
+        connections: options.connections,
+        in_flight: options.in_flight,
+        size_bytes: if options.kubernetes { 0 } else { options.size },
+        reads: options.reads(),
+        level: "linearizable",
+        read_from: "endpoints",
+        rate_per_s: options.rate.map(Rate::per_s),
+        arrival: options.rate.map(|_| options.arrival().name()),
+        warmup_s: options.warmup.as_secs_f64(),
+        duration_s: options.duration.as_secs_f64(),
+        threads: 1,
+        patience_s: options.patience.map(|it| it.as_secs_f64()),
+        keys: Some(options.keys),
+        key_bytes: (!options.kubernetes).then_some(options.key_size),
+        skew: Some(options.skew.to_string()),
+        ..Shape::default()
+    }
+}

@@ -1,0 +1,196 @@
+//! What a measurement has found and used, and its part of a report. It is the same for every protocol.
+
+use crate::failure::Failure;
+use crate::host::facts::Host;
+use crate::load::measure::{Measured, used};
+use crate::options::Run;
+use crate::plan::workload::Kind;
+use crate::reports::directory::{Directory, wall_time};
+use crate::reports::report::{Generator, Operation, Operations, Report, SCHEMA, Shape};
+use crate::reports::verdict;
+use crate::servers::build;
+use crate::servers::cluster::Cluster;
+use crate::servers::faults::Inflicted;
+use crate::servers::processes::Processes;
+use crate::servers::usage::{self, Cores};
+use margay_types::NodeId;
+use margay_wire::admin::CommandTimes;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The results of the measured time.
+#[derive(Debug)]
+pub(crate) struct Load {
+    measured: Measured,
+    /// When it started, since the epoch.
+    started: Duration,
+    server_cpu: Option<Duration>,
+    client_cpu: Option<Duration>,
+    pub(crate) server_resident_bytes_max: Option<u64>,
+    /// How many bytes all nodes wrote to their disks.
+    server_written_bytes: Option<u64>,
+    /// The shares of this machine's time that were busy, and stolen.
+    cores: Option<(f64, f64)>,
+    pub(crate) faults: Vec<Inflicted>,
+    /// Of all nodes that told them at both ends of the measured time.
+    pub(crate) times: CommandTimes,
+}
+
+/// What was used up to one moment.
+pub(crate) struct Reading {
+    wall_time: Duration,
+    server_cpu: Option<Duration>,
+    client_cpu: Option<Duration>,
+    written_bytes: Option<u64>,
+    cores: Option<Cores>,
+    times: BTreeMap<NodeId, CommandTimes>,
+}
+
+impl Load {
+    pub(crate) fn between(before: &Reading, after: &Reading, measured: Measured) -> Self {
+        let written = after.written_bytes.zip(before.written_bytes);
+        let cores = after.cores.zip(before.cores);
+        let times = after
+            .times
+            .iter()
+            .filter_map(|(node, it)| Some(it.since(*before.times.get(node)?)));
+        Self {
+            times: times.fold(CommandTimes::default(), CommandTimes::plus),
+            faults: Vec::new(),
+            measured,
+            started: before.wall_time,
+            server_cpu: used(after.server_cpu, before.server_cpu),
+            client_cpu: used(after.client_cpu, before.client_cpu),
+            server_resident_bytes_max: None,
+            server_written_bytes: written.map(|(after, before)| after.saturating_sub(before)),
+            cores: cores.and_then(|(after, before)| after.shares_since(before)),
+        }
+    }
+
+    /// A report that knows nothing of the cluster yet.
+    pub(crate) fn report(&self, workload: Shape) -> Report {
+        let measured = &self.measured;
+        let operation = |kind, errors| {
+            Operation::new(
+                measured.recorder.latencies(kind),
+                errors,
+                measured.elapsed_s,
+            )
+        };
+        let has_reads = workload.reads > 0.0 || workload.watchers.is_some();
+        let operations = Operations {
+            write: (workload.reads < 1.0).then(|| operation(Kind::Write, measured.errors.writes)),
+            read: has_reads.then(|| operation(Kind::Read, measured.errors.reads)),
+        };
+        let (busy, count) = (
+            measured.busy.iter().copied().reduce(f64::max),
+            operations.count(),
+        );
+        let each = |all: f64| (count > 0).then(|| all / count as f64);
+        let each_us = |all: Duration| each(all.as_secs_f64() * 1e6);
+        Report {
+            schema: SCHEMA,
+            host: Host::of(None),
+            workload,
+            server_cpu_us_per_operation: self.server_cpu.and_then(each_us),
+            client_cpu_us_per_operation: self.client_cpu.and_then(each_us),
+            client_busy: busy,
+            client_stalled_s: Some(measured.stalled_s).filter(|stalled_s| *stalled_s > 0.0),
+            server_rss_bytes_max: self.server_resident_bytes_max,
+            log_bytes_per_operation: self.server_written_bytes.and_then(|it| each(it as f64)),
+            generator: measured.lateness.as_ref().map(|it| {
+                Generator::new(
+                    it.punctuality(),
+                    (measured.refused_count, busy),
+                    &operations,
+                )
+            }),
+            operations,
+            client_threads_busy: measured.busy.clone(),
+            client_waiting: measured.waiting.iter().copied().reduce(f64::max),
+            host_busy: self.cores.map(|(busy, _)| busy),
+            host_stolen: self.cores.map(|(_, stolen)| stolen),
+            faults: self.faults.clone(),
+            unoptimised: build::unoptimised(""),
+            command: command(),
+            per_second: Vec::from_iter(measured.recorder.seconds().iter().map(|it| (*it).into())),
+            ..Report::default()
+        }
+    }
+
+    /// Gives the report its verdict and keeps it, however the run has ended.
+    pub(crate) fn conclude(
+        &self,
+        report: &mut Report,
+        ended: Result<(), Failure>,
+        out: Option<&Directory>,
+    ) -> Result<(), Failure> {
+        report.incomplete = ended.as_ref().err().map(|it| it.title().to_owned());
+        report.verdict = Some(verdict::of(report, &verdict::demand_valid(report)));
+        ended.and(out.map_or(Ok(()), |it| {
+            it.keep(report, &self.measured.recorder, self.started)
+        }))
+    }
+}
+
+impl Reading {
+    /// Without any nodes.
+    pub(crate) fn of_host() -> Self {
+        Self {
+            wall_time: wall_time(),
+            server_cpu: None,
+            client_cpu: usage::cpu_time("self"),
+            written_bytes: None,
+            cores: Cores::now(),
+            times: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn now(cluster: &Cluster, options: &Run) -> Self {
+        // A killed node takes its counters with it, and the sum of the others would pass for the whole.
+        let processes = cluster.processes().filter(|_| options.fault.is_empty());
+        let host = Self::of_host();
+        Self {
+            server_cpu: processes.and_then(Processes::cpu_time),
+            written_bytes: processes.and_then(Processes::written_bytes),
+            times: match options.fault.is_empty() {
+                true => cluster.command_times(),
+                false => BTreeMap::new(),
+            },
+            ..host
+        }
+    }
+}
+
+/// The words of the command line. Results are passed on, so they have no password.
+pub(crate) fn command() -> Vec<String> {
+    masked(std::env::args_os().map(|it| it.to_string_lossy().into_owned()))
+}
+
+fn masked(words: impl Iterator<Item = String>) -> Vec<String> {
+    let mut shown: Vec<String> = Vec::new();
+    for word in words {
+        let is_user = word.starts_with("--user=") || shown.last().is_some_and(|it| it == "--user");
+        shown.push(match word.split_once(':') {
+            Some((name, _)) if is_user => format!("{name}:***"),
+            Some(_) | None => word,
+        });
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_has_no_password() {
+        let words = "--user a:b:c h:1 --user=a:b --user a"
+            .split(' ')
+            .map(str::to_owned);
+        assert_eq!(
+            masked(words).join(" "),
+            "--user a:*** h:1 --user=a:*** --user a"
+        );
+    }
+}

@@ -1,0 +1,37 @@
+//! The options that say which rates a sweep tries, and when one holds.
+
+use crate::plan::condition::Condition;
+use crate::plan::rate::Rate;
+use clap::Args;
+use std::time::Duration;
+
+#[derive(Args, Clone, Debug, PartialEq)]
+pub(crate) struct Steps {
+    /// Narrow down the highest rate that holds to 5 %, then measure at 70 % of it
+    #[arg(long)]
+    pub(crate) find_knee: bool,
+
+    /// Latencies that a rate must keep, such as p99=2ms or p50=1ms,max=50ms
+    #[arg(long, value_name = "PERCENTILE=TIME,..", value_delimiter = ',')]
+    #[arg(value_parser = Condition::of_objective)]
+    pub(crate) slo: Vec<Condition>,
+
+    /// Highest rate to try
+    #[arg(long, value_name = "PER_SECOND", default_value = "100M")]
+    pub(crate) to: Rate,
+}
+
+impl Steps {
+    /// A sweep overloads on purpose. Without a patience, the queue of such a step would overflow and end it.
+    pub(crate) fn patience(&self) -> Duration {
+        let slo_us = self.slo.iter().map(|it| it.limit).fold(0.0, f64::max);
+        Duration::from_secs_f64(1.0 + slo_us / 1e6)
+    }
+
+    pub(crate) fn can_begin_at(&self, rate: Option<Rate>) -> Result<(), &'static str> {
+        match rate.is_some_and(|it| it.per_s() > self.to.per_s()) {
+            true => Err("--to must not be less than --rate, the first rate of the sweep"),
+            false => Ok(()),
+        }
+    }
+}

@@ -5,7 +5,7 @@
 use crate::failure::{Exit, Failure};
 use crate::options::{Arguments, Sweep, Verb};
 use clap::parser::ValueSource;
-use clap::{CommandFactory, Parser};
+use clap::{Arg, CommandFactory, Parser};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
@@ -47,9 +47,13 @@ const BUILT_IN: [(&str, &str); 7] = [
     ("failover", include_str!("workloads/failover.toml")),
 ];
 
+/// With its indentation, a line of `--help` has 100 columns.
+const HELP_COLUMNS: usize = 90;
+
 /// What the user asks for. Help, and words that do not parse, end the process.
 pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Verb, Failure> {
-    let matches = Arguments::command().get_matches_from(&words);
+    let command = Arguments::command().mut_subcommands(|verb| verb.mut_args(wrapped));
+    let matches = command.get_matches_from(&words);
     let mut workload = None;
     if let Some(("run" | "sweep" | "tune", typed)) = matches.subcommand()
         && let Some(path) = typed.get_one::<PathBuf>("workload")
@@ -90,6 +94,22 @@ pub(crate) fn parse(mut words: Vec<OsString>) -> Result<Verb, Failure> {
         (Err(failure), Some(path)) => Err(failure.with("with options from", path.display())),
         (Err(failure), None) => Err(failure),
     }
+}
+
+/// clap is built without its own wrapping.
+fn wrapped(option: Arg) -> Arg {
+    let help = option
+        .get_help()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let mut lines: Vec<String> = Vec::new();
+    for word in help.split(' ') {
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() < HELP_COLUMNS => *line += &format!(" {word}"),
+            Some(_) | None => lines.push(word.to_owned()),
+        }
+    }
+    option.long_help(lines.join("\n"))
 }
 
 fn read(path: &Path) -> Result<String, String> {

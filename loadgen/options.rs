@@ -10,10 +10,10 @@ use crate::plan::steps::Steps;
 use crate::plan::target::Target;
 use crate::plan::tls::TlsOptions;
 use crate::plan::tune::Tuning;
+use crate::plan::workload::{command_size, share};
 use clap::{Arg, ArgGroup, Args, Parser, Subcommand, ValueEnum, value_parser};
 
-use margay_client::input::{Endpoint, size, time};
-use margay_resources::bench::SEQUENCE_BYTES;
+use margay_client::input::{Endpoint, time};
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,9 +23,6 @@ const SPAWN_DEFAULT: u16 = 3;
 
 /// Connections per shard, unless they are given.
 const CONNECTIONS_DEFAULT_MAX: u16 = 8;
-
-/// The largest payload: the limit of a command without its header.
-const SIZE_BYTES_MAX: u32 = (1 << 20) - 24;
 
 /// The options of `run` that the verbs which build on it refuse.
 const ONLY_OF_RUN: [&str; 6] = ["pair", "b_profile", "b_set", "rounds", "fault", "fail_if"];
@@ -491,23 +488,6 @@ fn ratio(text: &str) -> Result<f64, &'static str> {
 /// Parses the address of a node.
 fn endpoint(text: &str) -> Result<String, String> {
     text.parse().map(|endpoint: Endpoint| endpoint.to_string())
-}
-
-/// Parses the size of a command, which must have room for its sequence number.
-fn command_size(text: &str) -> Result<u32, String> {
-    let range = SEQUENCE_BYTES as u64..=u64::from(SIZE_BYTES_MAX);
-    let bytes = Some(size(text)?).filter(|bytes| range.contains(bytes));
-    let bytes = bytes.and_then(|bytes| u32::try_from(bytes).ok());
-    bytes.ok_or_else(|| format!("a command has {} to {} bytes", range.start(), range.end()))
-}
-
-fn share(text: &str) -> Result<f64, String> {
-    let share: f64 = text.parse().map_err(|_| "not a number".to_owned())?;
-    if (0.0..=1.0).contains(&share) {
-        Ok(share)
-    } else {
-        Err("a share is between 0 and 1".to_owned())
-    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,11 @@
 //!   payload   sequence u64 | pool[place .. place + size - 8]        place = mix(client, sequence)
 //! ```
 
+use margay_client::input::size;
 use margay_resources::bench::SEQUENCE_BYTES;
+
+/// The largest payload: the limit of a command without its header.
+const SIZE_BYTES_MAX: u32 = (1 << 20) - 24;
 
 /// How many places the pool has. A power of two.
 const PLACES: u64 = 1 << 16;
@@ -69,6 +73,23 @@ impl Workload {
         let place = usize::try_from(place).expect("the pool is small");
         out.extend_from_slice(&sequence.to_le_bytes());
         out.extend_from_slice(&self.pool[place..place + self.filler_bytes]);
+    }
+}
+
+/// Parses the size of a command, which must have room for its sequence number.
+pub(crate) fn command_size(text: &str) -> Result<u32, String> {
+    let range = SEQUENCE_BYTES as u64..=u64::from(SIZE_BYTES_MAX);
+    let bytes = Some(size(text)?).filter(|bytes| range.contains(bytes));
+    let bytes = bytes.and_then(|bytes| u32::try_from(bytes).ok());
+    bytes.ok_or_else(|| format!("a command has {} to {} bytes", range.start(), range.end()))
+}
+
+pub(crate) fn share(text: &str) -> Result<f64, String> {
+    let share: f64 = text.parse().map_err(|_| "not a number".to_owned())?;
+    if (0.0..=1.0).contains(&share) {
+        Ok(share)
+    } else {
+        Err("a share is between 0 and 1".to_owned())
     }
 }
 

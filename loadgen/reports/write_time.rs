@@ -55,15 +55,11 @@ fn advice(times: CommandTimes, settings: &BTreeMap<String, String>) -> String {
     let pacing = Vec::from_iter(PACING.into_iter().filter(is_set)).join(" or ");
     let batch = match times.paced_ns > times.batch_ns / 2 {
         true => &format!("batch: {pacing} held the writes back"),
-        false => {
-            "batch: earlier writes were under way; try log.in_flight_writes, or disk.iops if it throttles"
-        }
+        false => "batch: the disk was busy; try log.in_flight_writes, or disk.iops if it throttles",
     };
     let quorum = match pacing.is_empty() {
-        true => {
-            "quorum: the network and the followers; try shards.poll_us, or disk.iops if they throttle"
-        }
-        false => &format!("quorum: the network and the followers, whose writes wait for {pacing}"),
+        true => "quorum: network and followers; try shards.poll_us, or disk.iops if they throttle",
+        false => &format!("quorum: network and followers, whose writes wait for {pacing}"),
     };
     let disk = "disk: if it throttles, set disk.iops and disk.bandwidth below its limits";
     let apply = "applying: spread the load over more groups and more shards.cores";

@@ -189,7 +189,10 @@ impl<'a> Advice<'a> {
             .filter(|it| it.limited_by_generator || !it.valid)
             .count();
         if limited > 0 {
-            notes.push(format!("{limited} of {} runs were invalid or limited by the generator, which can hide a gain", runs.len()));
+            notes.push(format!(
+                "{limited} of {} runs were invalid or limited by the generator",
+                runs.len()
+            ));
         }
         if self.goal == Figure::Of(Metric::P99) && self.options.run.rate.is_none() {
             notes.push("without --rate, this is the latency of a node at its limit".to_owned());
@@ -221,7 +224,10 @@ impl<'a> Advice<'a> {
             .ok()
             .filter(|it| it.is_file());
         let parent = file.map_or(parent.to_owned(), |it| it.display().to_string());
-        let mut lines = vec!["# Found by `loadgen tune` on one node. Each line was measured against the best before it.".to_owned()];
+        let mut lines = vec![
+            "# Found by `loadgen tune` on one node. Each gain is on top of earlier ones."
+                .to_owned(),
+        ];
         lines.extend(self.proof().map(|it| format!("# Together: {it}")));
         lines.extend(self.notes().iter().map(|it| format!("# Note: {it}")));
         lines.push(format!("extends = {}\n\n[node]", toml::Value::from(parent)));

@@ -88,7 +88,9 @@ impl<'a> Trials<'a> {
             ));
         }
         let measured_s = self.run_with(&[]).duration.as_secs_f64();
-        self.console.stage(&format!("plan     candidates: {candidates}; a run takes {run_s:.1} s, and measures for {measured_s:.1} s"));
+        self.console.stage(&format!(
+            "plan     {candidates} to try; a run measures {measured_s:.1} of its {run_s:.1} s"
+        ));
         Ok(())
     }
 

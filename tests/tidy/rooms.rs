@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 65] = [
+const ROOMS: [Room; 66] = [
     room("command", "build", &[]),
     room("command", "arguments", &["help", "verbs", "terminal"]),
     room("command", "help", &[]),

@@ -79,11 +79,14 @@ fn every_kind_of_load_passes_its_check_at_two_stores_in_turns() {
 
 /// No door keeps this rate with five calls at a time.
 fn overload_is_cut_off_and_gets_a_page(door: &Door) {
-    let out = tempfile::tempdir().unwrap();
+    let out = tempfile::tempdir().expect("there is room");
     let words = "--rate 1M --connections 1 --duration 100ms --patience 20ms -o json --out";
-    let output = loadgen(door, words).arg(out.path()).output().unwrap();
+    let output = loadgen(door, words)
+        .arg(out.path())
+        .output()
+        .expect("it was built");
     assert_eq!(output.status.code(), Some(11), "{output:?}");
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let report: Value = serde_json::from_slice(&output.stdout).expect("loadgen wrote it");
     let round = &report["sides"][0]["rounds"][0];
     assert!(
         round["generator"]["unsent_count"].as_u64() > Some(0),
@@ -93,7 +96,7 @@ fn overload_is_cut_off_and_gets_a_page(door: &Door) {
         .arg("report")
         .arg(out.path())
         .output()
-        .unwrap();
+        .expect("it was built");
     assert!(
         out.path().join("report-1-percentiles.svg").exists(),
         "{page:?}"

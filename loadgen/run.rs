@@ -68,6 +68,13 @@ pub(crate) fn run(options: &Run) -> Result<(), Failure> {
 }
 
 impl Testbed {
+    /// Gives started nodes the settings of these options. They keep their data.
+    pub(crate) fn restart(&mut self, options: &Run, stop: &Stop) -> Result<(), Failure> {
+        self.cluster.restart(options, stop)?;
+        self.facts = self.cluster.node_facts();
+        Ok(())
+    }
+
     /// Measures once and keeps the report. What fails after the warm-up is returned beside the report.
     pub(crate) fn measure(
         &mut self,

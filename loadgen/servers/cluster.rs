@@ -93,6 +93,21 @@ impl Cluster {
         Self::with_keyspace(endpoints, Some(processes), options, stop)
     }
 
+    /// Gives started nodes the settings of these options, and waits until they are ready again.
+    pub(crate) fn restart(&mut self, options: &Run, stop: &Stop) -> Result<(), Failure> {
+        self.processes
+            .iter_mut()
+            .try_for_each(|it| it.restart(&options.nodes))?;
+        // Only short questions, because a recovery may outlast the time of `stop`.
+        let is_led =
+            |leaders: BTreeMap<_, _>| self.groups.iter().all(|it| leaders.contains_key(it));
+        while operator::map(&self.endpoints, GLANCE_TIME).is_err() || !is_led(self.leaders()) {
+            self.check_alive()?;
+            stop.pause(PAUSE)?;
+        }
+        self.wait_for_quiet(stop)
+    }
+
     /// Joins a cluster that is running.
     pub(crate) fn join(options: &Run, stop: &Stop) -> Result<Self, Failure> {
         options.tls.apply()?;

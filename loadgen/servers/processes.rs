@@ -89,7 +89,7 @@ impl Processes {
             process: None,
         };
         let processes = Self {
-            settings: [vec![CORES.to_owned()], nodes.words()].concat(),
+            settings: settings(nodes),
             nodes: (1..).zip(ports).map(node).collect(),
             program,
             variables: Vec::new(),
@@ -197,6 +197,15 @@ impl Processes {
         let child = start().map_err(|error| Failure::of_path("start a node", &program, &error))?;
         node.process = Some(Process::of(child, &node.output));
         Ok(())
+    }
+
+    /// Starts all nodes again, with their data and these settings.
+    pub(crate) fn restart(&mut self, nodes: &Nodes) -> Result<(), Failure> {
+        self.settings = settings(nodes);
+        (0..self.nodes.len()).try_for_each(|at| {
+            self.kill_node(at);
+            self.start_node(at)
+        })
     }
 
     /// Kills a node and waits until it is gone.
@@ -310,6 +319,10 @@ impl Drop for Processes {
         // All processes are killed before the first is waited for.
         self.started().for_each(|it| it.send(Signal::KILL));
     }
+}
+
+fn settings(nodes: &Nodes) -> Vec<String> {
+    [vec![CORES.to_owned()], nodes.words()].concat()
 }
 
 /// A command that runs the server. The server ends with this process, even if this process is killed.

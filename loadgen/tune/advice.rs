@@ -244,7 +244,10 @@ impl<'a> Advice<'a> {
                     key,
                     (
                         value,
-                        format!("gain: {gain}; cost: {}", costs(rounds, hidden_cost(key))),
+                        format!(
+                            "gain: {gain}; cost: {}",
+                            costs(rounds, hidden_cost(key, value))
+                        ),
                     ),
                 )
             });

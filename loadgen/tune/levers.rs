@@ -74,9 +74,20 @@ pub(super) fn usual(
     Ok(candidates)
 }
 
+/// Those of the settings that may leave their mark on a data directory.
+pub(super) fn lasting(settings: &[Setting]) -> Vec<Setting> {
+    let passing = [IOPS, BANDWIDTH, POLL, INTERVAL, IN_FLIGHT];
+    settings
+        .iter()
+        .filter(|it| !passing.contains(&&it.0[..]))
+        .cloned()
+        .collect()
+}
+
 /// What a setting costs that no short run shows.
-pub(super) fn hidden_cost(key: &str) -> Option<&'static str> {
+pub(super) fn hidden_cost(key: &str, value: &str) -> Option<&'static str> {
     match key {
+        _ if matches!(value, "0" | "none") => None,
         IOPS | BANDWIDTH => Some("the node uses no more of the disk than this"),
         POLL => Some("polling keeps a core busy"),
         INTERVAL => Some("a write may wait this long"),

@@ -3,7 +3,7 @@
 //! ```text
 //!   site ──> levers ──> search ──> advice       the disk and cores; candidates; decisions; profile and page
 //!                         │
-//!                       trials                  a new node for each run, within the time that is left
+//!                       trials                  runs on one node, within the time that is left
 //! ```
 //!
 //! There is one node, because three would share the disk. So the network and followers are not measured.

@@ -131,8 +131,9 @@ impl<'a> Search<'a> {
             return Ok(found);
         }
         let rounds = &mut found.confirmation;
-        for _ in 0..bench.rounds_left().clamp(ROUNDS_MIN, CONFIRMING_MAX) {
-            if !rounds.add(bench, Stage::Confirmation, [&[], &best])? {
+        for done in 0..bench.rounds_left().clamp(ROUNDS_MIN, CONFIRMING_MAX) {
+            let is_late = done >= ROUNDS_MIN && bench.rounds_left() == 0;
+            if is_late || !rounds.add(bench, Stage::Confirmation, [&[], &best])? {
                 break;
             }
         }

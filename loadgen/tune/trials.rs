@@ -1,8 +1,9 @@
 //! The runs of `tune`, and how they share its time.
 //!
-//! Each run has a new node, which has filled its spare segments before the load begins. On a slow disk that takes as
-//! long as the load. A first run shows how long, and the rest of the time is divided by that.
+//! A new node fills its spare segments first, which on a slow disk takes much longer than a run. So runs share a data
+//! directory where their settings allow it, and the node is started again before each.
 
+use super::levers::lasting;
 use super::search::{Bench, ROUNDS_MIN, Stage, rounds_for, words};
 use super::site::Site;
 use crate::console::Console;
@@ -13,7 +14,7 @@ use crate::reports::directory::Directory;
 use crate::reports::report::Report;
 use crate::reports::report_text::brief;
 use crate::reports::saved::Saved;
-use crate::run::prepare;
+use crate::run::{Testbed, prepare};
 use crate::stop::Stop;
 use crate::studies::pair::{TUNED_SIDES, turns};
 use std::path::{Path, PathBuf};
@@ -39,6 +40,14 @@ pub(super) struct Trials<'a> {
     load: Duration,
     /// What each run so far has taken besides.
     overheads: Vec<Duration>,
+    kept: Option<Kept>,
+}
+
+/// The node of the last run.
+struct Kept {
+    testbed: Testbed,
+    made_with: Vec<Setting>,
+    made_in: Duration,
 }
 
 impl<'a> Trials<'a> {
@@ -51,6 +60,7 @@ impl<'a> Trials<'a> {
             console,
             load: LOAD_MIN,
             overheads: Vec::new(),
+            kept: None,
         }
     }
 
@@ -130,15 +140,28 @@ impl<'a> Trials<'a> {
         };
         stop.check()?;
         let directory = Directory::at(path.to_owned())?;
-        let mut testbed = prepare(&run, console, &stop)?;
+        let (made_with, is_first) = (lasting(settings), round.is_none());
+        let mut kept = match self.kept.take().filter(|it| it.made_with == made_with) {
+            Some(kept) => kept,
+            None => Kept {
+                testbed: prepare(&self.run_with(&made_with), console, &stop)?,
+                made_with,
+                made_in: left - self.stop.left(),
+            },
+        };
+        let (testbed, left_when_made) = (&mut kept.testbed, self.stop.left());
+        testbed.restart(&run, &stop)?;
+        // A log that has grown may take longer to recover than a new one to make.
+        let is_worth_keeping = left_when_made - self.stop.left() < kept.made_in;
         testbed.round = round;
         let (report, ended) = self
             .site
             .apart(|| testbed.measure(&run, Some(&directory), console, &stop))?;
         ended?;
-        drop(testbed);
+        self.kept = is_worth_keeping.then_some(kept);
+        let took = if is_first { left_when_made } else { left } - self.stop.left();
         self.overheads
-            .push((left - self.stop.left()).saturating_sub(run.warmup + run.duration));
+            .push(took.saturating_sub(run.warmup + run.duration));
         Ok(report)
     }
 }

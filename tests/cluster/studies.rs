@@ -199,7 +199,7 @@ fn tuning_names_a_goal_that_it_misses_and_leaves_no_data() {
         --duration 100ms --time 15s --slo p99=1us --out t -o json";
     desk.run(&format!("{tune} --try log.spares=0"), &[USAGE]);
     let found = desk.run(
-        &format!("{tune} --try log.spares=2"),
+        &format!("{tune} --try shards.poll_us=0"),
         &[LIMIT_MISSED, INVALID, USAGE],
     );
     assert_eq!(

@@ -5,7 +5,7 @@
 //! | who | gets |
 //! | --- | --- |
 //! | the logs | all, in the order in which they ask. A log that waits has a larger batch |
-//! | other reads and writes | two thirds at most, piece by piece, so that a log never waits behind many |
+//! | other reads and writes | two thirds, or all beside idle logs; piece by piece, so a log never waits behind many |
 //! | of those, chores that can wait | half of the bytes and a quarter of the operations; less if the logs need it |
 
 use super::budgets::Timeline;
@@ -15,6 +15,9 @@ use std::time::Duration;
 
 /// However busy the logs are, chores are slowed only by this factor.
 const SLOWEST_CHORES: u64 = 5;
+
+/// A replay has the whole disk if no log has written for this long.
+const IDLE_NS: u64 = 20_000_000;
 
 /// The limits of a disk, and what is booked of them.
 #[derive(Debug, Default)]
@@ -28,6 +31,8 @@ pub struct DiskBudget {
     chores: Timeline,
     /// How far the bytes were booked ahead at the last operation.
     backlog_ns: AtomicU64,
+    /// When the logs count as idle, unless one writes again.
+    idle_from_ns: AtomicU64,
 }
 
 impl DiskBudget {
@@ -57,6 +62,7 @@ impl DiskBudget {
 
     /// Books the next write of a log, whose size is not known yet. Returns the time until it may begin.
     pub(crate) fn book_write(&self, now_ns: u64) -> u64 {
+        self.idle_from_ns.store(now_ns + IDLE_NS, Relaxed);
         let bytes_ns = self.bytes.ahead_ns(now_ns + DISK_BURST_NS);
         self.operations
             .book(self.operation_ns, now_ns)
@@ -95,10 +101,13 @@ impl DiskBudget {
         let mut left = bytes;
         while left > 0 {
             let piece = left.min(DISK_OPERATION_BYTES);
-            let (share_ns, debt_ns) = (
-                self.hurried_ns(piece),
-                self.debt_ns(now_ns() + DISK_BURST_NS),
-            );
+            let is_idle = now_ns() >= self.idle_from_ns.load(Relaxed);
+            let share_ns = if is_idle {
+                self.cost_ns(piece)
+            } else {
+                self.hurried_ns(piece)
+            };
+            let debt_ns = self.debt_ns(now_ns() + DISK_BURST_NS);
             let wait_ns = self
                 .cold
                 .book(share_ns + debt_ns.min(2 * share_ns), now_ns());
@@ -209,7 +218,7 @@ mod tests {
                 .poll(&mut Context::from_waker(Waker::noop()))
                 .is_ready()
         );
-        assert_eq!(now_ns.get() / 10_000_000, 99);
+        assert_eq!(now_ns.get() / 10_000_000, 66);
         assert_eq!(budget.book_write(now_ns.get()), budget.operation_ns);
     }
 }

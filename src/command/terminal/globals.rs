@@ -188,7 +188,6 @@ impl Globals {
     }
 
     /// The same options for nodes that this process has started, whichever the user has named.
-    #[cfg(feature = "etcd")]
     pub(crate) fn for_own_nodes(&self, addresses: &[String]) -> Self {
         Self {
             endpoints: addresses.iter().filter_map(|it| it.parse().ok()).collect(),

@@ -4,6 +4,7 @@
 use crate::storage::device::block::{Block, Slice};
 use crate::storage::device::budgets::Chore;
 use crate::storage::device::disk::{Aside, ColdTask, Disk, OpenMode, WriteToken};
+use crate::storage::device::disk_budget::DiskBudget;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, poll_fn};
@@ -11,6 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -48,6 +50,7 @@ pub(crate) struct TestDisk {
     pub(crate) bookings: Rc<Cell<usize>>,
     /// Computations get a thread, and each pause returns to the test that polls.
     pub(crate) is_concurrent: bool,
+    pub(crate) budget: Option<Arc<DiskBudget>>,
     /// Number of cold reads so far.
     pub(crate) reads: Rc<Cell<usize>>,
     /// In every file, the byte at this offset cannot be read.
@@ -229,6 +232,10 @@ impl Disk for TestDisk {
 
     async fn free_bytes(&self, _path: &Path) -> io::Result<u64> {
         Ok(self.free.get())
+    }
+
+    fn budget(&self) -> Option<Arc<DiskBudget>> {
+        self.budget.clone()
     }
 
     fn book(&self, chore: Chore, pause: Duration) -> Duration {

@@ -11,7 +11,7 @@ use crate::storage::error::StorageError;
 use crate::storage::format::names::SegmentName;
 use crate::storage::format::record::RecordView;
 use crate::storage::log::Log;
-use crate::storage::log::load::Span;
+use crate::storage::log::span::Span;
 use crate::storage::memory::kept_places::{EntryId, KeptPlace};
 use crate::storage::options::Sequence;
 use margay_types::mutant::{self, Mutant};

@@ -11,14 +11,14 @@
 //!               └──────────────── one stretch ───────────────────┘               └─ another ─┘
 //! ```
 
-use crate::limits::{LOAD_GAP_BYTES_MAX, LOAD_SPAN_BYTES_MAX, WRITE_UNIT_BYTES};
+use crate::limits::{LOAD_GAP_BYTES_MAX, LOAD_SPAN_BYTES_MAX};
 use crate::storage::contents::RecordPlace;
-use crate::storage::device::block::Block;
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::payload::{ChunkHeader, Created};
 use crate::storage::format::record::{RecordError, RecordKind, RecordView};
 use crate::storage::log::Log;
+use crate::storage::log::span::{HalfRead, Span};
 use crate::storage::memory::index::IndexItem;
 use margay_types::{GroupId, Index};
 use std::collections::VecDeque;
@@ -32,54 +32,6 @@ pub struct Loaded {
     pub bytes: Vec<u8>,
     /// Index of the last entry.
     pub last: Index,
-}
-
-/// A part of a segment. It keeps the file from being reused.
-#[derive(Clone)]
-pub(super) struct Span<F> {
-    file: F,
-    segment: u32,
-    pub(super) offset: u32,
-    pub(super) length: u32,
-    _pin: Rc<()>,
-}
-
-impl<F: Clone> Span<F> {
-    /// Another part of the same segment.
-    pub(super) fn part(&self, offset: u32, length: u32) -> Self {
-        Self {
-            offset,
-            length,
-            ..self.clone()
-        }
-    }
-
-    /// Reads the span. Returns a block and the offset in it at which the span starts, because reads are aligned.
-    pub(super) async fn read<D: Disk<File = F>>(
-        &self,
-        disk: &D,
-    ) -> Result<(Block, usize), StorageError> {
-        let unit = WRITE_UNIT_BYTES as u64;
-        let start = u64::from(self.offset) / unit * unit;
-        let end = (u64::from(self.offset) + u64::from(self.length)).next_multiple_of(unit);
-        let wanted = usize::try_from(end - start).expect("a span is at most a segment");
-        let (result, block) = disk
-            .read(&self.file, start, Block::for_reading(wanted))
-            .await;
-        let unreadable = |cause: std::io::Error| StorageError::Unreadable {
-            segment: self.segment,
-            offset_bytes: start,
-            cause: cause.into(),
-        };
-        if result.map_err(unreadable)? < wanted {
-            return Err(unreadable(std::io::ErrorKind::UnexpectedEof.into()));
-        }
-        let skipped = u64::from(self.offset) - start;
-        Ok((
-            block,
-            usize::try_from(skipped).expect("less than a write unit"),
-        ))
-    }
 }
 
 /// Items that are close enough together for a single read.
@@ -117,10 +69,15 @@ impl<F: Clone> Stretch<F> {
     async fn load<D: Disk<File = F>>(
         &self,
         disk: &D,
+        half_read: Option<&HalfRead>,
         wanted: Wanted,
         loaded: &mut Loaded,
     ) -> Result<bool, StorageError> {
-        let whole = self.span.read(disk).await;
+        let half_read = half_read.filter(|_| self.items.len() == 1);
+        let whole = match half_read.and_then(|it| it.take(&self.items[0])) {
+            Some(read) => Ok(read),
+            None => self.span.read(disk).await,
+        };
         for item in &self.items {
             let part = self.span.part(item.offset, item.length);
             let alone = match (&whole, self.items.len()) {
@@ -138,6 +95,11 @@ impl<F: Clone> Stretch<F> {
             let bytes = block.bytes().get(start..start + item.length as usize);
             let picked = Picked::of(wanted, &part);
             if !picked.take(item, bytes.unwrap_or_default(), loaded)? {
+                if let (Some(half_read), Ok(read)) = (half_read, whole)
+                    && loaded.last < item.last
+                {
+                    half_read.keep(*item, read);
+                }
                 return Ok(false);
             }
         }
@@ -242,13 +204,18 @@ impl<D: Disk> Log<D> {
             bytes_max,
         };
         let disk = self.disk.clone();
+        // Only on a disk with limits is that worth its memory.
+        let half_read = disk.budget().map(|_| self.half_read.clone());
         async move {
             let mut loaded = Loaded {
                 bytes: Vec::new(),
                 last: first.previous(),
             };
             for stretch in &stretches {
-                if !stretch.load(&disk, wanted, &mut loaded).await? {
+                if !stretch
+                    .load(&disk, half_read.as_ref(), wanted, &mut loaded)
+                    .await?
+                {
                     break;
                 }
             }

@@ -581,6 +581,23 @@ fn neighbouring_batches_are_read_at_once() {
     assert_eq!(disk.reads.get() - before, log.used_segments());
 }
 
+#[test]
+fn on_a_disk_with_limits_a_batch_is_read_once_for_all_its_pieces() {
+    let mut disk = TestDisk::new();
+    disk.budget = crate::storage::DiskBudget::new(Some(500), None).map(Into::into);
+    let mut log = with_groups(&disk, options());
+    let indexes = [1, 2, 3, 4].map(|it| append(&mut log, GROUP, &[it; 100]));
+    settle(&mut log, &disk);
+    let before = disk.reads.get();
+    for index in indexes {
+        assert_eq!(
+            run(log.load(GROUP, index, indexes[3], 1)).unwrap().last,
+            index
+        );
+    }
+    assert_eq!(disk.reads.get() - before, 1);
+}
+
 /// A sector between the two entries cannot be read. It belongs to another group.
 #[test]
 fn what_cannot_be_read_with_its_neighbours_is_read_alone() {

@@ -34,6 +34,7 @@ pub(crate) mod pinned;
 mod received;
 pub(crate) mod room;
 pub(crate) mod space;
+mod span;
 pub(crate) mod tail;
 
 use crate::limits;
@@ -146,6 +147,7 @@ pub struct Log<D: Disk> {
     /// The next group to get a head record in this segment. `None` when every group has one.
     pub(super) heads_from: Option<GroupId>,
     pub(super) failure: Option<StorageError>,
+    half_read: span::HalfRead,
     reported: Vec<(GroupId, WriteId)>,
 }
 

@@ -74,6 +74,7 @@ impl<D: Disk> Log<D> {
             rest: None,
             heads_from: Some(GroupId::SYSTEM),
             failure: None,
+            half_read: super::span::HalfRead::default(),
             reported: Vec::new(),
             options,
             disk,

@@ -1,0 +1,84 @@
+//! Reads a part of a segment.
+
+use crate::limits::WRITE_UNIT_BYTES;
+use crate::storage::device::block::Block;
+use crate::storage::device::disk::Disk;
+use crate::storage::error::StorageError;
+use crate::storage::memory::index::IndexItem;
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+/// Beyond this, the oldest is dropped, and read again if it is needed.
+const HALF_READ_MAX: usize = 4;
+
+/// A part of a segment. It keeps the file from being reused.
+#[derive(Clone)]
+pub(super) struct Span<F> {
+    pub(super) file: F,
+    pub(super) segment: u32,
+    pub(super) offset: u32,
+    pub(super) length: u32,
+    pub(super) _pin: Rc<()>,
+}
+
+impl<F: Clone> Span<F> {
+    /// Another part of the same segment.
+    pub(super) fn part(&self, offset: u32, length: u32) -> Self {
+        Self {
+            offset,
+            length,
+            ..self.clone()
+        }
+    }
+
+    /// Reads the span. Returns a block and the offset in it at which the span starts, because reads are aligned.
+    pub(super) async fn read<D: Disk<File = F>>(
+        &self,
+        disk: &D,
+    ) -> Result<(Block, usize), StorageError> {
+        let unit = WRITE_UNIT_BYTES as u64;
+        let start = u64::from(self.offset) / unit * unit;
+        let end = (u64::from(self.offset) + u64::from(self.length)).next_multiple_of(unit);
+        let wanted = usize::try_from(end - start).expect("a span is at most a segment");
+        let (result, block) = disk
+            .read(&self.file, start, Block::for_reading(wanted))
+            .await;
+        let unreadable = |cause: std::io::Error| StorageError::Unreadable {
+            segment: self.segment,
+            offset_bytes: start,
+            cause: cause.into(),
+        };
+        if result.map_err(unreadable)? < wanted {
+            return Err(unreadable(std::io::ErrorKind::UnexpectedEof.into()));
+        }
+        let skipped = u64::from(self.offset) - start;
+        Ok((
+            block,
+            usize::try_from(skipped).expect("less than a write unit"),
+        ))
+    }
+}
+
+/// What [`Span::read`] returns.
+type Read = (Block, usize);
+
+/// Items of which a load has taken only a part. The index knows no places within an item, so a follower that gets a
+/// large batch in thirty pieces would cost thirty reads of it.
+#[derive(Clone, Default)]
+pub(in crate::storage) struct HalfRead(Rc<RefCell<VecDeque<(IndexItem, Read)>>>);
+
+impl HalfRead {
+    pub(super) fn take(&self, item: &IndexItem) -> Option<Read> {
+        let place = |it: &IndexItem| (it.sequence, it.segment, it.offset, it.length);
+        let mut kept = self.0.borrow_mut();
+        let at = kept.iter().position(|it| place(&it.0) == place(item))?;
+        kept.remove(at).map(|it| it.1)
+    }
+
+    pub(super) fn keep(&self, item: IndexItem, read: Read) {
+        let mut kept = self.0.borrow_mut();
+        kept.truncate(HALF_READ_MAX - 1);
+        kept.push_front((item, read));
+    }
+}

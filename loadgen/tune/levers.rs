@@ -58,6 +58,7 @@ pub(super) fn usual(
         ],
         Goal::Throughput => &[
             (INTERVAL, 2_000),
+            (INTERVAL, 4_000),
             (IN_FLIGHT, 2),
             (IN_FLIGHT, 1),
             (POLL, 2_000),

@@ -21,7 +21,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from cluster import Cluster, ControlGroup, keep, parser_of
+from cluster import Cluster, ControlGroup, keep, parser_of, run_to_end
 from harness import Process, demand
 
 ROUNDS = 5
@@ -65,8 +65,8 @@ def p99_ms(cluster: Any, rate: int, seconds: int) -> float:
 
 
 def busy(stack: ExitStack, cluster: Any, rate: int) -> list[float]:
-    cluster.run_load("--machine map --keyspace large --keys 32000 --size 16KiB --clients 4 --rate 10 --warmup 0s "
-                     "--duration 1s".split())
+    fill = "--machine map --keyspace large --groups 1 --keys 32000 --size 16KiB --clients 4 --rate 10 --duration 1s"
+    run_to_end([cluster.loadgen, "run", "-e", cluster.endpoints, "-o", "json", *fill.split()])
     time.sleep(SETTLE_SECONDS)
     groups = json.loads(cluster.ask("group", "list")[1])["groups"]
     leaders = {it["leader_address"] for it in groups if it["keyspace"] in ("large", "bench-map")}

@@ -19,7 +19,7 @@ from unittest.mock import patch
 
 ROOT = Path(__file__).resolve().parents[1]
 RECORD = "tuning/figures.json"
-PAGES = "README.md", "tuning/README.md", "tuning/targets.md"
+PAGES = "README.md", "tuning/figures.md", "tuning/targets.md"
 HOST = {"cores": 16, "virtual": False, "cpu": "Other", "kernel": "6.1.0-1",
         "disk": {"file_system": "xfs", "write_cache": "write through"}}
 LOAD = {"margay": {"per_s": 70_120, "p50_us": 1600}, "etcd": {"per_s": 10_010, "p50_us": 2000},
@@ -84,9 +84,9 @@ class Measure(unittest.TestCase):
         self.assertEqual(self.git("diff"), "", "run tuning/measure --pages")
 
     def test_a_part_gets_its_commit_and_host_and_the_others_keep_theirs(self) -> None:
-        before, rows = json.loads(self.read(RECORD)), self.read("tuning/README.md").splitlines()
+        before, rows = json.loads(self.read(RECORD)), self.read("tuning/figures.md").splitlines()
         self.measure("followers")
-        after, page = json.loads(self.read(RECORD)), self.read("tuning/README.md")
+        after, page = json.loads(self.read(RECORD)), self.read("tuning/figures.md")
         self.assertEqual(after["followers"]["commit"], self.commit)
         self.assertEqual(after | {"followers": before["followers"]}, before)
         lost = [row for row in rows if row.startswith(("|", "Measured by")) and row not in page.splitlines()]
@@ -98,7 +98,7 @@ class Measure(unittest.TestCase):
     def test_results_become_rows_and_only_cells_that_miss_are_bold(self) -> None:
         self.measure("endurance", "overload", "crowd", "disk")
         self.measure("growth", "state", "healing")
-        manual, targets = self.read("tuning/README.md"), self.read("tuning/targets.md")
+        manual, targets = self.read("tuning/figures.md"), self.read("tuning/targets.md")
         for text in ("median of 3 runs | 0.42 s |", "| 0.40 % of a core |", "| 91 % |", "of 5 a second | 80 % |",
                      "`status` | 1.7 s |", "| 1.9 s / 120 MiB |", "light load, relative to empty nodes | 1.25 |",
                      "| 3.0 GiB |", "(0.5 GiB of `map`, 2 injected faults) | 33 s |"):
@@ -125,7 +125,7 @@ class Measure(unittest.TestCase):
             self.assertIn(text, " ".join(self.read("README.md").split()))
         for text in "| **7.0 (6.0 to 9.0)** | 8 |", "| 7.0 (6.0 to 9.0) | 5 |", "2.00 ms | 0.80 (0.70 to 0.95) | 0.9 |":
             self.assertIn(text, self.read("tuning/targets.md"))
-        self.assertIn("Not measured yet.", self.read("tuning/README.md"))
+        self.assertIn("Not measured yet.", self.read("tuning/figures.md"))
 
     def test_a_quick_run_only_prints(self) -> None:
         self.assertIn(f"| 0.9 s | `followers` at `{self.commit}-tried` |", self.measure("--quick", "followers"))

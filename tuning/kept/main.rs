@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Without `measure` it is the server that those nodes run: the ready machines, and those of `machines`.
-//! `tuning/README.md` describes the scenes. Whatever goes wrong is a panic, which shows the logs of the nodes.
+//! `tuning/figures.md` describes the scenes. Whatever goes wrong is a panic, which shows the logs of the nodes.
 
 #![expect(clippy::print_stdout, reason = "the figures are its result")]
 

@@ -22,6 +22,18 @@ pub(crate) fn cap(cluster: &mut Cluster, mebibytes: u64) {
     }
 }
 
+/// Changes the soft limit of the running nodes.
+fn change_cap(cluster: &Cluster, mebibytes: u64) {
+    for node in &cluster.nodes {
+        let words = [
+            format!("--pid={}", node.process().id()),
+            format!("--data={}:", mebibytes << 20),
+        ];
+        let status = Command::new("prlimit").args(words).status();
+        assert!(status.is_ok_and(|it| it.success()));
+    }
+}
+
 fn formed(nodes: usize) -> Cluster {
     let cluster = Cluster::blank(nodes);
     cluster.succeeds(&[
@@ -176,23 +188,12 @@ fn full_nodes_refuse_live_and_go_on_after_deletions() {
     );
 
     // As if a checkpoint had taken all that was left.
-    for node in &cluster.nodes {
-        let words = [
-            format!("--pid={}", node.process().id()),
-            format!("--data={}", 250 << 20),
-        ];
-        assert!(
-            Command::new("prlimit")
-                .args(words)
-                .status()
-                .unwrap()
-                .success()
-        );
-    }
+    change_cap(&cluster, 250);
     std::thread::sleep(Duration::from_secs(2));
 
     // The session that was refused does it.
     (0..count / 2).for_each(|key| filler.delete(key));
+    change_cap(&cluster, 280);
     assert!(filler.put(0, PATIENCE));
     eventually("the refused key is not used up", || {
         let said = put_at_gateway(&cluster, KEYED);

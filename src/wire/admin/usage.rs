@@ -11,7 +11,7 @@ pub struct UsageRequest;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct UsageReport {
-    /// The memory that is in use, and its limit. `None` if the node cannot tell.
+    /// The memory that is in use or reserved, and its limit. `None` if the node cannot tell.
     pub memory_bytes: Option<(u64, u64)>,
     /// The size of its logs.
     pub log_bytes: u64,

@@ -40,10 +40,12 @@ pub(super) fn usage_part<S: Seams>(groups: &Groups, context: &ShardContext<S>) -
         it.id() != GroupId::SYSTEM && it.machine.state.is_running() && !it.is_rebuilding()
     };
     let mut part = UsageReport::default();
-    part.memory_bytes = context
-        .memory
-        .usage()
-        .map(|it| (it.used_bytes, it.limit_bytes));
+    part.memory_bytes = context.memory.usage().map(|it| {
+        (
+            it.used_bytes + context.memory.reserve_bytes(),
+            it.limit_bytes,
+        )
+    });
     part.log_bytes = context.log.used_bytes();
     part.groups = groups
         .values()

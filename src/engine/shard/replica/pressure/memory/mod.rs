@@ -166,6 +166,11 @@ impl Memory {
         self.under_way_bytes_max
     }
 
+    /// What the node keeps free, and nothing may grow into.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.reserve.bytes()
+    }
+
     /// As of the last tick.
     pub(crate) fn usage(&self) -> Option<MemoryUse> {
         self.usage

@@ -125,8 +125,8 @@ pub(crate) struct Meters {
     counts: Counts,
     /// The time that went into long waits of writes: for the budget, and for the device.
     delays_ns: (u64, u64),
-    /// A device that stalls beyond the budget is not to blame.
-    is_overdrawn: bool,
+    /// So much of the last write is explained by the limits: it was large, or beyond the budget.
+    expected_ns: u64,
     newest_submitted: Sequence,
     /// The write that is being timed, and when it began.
     timed: Option<(Sequence, u64)>,
@@ -171,10 +171,10 @@ impl Meters {
     pub(crate) fn on_write_held(
         &mut self,
         (held_ns, by_budget_ns): (u64, u64),
-        is_overdrawn: bool,
+        expected_ns: u64,
         now_ns: u64,
     ) {
-        self.is_overdrawn = is_overdrawn;
+        self.expected_ns = expected_ns;
         self.counts.holds.record(held_ns);
         self.stages.on_held(held_ns, now_ns);
         if by_budget_ns >= WRITE_DELAYED_NS {
@@ -198,12 +198,9 @@ impl Meters {
         if let Some((_, since_ns)) = self.timed.take_if(|(timed, _)| *timed <= durable) {
             self.counts.writes.record(now_ns - since_ns);
             if now_ns - since_ns >= WRITE_DELAYED_NS {
-                let (budget_ns, device_ns) = &mut self.delays_ns;
-                *(if self.is_overdrawn {
-                    budget_ns
-                } else {
-                    device_ns
-                }) += now_ns - since_ns;
+                let expected_ns = self.expected_ns.min(now_ns - since_ns);
+                self.delays_ns.0 += expected_ns;
+                self.delays_ns.1 += now_ns - since_ns - expected_ns;
             }
         }
     }
@@ -245,6 +242,15 @@ mod tests {
         let quantile = |share| later.since(&earlier).quantile(share).unwrap();
         assert!((0.001..0.002_1).contains(&quantile(0.5)));
         assert!((0.067..0.135).contains(&quantile(0.99)));
+    }
+
+    #[test]
+    fn the_device_is_not_blamed_for_the_time_that_its_limits_explain() {
+        let mut meters = Meters::default();
+        meters.on_write_held((0, 0), 35_000_000, 0);
+        meters.on_write_submitted(Sequence(1), 0);
+        meters.on_write_completed(Sequence(1), 36_000_000);
+        assert_eq!(meters.take_delays_ns(), (35_000_000, 1_000_000));
     }
 
     #[test]

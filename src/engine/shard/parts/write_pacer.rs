@@ -70,6 +70,11 @@ impl WritePacer {
         now_ns < self.submitted_ns + self.interval_ns
     }
 
+    /// The time that a device with just these limits needs for what it was given.
+    pub(crate) fn expected_ns(&self, now_ns: u64) -> u64 {
+        self.budget.as_ref().map_or(0, |it| it.debt_ns(now_ns))
+    }
+
     /// Is more asked of the disk than it can do in the time for which a batch may wait?
     pub(crate) fn is_overdrawn(&self, now_ns: u64) -> bool {
         now_ns < self.overdrawn_until_ns

@@ -56,7 +56,7 @@ impl<S: Seams> ShardContext<S> {
         {
             let held = pacer.on_submitted(newest, bytes, self.now_ns);
             self.meters
-                .on_write_held(held, pacer.is_overdrawn(self.now_ns), self.now_ns);
+                .on_write_held(held, pacer.expected_ns(self.now_ns), self.now_ns);
         }
     }
 

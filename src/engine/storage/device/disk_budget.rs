@@ -81,7 +81,7 @@ impl DiskBudget {
     }
 
     /// The time until all that is booked is paid for.
-    fn debt_ns(&self, now_ns: u64) -> u64 {
+    pub(crate) fn debt_ns(&self, now_ns: u64) -> u64 {
         self.operations
             .ahead_ns(now_ns)
             .max(self.bytes.ahead_ns(now_ns))

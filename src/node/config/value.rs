@@ -59,16 +59,31 @@ pub(super) fn blocks(setting: &Setting, text: &str) -> Result<u64, String> {
 /// Operations a second, or `none`.
 pub(super) fn iops(setting: &Setting, text: &str) -> Result<Option<u64>, String> {
     (text.trim() != NONE)
-        .then(|| number(setting, text.trim()))
+        .then(|| number(setting, text.trim()).map_err(|it| format!("{it}, or {NONE}")))
         .transpose()
 }
 
-/// Bytes a second, as in `125MiB` or `125 MiB/s`, or `none`.
+/// Bytes a second, as in `125MiB` or `125 MB/s`, or `none`.
 pub(super) fn bandwidth(setting: &Setting, text: &str) -> Result<Option<u64>, String> {
     let text = text.trim().trim_end_matches("/s");
-    (text != NONE)
-        .then(|| within(setting, size(text)?))
-        .transpose()
+    if text == NONE {
+        return Ok(None);
+    }
+    if ["Mb", "Gb", "bit", "bps"]
+        .iter()
+        .any(|it| text.ends_with(it))
+    {
+        return Err("that may mean bits: write the bytes of a second, such as 125MB".to_owned());
+    }
+    // Providers count in millions. If one means MiB, the lower limit does no harm.
+    let bytes = match text
+        .strip_suffix("MB")
+        .and_then(|it| it.trim().parse::<u64>().ok())
+    {
+        Some(millions) => millions.saturating_mul(1_000_000),
+        None => size(text)?,
+    };
+    within(setting, bytes).map(Some)
 }
 
 /// A limit of memory, or `auto`.
@@ -96,8 +111,18 @@ fn within(setting: &Setting, number: u64) -> Result<u64, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::setting::{LISTEN, SEGMENT_BYTES, SPARES};
+    use super::super::setting::{DISK_BANDWIDTH, LISTEN, SEGMENT_BYTES, SPARES};
     use super::*;
+
+    #[test]
+    fn a_bandwidth_is_read_as_providers_write_it() {
+        let read = |text| bandwidth(&DISK_BANDWIDTH, text);
+        assert_eq!(
+            ["125 MB/s", "2MiB", "none"].map(read),
+            [Ok(Some(125_000_000)), Ok(Some(2 << 20)), Ok(None)]
+        );
+        assert!(read("1Gb").unwrap_err().contains("bits") && read("125").is_err());
+    }
 
     #[test]
     fn sizes_are_written_with_and_without_a_unit() {

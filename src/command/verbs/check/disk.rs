@@ -24,7 +24,7 @@ pub(super) struct CheckDisk {
     #[command(flatten)]
     settings: SettingOptions,
 
-    /// Also find disk.iops and disk.bandwidth; this takes all of the disk for 6 s
+    /// Also find disk.iops and disk.bandwidth; loads the disk for 6 s
     #[arg(long)]
     measure: bool,
 }

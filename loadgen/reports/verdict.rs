@@ -87,6 +87,8 @@ pub(crate) fn demand_valid(report: &Report) -> Result<(), Failure> {
             "the run is invalid: the generator was too slow, or too many operations were not sent";
         let remedy = if report.is_limited_by_generator() {
             faster
+        } else if generator.unsent_count > 0 && generator.refused_count > 0 {
+            "lower --rate: the cluster refused commands as overload"
         } else if generator.unsent_count > 0 {
             "lower --rate, or raise --in-flight or --patience"
         } else {

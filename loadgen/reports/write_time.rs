@@ -55,11 +55,12 @@ fn advice(times: CommandTimes, settings: &BTreeMap<String, String>) -> String {
     let pacing = Vec::from_iter(PACING.into_iter().filter(is_set)).join(" or ");
     let batch = match times.paced_ns > times.batch_ns / 2 {
         true => &format!("batch: {pacing} held the writes back"),
-        false => "batch: the disk was busy; try log.in_flight_writes, or disk.iops if it throttles",
+        false if is_set(&"disk.iops") => "batch: the disk was busy; disk.iops may be too high",
+        false => "batch: the disk was busy; try disk.iops, or log.in_flight_writes for large ones",
     };
     let quorum = match pacing.is_empty() {
         true => "quorum: network and followers; try shards.poll_us, or disk.iops if they throttle",
-        false => &format!("quorum: network and followers, whose writes wait for {pacing}"),
+        false => &format!("quorum: network and followers, which wait for their disks or {pacing}"),
     };
     let disk = "disk: if it throttles, set disk.iops and disk.bandwidth below its limits";
     let apply = "applying: spread the load over more groups and more shards.cores";
@@ -87,7 +88,7 @@ mod tests {
         (times.commands, times.batch_ns, times.disk_ns) = (2, 8_000, 3_000);
         let told = |times| WriteTime::new(times, &settings).unwrap();
         assert_eq!(told(times).stages()[..2], [("batch", 4.0), ("disk", 1.5)]);
-        assert!(told(times).advice.contains("log.in_flight_writes"));
+        assert!(told(times).advice.contains("may be too high"));
         times.paced_ns = 7_000;
         assert_eq!(told(times).advice, "batch: disk.iops held the writes back");
         times.apply_ns = 9_000;

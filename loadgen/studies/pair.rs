@@ -43,7 +43,13 @@ pub(crate) fn execute(options: &Run, runs: &[Run; 2]) -> Result<(), Failure> {
     for round in 1..=options.rounds {
         for side in turns(round) {
             let name = format!("round {round} of {}, {}", options.rounds, SIDES[side]);
-            let named = |failure: Failure| failure.with("in", &name);
+            let named = |failure: Failure| {
+                // Half a round would keep `compare` from reading the whole ones.
+                for side in sides.iter().filter(|_| stop.demand_no_signal().is_err()) {
+                    let _ = std::fs::remove_dir_all(side.join(format!("{round:03}")));
+                }
+                failure.with("in", &name)
+            };
             let run = &runs[side];
             let mut testbed = prepare(run, console.without_stages(), &stop).map_err(named)?;
             testbed.round = Some(format!("{started_us}-{round}"));

@@ -220,7 +220,10 @@ impl Step {
         let done = operations.value(Metric::Done).unwrap_or_default() * report.workload.duration_s;
         let share = done / due.max(1) as f64;
         if share < DONE_MIN {
-            missed.push(format!("{:.1} % done in time", share * 100.0));
+            missed.push(format!(
+                "{:.1} % done in time",
+                (share * 1_000.0).floor() / 10.0
+            ));
         }
         let verdict = report.verdict.as_ref();
         Self {

@@ -154,6 +154,9 @@ impl<'a> Advice<'a> {
                 "result   nothing helped for sure: keep your settings, or give more --time"
                     .to_owned()
             }
+            (false, false) if !self.notes().is_empty() => {
+                "result   nothing helped, but the notes leave a doubt".to_owned()
+            }
             (false, false) => "result   nothing helped: keep your settings".to_owned(),
         });
         lines.join("\n")

@@ -476,8 +476,9 @@ impl Leader<'_> {
     ) {
         let newest = self.checkpoints.newest;
         let mut streams = self.state.streams.outgoing.iter();
-        let awaits_offer =
-            streams.any(|it| it.to == member && !it.has_offered(newest, context.now_ns));
+        let awaits_offer = self.is_housekeeping()
+            || self.checkpoints.writing.is_some()
+            || streams.any(|it| it.to == member && !it.has_offered(newest, context.now_ns));
         let lacks_newest = |it: MemberProgress| {
             it.number == member
                 && if it.applies {

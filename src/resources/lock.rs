@@ -296,6 +296,7 @@ impl Machine for Locks {
     /// Version 2 notes when each lock was granted.
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
+    const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
     /// `Acquire`.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[1];
 

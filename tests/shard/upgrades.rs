@@ -330,3 +330,15 @@ fn a_version_that_the_last_release_lacks_is_neither_offered_nor_taken_before_fin
         );
     }
 }
+
+#[test]
+fn a_keyspace_of_a_ready_machine_can_begin_with_each_of_its_versions() {
+    let registry = margay_machine::Registry::new()
+        .machine::<margay_resources::map::Map>("map")
+        .machine::<margay_resources::kv::Kv>("kv")
+        .machine::<margay_resources::lock::Locks>("lock")
+        .machine::<margay_resources::queue::Queues>("queue");
+    for name in registry.names() {
+        assert!(registry.can_begin_with(name, 1), "{name}");
+    }
+}

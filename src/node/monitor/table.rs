@@ -167,9 +167,9 @@ metrics! {
         WRITE_TIME: Histogram "log_write_duration_seconds" [], "Latency of log writes",
             "Time of a durable write to the log, as its shard sees it.",
             |it| &it.counts.writes;
-        WRITE_HOLD: Histogram "log_hold_duration_seconds" [], "Wait for the budget",
-            "Time for which the limits of the disk, or the interval between writes, held a write back.",
-            |it| &it.counts.holds;
+        WRITE_HOLD: Counter "log_held_seconds_total" [], "Wait for the budget",
+            "Time for which the limits of the disk, or the interval between writes, held writes back.",
+            |it| vec![(Vec::new(), it.counts.holds.sum_seconds())];
         WRITTEN: Counter "log_written_bytes_total" [], "Log writes",
             "Bytes that were written to the logs.",
             |it| sum(it, |pulse| pulse.written_bytes);

@@ -37,6 +37,7 @@ mod types;
 pub use encoding::codec::{Decode, DecodeOwned, Encode};
 pub use encoding::digest::Digest;
 pub use encoding::pieces::{Arena, DecodeError, Sink, Source, Stream};
+pub use entries::command_digest::CommandDigest;
 pub use entries::command_header::{
     COMMAND_HEADER_BYTES, CommandHeader, CommandView, HeaderError, Level,
 };

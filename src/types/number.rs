@@ -102,7 +102,7 @@ impl Rules {
     pub const ACCESS: Self = Self::new(10);
     /// The first rules by which frames have checksums, moves of nodes are counted, and leaders hold for a backup.
     pub const TRUST: Self = Self::new(11);
-    /// Version 4 of the machine `kv`, with a grace for leases, and version 2 of `lock`.
+    /// Version 4 of the machine `kv`, with a grace for leases, version 2 of `lock`, and digests of commands.
     pub const GRACE: Self = Self::new(12);
     /// The newest rules that this version knows.
     pub const NEWEST: Self = Self::GRACE;

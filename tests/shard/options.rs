@@ -47,7 +47,7 @@ fn alter(world: &mut World, leader: usize, to: Vec<u8>) -> OptionsAnswer {
     change(world, leader, OptionsChange::new(from, to, false))
 }
 
-fn put(
+pub(crate) fn put(
     world: &mut World,
     (client, session): (&mut Client, Session),
     sequence: u64,

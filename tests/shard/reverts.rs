@@ -5,9 +5,11 @@
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::forgetting::{SECOND, count, health, standing};
 use crate::memory::{state, until_equal};
+use crate::options::{create_map, put};
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_raft::Standing;
+use margay_resources::map::Put;
 use margay_types::{GroupId, Term};
 use margay_wire::Refusal;
 
@@ -138,18 +140,34 @@ fn a_client_that_goes_back_does_not_get_the_output_of_a_forgotten_command() {
 }
 
 #[test]
-fn the_log_on_disk_tells_a_forgotten_command_from_a_repeated_one() {
-    let (mut world, mut client, session) = past();
-    demand_only_the_same_command(&mut world, &mut client, session);
-    count(&mut world, &mut client, session, 2..250);
-    demand_only_the_same_command(&mut world, &mut client, session);
-    let repeated: Vec<u64> = (2..250)
-        .rev()
-        .map(|it| client.count(&mut world, session, (it, 1), 0))
-        .collect();
-    for request in repeated {
-        assert!(matches!(client.wait(&mut world, request), Told::Done(_)));
+fn a_checkpoint_tells_a_forgotten_command_from_a_repeated_one() {
+    let mut world = formed(1, 0);
+    let leader = create_map(&mut world);
+    let mut client = Client::connect(&mut world, leader, 1);
+    let (idle, busy) = (client.open(&mut world), client.open_many(&mut world, 1)[0]);
+    let first = put(&mut world, (&mut client, idle), 1, b"a");
+    for sequence in 1..=40 {
+        put(&mut world, (&mut client, busy), sequence, b"a").unwrap();
     }
+    world.steps(100);
+    world.crash(leader);
+    world.start(leader);
+    world.steps(SECOND);
+    let mut client = Client::connect(&mut world, leader, 2);
+    let request = client.send_attach(&mut world, idle.attached.session);
+    let idle = client.bound(&mut world, request);
+    assert_eq!(put(&mut world, (&mut client, idle), 1, b"a"), first);
+    let other = postcard::to_allocvec(&Put {
+        key: b"b",
+        value: b"",
+    })
+    .unwrap();
+    let request = client.command(&mut world, idle, (1, 1), (1, &other));
+    let told = client.wait(&mut world, request);
+    assert!(
+        matches!(told, Told::Refused(Refusal::UnknownSession)),
+        "{told:?}"
+    );
 }
 
 #[test]

@@ -16,6 +16,10 @@ use margay_types::{OperationId, SequenceNumber, SessionId};
 use zerocopy::little_endian::{U16, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
+/// Gives a command up under its sequence number: where it is applied first, the command of that
+/// number never is.
+pub const SKIP: OperationId = OperationId::new(0xFFFF);
+
 /// Size of the header.
 pub const COMMAND_HEADER_BYTES: usize = 24;
 

@@ -269,7 +269,7 @@ fn encode_sessions(sessions: &SessionTable, mut events: Option<KnownEvents>, sin
             sink.put(&output.code.number().to_le_bytes());
             put_bytes(sink, output.bytes());
             if events.is_some() {
-                supplement::write_awaited(output, sink);
+                supplement::write_behind_output(output, sink);
             }
         }
         if let Some(events) = &mut events {

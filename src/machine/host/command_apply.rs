@@ -6,6 +6,7 @@
 //!   number >  applied + 1   `NotNext`; never executed, and the number stays free
 //! ```
 
+use crate::entries::command_digest::CommandDigest;
 use crate::entries::command_header::{CommandView, Level};
 use crate::entries::limits::OUTPUT_OVERHEAD_BYTES;
 use crate::entries::payload::Callback;
@@ -21,8 +22,8 @@ use crate::sessions::session::{CachedOutput, Standing};
 use crate::shared::session_map::Slot;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
-use margay_types::SessionId;
 use margay_types::mutant::{self, Mutant};
+use margay_types::{Rules, SequenceNumber, SessionId};
 
 impl Host {
     pub(crate) fn apply_command(
@@ -104,6 +105,9 @@ impl Host {
         answers.push_applied(recipient, entry.index, event_counter, code);
         let mut cached =
             CachedOutput::new(entry.index, event_counter, code, answers.effects.output());
+        if self.rules >= Rules::GRACE {
+            cached.digest = CommandDigest::of(command);
+        }
         if command.level == Level::Linearizable && answers.events().len() > of_timers {
             cached = cached.awaiting(awaited(entry, &answers.events()[of_timers..]));
         }
@@ -202,6 +206,22 @@ impl Host {
             return Err(Code::CacheFull);
         }
         Ok(())
+    }
+
+    /// Is it proven that another command was applied under this number? Under an idempotency key, the first output
+    /// answers any command.
+    #[must_use]
+    pub fn has_applied_another(
+        &self,
+        (session, sequence): (SessionId, SequenceNumber),
+        digest: CommandDigest,
+    ) -> bool {
+        let slot = self
+            .sessions
+            .find(session)
+            .filter(|_| !self.is_keyed(session));
+        slot.and_then(|it| self.sessions.at(it).output(sequence))
+            .is_some_and(|it| it.digest.contradicts(digest))
     }
 
     /// A number that was applied already: what came of it then.

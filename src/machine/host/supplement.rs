@@ -1,7 +1,8 @@
 //! The parts that checkpoints have in addition since format 3: events, timers, and skipped callbacks.
 //!
 //! ```text
-//!  behind each output     receivers: count u64, and if there are any: time u64, (session u64, number u64)*
+//!  behind each output     receivers: count u32 | since rules 12: digest of the command u32
+//!                         | if there are receivers: time u64, (session u64, number u64)*
 //!  behind each session    overflow u32 | since rules 9: flags u32 (revoked, owned) | events: count u64
 //!                         | if owned: principal u64 | (index u64, ordinal u64, the first time: time u64, bytes)*
 //!  behind all sessions    timers ever set u64 | timers: count u64, (key 16, deadline u64, period u64, creation u64)*
@@ -12,6 +13,7 @@
 
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
 use crate::encoding::trial;
+use crate::entries::command_digest::CommandDigest;
 use crate::entries::payload::Callback;
 use crate::host::skips::Skips;
 use crate::interface::timers::{Timer, Timers};
@@ -109,24 +111,29 @@ impl KnownEvents {
     }
 }
 
-pub(super) fn write_awaited(output: &CachedOutput, sink: &mut dyn Sink) {
+pub(super) fn write_behind_output(output: &CachedOutput, sink: &mut dyn Sink) {
+    let digest = u64::from(output.digest.0) << 32;
     let Some(awaited) = output.awaited() else {
-        return put(sink, [0]);
+        return put(sink, [digest]);
     };
     put(
         sink,
-        [awaited.receivers.len() as u64, awaited.time.number()],
+        [
+            digest | awaited.receivers.len() as u64,
+            awaited.time.number(),
+        ],
     );
     for (session, number) in &awaited.receivers {
         put(sink, [session.number(), *number]);
     }
 }
 
-pub(super) fn read_awaited(
-    output: CachedOutput,
+pub(super) fn read_behind_output(
+    mut output: CachedOutput,
     bytes: &mut Stream,
 ) -> Result<CachedOutput, DecodeError> {
-    let count = bytes.u64()?;
+    let count = bytes.u32()?;
+    output.digest = CommandDigest(bytes.u32()?);
     if count == 0 {
         return Ok(output);
     }

@@ -417,7 +417,7 @@ fn decode_session(
         let code = Code::from_number(bytes.u16()?).ok_or(DecodeError)?;
         let output = CachedOutput::new(index, event_counter, code, bytes.bytes()?);
         session.keep(match has_events {
-            true => supplement::read_awaited(output, bytes)?,
+            true => supplement::read_behind_output(output, bytes)?,
             false => output,
         });
     }

@@ -18,9 +18,7 @@ use margay_types::OperationId;
 /// Ids from here up are the host's own.
 pub const OPERATION_ID_RESERVED: u16 = 0xFF00;
 
-/// Gives a command up under its sequence number: where it is applied first, the command of that
-/// number never is.
-pub const SKIP: OperationId = OperationId::new(0xFFFF);
+pub use crate::entries::command_header::SKIP;
 
 /// A command of machine `M`, as a client calls it.
 pub trait Command<M: Machine>: Encode {

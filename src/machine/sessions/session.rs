@@ -13,6 +13,7 @@
 //! * Neither of the two ever goes back.
 //! * `cached_bytes` is the sum over `outputs`.
 
+use crate::entries::command_digest::CommandDigest;
 use crate::entries::limits::OUTPUT_OVERHEAD_BYTES;
 use crate::results::code::Code;
 use crate::results::event::Awaited;
@@ -52,6 +53,8 @@ pub(crate) struct CachedOutput {
     pub(crate) event_counter: u64,
     /// The result code.
     pub(crate) code: Code,
+    /// That of its command. Unknown if the command was applied before rules 12.
+    pub(crate) digest: CommandDigest,
     bytes: Bytes,
 }
 
@@ -69,6 +72,7 @@ impl CachedOutput {
             index,
             event_counter,
             code,
+            digest: CommandDigest::UNKNOWN,
             bytes,
         }
     }

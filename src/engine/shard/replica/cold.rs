@@ -29,8 +29,6 @@ pub(crate) enum LoadFor {
     Apply,
     /// The entries are searched for skips.
     Skips,
-    /// The entries from this one on are compared with repeated commands.
-    Duplicates(Index),
     /// The entries are to be sent to a follower that is far behind.
     Append {
         /// The member to send them to.

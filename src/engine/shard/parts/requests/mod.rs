@@ -2,7 +2,6 @@
 
 pub(crate) mod askers;
 pub(crate) mod attachments;
-pub(crate) mod digest;
 pub(crate) mod door;
 pub(crate) mod origins;
 pub(crate) mod requester;

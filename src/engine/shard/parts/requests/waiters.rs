@@ -9,8 +9,8 @@
 //!   attached   { a#8: another connection }              answered together with a#8
 //! ```
 
-use crate::shard::parts::requests::digest::CommandDigest;
 use crate::shard::parts::requests::requester::Requester;
+use margay_machine::CommandDigest;
 use margay_types::{Index, SequenceNumber, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -216,10 +216,10 @@ mod tests {
     fn whoever_waits_for_a_session_is_taken_and_nobody_else() {
         let mut waiters = Waiters::default();
         let name = |session, sequence| (SessionId::new(session), SequenceNumber::new(sequence));
-        waiters.attach(name(8, 3), requester(1), CommandDigest::ANY);
-        waiters.attach(name(9, 3), requester(2), CommandDigest::ANY);
-        waiters.attach(name(9, 7), requester(3), CommandDigest::ANY);
-        waiters.attach(name(10, 1), requester(4), CommandDigest::ANY);
+        waiters.attach(name(8, 3), requester(1), CommandDigest::UNKNOWN);
+        waiters.attach(name(9, 3), requester(2), CommandDigest::UNKNOWN);
+        waiters.attach(name(9, 7), requester(3), CommandDigest::UNKNOWN);
+        waiters.attach(name(10, 1), requester(4), CommandDigest::UNKNOWN);
         let taken = waiters.take_attached_of(SessionId::new(9));
         assert_eq!(taken, [requester(2), requester(3)]);
         assert_eq!(waiters.count(), 2);
@@ -229,11 +229,11 @@ mod tests {
     fn everybody_attached_to_a_command_is_answered_with_it() {
         let mut waiters = Waiters::default();
         let name = (SessionId::new(9), SequenceNumber::new(3));
-        waiters.attach(name, requester(1), CommandDigest::ANY);
-        waiters.attach(name, requester(2), CommandDigest::ANY);
+        waiters.attach(name, requester(1), CommandDigest::UNKNOWN);
+        waiters.attach(name, requester(2), CommandDigest::UNKNOWN);
         assert_eq!(
             waiters.take_attached(name),
-            [requester(1), requester(2)].map(|to| (to, CommandDigest::ANY))
+            [requester(1), requester(2)].map(|to| (to, CommandDigest::UNKNOWN))
         );
         assert_eq!(waiters.count(), 0);
     }

@@ -5,9 +5,8 @@ use crate::shard::parts::requests::attachments::Attachment;
 use crate::shard::parts::requests::requester::Purpose;
 use crate::shard::parts::stages::Stages;
 use crate::shard::parts::{Requester, Seams};
-use crate::shard::replica::group::duplicates::Duplicate;
 use crate::shard::replica::{Leader, ShardContext};
-use margay_machine::{Answers, Code, Host, HostAnswer, Outcome, Recipient};
+use margay_machine::{Answers, Code, Host, HostAnswer, Recipient};
 use margay_types::{ClientId, Index, SequenceNumber, SessionId};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::refusal::Refusal;
@@ -123,8 +122,13 @@ impl Leader<'_> {
                         None => {}
                     }
                     for (to, digest) in self.state.waiters.take_attached(name) {
-                        let duplicate = Duplicate { to, name, digest };
-                        self.answer_attached(context, duplicate, head, &answer);
+                        if self.machine.host.has_applied_another(name, digest) {
+                            context.refuse(to, head, &Refusal::UnknownSession);
+                        } else if waits {
+                            self.answer_when_received(context, to, name);
+                        } else {
+                            respond(context, to, head, &answer);
+                        }
                     }
                     if leaves_number_free(answer.code) {
                         self.forget_numbers(context, session, head);
@@ -177,22 +181,6 @@ impl Leader<'_> {
         let incarnation = self.identity.created().recovery_number;
         let attached = opened(&self.machine.host, session, incarnation);
         context.attach(to, head, attachment, attached);
-    }
-
-    #[cold]
-    fn answer_attached<S: Seams>(
-        &mut self,
-        context: &mut ShardContext<S>,
-        duplicate: Duplicate,
-        head: ResponseHead,
-        answer: &HostAnswer<'_>,
-    ) {
-        let (session, sequence) = duplicate.name;
-        if let Outcome::Decided { index, .. } = self.machine.host.outcome(session, sequence) {
-            self.check_duplicate(context, index, duplicate);
-        } else {
-            respond(context, duplicate.to, head, answer);
-        }
     }
 
     /// A command was not applied when its turn came. The later ones of its session that were counted are not applied

@@ -162,10 +162,6 @@ impl Group {
     ) {
         match (purpose, result) {
             (LoadFor::Skips, result) => self.on_skips_loaded(context, result),
-            (LoadFor::Duplicates(first), result) => {
-                let records = result.map(|it| it.bytes).unwrap_or_default();
-                self.on_duplicates_loaded(context, first, &records);
-            }
             (LoadFor::Apply, Ok(records)) => {
                 self.on_committed_loaded(context, records.bytes);
             }

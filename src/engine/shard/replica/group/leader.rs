@@ -24,7 +24,6 @@ use crate::shard::replica::group::LogTail;
 use crate::shard::replica::group::agenda::OnAgenda;
 use crate::shard::replica::group::applying::Loading;
 use crate::shard::replica::group::committed::Committed;
-use crate::shard::replica::group::duplicates::Duplicates;
 use crate::shard::replica::group::events::listeners::{Listeners, Way};
 use crate::shard::replica::group::lease::RoundStarts;
 use crate::shard::replica::group::machine::MachineInstance;
@@ -126,7 +125,6 @@ pub(crate) struct LeaderState {
     pub(crate) reconfiguration: Reconfiguration,
     pub(super) round_starts: RoundStarts,
     pub(super) freeing: Freeing,
-    pub(super) duplicates: Duplicates,
 }
 
 impl Group {
@@ -397,7 +395,6 @@ impl Leader<'_> {
         refusal: &Refusal,
     ) {
         self.refuse_waits(context);
-        self.refuse_duplicates(context);
         for requester in self.state.renewals.take_all() {
             context.refuse(requester, self.head(), refusal);
         }
@@ -428,7 +425,6 @@ impl LeaderState {
             housekeeping: Index::ZERO,
             tick: Index::ZERO,
             freeing: Freeing::default(),
-            duplicates: Duplicates::default(),
             refresh: Index::ZERO,
             hears_since: None,
             expires_from: inherited,

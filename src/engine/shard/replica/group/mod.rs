@@ -19,7 +19,6 @@ pub(crate) mod budget;
 mod committed;
 mod connections;
 pub(crate) mod driver;
-mod duplicates;
 pub(crate) mod events;
 pub(crate) mod freeing;
 pub(crate) mod invariants;

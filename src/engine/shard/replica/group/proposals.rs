@@ -13,13 +13,11 @@ use crate::limits::{
     WAITERS_MAX,
 };
 use crate::shard::parts::requests::attachments::Attachment;
-use crate::shard::parts::requests::digest::CommandDigest;
 use crate::shard::parts::requests::sequencing::Place;
 use crate::shard::parts::{Requester, Seams};
-use crate::shard::replica::group::duplicates::Duplicate;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::record;
-use margay_machine::{CommandView, Outcome, SKIP};
+use margay_machine::{CommandDigest, CommandView, Outcome, SKIP};
 use margay_raft::{EntryKind, ProposeError};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, Rules, SequenceNumber, SessionId};
@@ -236,15 +234,13 @@ impl Leader<'_> {
         command: &CommandView<'_>,
     ) -> Result<(), Refusal> {
         let (has_applied_own_term, sequence) = (self.has_applied_own_term(), command.sequence);
-        // Under an idempotency key, the first output answers any command.
-        let digest = match self.machine.host.is_keyed(session) {
-            true => CommandDigest::ANY,
-            false => CommandDigest::of(command),
-        };
+        let (name, digest) = ((session, sequence), CommandDigest::of(command));
+        if self.machine.host.has_applied_another(name, digest) {
+            return Err(Refusal::UnknownSession);
+        }
         match self.machine.host.outcome(session, sequence) {
-            Outcome::Decided { index, .. } => {
-                let name = (session, sequence);
-                self.check_duplicate(context, index, Duplicate { to, name, digest });
+            Outcome::Decided { .. } => {
+                self.answer_when_received(context, to, name);
                 Ok(())
             }
             Outcome::Gone if has_applied_own_term => Err(Refusal::OutputGone),
@@ -254,7 +250,7 @@ impl Leader<'_> {
                         retry_after_ms: OVERLOADED_RETRY_MS,
                     });
                 }
-                self.state.waiters.attach((session, sequence), to, digest);
+                self.state.waiters.attach(name, to, digest);
                 Ok(())
             }
             Outcome::NoSession(_) if has_applied_own_term => Err(self.machine.why_missing(session)),

@@ -4,6 +4,7 @@ use crate::shared::guide::Heads;
 use crate::shared::map::PREFETCHED_KEYS_MIN;
 use crate::shared::together::TOGETHER_MAX;
 use crate::shared::tree::Tree;
+use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::ops::RangeBounds;
 
@@ -76,6 +77,26 @@ impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> BytesMap<K, V> {
         Q: Borrow<[u8]> + Ord + ?Sized,
     {
         self.tree.take(key)
+    }
+
+    /// The number of keys before `key`. It takes as long as a search.
+    #[must_use]
+    pub fn rank<Q>(&self, key: &Q) -> usize
+    where
+        K: Borrow<Q>,
+        Q: Borrow<[u8]> + Ord + ?Sized,
+    {
+        self.tree.rank(key)
+    }
+
+    /// Removes up to `count` keys from this [rank](Self::rank) on, and returns them with their values.
+    pub fn take_run(&mut self, rank: usize, count: usize) -> Vec<(K, V)> {
+        self.tree.take_run(rank, count)
+    }
+
+    /// Sets many values. Neighbouring keys that come in order share a search.
+    pub fn insert_run(&mut self, entries: impl IntoIterator<Item = (K, V)>) {
+        self.tree.insert_run(entries.into_iter());
     }
 
     /// All keys and values, in the order of the keys.

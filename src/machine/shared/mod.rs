@@ -5,6 +5,7 @@ mod bytes_map;
 mod guide;
 mod map;
 mod prefetch;
+mod runs;
 pub(crate) mod session_map;
 mod together;
 mod tree;

@@ -27,7 +27,7 @@ const NODE_MIN: usize = NODE_MAX / 4;
 #[derive(Clone, Debug)]
 pub(crate) struct Tree<K, V, G = ()> {
     pub(super) root: Arc<Node<K, V, G>>,
-    len: usize,
+    pub(super) len: usize,
 }
 
 #[derive(Debug)]
@@ -41,6 +41,8 @@ pub(super) enum Node<K, V, G> {
 pub(super) struct Child<K, V, G> {
     pub(super) from: K,
     pub(super) node: Arc<Node<K, V, G>>,
+    /// The entries of all leaves below it.
+    pub(super) size: usize,
 }
 
 /// The result of an insertion.
@@ -120,6 +122,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
             let first = Child {
                 from: split.from.clone(),
                 node: Arc::clone(&self.root),
+                size: self.len - split.size,
             };
             self.root = Arc::new(Node::inner(with_room([first, split].into_iter())));
         }
@@ -134,13 +137,18 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
     {
         let value = Node::take(&mut self.root, key, false)?;
         self.len -= 1;
+        self.lower_root();
+        Some(value)
+    }
+
+    #[inline]
+    pub(super) fn lower_root(&mut self) {
         while let Node::Inner(children, _) = &*self.root
             && children.len() <= 1
         {
             let only = children.first().map(|only| Arc::clone(&only.node));
             self.root = only.unwrap_or_else(|| Arc::new(Node::leaf(Vec::new())));
         }
-        Some(value)
     }
 
     pub(crate) fn first(&self) -> Option<(&K, &V)> {
@@ -216,11 +224,11 @@ fn count_leading<K, T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     at + usize::from(items.get(at).is_some_and(&is_before))
 }
 
-fn guide_of_leaf<K, V, G: Upkeep<K>>(entries: &[(K, V)]) -> G {
+pub(super) fn guide_of_leaf<K, V, G: Upkeep<K>>(entries: &[(K, V)]) -> G {
     G::of(entries.iter().map(|(key, _)| key))
 }
 
-fn guide_of_inner<K, V, G: Upkeep<K>>(children: &[Child<K, V, G>]) -> G {
+pub(super) fn guide_of_inner<K, V, G: Upkeep<K>>(children: &[Child<K, V, G>]) -> G {
     G::of(children.iter().skip(1).map(|child| &child.from))
 }
 
@@ -300,6 +308,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
                 }
                 let split = next.map(|entries| Child {
                     from: entries[0].0.clone(),
+                    size: entries.len(),
                     node: Arc::new(Self::leaf(entries)),
                 });
                 Inserted {
@@ -310,11 +319,14 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
             Self::Inner(children, guide) => {
                 let at = place_of(children, guide, &key);
                 let mut inserted = Arc::make_mut(&mut children[at].node).insert(key, value);
+                children[at].size += usize::from(inserted.is_new);
                 if let Some(split) = inserted.split.take() {
+                    children[at].size -= split.size;
                     let next = put(children, at + 1, split);
                     *guide = guide_of_inner(children);
                     inserted.split = next.map(|children| Child {
                         from: children[0].from.clone(),
+                        size: children.iter().map(|it| it.size).sum(),
                         node: Arc::new(Self::inner(children)),
                     });
                 }
@@ -353,6 +365,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
                 let at = near.start
                     + count_leading::<K, _>(&children[1..][near], |it| it.from.borrow() <= key);
                 let value = Self::take(&mut children[at].node, key, is_found)?;
+                children[at].size -= 1;
                 settle(children, at);
                 if children.len() < count {
                     *guide = guide_of_inner(children);
@@ -384,7 +397,10 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
 }
 
 /// A child has lost an entry: if little is left of it, it becomes one with a neighbour.
-fn settle<K: Ord + Clone, V: Clone, G: Upkeep<K>>(children: &mut Vec<Child<K, V, G>>, at: usize) {
+pub(super) fn settle<K: Ord + Clone, V: Clone, G: Upkeep<K>>(
+    children: &mut Vec<Child<K, V, G>>,
+    at: usize,
+) {
     let len = children[at].node.len();
     if len >= NODE_MIN {
         return;
@@ -404,6 +420,7 @@ fn settle<K: Ord + Clone, V: Clone, G: Upkeep<K>>(children: &mut Vec<Child<K, V,
         return;
     };
     let next = children.remove(left + 1);
+    children[left].size += next.size;
     let node = Arc::make_mut(&mut children[left].node);
     node.absorb(next.from, Arc::unwrap_or_clone(next.node));
 }

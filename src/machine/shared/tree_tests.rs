@@ -32,6 +32,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
                     let from = if at == 0 { from } else { Some(&child.from) };
                     let next = children.get(at + 1).map(|next| &next.from);
                     let found = child.node.check(from, next.or(below), false);
+                    assert_eq!(child.size, found.1);
                     assert!(depth.is_none_or(|depth| depth == found.0));
                     (depth, count) = (Some(found.0), count + found.1);
                 }
@@ -48,6 +49,8 @@ enum Step {
     Change(u16, u32),
     Remove(u16),
     RemoveFrom(u16, u16),
+    TakeRun(u16, u16),
+    InsertRun(u16, u16),
     Copy,
 }
 
@@ -58,6 +61,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (key(), any::<u32>()).prop_map(|(key, value)| Step::Change(key, value)),
         2 => key().prop_map(Step::Remove),
         1 => (key(), 0..400_u16).prop_map(|(from, count)| Step::RemoveFrom(from, count)),
+        1 => (key(), 0..400_u16).prop_map(|(from, count)| Step::TakeRun(from, count)),
+        1 => (key(), 0..400_u16).prop_map(|(from, count)| Step::InsertRun(from, count)),
         1 => Just(Step::Copy),
     ]
 }
@@ -90,29 +95,52 @@ fn compare_with_plain_map<K: Ord + Clone + Debug, G: Upkeep<K>>(
                     assert_eq!(tree.take(&key), plain.remove(&key));
                 }
             }
+            Step::TakeRun(from, count) => {
+                let taken = tree.take_run(tree.rank(&key_of(from)), count.into());
+                assert!(
+                    plain
+                        .extract_if(key_of(from).., |_, _| true)
+                        .take(count.into())
+                        .eq(taken)
+                );
+            }
+            Step::InsertRun(from, count) => {
+                let run = (from..from + count).map(|it| (key_of(it), from.into()));
+                tree.insert_run(run.clone());
+                plain.extend(run);
+            }
             Step::Copy => copies.push((tree.clone(), plain.clone())),
         }
     }
     copies.push((tree, plain));
     let keys = Vec::from_iter((0..4_100).map(key_of));
     for (tree, plain) in &copies {
-        tree.check();
-        assert!(tree.iter().eq(plain.iter()) && tree.iter_rev().eq(plain.iter().rev()));
-        assert_eq!(
-            (tree.first(), tree.last()),
-            (plain.first_key_value(), plain.last_key_value())
-        );
-        for keys in keys.chunks(15) {
-            let expected = keys.iter().map(|key| plain.get(key));
-            let found = tree.get_together(keys.iter());
-            assert!(expected.eq(found[..keys.len()].iter().copied()));
-        }
-        for key in keys.iter().step_by(37) {
-            assert_eq!(tree.get(key), plain.get(key));
-            for start in [Bound::Included(key), Bound::Excluded(key)] {
-                let expected = plain.range((start, Bound::Unbounded));
-                assert!(tree.iter_from(start).take(100).eq(expected.take(100)));
-            }
+        demand_equal(tree, plain, &keys);
+    }
+}
+
+fn demand_equal<K: Ord + Clone + Debug, G: Upkeep<K>>(
+    tree: &Tree<K, u32, G>,
+    plain: &BTreeMap<K, u32>,
+    keys: &[K],
+) {
+    tree.check();
+    assert!(tree.iter().eq(plain.iter()) && tree.iter_rev().eq(plain.iter().rev()));
+    assert_eq!(
+        (tree.first(), tree.last()),
+        (plain.first_key_value(), plain.last_key_value())
+    );
+    for keys in keys.chunks(15) {
+        let expected = keys.iter().map(|key| plain.get(key));
+        let found = tree.get_together(keys.iter());
+        assert!(expected.eq(found[..keys.len()].iter().copied()));
+    }
+    for key in keys.iter().step_by(37) {
+        assert_eq!(tree.get(key), plain.get(key));
+        assert_eq!(tree.rank(key), plain.range(..key).count());
+        for start in [Bound::Included(key), Bound::Excluded(key)] {
+            let expected = plain.range((start, Bound::Unbounded));
+            assert!(tree.iter_from(start).take(100).eq(expected.take(100)));
         }
     }
 }

@@ -1,0 +1,129 @@
+//! Counts, removes and inserts runs of neighbouring keys, without a search for each.
+
+use crate::shared::guide::{Guide, NODE_MAX, Upkeep};
+use crate::shared::tree::{Node, Tree, find, guide_of_inner, guide_of_leaf, place_of, settle};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::borrow::Borrow;
+
+impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
+    /// The number of keys before `key`.
+    pub(crate) fn rank<Q>(&self, key: &Q) -> usize
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+        G: Guide<Q>,
+    {
+        let (mut node, mut rank) = (&*self.root, 0);
+        loop {
+            match node {
+                Node::Inner(children, guide) => {
+                    let at = place_of(children, guide, key);
+                    rank += children[..at].iter().map(|it| it.size).sum::<usize>();
+                    node = &children[at].node;
+                }
+                Node::Leaf(entries, guide) => {
+                    return rank + find(entries, guide, key).unwrap_or_else(|at| at);
+                }
+            }
+        }
+    }
+
+    /// Removes up to `count` entries from this rank on, and returns them in order.
+    pub(crate) fn take_run(&mut self, rank: usize, count: usize) -> Vec<(K, V)> {
+        let count = count.min(self.len.saturating_sub(rank));
+        let mut taken = Vec::with_capacity(count);
+        while taken.len() < count {
+            let root = Arc::make_mut(&mut self.root);
+            self.len -= root.drain_leaf(rank, count - taken.len(), &mut taken);
+            self.lower_root();
+        }
+        taken
+    }
+
+    /// Inserts entries in any order. That is fastest if they ascend, with no key of the tree between them.
+    pub(crate) fn insert_run(&mut self, entries: impl Iterator<Item = (K, V)>) {
+        let mut entries = entries.peekable();
+        while let Some((key, value)) = entries.next() {
+            self.insert(key.clone(), value);
+            if entries.peek().is_some() {
+                let next = &mut |after: &K, below: Option<&K>| {
+                    entries.next_if(|(it, _)| after < it && below.is_none_or(|below| it < below))
+                };
+                self.len += Arc::make_mut(&mut self.root).fill_leaf(&key, None, next);
+            }
+        }
+    }
+}
+
+impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
+    /// Removes up to `count` entries from the leaf that has this rank. Returns how many.
+    fn drain_leaf(&mut self, mut rank: usize, count: usize, taken: &mut Vec<(K, V)>) -> usize {
+        match self {
+            Self::Leaf(entries, guide) => {
+                let count = count.min(entries.len() - rank);
+                taken.extend(entries.drain(rank..rank + count));
+                if count == 1 {
+                    guide.remove(rank);
+                } else {
+                    *guide = guide_of_leaf(entries);
+                }
+                count
+            }
+            Self::Inner(children, guide) => {
+                let (mut at, width) = (0, children.len());
+                while rank >= children[at].size {
+                    rank -= children[at].size;
+                    at += 1;
+                }
+                let count = Arc::make_mut(&mut children[at].node).drain_leaf(rank, count, taken);
+                children[at].size -= count;
+                if children[at].size == 0 {
+                    children.remove(at);
+                } else {
+                    settle(children, at);
+                }
+                if children.len() < width {
+                    *guide = guide_of_inner(children);
+                }
+                count
+            }
+        }
+    }
+
+    /// Fills the leaf of `key`, right behind that key. `next` gives an entry between two keys. Returns how many it gave.
+    fn fill_leaf(
+        &mut self,
+        key: &K,
+        below: Option<&K>,
+        next: &mut impl FnMut(&K, Option<&K>) -> Option<(K, V)>,
+    ) -> usize {
+        match self {
+            Self::Leaf(entries, guide) => {
+                let first = find(entries, guide, key).expect("the key was just inserted");
+                let mut at = first;
+                while entries.len() < NODE_MAX
+                    && let Some(entry) = next(
+                        &entries[at].0,
+                        entries.get(at + 1).map(|it| &it.0).or(below),
+                    )
+                {
+                    at += 1;
+                    entries.insert(at, entry);
+                }
+                if at > first {
+                    *guide = guide_of_leaf(entries);
+                }
+                at - first
+            }
+            Self::Inner(children, guide) => {
+                let at = place_of(children, guide, key);
+                let (child, later) = children[at..].split_first_mut().expect("it is a place");
+                let below = later.first().map(|it| &it.from).or(below);
+                let count = Arc::make_mut(&mut child.node).fill_leaf(key, below, next);
+                child.size += count;
+                count
+            }
+        }
+    }
+}

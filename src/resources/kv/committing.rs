@@ -13,9 +13,6 @@ use alloc::boxed::Box;
 use core::borrow::Borrow;
 use margay_machine::{Apply, Commit, Context, Decode, Shortage};
 
-/// A leader counts this many keys of a deletion. If there are more, it reckons with all keys of the store.
-const COUNTED_KEYS_MAX: usize = 16 * KEYS_AT_ONCE_MAX;
-
 impl Kv {
     /// Which way a transaction would take. A query cannot pause, so it has the plain limits.
     pub(super) fn check(&self, txn: &Txn<'_>) -> Result<Committed, Refused> {
@@ -80,22 +77,20 @@ impl Kv {
         Ok(run.execute(&mut self.state, txn, fuel))
     }
 
-    /// About the memory that the deletions of a [`Transaction`](super::Transaction) take.
-    pub(super) fn deletion_bytes(&self, txn: &Txn<'_>) -> usize {
-        let versions = &self.state.versions;
-        let ranges = txn.steps.iter().filter_map(|step| match step {
+    /// The number of keys in each range that a transaction may delete.
+    fn deletion_sizes(&self, txn: &Txn<'_>) -> impl Iterator<Item = usize> {
+        txn.steps.iter().filter_map(|step| match step {
             Step::Delete(keys) if !matches!(keys, Keys::One(_)) => {
-                Some(versions.living(*keys, &[]))
+                Some(self.state.versions.ranks(*keys, &[]).len())
             }
             Step::Delete(_) | Step::Put(_) | Step::Read(_) | Step::If { .. } => None,
-        });
-        let count = ranges.flatten().take(COUNTED_KEYS_MAX).count();
-        DELETION_BYTES
-            * if count < COUNTED_KEYS_MAX {
-                count
-            } else {
-                versions.live.len()
-            }
+        })
+    }
+
+    /// About the memory that the deletions of a [`Transaction`](super::Transaction) take.
+    pub(super) fn deletion_bytes(&self, txn: &Txn<'_>) -> usize {
+        let count: usize = self.deletion_sizes(txn).sum();
+        count.min(self.state.versions.live.len()) * DELETION_BYTES
     }
 }
 
@@ -112,26 +107,11 @@ impl Apply<Txn<'_>> for Kv {
     }
 
     fn growth_bytes(&self, txn: &Txn<'_>) -> usize {
-        let (mut deleted, mut visited) = (0, 0);
-        for step in &txn.steps {
-            if let Step::Delete(keys) = step
-                && !matches!(keys, Keys::One(_))
-            {
-                if visited > KEYS_AT_ONCE_MAX {
-                    return KEYS_AT_ONCE_MAX * DELETION_BYTES;
-                }
-                let count = self
-                    .state
-                    .versions
-                    .living(*keys, &[])
-                    .take(KEYS_AT_ONCE_MAX + 1)
-                    .count();
-                visited += count;
-                // A deletion of more keys is refused.
-                deleted += if count > KEYS_AT_ONCE_MAX { 0 } else { count };
-            }
-        }
-        deleted * DELETION_BYTES
+        // A deletion of more keys is refused.
+        let allowed = self
+            .deletion_sizes(txn)
+            .filter(|it| *it <= KEYS_AT_ONCE_MAX);
+        allowed.sum::<usize>().min(KEYS_AT_ONCE_MAX) * DELETION_BYTES
     }
 
     fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {

@@ -256,7 +256,7 @@ impl Answer<As<'_, Range<'_>>> for Kv {
 
     fn answer<'a>(&'a self, As(caller, range): As<'_, Range<'_>>, _: &View) -> Self::Output<'a> {
         self.rights(caller)?.demand(Access::Read, range.keys)?;
-        self.range(&range)
+        self.range(&range, usize::MAX)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The limits, leases and history of a store.
 
 use super::history::GRACE;
+use super::reading::UNDONE_CHANGES_MAX;
 use super::*;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -254,6 +255,26 @@ fn a_large_transaction_comes_in_two_pieces() {
     assert_eq!(store.call(&Stage(b"")), Err(Refused::NotStaged));
     store.host.close(others[0]);
     store.call(&Stage(b"")).unwrap();
+}
+
+#[test]
+fn one_page_counts_all_keys_unless_its_state_is_long_past() {
+    let mut store = Store::new();
+    store.fill(5_000, 0);
+    let mut query = Range::new(ALL);
+    (query.at, query.pairs_max) = (At::Revision(store.status().revision), 10);
+    let counted = |store: &Store| {
+        store.host.query(store.session, &query, |page| {
+            page.map(|it| (it.pairs.len(), it.count, it.next.is_some()))
+                .unwrap()
+        })
+    };
+    assert_eq!(counted(&store), (10, 5_000, false));
+    store.call(&Txn::delete(ALL)).unwrap();
+    store.put(b"new", b"");
+    assert_eq!(counted(&store), (10, 5_000, false));
+    (0..UNDONE_CHANGES_MAX / 5_000).for_each(|_| store.fill(5_000, 0));
+    assert_eq!(counted(&store), (10, 2_048, true));
 }
 
 #[test]
@@ -614,7 +635,7 @@ fn the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others() {
         }
         (found, pages)
     };
-    assert_eq!(read(Keys::Prefix(b"q")), (written, 4));
+    assert_eq!(read(Keys::Prefix(b"q")), (written, 1));
     assert_eq!(read(Keys::One(b"never")), (vec![], 1));
     assert_eq!(read(ALL).0.len(), 20_003);
 }

@@ -92,7 +92,8 @@ pub struct Pair<'a> {
     pub version: u64,
     /// The lease with which it ends, or 0.
     pub lease: i64,
-    /// The value, or the beginning of a long one: at most 128 KiB. [`Value`] reads the rest.
+    /// The value, or the beginning of a long one: at most 128 KiB, or 640 for a [`Range`] that names its caller.
+    /// [`Value`] reads the rest.
     #[serde(serialize_with = "whole")]
     pub value: &'a [u8],
     /// The length of the whole value; 0 if values were not asked for.

@@ -1,6 +1,8 @@
 //! The answers to queries. No answer takes long, or is too large for a frame.
 
 use super::commands::{Committed, Refused};
+use core::cell::LazyCell;
+use margay_machine::shared::prefetch_ends;
 
 use super::keys::Position;
 use super::machine::Kv;
@@ -21,19 +23,30 @@ const PAGE_BYTES_MAX: usize = 512 << 10;
 /// A page ends when it has looked at this many keys or changes. Test: `pages_of_a_pinned_state_add_up_to_it`.
 pub(super) const PAGE_VISITS_MAX: usize = 2_048;
 
-/// Keys with fewer versions than this are asked where they change next, which spares reading the changes of all others.
+/// Up to this many keys are asked where they change next, which spares reading the changes of all others.
 /// Test: `the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others`.
-const SKIP_VISITS_MAX: usize = 512;
+const SKIP_KEYS_MAX: usize = 4_096;
 
-/// A pair has at most this much of its value. Test: `a_large_transaction_comes_in_two_pieces`.
+/// A count of an older state undoes up to this many changes. Beyond that, its keys are counted page by page.
+/// Test: `one_page_counts_all_keys_unless_its_state_is_long_past`.
+pub(super) const UNDONE_CHANGES_MAX: usize = 16_384;
+
+/// To step over so few keys or changes is cheaper than any short cut.
+const STEPS_MIN: usize = 32;
+
+/// What a pair has of a long value. Test: `a_large_transaction_comes_in_two_pieces`.
 const VALUE_HEAD_BYTES_MAX: usize = 128 << 10;
 
 /// The encoded numbers of a pair have at most this many bytes.
 const PAIR_OVERHEAD_BYTES: usize = 64;
 
-fn pair<'a>(key: &'a SharedBytes, version: &'a Version, value_bytes_max: Option<u32>) -> Pair<'a> {
+fn pair<'a>(
+    key: &'a SharedBytes,
+    version: &'a Version,
+    value_bytes_max: Option<usize>,
+) -> Pair<'a> {
     let value = value_bytes_max.map_or(&[][..], |_| version.value());
-    let bytes = VALUE_HEAD_BYTES_MAX.min(value_bytes_max.unwrap_or(0) as usize);
+    let bytes = value_bytes_max.unwrap_or(0);
     Pair {
         key: key.borrow(),
         position: version.position(),
@@ -49,21 +62,33 @@ const fn pair_bytes(pair: &Pair<'_>) -> usize {
     pair.key.len() + pair.value.len() + PAIR_OVERHEAD_BYTES
 }
 
+/// `count_from` may know how many keys there are from one on.
 fn fill<'a>(
     page: &mut Page<'a>,
-    range: &Range<'_>,
+    (range, head_bytes): (&Range<'_>, usize),
     found: impl Iterator<Item = (&'a SharedBytes, Option<&'a Version>)>,
+    count_from: impl Fn(&[u8]) -> Option<u64>,
 ) {
-    let mut bytes = 0;
+    let (mut bytes, mut beyond_limit) = (0, 0);
     for (visits, (key, version)) in found.enumerate() {
-        if visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX {
+        let is_full = visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX;
+        beyond_limit += usize::from(page.count >= range.pairs_max);
+        if (beyond_limit == STEPS_MIN || (is_full && beyond_limit > 0))
+            && let Some(rest) = count_from(key.borrow())
+        {
+            page.count += rest;
+            return;
+        }
+        if is_full {
             page.next = Some(key.borrow());
             return;
         }
         let Some(version) = version else { continue };
         page.count += 1;
         if page.count <= range.pairs_max {
-            let pair = pair(key, version, range.has_values.then_some(u32::MAX));
+            let room = head_bytes.min(PAGE_BYTES_MAX + VALUE_HEAD_BYTES_MAX - bytes);
+            let pair = pair(key, version, range.has_values.then_some(room));
+            prefetch_ends(pair.value);
             bytes += pair_bytes(&pair);
             page.pairs.push(pair);
         }
@@ -80,7 +105,8 @@ pub(super) enum Previous {
 }
 
 impl Kv {
-    pub(super) fn range(&self, range: &Range<'_>) -> Result<Page<'_>, Refused> {
+    /// A pair has at most `head_bytes` of its value.
+    pub(super) fn range(&self, range: &Range<'_>, head_bytes: usize) -> Result<Page<'_>, Refused> {
         let (history, versions) = (&self.state.history, &self.state.versions);
         let now = Position::after(history.revision());
         let before = match range.at {
@@ -97,19 +123,15 @@ impl Kv {
             count: 0,
             next: None,
         };
-        if before == now {
-            let living = versions.living(range.keys, range.from);
-            fill(
-                &mut page,
-                range,
-                living.map(|(key, version)| (key, Some(version))),
-            );
+        let count =
+            |from: &[u8]| versions.count_before(range.keys, from, before, UNDONE_CHANGES_MAX);
+        if before != now {
+            let found = versions.before(range.keys, range.from, before);
+            fill(&mut page, (range, head_bytes), found, count);
         } else {
-            fill(
-                &mut page,
-                range,
-                versions.before(range.keys, range.from, before),
-            );
+            let living = versions.living(range.keys, range.from);
+            let found = living.map(|(key, version)| (key, Some(version)));
+            fill(&mut page, (range, head_bytes), found, count);
         }
         Ok(page)
     }
@@ -123,17 +145,27 @@ impl Kv {
         history.check_position(query.from)?;
         let end = Position::after(history.revision().min(query.through)).max(query.from);
         let (mut changes, mut next, mut bytes) = (Vec::new(), end, 0);
-        let listed = versions.changes(query.from).take_while(|(it, _)| *it < end);
-        for (visits, (position, key)) in listed.enumerate() {
+        let head_bytes = Some(VALUE_HEAD_BYTES_MAX.min(query.value_bytes_max as usize));
+        let key_count = LazyCell::new(|| versions.count_all(query.keys));
+        let (mut listed, mut visits, mut misses) = (versions.changes(query.from), 0, 0);
+        while let Some((position, key)) = listed.next().filter(|(it, _)| *it < end) {
             if visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX {
-                next = versions
-                    .skip(query.keys, position, SKIP_VISITS_MAX)
-                    .min(end);
+                next = match misses >= STEPS_MIN && *key_count <= SKIP_KEYS_MAX {
+                    true => versions.next_change(query.keys, position).min(end),
+                    false => position,
+                };
                 break;
             }
+            visits += 1;
             if !query.keys.contains(key.borrow()) {
+                misses += 1;
+                // By now, asking the keys costs no more than these misses have.
+                if misses >= STEPS_MIN && misses >= *key_count {
+                    listed = versions.changes(versions.next_change(query.keys, position));
+                }
                 continue;
             }
+            misses = 0;
             let version = versions.made_at(key, position);
             let version = version.expect("a change above the floor has its version");
             let previous = match previous {
@@ -142,8 +174,8 @@ impl Kv {
                 Previous::OfRevision => versions.before_revision_of(version),
             };
             let change = Change {
-                pair: pair(key, version, Some(query.value_bytes_max)),
-                previous: previous.map(|it| pair(key, it, Some(query.value_bytes_max))),
+                pair: pair(key, version, head_bytes),
+                previous: previous.map(|it| pair(key, it, head_bytes)),
             };
             bytes += pair_bytes(&change.pair) + change.previous.as_ref().map_or(0, pair_bytes);
             changes.push(change);
@@ -202,7 +234,7 @@ impl Answer<Range<'_>> for Kv {
 
     fn answer<'a>(&'a self, range: Range<'_>, _: &View) -> Self::Output<'a> {
         self.admit_anonymous()?;
-        self.range(&range)
+        self.range(&range, VALUE_HEAD_BYTES_MAX)
     }
 }
 

@@ -18,6 +18,7 @@ use core::borrow::Borrow;
 use core::iter;
 use core::mem;
 use core::ops::Bound::{Included, Unbounded};
+use core::ops::Range;
 use margay_machine::shared::BytesMap;
 
 /// Size of a version besides its key and value, with its entry in the list of changes. All replicas must agree on it,
@@ -34,6 +35,11 @@ pub(super) const fn version_bytes(key_bytes: usize, value_bytes: usize) -> u64 {
 
 fn bytes_of(key: &SharedBytes, version: &Version) -> u64 {
     version_bytes(Borrow::<[u8]>::borrow(key).len(), version.value().len())
+}
+
+fn ranks<V: Clone>(map: &BytesMap<SharedBytes, V>, keys: Keys<'_>, from: &[u8]) -> Range<usize> {
+    let start = map.rank(Key::of(keys.start().max(from)));
+    start..keys.end().map_or(map.len(), |end| map.rank(Key::of(&end)))
 }
 
 /// A change of a key.
@@ -138,6 +144,41 @@ impl Versions {
         all.take_while(move |(key, _)| keys.contains((*key).borrow()))
     }
 
+    /// The ranks of those keys among all living ones.
+    pub(super) fn ranks(&self, keys: Keys<'_>, from: &[u8]) -> Range<usize> {
+        ranks(&self.live, keys, from)
+    }
+
+    /// The number of a set's keys that are or were there.
+    pub(super) fn count_all(&self, keys: Keys<'_>) -> usize {
+        self.ranks(keys, &[]).len() + ranks(&self.deleted, keys, &[]).len()
+    }
+
+    /// The number of a set's keys, from `from` on, that lived before a position. `None` if that would take a look at
+    /// more than `changes_max` changes.
+    pub(super) fn count_before(
+        &self,
+        keys: Keys<'_>,
+        from: &[u8],
+        position: Position,
+        changes_max: usize,
+    ) -> Option<u64> {
+        let since = self.changes.partition_point(|it| it.position() < position)..self.changes.len();
+        if since.len() > changes_max {
+            return None;
+        }
+        let (mut count, mut end) = (self.ranks(keys, from).len() as u64, self.past.len());
+        for listed in since.rev().filter_map(|it| self.changes.at(it)) {
+            // A creation owns no version, a deletion two, and any other change one.
+            let start = self.past.place_of(listed.owns_from);
+            let (owned, key) = (mem::replace(&mut end, start) - start, listed.key.borrow());
+            if owned != 1 && keys.contains(key) && key >= from {
+                count = count + u64::from(owned) - 1;
+            }
+        }
+        Some(count)
+    }
+
     /// The version before a living one. That one may be so old that the number names a version of another key by now.
     fn before_living(&self, version: &Version) -> Number {
         let is_listed = self
@@ -224,19 +265,18 @@ impl Versions {
             .map(|it| (it.position(), &it.key))
     }
 
-    /// A position before which these keys have no change from `from` on. It is `from` itself if they have too many
-    /// versions to tell.
-    pub(super) fn skip(&self, keys: Keys<'_>, from: Position, visits_max: usize) -> Position {
-        let versions = self
-            .all(keys, &[])
-            .flat_map(|(_, live, past)| live.into_iter().chain(self.past.back_from(past)));
-        let mut positions = versions.map(Version::position);
-        let first = positions
-            .by_ref()
-            .take(visits_max)
-            .filter(|it| *it >= from)
-            .min();
-        positions.next().map_or(first.unwrap_or(NEVER), |_| from)
+    /// The first change of these keys from `from` on. It looks at each of them.
+    pub(super) fn next_change(&self, keys: Keys<'_>, from: Position) -> Position {
+        let first_of_each = self.all(keys, &[]).filter_map(|(_, live, past)| {
+            let versions = live
+                .into_iter()
+                .chain(self.past.search(past, |it| it < from));
+            versions
+                .map(Version::position)
+                .take_while(|it| *it >= from)
+                .last()
+        });
+        first_of_each.min().unwrap_or(NEVER)
     }
 
     fn list(&mut self, key: &SharedBytes, position: Position) {

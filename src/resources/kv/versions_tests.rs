@@ -135,17 +135,27 @@ impl Model {
                     .iter()
                     .map(|key| (&key[..], self.before(key, *at).cloned())))
             );
-            let (later, count) = (
+            let (later, some) = (
                 Position::new(at.revision, at.change + 1),
-                self.of(key).count(),
+                Keys::Between(b"k\x01", b"k\x30"),
             );
-            let next = self.of(key).map(|it| it.0).filter(|it| *it >= later).min();
-            assert_eq!(
-                Some(versions.skip(Keys::One(key), later, count))
-                    .filter(|it| it.revision < u64::MAX),
-                next
-            );
-            assert_eq!(versions.skip(Keys::One(key), later, count - 1), later);
+            for set in [Keys::One(key), some] {
+                let next = self
+                    .changes
+                    .range(later..)
+                    .find(|(_, key)| set.contains(key));
+                assert_eq!(
+                    Some(&versions.next_change(set, later)).filter(|it| it.revision < u64::MAX),
+                    next.map(|it| it.0)
+                );
+                let lived = keys
+                    .iter()
+                    .filter(|it| **it >= key && set.contains(it) && self.before(it, *at).is_some());
+                assert_eq!(
+                    versions.count_before(set, key, *at, usize::MAX),
+                    Some(lived.count() as u64)
+                );
+            }
         }
     }
 }

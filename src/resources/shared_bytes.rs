@@ -47,6 +47,13 @@ impl SharedBytes {
         }
     }
 
+    /// Begins to fetch only what a copy or a drop touches.
+    pub(crate) fn prefetch_counts(&self) {
+        if let Place::Elsewhere(bytes) = &self.0 {
+            prefetch(&bytes[..0]);
+        }
+    }
+
     fn bytes(&self) -> &[u8] {
         match &self.0 {
             Place::Here { len, bytes } => &bytes[..usize::from(*len)],

@@ -8,7 +8,7 @@ use super::leases::LEASE_BYTES;
 use super::machine::{EXPIRY, Ending, Kv, OUTPUT_BYTES, PAUSED, set_timer};
 use super::room::{DELETION_BYTES, TIGHT_VERSIONS_MAX, must_compact_first};
 use super::state::State;
-use super::transaction::{SLICE_KEYS, delete_each};
+use super::transaction::SLICE_KEYS;
 use crate::shared_bytes::SharedBytes;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -81,7 +81,11 @@ impl Kv {
                 .take(SLICE_KEYS)
                 .cloned()
                 .collect();
-            delete_each(&mut self.state, &keys, &mut next);
+            for key in &keys {
+                let lease = self.state.versions.delete(key, next);
+                self.state.leases.attach(key, lease, 0);
+                next.change += 1;
+            }
             if keys.len() < SLICE_KEYS {
                 break;
             }

@@ -16,6 +16,11 @@ use core::borrow::Borrow;
 use core::iter;
 use serde::{Deserialize, Serialize};
 
+/// A version is linked further back only if the one before it is near: reading a distant one would wait for memory. A
+/// search can take only about this many such long steps.
+const LONG_STEPS_MAX: u32 = 64;
+const LINKED_DISTANCE_MIN: u32 = 4_096;
+
 /// What a change made of a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Version {
@@ -75,8 +80,12 @@ impl Old {
 pub(super) type Past = Sequence<Old>;
 
 impl Past {
-    /// The version, as it belongs behind all earlier ones of its key.
-    pub(super) fn linked(&self, version: Version) -> Old {
+    /// The version, as it belongs at a place behind all earlier ones of its key.
+    pub(super) fn linked(&self, version: Version, place: u32) -> Old {
+        let distance = place.wrapping_sub(self.place_of(version.previous));
+        if distance > LINKED_DISTANCE_MIN.max(self.len() / LONG_STEPS_MAX) {
+            return Old::new(version);
+        }
         let near = self.get(version.previous);
         let far = near.and_then(|near| {
             self.get(near.jump)
@@ -93,7 +102,7 @@ impl Past {
     }
 
     pub(super) fn append(&mut self, version: Version) -> Number {
-        self.push(self.linked(version))
+        self.push(self.linked(version, self.len()))
     }
 
     /// This version of a key, and all before it.

@@ -2,9 +2,11 @@
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::mem;
 
-/// A copy costs a count for each block, and a change after it the copy of one block.
-const BLOCK_ITEMS: u32 = 128;
+/// A copy costs a count for each block, and the items of two.
+const BLOCK_ITEMS: usize = 128;
 
 /// The number of an item. Numbers wrap around, so one that is kept for billions of pushes may name another item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,8 +19,11 @@ impl Number {
 
 #[derive(Clone, Debug)]
 pub(super) struct Sequence<T> {
-    /// None is empty. All but the first begin at a multiple of [`BLOCK_ITEMS`].
-    blocks: VecDeque<Arc<VecDeque<T>>>,
+    /// The ends belong to this copy alone, so that a change need not ask whether they are shared.
+    front: VecDeque<T>,
+    /// Each is full.
+    blocks: VecDeque<Arc<Vec<T>>>,
+    back: Vec<T>,
     first: u32,
     len: u32,
 }
@@ -26,7 +31,9 @@ pub(super) struct Sequence<T> {
 impl<T> Default for Sequence<T> {
     fn default() -> Self {
         Self {
+            front: VecDeque::new(),
             blocks: VecDeque::new(),
+            back: Vec::new(),
             first: 0,
             len: 0,
         }
@@ -70,25 +77,24 @@ impl<T: Clone> Sequence<T> {
         self.place_of(number) < self.len
     }
 
-    /// The block of a place, and the place in that block.
-    fn locate(&self, place: u32) -> Option<(usize, usize)> {
-        let aligned = (place < self.len).then(|| place + self.first % BLOCK_ITEMS)?;
-        let within = if aligned < BLOCK_ITEMS {
-            place
-        } else {
-            aligned % BLOCK_ITEMS
-        };
-        Some(((aligned / BLOCK_ITEMS) as usize, within as usize))
-    }
-
     pub(super) fn at(&self, place: u32) -> Option<&T> {
-        self.locate(place)
-            .map(|(block, within)| &self.blocks[block][within])
+        let Some(at) = (place as usize).checked_sub(self.front.len()) else {
+            return self.front.get(place as usize);
+        };
+        match at.checked_sub(self.blocks.len() * BLOCK_ITEMS) {
+            Some(at) => self.back.get(at),
+            None => self.blocks[at / BLOCK_ITEMS].get(at % BLOCK_ITEMS),
+        }
     }
 
     pub(super) fn at_mut(&mut self, place: u32) -> Option<&mut T> {
-        let (block, within) = self.locate(place)?;
-        Arc::make_mut(&mut self.blocks[block]).get_mut(within)
+        let Some(at) = (place as usize).checked_sub(self.front.len()) else {
+            return self.front.get_mut(place as usize);
+        };
+        match at.checked_sub(self.blocks.len() * BLOCK_ITEMS) {
+            Some(at) => self.back.get_mut(at),
+            None => Arc::make_mut(&mut self.blocks[at / BLOCK_ITEMS]).get_mut(at % BLOCK_ITEMS),
+        }
     }
 
     pub(super) fn get(&self, number: Number) -> Option<&T> {
@@ -96,48 +102,42 @@ impl<T: Clone> Sequence<T> {
     }
 
     pub(super) fn last(&self) -> Option<&T> {
-        self.blocks.back()?.back()
+        self.at(self.len.checked_sub(1)?)
     }
 
     pub(super) fn push(&mut self, item: T) -> Number {
         // So many items would take over a hundred gigabytes. A number that has left must not look like a new one.
         assert!(self.len < u32::MAX / 2, "a sequence has {} items", self.len);
         let number = self.end();
-        if self.blocks.is_empty() || number.0.is_multiple_of(BLOCK_ITEMS) {
-            self.blocks
-                .push_back(Arc::new(VecDeque::with_capacity(BLOCK_ITEMS as usize)));
+        if self.back.len() == BLOCK_ITEMS {
+            let full = mem::replace(&mut self.back, Vec::with_capacity(BLOCK_ITEMS));
+            self.blocks.push_back(Arc::new(full));
         }
-        Arc::make_mut(self.blocks.back_mut().expect("there is one now")).push_back(item);
+        self.back.push(item);
         self.len += 1;
         number
     }
 
     pub(super) fn pop(&mut self) -> Option<T> {
-        let block = Arc::make_mut(self.blocks.front_mut()?);
-        let item = block.pop_front();
-        if block.is_empty() {
-            self.blocks.pop_front();
+        if self.front.is_empty() {
+            let block = self.blocks.pop_front().map(Arc::unwrap_or_clone);
+            self.front = block.unwrap_or_else(|| mem::take(&mut self.back)).into();
         }
+        let item = self.front.pop_front()?;
         (self.first, self.len) = (self.first.wrapping_add(1), self.len - 1);
-        item
+        Some(item)
     }
 
     /// The number of items at the front for which this holds.
     pub(super) fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> u32 {
-        let whole = self
-            .blocks
-            .partition_point(|it| it.back().is_some_and(&is_before));
-        let within = self
-            .blocks
-            .get(whole)
-            .map(|it| it.partition_point(is_before));
-        let skipped = if whole == 0 {
-            0
-        } else {
-            (self.first % BLOCK_ITEMS) as usize
-        };
-        within.map_or(self.len, |it| {
-            u32::try_from(whole * BLOCK_ITEMS as usize + it - skipped).expect("it is a place")
-        })
+        let (mut low, mut high) = (0, self.len);
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.at(middle).is_some_and(&is_before) {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        low
     }
 }

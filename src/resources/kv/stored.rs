@@ -173,7 +173,7 @@ fn link(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
                     previous.unwrap_or(Number::NONE)
                 }
             };
-            *past.at_mut(next)? = past.linked(version);
+            *past.at_mut(next)? = past.linked(version, next);
             next += 1;
         }
     }

@@ -167,11 +167,13 @@ impl Run {
                     true
                 }
                 Step::Delete(keys) => {
-                    let living = state.versions.living(*keys, &[]).take(*fuel);
-                    let keys: Vec<SharedBytes> = living.map(|(key, _)| key.clone()).collect();
-                    delete_each(state, &keys, &mut self.position);
-                    let is_done = keys.len() < *fuel;
-                    *fuel -= keys.len().max(1);
+                    let detach = |key: &SharedBytes, lease| state.leases.attach(key, lease, 0);
+                    let count =
+                        state
+                            .versions
+                            .delete_first(*keys, *fuel, &mut self.position, detach);
+                    let is_done = count < *fuel;
+                    *fuel -= count.max(1);
                     is_done
                 }
                 Step::Read(_) | Step::If { .. } => true,
@@ -287,14 +289,6 @@ impl Run {
             Some(_) => None,
             None => Some(value),
         }
-    }
-}
-
-pub(super) fn delete_each(state: &mut State, keys: &[SharedBytes], next: &mut Position) {
-    for key in keys {
-        let lease = state.versions.delete(key, *next);
-        state.leases.attach(key, lease, 0);
-        next.change += 1;
     }
 }
 

@@ -14,6 +14,7 @@ use super::queries::Pair;
 use super::sequence::{Number, Sequence};
 use crate::key::Key;
 use crate::shared_bytes::SharedBytes;
+use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::iter;
 use core::mem;
@@ -24,6 +25,12 @@ use margay_machine::shared::BytesMap;
 /// Size of a version besides its key and value, with its entry in the list of changes. All replicas must agree on it,
 /// so it is a constant and not a measurement.
 const VERSION_OVERHEAD_BYTES: u64 = 240;
+
+/// Keys that are deleted together. They fit into the nearest cache.
+const RUN_KEYS: usize = 256;
+
+/// Reclaiming fetches what it will free this many changes ahead.
+const RECLAIM_AHEAD: u32 = 8;
 
 /// Later than any change.
 const NEVER: Position = Position::new(u64::MAX, u32::MAX);
@@ -341,13 +348,43 @@ impl Versions {
         let Some(old) = self.live.take(key) else {
             return 0;
         };
-        self.list(key, position);
-        let (lease, previous) = (old.lease, self.retire(key, old));
-        self.add_deletion(key, position, previous);
+        let (lease, deletion) = (old.lease, self.end_life(key, old, position));
+        self.deleted.insert(key.clone(), deletion);
         lease
     }
 
-    fn add_deletion(&mut self, key: &SharedBytes, position: Position, previous: Number) {
+    /// Deletes up to `count` keys of a set, and returns how many. `on_deleted` gets each with the lease that it had.
+    pub(super) fn delete_first(
+        &mut self,
+        keys: Keys<'_>,
+        count: usize,
+        next: &mut Position,
+        mut on_deleted: impl FnMut(&SharedBytes, i64),
+    ) -> usize {
+        let ranks = self.ranks(keys, &[]);
+        let count = count.min(ranks.len());
+        for done in (0..count).step_by(RUN_KEYS) {
+            let run = self.live.take_run(ranks.start, RUN_KEYS.min(count - done));
+            run.iter().for_each(|(key, _)| key.prefetch_counts());
+            let deletions = Vec::from_iter(run.into_iter().map(|(key, old)| {
+                on_deleted(&key, old.lease);
+                let deletion = self.end_life(&key, old, *next);
+                next.change += 1;
+                (key, deletion)
+            }));
+            self.deleted.insert_run(deletions);
+        }
+        count
+    }
+
+    /// Records the deletion of a version that was taken from the living ones.
+    fn end_life(&mut self, key: &SharedBytes, old: Version, position: Position) -> Number {
+        self.list(key, position);
+        let previous = self.retire(key, old);
+        self.add_deletion(key, position, previous)
+    }
+
+    fn add_deletion(&mut self, key: &SharedBytes, position: Position, previous: Number) -> Number {
         let deletion = Version {
             revision: position.revision,
             change: position.change,
@@ -358,7 +395,7 @@ impl Versions {
             value: [].as_slice().into(),
         };
         self.past_bytes += bytes_of(key, &deletion);
-        self.deleted.insert(key.clone(), self.past.append(deletion));
+        self.past.append(deletion)
     }
 
     /// Makes a change of another system, whose earlier changes of the key may have been compacted.
@@ -372,7 +409,8 @@ impl Versions {
         } else {
             self.list(key, position);
             let previous = self.deleted.get(key).copied();
-            self.add_deletion(key, position, previous.unwrap_or(self.past.none()));
+            let deletion = self.add_deletion(key, position, previous.unwrap_or(self.past.none()));
+            self.deleted.insert(key.clone(), deletion);
         }
     }
 
@@ -390,6 +428,12 @@ impl Versions {
             && let Some(Listed { key, .. }) = self.changes.pop()
         {
             count -= 1;
+            self.changes
+                .at(RECLAIM_AHEAD)
+                .inspect(|it| it.key.prefetch_counts());
+            self.past
+                .at(RECLAIM_AHEAD)
+                .inspect(|it| it.version.value.prefetch_counts());
             let kept_from = self
                 .changes
                 .at(0)

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct State {
     pub(super) history: History,
+    #[serde(with = "super::stored")]
     pub(super) versions: Versions,
     pub(super) leases: LeaseTable,
     pub(super) id: u64,

@@ -1,4 +1,12 @@
-//! The encoding of [`Versions`], which has no links:
+//! The encodings of [`Versions`], which have no links. Version 4 of the machine writes the history as it lies in memory:
+//!
+//! ```text
+//!   live      key -> version
+//!   history   position -> key, and the versions that this change owns
+//!   three sizes
+//! ```
+//!
+//! Older versions use `Serialize` and `Deserialize` of the type itself:
 //!
 //! ```text
 //!   live      key -> version
@@ -35,14 +43,6 @@ const FIELDS: [&str; 6] = [
 
 impl Serialize for Versions {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let live = Pairs {
-            count: self.live.len(),
-            pairs: || self.live.iter(),
-            prefetch: |key: &&SharedBytes, version: &&Version| {
-                key.prefetch();
-                version.value.prefetch();
-            },
-        };
         let past = Pairs {
             count: self.past_count(),
             pairs: || {
@@ -60,7 +60,7 @@ impl Serialize for Versions {
             prefetch: |_: &Position, key: &&SharedBytes| key.prefetch(),
         };
         let mut fields = serializer.serialize_struct(NAME, FIELDS.len())?;
-        fields.serialize_field(FIELDS[0], &live)?;
+        fields.serialize_field(FIELDS[0], &live_of(self))?;
         fields.serialize_field(FIELDS[1], &past)?;
         fields.serialize_field(FIELDS[2], &changes)?;
         fields.serialize_field(FIELDS[3], &self.live_bytes)?;
@@ -149,35 +149,119 @@ impl Unsorted {
     }
 }
 
-/// Gives each change its versions, and links those of each key. `None` if a version is left over.
-fn link(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
-    let Versions {
-        live,
-        deleted,
-        past,
-        changes,
-        ..
-    } = versions;
+/// Gives each change its versions. `None` if a version is left over.
+fn assign(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
     let mut next = 0;
-    for place in 0..changes.len() {
-        let listed = changes.at_mut(place)?;
-        listed.owns_from = past.number_at(next);
+    for place in 0..versions.changes.len() {
+        let listed = versions.changes.at_mut(place)?;
+        listed.owns_from = versions.past.number_at(next);
         let is_owner = |it: &Owner| Position::new(it.0, it.1) == listed.position();
         while owners.get(next as usize).is_some_and(is_owner) {
-            let (mut version, number) = (past.at(next)?.version.clone(), past.number_at(next));
-            version.previous = match live.get_mut(&listed.key) {
-                Some(living) => core::mem::replace(&mut living.previous, number),
-                None => {
-                    let previous = deleted.get(&listed.key).copied();
-                    deleted.insert(listed.key.clone(), number);
-                    previous.unwrap_or(Number::NONE)
-                }
-            };
-            *past.at_mut(next)? = past.linked(version, next);
             next += 1;
         }
     }
-    (next == past.len()).then_some(())
+    (next == versions.past.len()).then_some(())
+}
+
+/// Links the versions of each key.
+fn link(versions: &mut Versions) -> Option<()> {
+    for place in 0..versions.changes.len() {
+        for owned in versions.places_owned_at(place) {
+            let Versions {
+                live,
+                deleted,
+                past,
+                changes,
+                ..
+            } = versions;
+            let key = &changes.at(place)?.key;
+            let (mut version, number) = (past.at(owned)?.version.clone(), past.number_at(owned));
+            version.previous = match live.get_mut(key) {
+                Some(living) => core::mem::replace(&mut living.previous, number),
+                None => {
+                    let previous = deleted.get(key).copied();
+                    deleted.insert(key.clone(), number);
+                    previous.unwrap_or(Number::NONE)
+                }
+            };
+            *past.at_mut(owned)? = past.linked(version, owned);
+        }
+    }
+    Some(())
+}
+
+/// A change with the versions that it owns.
+type Change<K, V> = (K, [Option<V>; 2]);
+
+fn live_of(versions: &Versions) -> impl Serialize {
+    Pairs {
+        count: versions.live.len(),
+        pairs: || versions.live.iter(),
+        prefetch: |key: &&SharedBytes, version: &&Version| {
+            key.prefetch();
+            version.value.prefetch();
+        },
+    }
+}
+
+/// Writes the encoding of version 4.
+pub(super) fn serialize<S: Serializer>(
+    versions: &Versions,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let change = |(place, (position, key))| {
+        let mut owned = versions.owned_at(place).map(|(_, it)| it);
+        (position, (key, [owned.next(), owned.next()]))
+    };
+    let history = Pairs {
+        count: versions.changes.len() as usize,
+        pairs: || (0..).zip(versions.changes(Position::default())).map(change),
+        prefetch: |_: &Position, (key, [old, _]): &Change<&SharedBytes, &Version>| {
+            key.prefetch();
+            old.inspect(|it| it.value.prefetch());
+        },
+    };
+    let sizes = [
+        versions.live_bytes,
+        versions.past_bytes,
+        versions.floor_bytes,
+    ];
+    (live_of(versions), history, sizes).serialize(serializer)
+}
+
+/// Versions that have only their changes and their past.
+struct History(Versions);
+
+impl<'de> Deserialize<'de> for History {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut read = Versions::default();
+        let on_change = &mut |position, (key, owned): Change<SharedBytes, Version>| {
+            read.changes
+                .push(Listed::new(position, key, read.past.end()));
+            for version in owned.into_iter().flatten() {
+                read.past.push(Old::new(version));
+            }
+        };
+        Each(on_change).deserialize(deserializer)?;
+        Ok(Self(read))
+    }
+}
+
+/// Reads the encoding of version 4.
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Versions, D::Error> {
+    let (live, History(history), [live_bytes, past_bytes, floor_bytes]) =
+        <(_, _, [u64; 3])>::deserialize(deserializer)?;
+    let mut versions = Versions {
+        live,
+        live_bytes,
+        past_bytes,
+        floor_bytes,
+        ..history
+    };
+    link(&mut versions).expect("each version came with its change");
+    Ok(versions)
 }
 
 struct Fields;
@@ -214,7 +298,9 @@ impl<'de> Visitor<'de> for Fields {
             past_bytes: size()?,
             floor_bytes: size()?,
         };
-        let linked = sorted.and_then(|()| link(&mut versions, &read.owners));
+        let linked = sorted
+            .and_then(|()| assign(&mut versions, &read.owners))
+            .and_then(|()| link(&mut versions));
         linked
             .map(|()| versions)
             .ok_or_else(|| A::Error::custom("a version belongs to no change"))

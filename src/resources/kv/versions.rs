@@ -121,14 +121,19 @@ impl Versions {
             .sum();
     }
 
-    /// The versions that the change at this place owns, with their key.
-    fn owned_at(&self, place: u32) -> impl Iterator<Item = (&SharedBytes, &Version)> {
+    /// Where the versions are in the past that the change at this place owns.
+    pub(super) fn places_owned_at(&self, place: u32) -> Range<u32> {
         let [start, end] = [place, place + 1].map(|place| {
             self.changes
                 .at(place)
                 .map_or(self.past.len(), |it| self.past.place_of(it.owns_from))
         });
-        (start..end)
+        start..end
+    }
+
+    /// Those versions, with their key.
+    pub(super) fn owned_at(&self, place: u32) -> impl Iterator<Item = (&SharedBytes, &Version)> {
+        self.places_owned_at(place)
             .filter_map(move |at| Some((&self.changes.at(place)?.key, &self.past.at(at)?.version)))
     }
 

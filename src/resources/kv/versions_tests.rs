@@ -13,10 +13,13 @@ use core::borrow::Borrow;
 use core::cmp::Reverse;
 use margay_machine::testing::Random;
 use margay_machine::{Decode, Encode};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// Position, creation, number, lease and value.
 type Plain = (Position, u64, u64, i64, Vec<u8>);
+
+#[derive(Serialize, Deserialize)]
+struct Version4(#[serde(with = "super::stored")] Versions);
 
 fn plain(it: &Version) -> Plain {
     (
@@ -208,6 +211,11 @@ fn versions_answer_and_are_encoded_like_plain_maps_and_so_are_their_frozen_copie
         for (versions, model, floor) in &frozen {
             assert!(bytes(versions) == model.encoded(*floor), "seed {seed}");
             model.demand_answers_of(versions, &mut random);
+            let newer = bytes(&Version4(versions.clone()));
+            assert!(newer == bytes(&Version4(Versions::decode(&model.encoded(*floor)).unwrap())));
+            let Version4(read) = Version4::decode(&newer).unwrap();
+            assert!(bytes(&read) == model.encoded(*floor), "seed {seed}");
+            model.demand_answers_of(&read, &mut random);
         }
     }
 }

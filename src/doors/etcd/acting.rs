@@ -4,7 +4,8 @@
 
 use super::failure::{NOT_FINALIZED, Result};
 use super::store::Store;
-use margay_client::{ClientError, QueryLevel, Reply, Session};
+use bytes::Bytes;
+use margay_client::{ClientError, QueryLevel, Session};
 use margay_machine::{Command, Decode, Query};
 use margay_resources::kv::{As, Authorize, Caller, Kv, TokenHash};
 use std::marker::PhantomData;
@@ -38,12 +39,16 @@ pub(super) struct Acting<'a> {
 }
 
 /// The answer to a query, whether or not that has named its caller.
-pub(super) struct Answered<Q>(Reply, PhantomData<fn() -> Q>);
+pub(super) struct Answered<Q>(Bytes, PhantomData<fn() -> Q>);
 
 impl<Q: Query<Kv>> Answered<Q> {
+    /// A part of its value, without a copy. It keeps the whole answer in memory.
+    pub(super) fn share(&self, part: &[u8]) -> Bytes {
+        self.0.slice_ref(part)
+    }
+
     pub(super) fn value(&self) -> Result<Q::Output<'_>> {
-        Ok(Decode::decode(&self.0.bytes)
-            .map_err(|error| ClientError::BadAnswer(error.to_string()))?)
+        Ok(Decode::decode(&self.0).map_err(|error| ClientError::BadAnswer(error.to_string()))?)
     }
 }
 
@@ -65,12 +70,12 @@ impl Source<'_> {
         ))
     }
 
-    async fn reply<Q: Query<Kv>>(self, query: &Q, level: QueryLevel) -> Result<Reply> {
+    async fn reply<Q: Query<Kv>>(self, query: &Q, level: QueryLevel) -> Result<Bytes> {
         let answer = match self {
             Self::Session(session) => session.ask(query, level).await,
             Self::Replica(replica) => Box::pin(replica.read(query, QueryLevel::Causal)).await,
         };
-        Ok(answer?.into_reply())
+        Ok(answer?.into_reply().bytes.into())
     }
 }
 

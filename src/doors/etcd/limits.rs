@@ -91,6 +91,9 @@ pub(super) const THREADS_DEFAULT_MAX: usize = 8;
 
 /// What a connection gathers for one write.
 pub(super) const GATHERED_BYTES_MAX: usize = 16 << 10;
+/// The same for a few connections at a time. The others need more writes for a large answer.
+pub(super) const WIDE_GATHERED_BYTES_MAX: usize = 128 << 10;
+pub(super) const WIDE_GATHERINGS_MAX: usize = 16;
 
 /// Streams of one HTTP/2 connection. Its client waits before it opens more.
 pub(super) const CONNECTION_STREAMS_MAX: u32 = 8_192;

@@ -25,6 +25,7 @@ mod passwords;
 mod probes;
 mod protocol;
 mod range;
+mod remainders;
 mod routes;
 mod server;
 mod sessions;

@@ -4,6 +4,7 @@ use super::acting::{Acting, Source};
 use super::failure::Result;
 use super::protocol::messages::{KeyValue, RangeRequest, RangeResponse, RangeStreamResponse};
 use super::protocol::{Dialect, Outlet};
+use super::remainders::Remainders;
 use super::store::Store;
 use super::validation::Operation;
 use crate::room::{Lack, Share};
@@ -41,8 +42,12 @@ pub(super) async fn whole(store: &Store, source: Source<'_>, pair: &Pair<'_>) ->
 }
 
 pub(super) fn key_value(pair: &Pair<'_>, value: Bytes) -> KeyValue {
+    with_bytes(pair, Bytes::copy_from_slice(pair.key), value)
+}
+
+const fn with_bytes(pair: &Pair<'_>, key: Bytes, value: Bytes) -> KeyValue {
     KeyValue {
-        key: Bytes::copy_from_slice(pair.key),
+        key,
         create_revision: pair.created.cast_signed(),
         mod_revision: pair.position.revision.cast_signed(),
         version: pair.version.cast_signed(),
@@ -107,15 +112,21 @@ pub(super) async fn range_stream(
     let message = |response| RangeStreamResponse {
         range_response: Some(response),
     };
-    while scan.read_page(&mut share).await? {
-        if !scan.is_sorted() && !scan.pairs.is_empty() {
-            let page = RangeResponse {
-                kvs: std::mem::take(&mut scan.pairs),
-                ..RangeResponse::default()
-            };
-            outlet.send(message(page)).await?;
-            share.resize(0)?;
+    let mut has_more = scan.read_page(&mut share).await?;
+    while has_more {
+        if scan.is_sorted() || scan.pairs.is_empty() {
+            has_more = scan.read_page(&mut share).await?;
+            continue;
         }
+        let page = RangeResponse {
+            kvs: std::mem::take(&mut scan.pairs),
+            ..RangeResponse::default()
+        };
+        let sent_bytes = share.bytes();
+        // A read that fails must not end the stream in the middle of a message.
+        let (read, sent) = tokio::join!(scan.read_page(&mut share), outlet.send(message(page)));
+        has_more = sent.and(read)?;
+        share.resize(share.bytes() - sent_bytes)?;
     }
     outlet.send(message(scan.finish())).await
 }
@@ -165,6 +176,17 @@ impl<'a> Scan<'a> {
 
     async fn all(mut self, share: &mut Share) -> Result<RangeResponse> {
         while self.read_page(share).await? {}
+        if self.count > self.pairs.len() as u64
+            && !self.is_sorted()
+            && !self.is_filtered()
+            && let (At::Before(state), Some(last)) = (self.at, self.pairs.last())
+        {
+            let count = self.count - self.pairs.len() as u64;
+            self.store
+                .sessions()
+                .remainders
+                .note(state, &last.key, &self.request.range_end, count);
+        }
         Ok(self.finish())
     }
 
@@ -205,21 +227,44 @@ impl<'a> Scan<'a> {
         if page.revision > read_before {
             self.store.newest_read.fetch_max(page.revision, Relaxed);
         }
+        // Only pairs that stay are paid for, so they may keep their page only if all of it stays.
+        let is_shared = !self.is_sorted()
+            && !self.is_filtered()
+            && page
+                .pairs
+                .iter()
+                .all(|it| it.value.len() as u64 == it.value_bytes);
         for pair in page.pairs.iter().filter(|it| passes(request, it)) {
             self.passed += 1;
             if (self.is_sorted() || self.passed <= self.limit()) && self.take_room(pair, share)? {
-                self.pairs.push(whole(self.store, source, pair).await?);
+                self.pairs.push(match is_shared {
+                    true => with_bytes(pair, answer.share(pair.key), answer.share(pair.value)),
+                    false => Box::pin(whole(self.store, source, pair)).await?,
+                });
             }
         }
         if self.pairs.len() as u64 / 2 > self.limit() {
             let dropped: usize = self.sort_and_cut().iter().map(size_bytes).sum();
             share.resize(share.bytes() - dropped)?;
         }
+        Ok(self.pass(&page, &sessions.remainders))
+    }
+
+    /// Moves behind a page, and returns whether another one is needed.
+    fn pass(&mut self, page: &Page<'_>, remainders: &Remainders) -> bool {
         self.count += page.count;
         self.revision.get_or_insert(page.revision);
         (self.at, self.level) = (At::Before(page.before), QueryLevel::Sequential);
         self.from = page.next.unwrap_or_default().to_vec();
-        Ok(page.next.is_some())
+        if page.next.is_some()
+            && self.wanted() == 0
+            && let Some(count) =
+                remainders.find(page.before, &self.request.key, &self.request.range_end)
+        {
+            self.count = count;
+            return false;
+        }
+        page.next.is_some()
     }
 
     /// Returns whether the pair goes into the answer. A client that gives a limit asks again while there is `more`.

@@ -1,6 +1,7 @@
 //! The sessions of a door in its keyspace. Each has a client, and so a connection of its own: no scan or large write is
 //! ahead of a renewal.
 
+use super::remainders::Remainders;
 use super::store::Settings;
 use super::threads::{self, Threads};
 use futures_util::future::{join_all, try_join_all};
@@ -102,6 +103,7 @@ pub(super) struct Sessions {
     pub(super) replica: Session<Kv>,
     /// `writes` has one place for the pieces of a large write.
     pub(super) staging: Mutex<()>,
+    pub(super) remainders: Remainders,
     clients: [Client; 2],
 }
 
@@ -132,6 +134,7 @@ impl Sessions {
             writes: writes.session.giving_up(),
             reads: reads.session,
             staging: Mutex::new(()),
+            remainders: Remainders::default(),
             clients: [writes.client, reads.client],
         }))
     }

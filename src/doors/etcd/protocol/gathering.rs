@@ -3,30 +3,86 @@
 //! The HTTP/2 library flushes after each answer above a kilobyte. So its flushes are put off until it has nothing more
 //! to do.
 
-use crate::etcd::limits::GATHERED_BYTES_MAX;
+use crate::etcd::limits::{GATHERED_BYTES_MAX, WIDE_GATHERED_BYTES_MAX, WIDE_GATHERINGS_MAX};
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// A socket whose flushes wait. Only one task uses it, so its lock is always free.
-pub(in crate::etcd) struct Gathering<S>(Arc<Mutex<BufWriter<S>>>);
+pub(in crate::etcd) struct Gathering<S>(Arc<Mutex<Buffered<S>>>);
+
+/// The connections of this process that may gather more than usual.
+static WIDE: Semaphore = Semaphore::const_new(WIDE_GATHERINGS_MAX);
+
+struct Buffered<S> {
+    socket: S,
+    bytes: Vec<u8>,
+    /// How many of them the socket has taken.
+    written: usize,
+    wide: Option<SemaphorePermit<'static>>,
+}
+
+impl<S: AsyncWrite + Unpin> Buffered<S> {
+    fn poll_write(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if self.wide.is_none() && self.bytes.len() + bytes.len() > GATHERED_BYTES_MAX {
+            self.wide = WIDE.try_acquire().ok();
+        }
+        let limit = self
+            .wide
+            .as_ref()
+            .map_or(GATHERED_BYTES_MAX, |_| WIDE_GATHERED_BYTES_MAX);
+        if self.bytes.len() == limit {
+            ready!(self.poll_drain(context))?;
+        }
+        let room = limit - self.bytes.len();
+        self.bytes.reserve_exact(room);
+        self.bytes
+            .extend_from_slice(&bytes[..bytes.len().min(room)]);
+        Poll::Ready(Ok(bytes.len().min(room)))
+    }
+
+    fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.written < self.bytes.len() {
+            match ready!(
+                Pin::new(&mut self.socket).poll_write(context, &self.bytes[self.written..])
+            )? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                count => self.written += count,
+            }
+        }
+        self.bytes.clear();
+        self.written = 0;
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_drain(context))?;
+        if self.wide.take().is_some() {
+            self.bytes = Vec::new();
+        }
+        Pin::new(&mut self.socket).poll_flush(context)
+    }
+}
 
 /// Runs a conversation on a socket, and flushes whenever that waits or ends. `None` if the socket fails first.
 pub(in crate::etcd) async fn gather<S: AsyncWrite + Unpin, F: Future>(
     socket: S,
     converse: impl FnOnce(Gathering<S>) -> F,
 ) -> Option<F::Output> {
-    let own = Gathering(Arc::new(Mutex::new(BufWriter::with_capacity(
-        GATHERED_BYTES_MAX,
+    let own = Gathering(Arc::new(Mutex::new(Buffered {
         socket,
-    ))));
+        bytes: Vec::new(),
+        written: 0,
+        wide: None,
+    })));
     let mut conversation = pin!(converse(Gathering(Arc::clone(&own.0))));
     poll_fn(|context| {
         let ended = conversation.as_mut().poll(context).map(Some);
-        match Pin::new(&mut *own.socket()).poll_flush(context) {
+        match own.socket().poll_flush(context) {
             Poll::Ready(Err(_)) if ended.is_pending() => Poll::Ready(None),
             // A client that reads nothing must not keep a connection whose conversation is over.
             Poll::Ready(_) | Poll::Pending => ended,
@@ -36,7 +92,7 @@ pub(in crate::etcd) async fn gather<S: AsyncWrite + Unpin, F: Future>(
 }
 
 impl<S> Gathering<S> {
-    fn socket(&self) -> MutexGuard<'_, BufWriter<S>> {
+    fn socket(&self) -> MutexGuard<'_, Buffered<S>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -47,7 +103,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathering<S> {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.socket()).poll_read(context, into)
+        Pin::new(&mut self.socket().socket).poll_read(context, into)
     }
 }
 
@@ -57,7 +113,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.socket()).poll_write(context, bytes)
+        self.socket().poll_write(context, bytes)
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -66,7 +122,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
 
     /// Waits until all is written. A conversation that ends well ends with this.
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.socket()).poll_shutdown(context)
+        ready!(self.socket().poll_drain(context))?;
+        Pin::new(&mut self.socket().socket).poll_shutdown(context)
     }
 }
 
@@ -102,7 +159,7 @@ mod tests {
     async fn the_answers_of_one_turn_leave_in_one_write() {
         let writes = Mutex::default();
         gather(Writes(&writes), async |mut socket| {
-            for count in [3, 1] {
+            for count in [3, 1, 40] {
                 yield_now().await;
                 for _ in 0..count {
                     socket.write_all(&[0; 4_000]).await.unwrap();
@@ -111,6 +168,6 @@ mod tests {
             }
         })
         .await;
-        assert_eq!(*writes.lock().unwrap(), [12_000, 4_000]);
+        assert_eq!(*writes.lock().unwrap(), [12_000, 4_000, 131_072, 28_928]);
     }
 }

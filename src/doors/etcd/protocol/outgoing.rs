@@ -13,6 +13,7 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
+use prost::encoding::{WireType, encode_key, encode_varint};
 use serde_json::{Value, json};
 use std::any::Any;
 use std::io;
@@ -206,7 +207,7 @@ impl Outlet {
         let (dialect, is_stream, bytes) =
             (self.dialect, self.hang_up.is_some(), message.encoded_len());
         if dialect == Dialect::Grpc
-            && bytes > ENCODED_HERE_BYTES_MAX
+            && bytes > SMALL_BYTES_MAX
             && let Some(range) = (&mut message as &mut dyn Any).downcast_mut::<RangeResponse>()
         {
             return Box::pin(self.send_pair_by_pair(std::mem::take(range), bytes)).await;
@@ -246,27 +247,50 @@ impl Outlet {
     /// A range may have most of the store, so it is not encoded as a whole. Its fields may come in any order.
     async fn send_pair_by_pair(&mut self, mut range: RangeResponse, bytes: usize) -> Result<()> {
         const KVS_TAG: u32 = 2;
-        let (pairs, mut buffer) = (std::mem::take(&mut range.kvs), prefix(bytes, 0));
-        prost::Message::encode(&range, &mut buffer).expect("a vector grows");
+        const VALUE_TAG: u32 = 5;
+        let (pairs, mut piece) = (
+            std::mem::take(&mut range.kvs),
+            prefix(bytes, SMALL_BYTES_MAX),
+        );
+        prost::Message::encode(&range, &mut piece).expect("a vector grows");
         self.is_in_message = true;
-        for pair in pairs {
-            prost::encoding::message::encode(KVS_TAG, &pair, &mut buffer);
-            if buffer.len() >= SMALL_BYTES_MAX {
-                self.put_in_pieces(&buffer).await?;
-                buffer.clear();
+        let mut head = Vec::new();
+        for mut pair in pairs {
+            head.clear();
+            begin_field(KVS_TAG, prost::Message::encoded_len(&pair), &mut head);
+            let value = std::mem::take(&mut pair.value);
+            prost::Message::encode_raw(&pair, &mut head);
+            if !value.is_empty() {
+                begin_field(VALUE_TAG, value.len(), &mut head);
+            }
+            for mut rest in [&head[..], &value] {
+                while rest.len() > SMALL_BYTES_MAX - piece.len() {
+                    let (fitting, behind) = rest.split_at(SMALL_BYTES_MAX - piece.len());
+                    piece.extend_from_slice(fitting);
+                    self.put_piece(std::mem::replace(
+                        &mut piece,
+                        Vec::with_capacity(SMALL_BYTES_MAX),
+                    ))
+                    .await?;
+                    rest = behind;
+                }
+                piece.extend_from_slice(rest);
             }
         }
-        self.put_in_pieces(&buffer).await?;
+        self.put_piece(piece).await?;
         self.is_in_message = false;
         Ok(())
     }
 
     async fn put_in_pieces(&self, bytes: &[u8]) -> Result<()> {
         for piece in bytes.chunks(SMALL_BYTES_MAX) {
-            self.patiently(1, self.put(Frame::data(Bytes::copy_from_slice(piece))))
-                .await?;
+            self.put_piece(piece.to_vec()).await?;
         }
         Ok(())
+    }
+
+    async fn put_piece(&self, piece: Vec<u8>) -> Result<()> {
+        self.patiently(1, self.put(Frame::data(piece.into()))).await
     }
 
     async fn put_whole(&self, bytes: Vec<u8>) -> Result<()> {
@@ -339,6 +363,11 @@ fn encode<M: Message>(dialect: Dialect, message: &M, is_stream: bool) -> Vec<u8>
             frame
         }
     }
+}
+
+fn begin_field(tag: u32, bytes: usize, out: &mut Vec<u8>) {
+    encode_key(tag, WireType::LengthDelimited, out);
+    encode_varint(bytes as u64, out);
 }
 
 /// The beginning of a frame for a message of `bytes`, with room for `capacity` more.

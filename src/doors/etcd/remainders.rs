@@ -1,0 +1,65 @@
+//! How many keys remained behind the pages that were served last.
+//!
+//! Each page of a list tells that number. The store counts quickly only near its newest revision, and a long list in a
+//! busy store falls far behind it.
+
+use margay_resources::kv::Position;
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The oldest is forgotten, and its keys are counted again.
+const REMAINDERS_MAX: usize = 128;
+/// Longer bounds are not remembered.
+const BOUND_BYTES_MAX: usize = 2 << 10;
+
+#[derive(Default)]
+pub(super) struct Remainders(Mutex<VecDeque<Remainder>>);
+
+struct Remainder {
+    state: Position,
+    start: Vec<u8>,
+    end: Vec<u8>,
+    count: u64,
+}
+
+impl Remainders {
+    fn all(&self) -> MutexGuard<'_, VecDeque<Remainder>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A state had `count` keys after `last` and before `end`.
+    pub(super) fn note(&self, state: Position, last: &[u8], end: &[u8], count: u64) {
+        if last.len() + end.len() <= BOUND_BYTES_MAX {
+            let (start, end, mut all) = ([last, &[0]].concat(), end.to_vec(), self.all());
+            all.truncate(REMAINDERS_MAX - 1);
+            all.push_front(Remainder {
+                state,
+                start,
+                end,
+                count,
+            });
+        }
+    }
+
+    pub(super) fn find(&self, state: Position, start: &[u8], end: &[u8]) -> Option<u64> {
+        let is_meant = |it: &&Remainder| it.state == state && it.start == start && it.end == end;
+        self.all().iter().find(is_meant).map(|it| it.count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_very_next_page_of_a_recent_list_is_known() {
+        let (remainders, [state, other]) = (Remainders::default(), [5, 6].map(Position::after));
+        remainders.note(state, b"a", b"z", 7);
+        assert_eq!(remainders.find(state, b"a\0", b"z"), Some(7));
+        assert_eq!(remainders.find(other, b"a\0", b"z"), None);
+        assert_eq!(remainders.find(state, b"a", b"z"), None);
+        assert_eq!(remainders.find(state, b"a\0", b"y"), None);
+        (0..REMAINDERS_MAX).for_each(|_| remainders.note(other, b"a", b"z", 1));
+        assert_eq!(remainders.find(state, b"a\0", b"z"), None);
+    }
+}

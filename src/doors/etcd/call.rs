@@ -189,7 +189,7 @@ impl Call {
         let (place, request) = (place.map_err(|_| TOO_MANY)?, self.request().await?);
         let (credential, (mut sender, answer)) = (self.user().await?, oneshot::channel());
         let inlet = self.inlet;
-        self.routes.watching.spawn(async move {
+        self.routes.store.threads.watching().spawn(async move {
             let acting = Acting {
                 store: &routes.store,
                 caller: credential.caller(),
@@ -234,7 +234,7 @@ impl Call {
             Streamed::Watch | Streamed::Observe | Streamed::Health => (
                 &routes.watch_streams,
                 &routes.hub.room,
-                routes.watching.clone(),
+                routes.store.threads.watching().clone(),
             ),
             Streamed::KeepAlive => {
                 self.inlet.limit(SMALL_BYTES_MAX);

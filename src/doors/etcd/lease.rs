@@ -182,13 +182,13 @@ pub(super) async fn keep_alive(
         tokio::select! {
             biased;
             Some(answer) = first => {
-                let (mut ready, mut next) = (Vec::new(), Some(answer));
+                let mut next = Some(answer);
                 while let Some(Ok(Ok(response))) = next {
-                    ready.push(response);
+                    outlet.queue(response).await?;
                     answers.pop_front();
                     next = answers.front_mut().and_then(FutureExt::now_or_never);
                 }
-                outlet.send_all(&ready).await?;
+                outlet.flush().await?;
                 next.map(|it| it.unwrap_or(Err(GONE))).transpose()?;
             }
             request = inlet.next::<LeaseId>(), if has_room => match request? {

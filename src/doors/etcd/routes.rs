@@ -20,15 +20,12 @@ use hyper::{Request, Response, StatusCode};
 use std::future::ready;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Notify, Semaphore, mpsc, watch};
 
 /// Everything that serves calls.
 pub(super) struct Routes {
     pub(super) store: Store,
     pub(super) hub: Hub,
-    /// The thread of the hub and of all watch streams.
-    pub(super) watching: Handle,
     pub(super) renewals: mpsc::Sender<Renewal>,
     pub(super) metrics: Metrics,
     pub(super) decoder: Decoder,
@@ -78,12 +75,7 @@ impl Connection {
 }
 
 impl Routes {
-    pub(super) fn new(
-        store: Store,
-        renewals: mpsc::Sender<Renewal>,
-        watching: Handle,
-        decoder: Decoder,
-    ) -> Self {
+    pub(super) fn new(store: Store, renewals: mpsc::Sender<Renewal>, decoder: Decoder) -> Self {
         let budget = store.settings.budget;
         let calls_max = budget.calls(CALLS_MAX);
         let places =
@@ -97,7 +89,6 @@ impl Routes {
             hub: Hub::new(budget),
             unread: Unread::default(),
             stopping: watch::Sender::new(false),
-            watching,
             renewals,
             metrics: Metrics::new(),
             requests: calls(),

@@ -9,7 +9,7 @@ use super::threads::Threads;
 use super::{attendance, lease, probes};
 use crate::decoding::Decoder;
 use crate::listening::Activity;
-use crate::listening::{self, PAUSE, new_runtime, new_thread};
+use crate::listening::{self, PAUSE, new_runtime};
 use crate::probes::answer_if_plain;
 use crate::tls::{HANDSHAKE_TIME, Handshakes};
 use hyper::service::service_fn;
@@ -80,8 +80,7 @@ impl Door {
         should_stop: impl Fn() -> bool,
     ) -> io::Result<()> {
         listener.set_nonblocking(true)?;
-        // One change can be due to thousands of watchers. On a thread of their own, they hold up no request or renewal.
-        let (handle, _watching) = new_thread("watches")?;
+        let handle = self.store.threads.watching().clone();
         let settings = &self.store.settings;
         let handshakes = Handshakes::start(
             settings.tls.clone(),
@@ -89,12 +88,7 @@ impl Door {
             settings.takes_tls12,
         )?;
         let (renewals, waiting) = mpsc::channel(8 * RENEWALS_MAX);
-        let routes = Arc::new(Routes::new(
-            self.store,
-            renewals,
-            handle.clone(),
-            Decoder::start()?,
-        ));
+        let routes = Arc::new(Routes::new(self.store, renewals, Decoder::start()?));
         self.runtime.block_on(async {
             let listener = TcpListener::from_std(listener)?;
             let [a, b, c, d, e, f] = [(); 6].map(|()| Arc::clone(&routes));

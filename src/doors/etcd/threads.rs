@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 thread_local! {
-    /// Threads that serve no connections use the clients of the first one.
+    /// Threads that serve neither connections nor watches use the clients of the first one.
     static NUMBER: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -32,6 +32,8 @@ pub(super) fn own_number() -> usize {
 
 pub(super) struct Threads {
     all: Vec<Thread>,
+    /// One change can be due to thousands of watchers. On a thread of their own, they hold up no request or renewal.
+    watching: Handle,
     calls: CallsByThread,
 }
 
@@ -56,6 +58,9 @@ impl Threads {
             handles.push(handle);
             running.push(sender);
         }
+        let ((watching, sender), number) = (new_thread("watches")?, handles.len());
+        watching.spawn(async move { NUMBER.set(number) });
+        running.push(sender);
         let calls = CallsByThread::default();
         let thread = |(number, handle)| Thread {
             handle,
@@ -63,11 +68,22 @@ impl Threads {
             calls: calls.get_or_create(&[("thread", number)]).clone(),
         };
         let all = handles.into_iter().enumerate().map(thread).collect();
-        Ok((Self { all, calls }, running))
+        Ok((
+            Self {
+                all,
+                watching,
+                calls,
+            },
+            running,
+        ))
     }
 
     pub(super) fn handles(&self) -> impl Iterator<Item = &Handle> {
-        self.all.iter().map(|it| &it.handle)
+        self.all.iter().map(|it| &it.handle).chain([&self.watching])
+    }
+
+    pub(super) const fn watching(&self) -> &Handle {
+        &self.watching
     }
 
     /// Moves a connection to the thread that has the fewest, and waits until `serve` is done with it there.

@@ -174,6 +174,7 @@ fn open(dialect: Dialect, room: &Room, hang_up: Option<Arc<Notify>>) -> (Outlet,
         room: room.clone(),
         hang_up,
         is_in_message: false,
+        queued: Vec::new(),
     };
     let content_type = if dialect == Dialect::Grpc { GRPC } else { JSON };
     (outlet, response(StatusCode::OK, content_type, body))
@@ -187,6 +188,8 @@ pub(in crate::etcd) struct Outlet {
     /// Only a stream has it.
     hang_up: Option<Arc<Notify>>,
     is_in_message: bool,
+    /// Small messages that wait for [`Self::flush`].
+    queued: Vec<u8>,
 }
 
 /// Bytes that tell when the connection has let go of them.
@@ -204,6 +207,7 @@ impl AsRef<[u8]> for Tracked {
 impl Outlet {
     /// Waits until the connection has taken the message: for ever if it is small.
     pub(in crate::etcd) async fn send<M: Message>(&mut self, mut message: M) -> Result<()> {
+        self.flush().await?;
         let (dialect, is_stream, bytes) =
             (self.dialect, self.hang_up.is_some(), message.encoded_len());
         if dialect == Dialect::Grpc
@@ -230,18 +234,30 @@ impl Outlet {
         Ok(())
     }
 
-    /// Sends small messages, in gRPC as one frame. Each frame costs a turn of the connection and a write.
-    pub(in crate::etcd) async fn send_all<M: Message>(&mut self, messages: &[M]) -> Result<()> {
-        let per_frame = if self.dialect == Dialect::Grpc {
-            messages.len().max(1)
-        } else {
-            1
-        };
-        for some in messages.chunks(per_frame) {
-            let encoded = Vec::from_iter(some.iter().map(|it| encode(self.dialect, it, true)));
-            self.put(Frame::data(encoded.concat().into())).await?;
+    /// Lets small messages of gRPC share a frame. Each frame costs a turn of the connection and a write.
+    pub(in crate::etcd) async fn queue<M: Message>(&mut self, message: M) -> Result<()> {
+        let bytes = message.encoded_len();
+        if self.dialect == Dialect::Json || bytes > SMALL_BYTES_MAX / 2 {
+            return self.send(message).await;
         }
+        if self.queued.len() + PREFIX_BYTES + bytes > SMALL_BYTES_MAX {
+            self.flush().await?;
+        }
+        self.queued.extend(prefix(bytes, 0));
+        message.encode_raw(&mut self.queued);
         Ok(())
+    }
+
+    /// Sends what is queued. Call it before any wait.
+    pub(in crate::etcd) async fn flush(&mut self) -> Result<()> {
+        match self.take_queued() {
+            Some(frame) => self.put(frame).await,
+            None => Ok(()),
+        }
+    }
+
+    fn take_queued(&mut self) -> Option<Frame<Bytes>> {
+        (!self.queued.is_empty()).then(|| Frame::data(std::mem::take(&mut self.queued).into()))
     }
 
     /// A range may have most of the store, so it is not encoded as a whole. Its fields may come in any order.
@@ -326,7 +342,7 @@ impl Outlet {
         async move { sender.closed().await }
     }
 
-    pub(in crate::etcd) async fn end(self, result: Result<()>) {
+    pub(in crate::etcd) async fn end(mut self, result: Result<()>) {
         if self.is_in_message {
             // The connection may still hold the whole message.
             if let (Dialect::Json, Some(hang_up)) = (self.dialect, self.hang_up) {
@@ -340,7 +356,8 @@ impl Outlet {
                 failure.map(|it| Frame::data(format!("{}\n", json!({"error": error(&it)})).into()))
             }
         };
-        for frame in last.into_iter().map(Some).chain([None]) {
+        let queued = self.take_queued();
+        for frame in queued.into_iter().chain(last).map(Some).chain([None]) {
             if !matches!(timeout(STALL, self.sender.send(frame)).await, Ok(Ok(()))) {
                 return;
             }

@@ -1,17 +1,20 @@
 //! Follows the store for all watchers of a door.
 
 use super::event::Event;
+use super::passes::Passes;
 use super::pull::{Pulled, VALUE_HEAD_BYTES, pull};
 use super::ring::Ring;
+use super::shared_read::SharedRead;
 use crate::Budget;
 use crate::etcd::failure::{Result, TOO_LARGE};
 use crate::etcd::limits::{CATCH_UPS_MAX, PULL_SHARE, RING_SHARE, WATCH_ROOM_SHARE};
+use crate::etcd::protocol::messages::WatchCreateRequest;
 use margay_client::clock::now_ns;
 
 use crate::etcd::store::Store;
-use crate::room::Room;
+use crate::room::{Room, Share};
 use margay_client::Session;
-use margay_resources::kv::{Changes, Keys, Kv, Position};
+use margay_resources::kv::{Changes, Keys, Kv, Position, Situation};
 use margay_types::Index;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -29,12 +32,19 @@ pub(in crate::etcd) const RETRY: Duration = Duration::from_millis(100);
 /// round trips.
 const WATCHED_HEAD_BYTES: u32 = 32 << 10;
 
+/// The hub gives up on a revision that is larger than this, and so much more for each watcher. It is then cheaper that
+/// each watcher asks for its own part, and those of other keys need not wait for a huge deletion to be read.
+const PULL_BYTES_MIN: usize = 8 << 20;
+const PULL_BYTES_BY_WATCHER: usize = 16 << 10;
+
 pub(in crate::etcd) struct Hub {
     /// Pays for the events that streams have taken.
     pub(in crate::etcd) room: Room,
     pub(super) catch_ups: Semaphore,
     pull_bytes_max: usize,
     ring: Mutex<Ring>,
+    passes: Mutex<Passes>,
+    looks: SharedRead<Situation>,
     bell: Notify,
     moved: Notify,
 }
@@ -46,6 +56,8 @@ impl Hub {
             pull_bytes_max: budget.bytes() / PULL_SHARE,
             catch_ups: Semaphore::new(CATCH_UPS_MAX),
             ring: Mutex::new(Ring::within(budget.bytes() / RING_SHARE)),
+            passes: Mutex::default(),
+            looks: SharedRead::new(),
             bell: Notify::new(),
             moved: Notify::new(),
         }
@@ -57,6 +69,56 @@ impl Hub {
 
     pub(in crate::etcd) fn watcher_count(&self) -> usize {
         self.ring().watcher_count()
+    }
+
+    fn passes(&self) -> MutexGuard<'_, Passes> {
+        self.passes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for an answer of the store: an error would end all watchers of a stream for good.
+    pub(super) async fn look(&self, store: &Store) -> Situation {
+        let read = async {
+            loop {
+                match store.look().await {
+                    Ok(now) => break now,
+                    Err(_) => sleep(RETRY).await,
+                }
+            }
+        };
+        self.looks.get(read).await
+    }
+
+    /// The next events of a watcher that is behind the ring, with the revision through which they are complete; or the
+    /// revision before which the history is gone.
+    pub(super) async fn history(
+        &self,
+        store: &Store,
+        request: &WatchCreateRequest,
+        from: u64,
+        share: &mut Share,
+    ) -> Result<std::result::Result<(Vec<Event>, u64), u64>> {
+        // Who waits for a turn may find that those before have done the work.
+        let _turn = self.catch_ups.acquire().await;
+        let wanted = from..=self.ring().head();
+        if let Some(found) = self.passes().find(request, &wanted) {
+            return Ok(Ok(found));
+        }
+        let mut query = Changes::new(
+            Keys::of_range(&request.key, &request.range_end),
+            Position::new(from, 0),
+        );
+        (query.through, query.has_previous) = (*wanted.end(), request.prev_kv);
+        Ok(
+            match pull(store, &store.sessions().reads, query, share, |_| true).await? {
+                Pulled::Events {
+                    events, through, ..
+                } => {
+                    self.passes().note(request, from..=through, &events);
+                    Ok((events, through))
+                }
+                Pulled::Compacted(revision) => Err(revision),
+            },
+        )
     }
 
     /// There is a watcher.
@@ -75,7 +137,10 @@ impl Hub {
             tokio::select! {
                 biased;
                 // All streams end with it, and no later one may get events of the store before.
-                () = store.replaced() => self.ring().skip_to(0),
+                () = store.replaced() => {
+                    self.ring().skip_to(0);
+                    *self.passes() = Passes::default();
+                }
                 () = Box::pin(self.follow_one(store)) => {}
             }
         }
@@ -127,7 +192,10 @@ impl Hub {
         head_bytes: &mut u32,
     ) -> Result<Index> {
         // No watcher that holds room can stop the hub.
-        let room = Room::new(self.pull_bytes_max);
+        let room = Room::new(
+            self.pull_bytes_max
+                .min(PULL_BYTES_MIN + self.watcher_count() * PULL_BYTES_BY_WATCHER),
+        );
         loop {
             let head = self.ring().head();
             let mut query = Changes::new(Keys::From(&[]), Position::after(head));

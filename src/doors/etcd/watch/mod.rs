@@ -13,8 +13,11 @@
 mod event;
 mod hub;
 mod index;
+mod passes;
 mod pull;
+mod rights;
 mod ring;
+mod shared_read;
 mod stream;
 mod wait;
 

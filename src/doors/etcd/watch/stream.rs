@@ -5,7 +5,7 @@
 
 use super::event::Event;
 use super::hub::{Hub, RETRY};
-use super::pull::{Pulled, pull};
+use super::rights::{authorize, denied};
 use super::ring::{Due, Watcher};
 use crate::etcd::acting::{Acting, Credential};
 use crate::etcd::failure::{COMPACTED, Code, Failure, Result, TOO_LARGE, TOO_MANY};
@@ -16,9 +16,7 @@ use crate::etcd::range::positive;
 use crate::etcd::store::Store;
 use crate::room::Share;
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
-use margay_resources::kv::Keys;
-use margay_resources::kv::{Authorize, Caller, Changes, Position, Situation};
+use margay_resources::kv::{Caller, Situation};
 use prost::Message;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -106,6 +104,7 @@ impl Stream<'_> {
             let has_served = self.serve_next().await?;
             if !has_served {
                 self.tell_progress().await?;
+                self.outlet.flush().await?;
             }
             let is_early = !self.progress_wanted.is_empty();
             tokio::select! {
@@ -147,15 +146,10 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Waits for an answer of the store: an error would end all watchers of the stream for good. Then cancels the
-    /// watchers that have lost their right.
+    /// Asks how the store stands, and cancels the watchers that have lost their right.
     async fn look(&mut self) -> Result<Situation> {
-        let now = loop {
-            match self.store.look().await {
-                Ok(now) => break now,
-                Err(_) => sleep(RETRY).await,
-            }
-        };
+        self.outlet.flush().await?;
+        let now = self.hub.look(self.store).await;
         self.revision = now.standing.revision;
         if std::mem::replace(&mut self.rights_epoch, now.rights_epoch) != now.rights_epoch
             && now.has_users
@@ -182,14 +176,7 @@ impl Stream<'_> {
             |(id, it): (i64, &Watcher)| (id, it.request.key.clone(), it.request.range_end.clone());
         let all: Vec<(i64, Bytes, Bytes)> =
             self.hub.ring().watchers(self.number).map(watched).collect();
-        let check = |(id, key, end): (i64, Bytes, Bytes)| async move {
-            Some((id, authorize(acting, &key, &end).await.err()?))
-        };
-        let denied = stream::iter(all)
-            .map(check)
-            .buffered(REQUESTS_AT_ONCE)
-            .filter_map(std::future::ready);
-        for (id, reason) in denied.collect::<Vec<_>>().await {
+        for (id, reason) in denied(acting, all).await {
             let mut response = self.response(id, self.revision);
             response.cancel_reason.clone_from(&reason);
             self.cancel(id, response).await?;
@@ -291,7 +278,7 @@ impl Stream<'_> {
         }
         self.busy.remove(&id);
         response.canceled = true;
-        self.outlet.send(response).await
+        self.outlet.queue(response).await
     }
 
     async fn cancel_as_compacted(&mut self, id: i64, compacted: u64) -> Result<()> {
@@ -313,6 +300,7 @@ impl Stream<'_> {
             match due {
                 Due::NoRoom(bytes) => {
                     share.resize(0)?;
+                    self.outlet.flush().await?;
                     while share.resize(bytes).is_err() {
                         sleep(RETRY).await;
                     }
@@ -322,6 +310,7 @@ impl Stream<'_> {
                     let is_far = events.is_empty() && through < hub.ring().head();
                     self.deliver(id, &watcher, events, through).await?;
                     if is_far {
+                        self.outlet.flush().await?;
                         let _turn = hub.catch_ups.acquire().await;
                         yield_now().await;
                     }
@@ -341,27 +330,19 @@ impl Stream<'_> {
         from: u64,
         mut share: Share,
     ) -> Result<()> {
-        let (request, sessions) = (&watcher.request, self.store.sessions());
-        let mut query = Changes::new(
-            Keys::of_range(&request.key, &request.range_end),
-            Position::new(from, 0),
-        );
-        (query.through, query.has_previous) = (self.hub.ring().head(), request.prev_kv);
         share.resize(0)?;
-        let turn = self.hub.catch_ups.acquire().await;
-        let pulled = pull(self.store, &sessions.reads, query, &mut share, |_| true).await;
-        drop(turn);
-        match pulled {
-            Ok(Pulled::Events {
-                mut events,
-                through,
-                ..
-            }) => {
+        self.outlet.flush().await?;
+        match self
+            .hub
+            .history(self.store, &watcher.request, from, &mut share)
+            .await
+        {
+            Ok(Ok((mut events, through))) => {
                 events.retain(|it| watcher.wants(it));
                 self.hub.ring().hand_over((self.number, id), through);
                 self.deliver(id, watcher, events, through).await
             }
-            Ok(Pulled::Compacted(revision)) => self.cancel_as_compacted(id, revision).await,
+            Ok(Err(revision)) => self.cancel_as_compacted(id, revision).await,
             Err(failure) if failure == TOO_LARGE => {
                 let mut response = self.response(id, 0);
                 response.cancel_reason =
@@ -411,7 +392,7 @@ impl Stream<'_> {
         if watcher.request.progress_notify {
             self.busy.insert(id);
         }
-        self.outlet.send(response).await
+        self.outlet.queue(response).await
     }
 
     /// Answers a request for progress. A stream with a watcher that starts in the future gets none, as from etcd.
@@ -450,31 +431,5 @@ impl Stream<'_> {
             self.outlet.send(self.response(id, head)).await?;
         }
         Ok(())
-    }
-}
-
-/// Waits until the store says whether the caller may watch these keys. Returns the user, or the reason as etcd has it.
-async fn authorize(
-    acting: Acting<'_>,
-    key: &[u8],
-    end: &[u8],
-) -> std::result::Result<Option<Credential>, String> {
-    loop {
-        match acting
-            .authorize(Authorize::Read(Keys::of_range(key, end)))
-            .await
-        {
-            Ok(user) => {
-                acting.store.used_tokens.note(acting.caller);
-                return Ok(user);
-            }
-            Err(Failure {
-                code: Code::Unavailable | Code::ResourceExhausted,
-                ..
-            }) => sleep(RETRY).await,
-            Err(Failure { code, message, .. }) => {
-                return Err(format!("rpc error: code = {code:?} desc = {message}"));
-            }
-        }
     }
 }

@@ -1,0 +1,135 @@
+//! What watchers that are behind have lately found in the history. Others of the same keys need not search it again.
+//!
+//! The past does not change, so a pass is right for a watcher that came later, too.
+
+use super::event::Event;
+use crate::etcd::limits::SMALL_BYTES_MAX;
+use crate::etcd::protocol::messages::WatchCreateRequest;
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+
+/// Beyond this, the oldest passes are forgotten.
+const BYTES_MAX: usize = 1 << 20;
+/// Counts for each pass, so that there are few to search.
+const PASS_BYTES: usize = 2 << 10;
+
+#[derive(Default)]
+pub(super) struct Passes {
+    all: VecDeque<Pass>,
+    bytes: usize,
+}
+
+/// All events of some keys in some revisions, before any filter.
+struct Pass {
+    request: WatchCreateRequest,
+    revisions: RangeInclusive<u64>,
+    events: Vec<Event>,
+    /// Never so many that they would need room.
+    bytes: usize,
+}
+
+impl Pass {
+    fn is_for(&self, request: &WatchCreateRequest) -> bool {
+        let own = &self.request;
+        own.key == request.key
+            && own.range_end == request.range_end
+            && own.prev_kv == request.prev_kv
+    }
+}
+
+impl Passes {
+    /// The events of the first of these revisions, and the revision through which they are complete.
+    pub(super) fn find(
+        &self,
+        request: &WatchCreateRequest,
+        wanted: &RangeInclusive<u64>,
+    ) -> Option<(Vec<Event>, u64)> {
+        let covering = self
+            .all
+            .iter()
+            .filter(|it| it.revisions.contains(wanted.start()) && it.is_for(request));
+        let pass = covering
+            .max_by_key(|it| it.revisions.end())
+            .filter(|_| !wanted.is_empty())?;
+        let events = pass
+            .events
+            .iter()
+            .filter(|it| wanted.contains(&it.revision));
+        Some((
+            events.cloned().collect(),
+            *pass.revisions.end().min(wanted.end()),
+        ))
+    }
+
+    /// Many events are not kept: to deliver them costs as much as to read them again.
+    pub(super) fn note(
+        &mut self,
+        request: &WatchCreateRequest,
+        revisions: RangeInclusive<u64>,
+        events: &[Event],
+    ) {
+        let event_bytes: usize = events.iter().map(Event::bytes).sum();
+        let bytes = event_bytes + PASS_BYTES + request.key.len() + request.range_end.len();
+        let is_continued = |it: &&mut Pass| {
+            it.revisions.end() + 1 == *revisions.start()
+                && it.bytes + event_bytes <= SMALL_BYTES_MAX
+                && it.is_for(request)
+        };
+        if let Some(pass) = self.all.iter_mut().find(is_continued) {
+            pass.revisions = *pass.revisions.start()..=*revisions.end();
+            pass.events.extend_from_slice(events);
+            pass.bytes += event_bytes;
+            self.bytes += event_bytes;
+        } else if bytes <= SMALL_BYTES_MAX {
+            self.all.push_back(Pass {
+                request: request.clone(),
+                revisions,
+                events: events.to_vec(),
+                bytes,
+            });
+            self.bytes += bytes;
+        }
+        while self.bytes > BYTES_MAX
+            && let Some(oldest) = self.all.pop_front()
+        {
+            self.bytes -= oldest.bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::Random;
+
+    #[test]
+    fn what_is_found_is_what_the_history_has() {
+        let (mut passes, mut random, mut hits) = (Passes::default(), Random::new(1), 0);
+        for _ in 0..5_000 {
+            let (key, period) = [("a", 3), ("b", 50)][random.between(0, 1) as usize];
+            let request = WatchCreateRequest {
+                key: key.into(),
+                ..WatchCreateRequest::default()
+            };
+            let history =
+                |revisions: RangeInclusive<u64>| revisions.filter(move |it| it % period == 0);
+            let from = u64::from(random.between(1, 9_000));
+            let wanted = from..=from + u64::from(random.between(0, 99));
+            let mut rest = wanted.clone();
+            if let Some((events, through)) = passes.find(&request, &wanted) {
+                assert!(wanted.contains(&through));
+                assert!(
+                    events
+                        .iter()
+                        .map(|it| it.revision)
+                        .eq(history(from..=through))
+                );
+                (hits, rest) = (hits + 1, through + 1..=through + 40);
+            }
+            let events = history(rest.clone()).map(|it| Event::put(key, vec![0; 1_000].into(), it));
+            passes.note(&request, rest, &Vec::from_iter(events));
+            assert!(passes.all.iter().map(|it| it.bytes).sum::<usize>() <= BYTES_MAX);
+        }
+        assert!(hits > 500, "{hits}");
+    }
+}

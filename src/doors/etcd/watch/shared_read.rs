@@ -1,0 +1,55 @@
+//! Lets many callers share a read, but only one that was sent after they came.
+
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use tokio::sync::Mutex;
+
+pub(super) struct SharedRead<T> {
+    sent: AtomicU64,
+    /// The last answer, and how many reads were sent before its own.
+    last: Mutex<Option<(T, u64)>>,
+}
+
+impl<T: Copy> SharedRead<T> {
+    pub(super) const fn new() -> Self {
+        Self {
+            sent: AtomicU64::new(0),
+            last: Mutex::const_new(None),
+        }
+    }
+
+    /// `read` must do nothing before it is polled.
+    pub(super) async fn get(&self, read: impl Future<Output = T>) -> T {
+        let too_early = self.sent.load(SeqCst);
+        let mut last = self.last.lock().await;
+        if let Some((answer, _)) = last.filter(|(_, number)| *number >= too_early) {
+            return answer;
+        }
+        let number = self.sent.fetch_add(1, SeqCst);
+        last.insert((read.await, number)).0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+    use tokio::time::{Instant, sleep};
+
+    #[tokio::test(start_paused = true)]
+    async fn those_who_come_during_a_read_share_the_next_one() {
+        let (shared, began) = (SharedRead::new(), Instant::now());
+        let sent_at = async |came| {
+            sleep(Duration::from_secs(came)).await;
+            let read = async {
+                let sent = began.elapsed().as_secs();
+                sleep(Duration::from_secs(10)).await;
+                sent
+            };
+            shared.get(read).await
+        };
+        assert_eq!(
+            futures_util::future::join_all([0, 1, 9, 11, 50].map(sent_at)).await,
+            [0, 10, 10, 20, 50]
+        );
+    }
+}

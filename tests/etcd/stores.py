@@ -20,6 +20,8 @@ HERE = Path(__file__).resolve().parent
 TOOLS = Path(os.environ.get("TOOLS") or Path(os.environ.get("TMPDIR", "/tmp")) / "margay-judges").resolve()
 JUDGE = TOOLS / "judge"
 DEBIAN = TOOLS / "deb/root/usr/bin"
+# Several threads, also on a host with few cores.
+JUDGED_DOOR = ("--threads", "3")
 ETCD: Words = [JUDGE, "etcd", "--watch-progress-notify-interval", "1s"]
 
 
@@ -113,9 +115,9 @@ class Store:
 class Margay(Store):
     """Three nodes and some doors."""
 
-    def __init__(self, directory: Path, binary: Path, doors: int) -> None:
+    def __init__(self, directory: Path, binary: Path, doors: int, door_flags: tuple[str, ...] = JUDGED_DOOR) -> None:
         super().__init__(directory)
-        self.binary, self.door_count = binary, doors
+        self.binary, self.door_count, self.door_flags = binary, doors, door_flags
 
     def add_node(self) -> Server:
         name, address = f"node{len(self.nodes) + 1}", new_address()
@@ -135,7 +137,7 @@ class Margay(Store):
         urls = ",".join(f"http://{address}" for address in addresses)
         for number, address in enumerate(addresses, 1):
             command = self.command("etcd", "--listen", address, "--keyspace", "etcd", "--progress-interval", "1s",
-                                   "--advertise", urls, "--threads", "3", *flags)
+                                   "--advertise", urls, *self.door_flags, *flags)
             self.doors.append(self.start(f"door{number}", address, command))
         for door in self.doors:
             door.await_health()

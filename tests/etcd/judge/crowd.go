@@ -16,10 +16,13 @@ import (
 )
 
 // each calls work with all numbers below count, many at a time.
-func each(count int, work func(int)) {
+func each(count int, work func(int)) { among(64, count, work) }
+
+// among does the same with a number of workers.
+func among(workers, count int, work func(int)) {
 	var next atomic.Int64
 	var all sync.WaitGroup
-	for range 64 {
+	for range workers {
 		all.Go(func() {
 			for it := int(next.Add(1)) - 1; it < count; it = int(next.Add(1)) - 1 {
 				work(it)

@@ -40,9 +40,13 @@ func main() {
 		"storage":      storageSuite,
 		"recipes":      recipes,
 		"crowd":        crowd,
+		"jobs":         jobs,
+		"pages":        pages,
+		"resume":       resume,
 	}
 	if len(os.Args) < 2 || verbs[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: judge etcd|etcdctl|etcdutl|benchmark|differential|robust|storage|recipes|crowd ...")
+		fmt.Fprintln(os.Stderr, "usage: judge etcd|etcdctl|etcdutl|benchmark|differential|robust|storage|recipes|crowd|"+
+			"jobs|pages|resume ...")
 		os.Exit(2)
 	}
 	os.Args = os.Args[1:]

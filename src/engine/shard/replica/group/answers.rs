@@ -122,12 +122,10 @@ impl Leader<'_> {
                         None => {}
                     }
                     for (to, digest) in self.state.waiters.take_attached(name) {
-                        if self.machine.host.has_applied_another(name, digest) {
-                            context.refuse(to, head, &Refusal::UnknownSession);
-                        } else if waits {
-                            self.answer_when_received(context, to, name);
-                        } else {
-                            respond(context, to, head, &answer);
+                        match self.machine.host.has_applied_another(name, digest) {
+                            true => context.refuse(to, head, &Refusal::UnknownSession),
+                            false if waits => self.answer_when_received(context, to, name),
+                            false => respond(context, to, head, &answer),
                         }
                     }
                     if leaves_number_free(answer.code) {

@@ -171,3 +171,64 @@ fn a_preface_of_http2_may_come_in_pieces() {
         assert_eq!(head[3], 4, "{cut}: its first frame has its settings");
     }
 }
+
+/// Puts these keys in one revision, and returns it.
+fn put_all(grpc: &Grpc, keys: impl Iterator<Item = String>, value: &str) -> u64 {
+    let put = |key| Message::default().with(2, Message::of(key).with(2, value));
+    let txn = keys.fold(Message::default(), |txn, it| txn.with(2, put(it)));
+    grpc.call("KV/Txn", &txn).expect("it fits").revision()
+}
+
+#[test]
+fn pages_count_their_own_revision_and_late_watchers_get_their_own_events() {
+    let cluster = cluster(1);
+    let door = door_with(&cluster, &["--max-txn-ops", "9000"]);
+    let grpc = Grpc::connect(&door);
+    let key = |it: u64| format!("k/{it:04}");
+    let pinned = put_all(&grpc, (0..9_000).map(key), "old");
+    let (mut from, mut deletions) = (b"k/".to_vec(), Vec::new());
+    // From the third page on, the store has too many changes to undo.
+    for page in 0..5 {
+        let range = Message::of(&from)
+            .with(2, "k0")
+            .with_number(3, 1_800)
+            .with_number(4, pinned);
+        let answer = grpc.call("KV/Range", &range).unwrap();
+        assert_eq!(
+            (answer.number(4), answer.number(3) == 1),
+            (9_000 - 1_800 * page, page < 4)
+        );
+        let keys = Vec::from_iter(answer.all(2).iter().map(|it| it.field(1).0));
+        assert!(
+            keys.iter()
+                .cloned()
+                .eq((1_800 * page..).take(1_800).map(|it| key(it).into_bytes()))
+        );
+        from = [&keys[1_799][..], &[0]].concat();
+        deletions.push(
+            grpc.call("KV/DeleteRange", &Message::of(key(8_999 - page)))
+                .unwrap()
+                .revision(),
+        );
+        put_all(&grpc, (0..9_000).map(|it| format!("other/{it}")), "");
+    }
+    for (first, previous) in [(2, ""), (0, ""), (3, ""), (1, "old"), (4, "old")] {
+        let request = Message::of("k/")
+            .with(2, "k0")
+            .with_number(3, deletions[first]);
+        let events = grpc
+            .watch(&request.with_number(6, u64::from(!previous.is_empty())))
+            .events(5 - first);
+        assert!(
+            events
+                .iter()
+                .map(|it| it.field(2).number(3))
+                .eq(deletions[first..].iter().copied())
+        );
+        assert!(
+            events
+                .iter()
+                .all(|it| it.field(3).field(5).0 == previous.as_bytes())
+        );
+    }
+}

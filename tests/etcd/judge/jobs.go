@@ -30,9 +30,9 @@ func wantCount(got, n int) {
 
 func podKey(i int) string { return fmt.Sprintf("%steam-%03d/web-%07d", podPrefix, i%500, i) }
 
-func report(name string, d time.Duration) { fmt.Printf("%s\t%.1f\n", name, d.Seconds()*1e3) }
+func printTime(name string, d time.Duration) { fmt.Printf("%s\t%.1f\n", name, d.Seconds()*1e3) }
 
-func timed(name string, f func()) { t := time.Now(); f(); report(name, time.Since(t)) }
+func timed(name string, f func()) { t := time.Now(); f(); printTime(name, time.Since(t)) }
 
 // jobs times everyday work on an empty store. Like the two below, it prints lines of a name and milliseconds.
 func jobs() {
@@ -55,7 +55,7 @@ func jobs() {
 		}()
 		timed(name, f)
 		done.Store(true)
-		report(name+": longest put beside", slices.Max(<-waits))
+		printTime(name+": longest put beside", slices.Max(<-waits))
 	}
 	first := sure(other.Put(ctx, "beside", "v")).Header.Revision
 	timed("fill 100,000 x 1 KiB, 100 a txn", func() {

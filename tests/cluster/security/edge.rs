@@ -354,3 +354,19 @@ fn a_node_opens_only_its_probes_and_tells_of_certificates_of_another_cluster() {
     http.says("/metrics", 400, "needs TLS");
     crate::harness::demand_printed(&cluster.nodes[0], &["M279", "staging", "prod"]);
 }
+
+#[test]
+fn loadgen_measures_a_door_with_the_certificate_that_it_is_given() {
+    let (cluster, certs) = secured(&[1]);
+    certs.administer(&cluster, "keyspace create etcd --machine kv");
+    let door = Edge::start(&cluster, &certs, &["etcd"]);
+    for (name, is_allowed) in [(ADMIN, true), ("app", false)] {
+        let [authority, certificate, key] = certs.files(name);
+        let mut command = std::process::Command::new(crate::open_loop::generator());
+        command.args(["etcd", &door.http.address, "--tls-ca", &authority]);
+        command.args(["--tls-cert", &certificate, "--tls-key", &key]);
+        command.args("--check --keys 40 --in-flight 2 --warmup 0s --duration 200ms".split(' '));
+        let output = command.output().unwrap();
+        assert_eq!(output.status.success(), is_allowed, "{output:?}");
+    }
+}

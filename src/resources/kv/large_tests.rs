@@ -271,10 +271,15 @@ fn an_older_store_has_its_bytes_until_it_is_raised() {
     assert!(!store.situation().takes_callers);
     let (mut old, state) = (Vec::new(), &store.host.machine().state);
     state.write_old(2, &mut old);
-    assert_eq!(
-        [old, encoded(&(&state.added, &state.grace))].concat(),
-        encoded(state)
+    let first = (
+        &state.history,
+        &state.versions,
+        &state.leases,
+        state.id,
+        state.era,
+        state.has_timers,
     );
+    assert_eq!(old, encoded(&(first, &state.listeners, &state.staged)));
     store.host.raise();
     assert!(store.situation().takes_callers);
     assert_eq!(store.wide(Txn::delete(ALL)).unwrap().changes, 1);

@@ -135,9 +135,10 @@ fn demand_equal<K: Ord + Clone + Debug, G: Upkeep<K>>(
         let found = tree.get_together(keys.iter());
         assert!(expected.eq(found[..keys.len()].iter().copied()));
     }
+    let sorted = Vec::from_iter(plain.keys());
     for key in keys.iter().step_by(37) {
         assert_eq!(tree.get(key), plain.get(key));
-        assert_eq!(tree.rank(key), plain.range(..key).count());
+        assert_eq!(tree.rank(key), sorted.partition_point(|it| *it < key));
         for start in [Bound::Included(key), Bound::Excluded(key)] {
             let expected = plain.range((start, Bound::Unbounded));
             assert!(tree.iter_from(start).take(100).eq(expected.take(100)));

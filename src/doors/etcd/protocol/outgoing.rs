@@ -32,6 +32,9 @@ const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 /// Larger messages are encoded by another thread, so that they hold up nobody.
 const ENCODED_HERE_BYTES_MAX: usize = 1 << 20;
 
+/// A stream that is not read holds a few such frames, and no room pays for them.
+const QUEUED_BYTES_MAX: usize = 8 << 10;
+
 /// A message that goes whole has the time of one piece for each of these.
 const WHOLE_PIECE_BYTES: usize = 4 << 20;
 
@@ -237,10 +240,10 @@ impl Outlet {
     /// Lets small messages of gRPC share a frame. Each frame costs a turn of the connection and a write.
     pub(in crate::etcd) async fn queue<M: Message>(&mut self, message: M) -> Result<()> {
         let bytes = message.encoded_len();
-        if self.dialect == Dialect::Json || bytes > SMALL_BYTES_MAX / 2 {
+        if self.dialect == Dialect::Json || bytes > QUEUED_BYTES_MAX {
             return self.send(message).await;
         }
-        if self.queued.len() + PREFIX_BYTES + bytes > SMALL_BYTES_MAX {
+        if self.queued.len() + PREFIX_BYTES + bytes > QUEUED_BYTES_MAX {
             self.flush().await?;
         }
         self.queued.extend(prefix(bytes, 0));
@@ -257,6 +260,7 @@ impl Outlet {
     }
 
     fn take_queued(&mut self) -> Option<Frame<Bytes>> {
+        self.queued.shrink_to_fit();
         (!self.queued.is_empty()).then(|| Frame::data(std::mem::take(&mut self.queued).into()))
     }
 

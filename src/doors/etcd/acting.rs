@@ -7,7 +7,7 @@ use super::store::Store;
 use bytes::Bytes;
 use margay_client::{ClientError, QueryLevel, Session};
 use margay_machine::{Command, Decode, Query};
-use margay_resources::kv::{As, Authorize, Caller, Kv, TokenHash};
+use margay_resources::kv::{As, Authorize, Caller, Kv, Range, TokenHash};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -49,6 +49,13 @@ impl<Q: Query<Kv>> Answered<Q> {
 
     pub(super) fn value(&self) -> Result<Q::Output<'_>> {
         Ok(Decode::decode(&self.0).map_err(|error| ClientError::BadAnswer(error.to_string()))?)
+    }
+}
+
+impl Answered<Range<'_>> {
+    /// Lets the answer outlive the keys that were asked for.
+    pub(super) fn detach(self) -> Answered<Range<'static>> {
+        Answered(self.0, PhantomData)
     }
 }
 

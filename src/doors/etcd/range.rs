@@ -1,14 +1,16 @@
 //! Ranges: the pages of one state, filtered, sorted and cut.
 
-use super::acting::{Acting, Source};
+use super::acting::{Acting, Answered, Source};
 use super::failure::Result;
 use super::protocol::messages::{KeyValue, RangeRequest, RangeResponse, RangeStreamResponse};
 use super::protocol::{Dialect, Outlet};
 use super::remainders::Remainders;
+use super::sessions::Sessions;
 use super::store::Store;
 use super::validation::Operation;
 use crate::room::{Lack, Share};
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use margay_client::QueryLevel;
 use margay_resources::kv::Keys;
 use margay_resources::kv::{At, Caller, Page, Pair, Position, Range, Refused, Value};
@@ -20,6 +22,9 @@ const BY_VERSION: i32 = 1;
 pub(super) const BY_CREATION: i32 = 2;
 const BY_VALUE: i32 = 4;
 const DESCENDING: i32 = 2;
+
+/// About the largest page of the store.
+const PAGE_BYTES_MAX: usize = 640 << 10;
 
 /// The memory of a pair.
 pub(super) fn size_bytes(pair: &KeyValue) -> usize {
@@ -122,11 +127,16 @@ pub(super) async fn range_stream(
             kvs: std::mem::take(&mut scan.pairs),
             ..RangeResponse::default()
         };
-        let sent_bytes = share.bytes();
+        let may_read_ahead = share.grow(PAGE_BYTES_MAX).is_ok();
+        let ahead = OptionFuture::from(may_read_ahead.then(|| scan.ask()));
         // A read that fails must not end the stream in the middle of a message.
-        let (read, sent) = tokio::join!(scan.read_page(&mut share), outlet.send(message(page)));
-        has_more = sent.and(read)?;
-        share.resize(share.bytes() - sent_bytes)?;
+        let (ahead, sent) = tokio::join!(ahead, outlet.send(message(page)));
+        sent?;
+        share.resize(0)?;
+        has_more = match ahead {
+            Some(answer) => scan.take(&answer?, &mut share).await?,
+            None => scan.read_page(&mut share).await?,
+        };
     }
     outlet.send(message(scan.finish())).await
 }
@@ -192,6 +202,19 @@ impl<'a> Scan<'a> {
 
     /// Returns whether another page follows.
     async fn read_page(&mut self, share: &mut Share) -> Result<bool> {
+        let answer = self.ask().await?;
+        self.take(&answer, share).await
+    }
+
+    const fn source<'s>(&self, sessions: &'s Sessions) -> Source<'s> {
+        match self.is_leaderless {
+            true => Source::Replica(&sessions.replica),
+            false => Source::Session(&sessions.reads),
+        }
+    }
+
+    /// Asks for the next page.
+    async fn ask(&mut self) -> Result<Answered<Range<'static>>> {
         let (request, sessions) = (self.request, self.store.sessions());
         let from = std::mem::take(&mut self.from);
         let mut query = Range::new(Keys::of_range(&request.key, &request.range_end));
@@ -202,15 +225,12 @@ impl<'a> Scan<'a> {
             None => None,
         };
         let (mut level, read_before) = (self.level, self.store.newest_read.load(Relaxed));
-        let source = match self.is_leaderless {
-            true => Source::Replica(&sessions.replica),
-            false => Source::Session(&sessions.reads),
-        };
+        let source = self.source(&sessions);
         let acting = Acting {
             store: self.store,
             caller: std::mem::replace(&mut self.caller, Caller::Owner),
         };
-        let answer = loop {
+        loop {
             let answer = acting.ask(source, query, level).await?;
             // The session that reads may not have seen what the one that writes has.
             // Nor what that of another thread has read.
@@ -219,12 +239,18 @@ impl<'a> Scan<'a> {
                 || self.is_leaderless
                 || answer.value()?.is_ok_and(is_fit)
             {
-                break answer;
+                return Ok(answer.detach());
             }
             level = QueryLevel::Linearizable;
-        };
+        }
+    }
+
+    /// Takes the pairs of a page, and returns whether another page follows.
+    async fn take(&mut self, answer: &Answered<Range<'static>>, share: &mut Share) -> Result<bool> {
+        let (request, sessions) = (self.request, self.store.sessions());
+        let source = self.source(&sessions);
         let page = answer.value()??;
-        if page.revision > read_before {
+        if page.revision > self.store.newest_read.load(Relaxed) {
             self.store.newest_read.fetch_max(page.revision, Relaxed);
         }
         // Only pairs that stay are paid for, so they may keep their page only if all of it stays.

@@ -232,3 +232,21 @@ fn pages_count_their_own_revision_and_late_watchers_get_their_own_events() {
         );
     }
 }
+
+#[test]
+fn a_stream_sends_values_of_which_only_one_fits_into_the_budget() {
+    let cluster = cluster(1);
+    let door = door_with(
+        &cluster,
+        &["--memory-budget", "64MiB", "--max-request-bytes", "6MiB"],
+    );
+    let (grpc, value) = (Grpc::connect(&door), vec![7; 5_000_000]);
+    for key in ["a", "b"] {
+        grpc.put(key, &value);
+    }
+    let mut stream = grpc.open("KV/RangeStream");
+    stream.send_only(&Message::of("a").with(2, "c"));
+    for _ in 0..2 {
+        assert!(stream.receive().unwrap().field(1).field(2).field(5).0 == value);
+    }
+}

@@ -91,7 +91,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
         }
     }
 
-    /// Fills the leaf of `key`, right behind that key. `next` gives an entry between two keys. Returns how many it gave.
+    /// Fills the leaf of `key`, right behind that key. `next` gives an entry between two keys. Returns their number.
     fn fill_leaf(
         &mut self,
         key: &K,

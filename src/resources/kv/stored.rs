@@ -1,4 +1,4 @@
-//! The encodings of [`Versions`], which have no links. Version 4 of the machine writes the history as it lies in memory:
+//! The encodings of [`Versions`], which have no links. Version 4 writes the history as it lies in memory:
 //!
 //! ```text
 //!   live      key -> version

@@ -33,23 +33,24 @@ impl<T: Copy> SharedRead<T> {
 mod tests {
     use super::*;
     use std::time::Duration;
-    use tokio::time::{Instant, sleep};
+    use tokio::time::sleep;
 
     #[tokio::test(start_paused = true)]
     async fn those_who_come_during_a_read_share_the_next_one() {
-        let (shared, began) = (SharedRead::new(), Instant::now());
-        let sent_at = async |came| {
+        let (shared, last_came) = (SharedRead::new(), std::cell::Cell::new(0));
+        let seen_by = async |came| {
             sleep(Duration::from_secs(came)).await;
+            last_came.set(came);
             let read = async {
-                let sent = began.elapsed().as_secs();
+                let sent = last_came.get();
                 sleep(Duration::from_secs(10)).await;
                 sent
             };
             shared.get(read).await
         };
         assert_eq!(
-            futures_util::future::join_all([0, 1, 9, 11, 50].map(sent_at)).await,
-            [0, 10, 10, 20, 50]
+            futures_util::future::join_all([0, 1, 9, 11, 50].map(seen_by)).await,
+            [0, 9, 9, 11, 50]
         );
     }
 }

@@ -1,5 +1,6 @@
 //! Nodes at the marks of their memory.
 
+use crate::backups::try_ask;
 use crate::client::{Client, GROUP, Session, Told, formed, group, leader_of};
 use crate::deletions::delete;
 use crate::histories::ask;
@@ -13,7 +14,7 @@ use margay_engine::limits::{
 };
 use margay_machine::TIMERS_PER_ENTRY_MAX;
 use margay_types::Index;
-use margay_wire::admin::StatusRequest;
+use margay_wire::admin::{ChainRequest, StatusRequest};
 use margay_wire::client::QueryLevel;
 use margay_wire::refusal::Refusal;
 
@@ -231,6 +232,21 @@ fn an_exhausted_follower_unloads_and_returns() {
         reason(&mut stage.world, follower, Code::StateDoesNotFit),
         None
     );
+}
+
+/// `group show` and `loadgen --check` would take an empty chain for another result.
+#[test]
+fn an_unloaded_replica_reports_no_chain() {
+    let mut stage = Stage::not_tiny();
+    let (follower, asked) = (stage.follower, ChainRequest { group: GROUP });
+    let chain = |world: &mut World, place| try_ask(world, place, &asked).unwrap();
+    stage.unload_follower();
+    assert_eq!(
+        chain(&mut stage.world, follower),
+        Err(Refusal::StoppedMachine)
+    );
+    stage.relieve_follower();
+    assert!(chain(&mut stage.world, follower).is_ok());
 }
 
 #[test]

@@ -138,6 +138,8 @@ fn backups_are_of_one_moment_under_all_faults() {
 fn nodes_are_short_of_memory_under_all_faults() {
     let reports = demand_kept(&[Trial::ShortMemory], 4_000, 1..=8);
     assert!(reports.iter().any(|it| it.unloads > 0));
+    // A leader without its state hears the chain of a healthy member, and has none to compare it with.
+    demand_kept(&[], 20_000, [9_700_711]);
 }
 
 #[test]

@@ -452,6 +452,14 @@ impl Routing<'_> {
     }
 }
 
+/// The chain at the applied index. A host that only stands in for a machine has that index, but no chain.
+pub(crate) fn applied_chain(host: &Host) -> Option<Chain> {
+    let is_stand_in = host
+        .stopped()
+        .is_some_and(|it| it.reason == StopReason::Refused);
+    (!is_stand_in).then(|| host.chain())
+}
+
 /// The chain of a replica at an index, if it is still remembered.
 fn chain_at<S: Seams>(
     context: &ShardContext<S>,
@@ -459,8 +467,8 @@ fn chain_at<S: Seams>(
     host: &Host,
     index: Index,
 ) -> Option<Chain> {
-    if index == host.applied_index() {
-        return Some(host.chain());
+    if let Some(chain) = applied_chain(host).filter(|_| index == host.applied_index()) {
+        return Some(chain);
     }
     if let Some(chain) = context.log.chain_of_checkpoint(group, index) {
         return Some(chain);

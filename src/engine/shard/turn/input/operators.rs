@@ -8,7 +8,7 @@ use crate::shard::control::{
 use crate::shard::parts::links::question::Question;
 use crate::shard::parts::{Requester, Seams, SiblingMessage, Word};
 use crate::shard::repair::forced_recovery::{Replicas, StepOutcome};
-use crate::shard::replica::{Group, checkpoint, journal, shapes};
+use crate::shard::replica::{Group, checkpoint, divergence, journal, shapes};
 use crate::shard::turn::health;
 use crate::shard::turn::shard::Shard;
 use margay_types::ShardId;
@@ -112,7 +112,7 @@ impl<S: Seams> Shard<S> {
             Asked::Audit(asked) => answer(to, asked, |it| audit::page(system, it)),
             // One group
             Asked::Kept(asked) => answer(to, asked, |it| health::report_kept(groups, context, it)),
-            Asked::Chain(asked) => answer(to, asked, |it| Ok(chain_of(self.enter(it.group)?.0))),
+            Asked::Chain(asked) => answer(to, asked, |it| chain_of(self.enter(it.group)?.0)),
             Asked::BackupStep(asked) => {
                 checkpoint::end_pins(groups, context);
                 let (group, context) = self.enter(asked.group)?;
@@ -279,11 +279,12 @@ fn answer<R: Request>(
     Ok(frame)
 }
 
-fn chain_of(group: &Group) -> Chain {
+fn chain_of(group: &Group) -> Result<Chain, Refusal> {
     let host = &group.machine.host;
+    let chain = divergence::applied_chain(host).ok_or(Refusal::StoppedMachine)?;
     let link = |(index, hash)| ChainLink { index, hash };
-    Chain {
-        applied: link((host.applied_index(), host.chain())),
+    Ok(Chain {
+        applied: link((host.applied_index(), chain)),
         samples: host.chain_history().map(link).collect(),
-    }
+    })
 }

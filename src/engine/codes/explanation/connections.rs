@@ -10,7 +10,7 @@ pub(super) const STRANGER_CONNECTED: Explanation = Explanation {
     done: "Closed the connection and ignored what it sent.",
     remedy: "The line has the address of the other side. For health checks, use `margay status`, or connect without \
              sending anything.",
-    avoid: "Do not open the port to a network that you do not trust: this version has neither TLS nor access control.",
+    avoid: "Do not open the port to a network that you do not trust, unless `security.mode` is `required`.",
     concerns: &["listen", "M403"],
 };
 

@@ -3,9 +3,10 @@
 use crate::harness::{Answer, Gateway, SERVER, cluster, command, fails, until};
 use crate::tools;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::process::Command;
+use std::time::Duration;
 
 use tokio_tungstenite::tungstenite;
 
@@ -155,6 +156,51 @@ fn large_bodies_that_never_end_leave_room_for_small_ones() {
     assert_eq!(gateway.output("jobs/queries/Length", &Value::Null), 0);
     drop(stalled);
     until("room", || large().status == 200);
+}
+
+#[test]
+fn simultaneous_takes_of_large_items_stay_within_the_budget() {
+    let cluster = cluster(1, &["queue"]);
+    let gateway = Gateway::start(&cluster, &["--memory-budget", "64MiB"]);
+    let item = "x".repeat(250_000);
+    let push = json!({"queue": "q", "items": [item, item, item]});
+    let mut sockets = [(); 16].map(|()| {
+        assert!(gateway.output("queue/commands/Push", &push)["Ok"].is_number());
+        gateway.open("queue")
+    });
+    let buffered_bytes = || {
+        let mut text = String::new();
+        let mut metrics = gateway.send("GET /metrics", "", "");
+        metrics.read_to_string(&mut text).unwrap();
+        let (_, rest) = text.split_once("\nmargay_gateway_buffered_bytes ").unwrap();
+        rest.lines().next().unwrap().parse::<usize>().unwrap()
+    };
+    // So all takes are under way before the first has its item.
+    cluster.node(1).pause();
+    let take = json!({"queue": "q", "count": 3, "lease": {"secs": 600, "nanos": 0}});
+    for socket in &mut sockets {
+        socket.send(&json!({"command": "Take", "input": take}));
+    }
+    buffered_bytes();
+    cluster.node(1).resume();
+    std::thread::scope(|scope| {
+        let item = item.as_str();
+        let takers = sockets.map(|mut socket| {
+            scope.spawn(move || {
+                let mut answer = socket.next();
+                while answer["type"] != "answer" {
+                    answer = socket.next();
+                }
+                let is_refused = answer["error"]["code"] == "unavailable";
+                assert!(is_refused || answer["output"]["Ok"]["items"][2]["bytes"] == item);
+            })
+        });
+        while !takers.iter().all(|it| it.is_finished()) {
+            let bytes = buffered_bytes();
+            assert!(bytes <= 24 << 20, "{bytes} are over three eighths");
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    });
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub(super) struct Allowance {
     /// A POST waits for its leave to ask. Its answer is taken at once, so no slow reader can keep one.
     pub(super) posted_queries: Semaphore,
     pub(super) socket_queries: Arc<Semaphore>,
+    /// A take waits for one before it fetches large items, and keeps it until its answer has left.
+    pub(super) large_takes: Arc<Semaphore>,
     sockets: Arc<Semaphore>,
     sockets_max: usize,
     /// What each WebSocket may leave unread.
@@ -49,6 +51,7 @@ impl Allowance {
             room: Room::new(budget.bytes() / 8 * 3),
             posted_queries: Semaphore::new(queries),
             socket_queries: Arc::new(Semaphore::new(queries)),
+            large_takes: Arc::new(Semaphore::new(queries)),
             sockets: Arc::new(Semaphore::new(sockets_max)),
             sockets_max,
             unread_bytes_max: Arc::new(AtomicUsize::new(usize::MAX)),

@@ -16,6 +16,7 @@ use margay_json::{Description, Kind, Mistake, Operation};
 use serde_json::json;
 use std::fmt::{Display, Write};
 use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) type Outcome = Result<Done, Failure>;
 /// The same before the output is JSON.
@@ -31,8 +32,8 @@ pub(super) struct Done {
     is_repeated: bool,
     token: Option<Token>,
     warning: Option<String>,
-    /// Pays for a large output.
-    pub(super) share: Share,
+    /// Pays for a large output, and has the turn of a large take.
+    pub(super) payment: (Share, Option<OwnedSemaphorePermit>),
 }
 
 /// A request without an output.
@@ -269,6 +270,7 @@ impl Output {
         self,
         shared: &Session<AnyMachine>,
         decoder: &Decoder,
+        large_takes: &Arc<Semaphore>,
         token: Option<Token>,
     ) -> Outcome {
         let Self {
@@ -289,8 +291,11 @@ impl Output {
             true => Cause::NoOutput.of(failure.mistake),
             false => failure,
         };
-        let mut bytes = reply.bytes;
+        let (mut bytes, mut turn) = (reply.bytes, None);
         if let Some(paging) = paging {
+            if paging.lacks_items(&bytes) {
+                turn = Arc::clone(large_takes).acquire_owned().await.ok();
+            }
             let ask = |query, input| {
                 shared
                     .read_encoded(query, input, QueryLevel::Linearizable)
@@ -326,7 +331,7 @@ impl Output {
             is_repeated,
             token,
             warning,
-            share,
+            payment: (share, turn),
         })
     }
 }

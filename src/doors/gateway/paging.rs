@@ -49,6 +49,12 @@ impl Paging {
         })
     }
 
+    /// Is this the output of a take that has left items out? They have about a mebibyte together.
+    pub(super) fn lacks_items(&self, output: &[u8]) -> bool {
+        let lacks = |taken: Taken| taken.items.iter().any(|it| it.is_left_out);
+        self.form == Form::Take && TakeOutput::decode(output).is_ok_and(|it| it.is_ok_and(lacks))
+    }
+
     /// Fetches what the output lacks. `ask` sends a linearizable query to the same group. `pay` hears of the bytes
     /// that the output grows by, and may refuse them.
     ///

@@ -31,6 +31,7 @@ use percent_encoding::percent_decode_str;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
 
@@ -62,7 +63,7 @@ pub(super) struct Routes {
 /// The text of an answer, which is paid for until its connection lets go of it.
 struct Paid {
     text: String,
-    _share: Option<Share>,
+    _payment: Option<(Share, Option<OwnedSemaphorePermit>)>,
 }
 
 impl AsRef<[u8]> for Paid {
@@ -304,7 +305,8 @@ impl Routes {
             outcome::name_full_nodes(&mut outcome, &self.allowance.full_nodes, client).await;
             outcome?
         };
-        Box::pin(output.write(&session, decoder, session.token().await.ok())).await
+        let token = session.token().await.ok();
+        Box::pin(output.write(&session, decoder, &self.allowance.large_takes, token)).await
     }
 
     async fn command(
@@ -459,7 +461,7 @@ fn told(outcome: Outcome) -> Response {
         JSON,
         Bytes::from_owner(Paid {
             text,
-            _share: outcome.ok().map(|it| it.share),
+            _payment: outcome.ok().map(|it| it.payment),
         }),
     )
 }

@@ -382,7 +382,8 @@ impl Conversation {
     ) -> Result<(), End> {
         let outcome = match outcome {
             Ok(output) => {
-                Box::pin(output.write(&self.socket.shared, &self.allowance.decoder, token)).await
+                let (decoder, takes) = (&self.allowance.decoder, &self.allowance.large_takes);
+                Box::pin(output.write(&self.socket.shared, decoder, takes, token)).await
             }
             Err(failure) => Err(failure),
         };

@@ -5,6 +5,37 @@ use super::grpc::{Grpc, Message};
 use crate::harness::eventually;
 use serde_json::{Value, json};
 
+/// Each comes alone, so its history is read while it is created.
+#[test]
+fn watchers_that_resume_one_by_one_get_their_own_history_once() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    let grpc = Grpc::connect(&door);
+    let large = "v".repeat(40_000);
+    let revisions =
+        [("a", "1"), ("b", "2"), ("a", "3"), ("c", &large)].map(|(key, it)| grpc.put(key, it));
+    let mut stream = grpc.watch(&Message::of("quiet"));
+    let later = grpc.put("a", "5");
+    for (key, from, wanted) in [
+        ("a", 0, &[revisions[0], revisions[2], later][..]),
+        ("a", 1, &[revisions[2], later]),
+        ("b", 0, &[revisions[1]]),
+        ("c", 0, &[revisions[3]]),
+    ] {
+        stream.send(&Message::of(
+            Message::of(key).with_number(3, revisions[from]),
+        ));
+        assert_eq!(stream.receive().unwrap().number(3), 1);
+        let events = stream.events(wanted.len());
+        let found = Vec::from_iter(events.iter().map(|it| it.field(2).number(3)));
+        assert_eq!(found, wanted, "{key}");
+    }
+    door.call("kv/compaction", &json!({"revision": later}));
+    stream.send(&Message::of(Message::of("a").with_number(3, revisions[0])));
+    assert_eq!(stream.receive().unwrap().number(3), 1);
+    assert_eq!(stream.receive().unwrap().number(5), later);
+}
+
 #[test]
 fn a_watch_replays_the_history_that_is_left_and_goes_on_in_the_present() {
     let cluster = cluster(1);

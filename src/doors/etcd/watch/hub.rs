@@ -16,6 +16,8 @@ use crate::room::{Room, Share};
 use margay_client::Session;
 use margay_resources::kv::{Changes, Keys, Kv, Position, Situation};
 use margay_types::Index;
+use std::convert::Infallible;
+use std::future::pending;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::futures::Notified;
@@ -119,6 +121,22 @@ impl Hub {
                 Pulled::Compacted(revision) => Err(revision),
             },
         )
+    }
+
+    /// Makes the first pass for a watcher that will be behind the ring, and then waits for ever.
+    pub(super) async fn read_ahead(
+        &self,
+        store: &Store,
+        request: &WatchCreateRequest,
+    ) -> Infallible {
+        let from = request.start_revision.cast_unsigned();
+        if self.ring().is_behind(from) && !request.key.is_empty() {
+            // In no room at all, so that it ends at once if the pass is too large to be noted.
+            let mut share = Room::new(0).share();
+            // The watcher meets any failure again.
+            let _ = self.history(store, request, from, &mut share).await;
+        }
+        pending().await
     }
 
     /// There is a watcher.

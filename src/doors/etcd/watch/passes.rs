@@ -5,6 +5,7 @@
 use super::event::Event;
 use crate::etcd::limits::SMALL_BYTES_MAX;
 use crate::etcd::protocol::messages::WatchCreateRequest;
+use bytes::Bytes;
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
@@ -82,7 +83,13 @@ impl Passes {
             self.bytes += event_bytes;
         } else if bytes <= SMALL_BYTES_MAX {
             self.all.push_back(Pass {
-                request: request.clone(),
+                // Copies, so that a pass does not keep a whole message alive.
+                request: WatchCreateRequest {
+                    key: Bytes::copy_from_slice(&request.key),
+                    range_end: Bytes::copy_from_slice(&request.range_end),
+                    prev_kv: request.prev_kv,
+                    ..WatchCreateRequest::default()
+                },
                 revisions,
                 events: events.to_vec(),
                 bytes,

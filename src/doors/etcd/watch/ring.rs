@@ -118,6 +118,11 @@ impl Ring {
         self.watcher_count
     }
 
+    /// Would a new watcher from this revision have to ask the store? Without watchers, that is not known yet.
+    pub(super) const fn is_behind(&self, revision: u64) -> bool {
+        self.watcher_count > 0 && revision < self.first
+    }
+
     /// Whether a watcher may want events of this key.
     pub(super) fn is_watched(&self, key: &[u8]) -> bool {
         self.all.near(key).next().is_some()

@@ -123,12 +123,25 @@ impl Stream<'_> {
     }
 
     async fn on_requests(&mut self, requests: Vec<WatchRequest>) -> Result<()> {
-        let mut looked = None;
+        let (hub, store) = (self.hub, self.store);
+        let now = match &requests[..] {
+            [] => return Ok(()),
+            // etcd's client resumes its watchers one by one. So the history is read during the look, not after it.
+            [
+                WatchRequest {
+                    create_request: Some(create),
+                    ..
+                },
+            ] if create.start_revision > 0 => {
+                tokio::select! {
+                    biased;
+                    now = self.look() => now?,
+                    never = Box::pin(hub.read_ahead(store, create)) => match never {},
+                }
+            }
+            _ => self.look().await?,
+        };
         for request in requests {
-            let now = match looked {
-                Some(now) => now,
-                None => *looked.insert(self.look().await?),
-            };
             if let Some(create) = request.create_request {
                 self.create(create, now).await?;
             } else if let Some(cancel) = request.cancel_request {

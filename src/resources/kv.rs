@@ -66,14 +66,14 @@ pub use auth::{
 };
 pub use bounds::{
     DIRECT_STEPS_MAX, FIRST_REVISION_MAX, KEY_BYTES_MAX, KEYS_AT_ONCE_MAX, LONG_KEY_BYTES_MAX,
-    NAME_BYTES_MAX, RENEWALS_MAX, STAGED_MAX, STEPS_MAX, TOKENS_AT_ONCE_MAX, TTL_SECONDS_MAX,
-    TTL_SECONDS_MIN, UPLOAD_BYTES_MAX,
+    NAME_BYTES_MAX, PUTS_MAX, RENEWALS_MAX, STAGED_MAX, STEPS_MAX, TOKENS_AT_ONCE_MAX,
+    TTL_SECONDS_MAX, TTL_SECONDS_MIN, UPLOAD_BYTES_MAX,
 };
 pub use commands::{
     Committed, Compact, Compare, Field, FreeRoom, Grant, Lease, Listen, Moved, Put, Refused,
     Relation, Remaining, Renew, Renewed, Revoke, Stage, Staged, Step, Transaction, Txn,
 };
-pub use guarded::{Follow, Overview, Pin, Pinned, RenewAs, Situation};
+pub use guarded::{Follow, Overview, Pin, Pinned, PutAs, RenewAs, Situation};
 pub use import::Import;
 pub use keys::{Keys, Position};
 pub use machine::{Kv, Limits};

@@ -22,6 +22,16 @@ pub(super) enum Credential {
 }
 
 impl Credential {
+    /// `None` for the door itself.
+    pub(super) fn of(caller: Caller<'_>) -> Option<Self> {
+        match caller {
+            Caller::Anonymous => Some(Self::Nothing),
+            Caller::Token(token) => Some(Self::Token(token)),
+            Caller::User(name) => Some(Self::Name(name.into())),
+            Caller::Owner | _ => None,
+        }
+    }
+
     pub(super) fn caller(&self) -> Caller<'_> {
         match self {
             Self::Nothing => Caller::Anonymous,

@@ -2,6 +2,7 @@
 
 use super::acting::{Acting, Credential, Source};
 use super::failure::{Failure, GONE, Result};
+use super::limits::{RENEWAL_COMMANDS_MAX, WIDE_RENEWERS_MAX};
 use super::protocol::messages::{
     Empty, HeaderResponse, LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -11,13 +12,20 @@ use super::store::Store;
 use crate::room::Share;
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 use margay_client::QueryLevel;
 use margay_resources::kv::Refused;
 use margay_resources::kv::{
     As, Attached, Authorize, Grant, GrantWithGrace, Leases, RENEWALS_MAX, Remaining, Renew,
     RenewAs, Revoke,
 };
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+/// Renewals that are sent together. As many more may wait.
+pub(super) const UNDER_WAY_MAX: usize = RENEWAL_COMMANDS_MAX * RENEWALS_MAX;
+
+/// The streams of this process that may have that many under way.
+static WIDE: Semaphore = Semaphore::const_new(WIDE_RENEWERS_MAX);
 
 /// A renewal that waits for its command.
 pub(super) struct Renewal {
@@ -172,9 +180,16 @@ pub(super) async fn keep_alive(
     outlet: &mut Outlet,
 ) -> Result<()> {
     let (mut answers, mut is_open) = (std::collections::VecDeque::new(), true);
+    let mut wide = None;
     // A client renews all its leases at once, and need not wait for one answer before the next.
     while is_open || !answers.is_empty() {
-        let has_room = is_open && answers.len() < RENEWALS_MAX;
+        if answers.len() >= RENEWALS_MAX {
+            wide = wide.or_else(|| WIDE.try_acquire().ok());
+        } else if answers.is_empty() && wide.take().is_some() {
+            answers.shrink_to_fit();
+        }
+        let has_room =
+            is_open && answers.len() < wide.as_ref().map_or(RENEWALS_MAX, |_| UNDER_WAY_MAX);
         let first = async {
             let answer: &mut oneshot::Receiver<Result<LeaseResponse>> = answers.front_mut()?;
             Some(answer.await)
@@ -200,13 +215,13 @@ pub(super) async fn keep_alive(
     Ok(())
 }
 
-/// Sends all renewals that wait in one command, for as long as any can come.
+/// Sends all renewals that wait at once, in as few commands as hold them, for as long as any can come.
 pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) {
     let mut batch = Vec::new();
-    while renewals.recv_many(&mut batch, RENEWALS_MAX).await > 0 {
+    while renewals.recv_many(&mut batch, UNDER_WAY_MAX).await > 0 {
         // A lease whose client has gone must not be prolonged after an outage.
         batch.retain(|it: &Renewal| !it.answer.is_closed());
-        let renewed = renew_all(store, &batch).await;
+        let renewed = join_all(batch.chunks(RENEWALS_MAX).map(|it| renew_all(store, it))).await;
         for (
             at,
             Renewal {
@@ -216,11 +231,15 @@ pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) 
             },
         ) in batch.drain(..).enumerate()
         {
-            let response = renewed
+            let response = renewed[at / RENEWALS_MAX]
                 .as_ref()
                 .map_err(Failure::clone)
                 .and_then(|(revision, ttls)| {
-                    let ttl = ttls.get(at).copied().unwrap_or(Ok(0))?.cast_signed();
+                    let ttl = ttls
+                        .get(at % RENEWALS_MAX)
+                        .copied()
+                        .unwrap_or(Ok(0))?
+                        .cast_signed();
                     store.used_tokens.note(credential.caller());
                     Ok(LeaseResponse {
                         header: store.header(*revision),

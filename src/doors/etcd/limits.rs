@@ -95,6 +95,16 @@ pub(super) const GATHERED_BYTES_MAX: usize = 16 << 10;
 pub(super) const WIDE_GATHERED_BYTES_MAX: usize = 128 << 10;
 pub(super) const WIDE_GATHERINGS_MAX: usize = 16;
 
+/// A larger put has a command of its own.
+pub(super) const JOINED_PUT_BYTES_MAX: usize = 4 << 10;
+/// A command of several puts is not cancelled before this time. It is nearly always answered by then.
+pub(super) const JOINED_PUTS_GRACE: Duration = Duration::from_millis(50);
+
+/// Commands of renewals under way at once. After an outage, all leases are due together.
+pub(super) const RENEWAL_COMMANDS_MAX: usize = 8;
+/// Streams that may fill all those commands. Any other has one command's worth under way.
+pub(super) const WIDE_RENEWERS_MAX: usize = 8;
+
 /// Streams of one HTTP/2 connection. Its client waits before it opens more.
 pub(super) const CONNECTION_STREAMS_MAX: u32 = 8_192;
 

@@ -1,7 +1,7 @@
 //! etcd's API of version 3, as gRPC and as JSON on one port, in front of a keyspace of the machine `kv`.
 //!
 //! ```text
-//!   server ── routes ── call ──┬── txn, range ────────────┐
+//!   server ── routes ── call ──┬── txn, puts, range ──────┐
 //!                        │     ├── lease, auth ───────────┼── acting ── store ── sessions
 //!                    protocol  ├── watch, election ───────┤
 //!                              └── maintenance, snapshot ─┘
@@ -24,6 +24,7 @@ mod needs;
 mod passwords;
 mod probes;
 mod protocol;
+mod puts;
 mod range;
 mod remainders;
 mod routes;

@@ -16,7 +16,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use margay_client::ClientError;
-use margay_resources::kv::{NAME_BYTES_MAX, RENEWALS_MAX};
+use margay_resources::kv::NAME_BYTES_MAX;
 use std::convert::Infallible;
 use std::error::Error;
 use std::future::{pending, poll_fn};
@@ -87,7 +87,7 @@ impl Door {
             &["h2", "http/1.1"],
             settings.takes_tls12,
         )?;
-        let (renewals, waiting) = mpsc::channel(8 * RENEWALS_MAX);
+        let (renewals, waiting) = mpsc::channel(lease::UNDER_WAY_MAX);
         let routes = Arc::new(Routes::new(self.store, renewals, Decoder::start()?));
         self.runtime.block_on(async {
             let listener = TcpListener::from_std(listener)?;

@@ -1,6 +1,7 @@
 //! The sessions of a door in its keyspace. Each has a client, and so a connection of its own: no scan or large write is
 //! ahead of a renewal.
 
+use super::puts::Puts;
 use super::remainders::Remainders;
 use super::store::Settings;
 use super::threads::{self, Threads};
@@ -104,6 +105,7 @@ pub(super) struct Sessions {
     /// `writes` has one place for the pieces of a large write.
     pub(super) staging: Mutex<()>,
     pub(super) remainders: Remainders,
+    pub(super) puts: Puts,
     clients: [Client; 2],
 }
 
@@ -135,6 +137,7 @@ impl Sessions {
             reads: reads.session,
             staging: Mutex::new(()),
             remainders: Remainders::default(),
+            puts: Puts::default(),
             clients: [writes.client, reads.client],
         }))
     }

@@ -259,6 +259,11 @@ impl Store {
         Ok(attended)
     }
 
+    /// Is the version that takes several puts in one command known to be in force?
+    pub(super) fn joins_puts(&self) -> bool {
+        self.has_version_4.load(Relaxed)
+    }
+
     pub(super) async fn has_version_4(&self) -> Result<bool> {
         Ok(self.has_version_4.load(Relaxed) || Box::pin(self.attendance()).await?.is_some())
     }

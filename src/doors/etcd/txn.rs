@@ -1,4 +1,5 @@
-//! Writes. Each is one transaction of the machine. What it has read or replaced is fetched afterwards.
+//! Writes. Each is one transaction of the machine, unless it joins other `puts`.
+//! What it has read or replaced is fetched afterwards.
 
 use super::acting::Acting;
 use super::failure::{Code, Failure, Result, TIMED_OUT, TOO_LARGE};
@@ -7,6 +8,7 @@ use super::protocol::messages::{
     PutRequest, PutResponse, RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
     TxnResponse,
 };
+use super::puts::{self, Joined};
 use super::range::{positive, range_before};
 use super::store::Store;
 use super::upload;
@@ -16,25 +18,48 @@ use bytes::Bytes;
 use margay_client::QueryLevel;
 use margay_resources::kv::Keys;
 use margay_resources::kv::{
-    As, Check, Committed, Compact, Compare, Field, Position, Put, Refused, Relation, Step,
-    Transaction, Txn,
+    As, Check, Committed, Compact, Compare, Field, Position, Refused, Relation, Step, Transaction,
+    Txn,
 };
 use prost::Message;
 use std::pin::Pin;
+use std::time::Duration;
+use tokio::time::timeout;
 
 pub(super) async fn put(
     acting: Acting<'_>,
     request: PutRequest,
     share: &mut Share,
 ) -> Result<PutResponse> {
+    let (operation, bytes) = (Operation::Put(&request), request.encoded_len());
+    check_request(acting.store, operation, bytes)?;
+    match puts::join(acting, &request, bytes).await {
+        Joined::Answered(revision) => Ok(PutResponse {
+            header: acting.store.header(revision?),
+            prev_kv: None,
+        }),
+        Joined::Alone(Duration::ZERO) => Box::pin(put_alone(acting, &request, share)).await,
+        Joined::Alone(spent) => {
+            let left = acting.store.settings.timeout.saturating_sub(spent);
+            let alone = Box::pin(timeout(left, put_alone(acting, &request, share)));
+            alone.await.map_err(|_| TIMED_OUT)?
+        }
+    }
+}
+
+async fn put_alone(
+    acting: Acting<'_>,
+    request: &PutRequest,
+    share: &mut Share,
+) -> Result<PutResponse> {
     let mut replay = run(
         acting,
-        Operation::Put(&request),
+        Operation::Put(request),
         request.encoded_len(),
         share,
     )
     .await?;
-    let mut response = replay.put(&request).await?;
+    let mut response = replay.put(request).await?;
     response.header = replay.header();
     Ok(response)
 }
@@ -83,17 +108,22 @@ pub(super) async fn compact(
     Ok(HeaderResponse { header })
 }
 
+fn check_request(store: &Store, operation: Operation<'_>, bytes: usize) -> Result<()> {
+    let limits = store.settings.limits();
+    operation.check(limits.operations)?;
+    match bytes > limits.write_bytes {
+        true => Err(TOO_LARGE),
+        false => Ok(()),
+    }
+}
+
 async fn run<'a>(
     acting: Acting<'a>,
     operation: Operation<'_>,
     bytes: usize,
     share: &'a mut Share,
 ) -> Result<Replay<'a>> {
-    let limits = acting.store.settings.limits();
-    operation.check(limits.operations)?;
-    if bytes > limits.write_bytes {
-        return Err(TOO_LARGE);
-    }
+    check_request(acting.store, operation, bytes)?;
     let mut transaction = Transaction::from(translate(operation)?);
     list_reads(operation, &mut transaction.reads)?;
     let committed = if upload::is_needed(acting.store, &transaction, bytes) {
@@ -168,12 +198,7 @@ fn translate(operation: Operation<'_>) -> Result<Txn<'_>> {
     Ok(match operation {
         Operation::Range(range) => Step::Read(positive(range.revision).unwrap_or(0)).into(),
         Operation::Delete(delete) => Txn::delete(Keys::of_range(&delete.key, &delete.range_end)),
-        Operation::Put(request) => {
-            let mut put = Put::new(&request.key, &request.value);
-            put.value = put.value.filter(|_| !request.ignore_value);
-            put.lease = (!request.ignore_lease).then_some(request.lease);
-            Step::Put(put).into()
-        }
+        Operation::Put(request) => Step::Put(puts::translate(request)).into(),
         Operation::Txn(txn) => {
             let compares = txn
                 .compare

@@ -52,6 +52,45 @@ impl Store {
 }
 
 #[test]
+fn joined_puts_end_as_each_would_alone() {
+    let [mut joined, mut alone] = [(); 2].map(|()| {
+        let mut store = Store::limited(8_000, 0);
+        store.grant(1, 60);
+        let mut store = store.guarded();
+        store.allow(Access::Write, b"a", b"").unwrap();
+        store
+    });
+    let put = |key, value, lease| Put { key, value, lease };
+    let (small, large) = (Some(&b"1"[..]), Some(&[0; 8_000][..]));
+    let kinds = [
+        (APP, put(b"a", None, Some(0))),
+        (APP, put(b"a", small, Some(1))),
+        (APP, put(b"b", small, Some(0))),
+        (Caller::Anonymous, put(b"a", small, Some(0))),
+        (Caller::Owner, put(b"b", large, Some(0))),
+        (Caller::Owner, put(b"b", small, Some(2))),
+        (Caller::Owner, put(b"b", small, Some(0))),
+    ];
+    let puts = |count| Vec::from_iter(kinds.into_iter().cycle().take(count));
+    let too_many = PutAs(puts(PUTS_MAX + 1));
+    assert_eq!(joined.call(&too_many), Err(Refused::TooLarge));
+    let outcomes = joined.call(&PutAs(puts(20))).unwrap();
+    let each = |(caller, put)| alone.commit(caller, Step::Put(put).into());
+    assert_eq!(outcomes, Vec::from_iter(puts(20).into_iter().map(each)));
+    let first = [
+        Err(Refused::NoKey),
+        Ok(2),
+        Err(FORBIDDEN),
+        Err(Denial::Anonymous.into()),
+        Err(Refused::Full),
+        Err(Refused::NoLease),
+        Ok(3),
+        Ok(4),
+    ];
+    assert_eq!(outcomes[..8], first);
+}
+
+#[test]
 fn operations_without_a_caller_are_refused_while_users_are_enabled() {
     let mut store = Store::new();
     store.grant(1, 60);

@@ -15,6 +15,9 @@ pub const KEYS_AT_ONCE_MAX: usize = 16_384;
 /// Leases of one [`Renew`](super::Renew). Test: `a_renewal_moves_the_end_of_a_lease`.
 pub const RENEWALS_MAX: usize = 512;
 
+/// Puts of one [`PutAs`](super::PutAs). Test: `joined_puts_end_as_each_would_alone`.
+pub const PUTS_MAX: usize = 64;
+
 /// A shorter time to live is raised to this. Test: `a_lease_ends_in_one_revision_in_the_order_of_its_keys`.
 pub const TTL_SECONDS_MIN: u64 = 2;
 

@@ -2,8 +2,10 @@
 
 use super::accounts::demand;
 use super::auth::{Access, As, Caller};
-use super::bounds::{DIRECT_STEPS_MAX, RENEWALS_MAX};
-use super::commands::{Committed, Compact, Grant, Lease, Refused, Revoke, Step, Transaction};
+use super::bounds::{DIRECT_STEPS_MAX, PUTS_MAX, RENEWALS_MAX};
+use super::commands::{
+    Committed, Compact, Grant, Lease, Put, Refused, Revoke, Step, Transaction, Txn,
+};
 use super::keys::{Keys, Position};
 use super::machine::{COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, session_of};
 use super::queries::{Attached, ChangePage, Changes, Leases, Page, Range, Standing, Value};
@@ -14,11 +16,20 @@ use alloc::vec::Vec;
 use margay_machine::{Answer, Apply, Commit, Context, Shortage, View};
 use serde::{Deserialize, Serialize};
 
+/// The keys that a map fetches into the processor's cache at once.
+const PREFETCHED_KEYS: usize = 16;
+
 /// Renews leases for several callers. Returns the revision of the store, and the time to live of each lease: 0 for one
 /// that has ended. A caller must be allowed to write all keys of the lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct RenewAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, i64)>);
+
+/// Puts keys for several callers, each as a transaction of its own. Returns the revision of each, or why it was refused.
+/// It needs version 4 of the machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
+pub struct PutAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, Put<'a>)>);
 
 /// Whether the history that can be read now stays for this session, whatever is compacted later. Send it with [`As`].
 /// A store or a node that is nearly full ignores it.
@@ -144,6 +155,34 @@ impl Apply<As<'_, Transaction<'_>>> for Kv {
                 Refused::TooLarge,
             )?;
             kv.commit_as(*caller, transaction, context)
+        })
+    }
+}
+
+impl Apply<PutAs<'_>> for Kv {
+    type Output = Result<Vec<Result<u64, Refused>>, Refused>;
+    const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
+    const SINCE: u32 = 4;
+
+    fn apply(&mut self, commit: Commit<PutAs<'_>>, context: &mut Context<Self>) -> Self::Output {
+        self.around(context, |kv, context| {
+            let PutAs(puts) = &commit.command;
+            demand(puts.len() <= PUTS_MAX, Refused::TooLarge)?;
+            let mut transaction = Transaction::from(Txn::default());
+            let mut revisions = Vec::with_capacity(puts.len());
+            for puts in puts.chunks(PREFETCHED_KEYS) {
+                kv.state
+                    .versions
+                    .prefetch(puts.iter().map(|(_, put)| put.key));
+                for &(caller, put) in puts {
+                    transaction.txn.steps.clear();
+                    transaction.txn.steps.push(Step::Put(put));
+                    let committed = kv.commit_as(caller, &transaction, context);
+                    assert!(!kv.paused.is_any(), "one put fits into a slice");
+                    revisions.push(committed.map(|it| it.revision));
+                }
+            }
+            Ok(revisions)
         })
     }
 }

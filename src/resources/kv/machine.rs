@@ -245,7 +245,7 @@ impl Machine for Kv {
     const NAME: Option<&'static str> = Some("kv");
     /// Version 2 compacts when the store or its nodes are nearly full, and frees a large deletion without a later
     /// revision. Version 3 has users and roles, and transactions without limits. Version 4 has leases that wait for
-    /// doors, and tokens of any lifetime.
+    /// doors, tokens of any lifetime, and several puts in one command.
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
 

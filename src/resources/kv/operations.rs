@@ -7,7 +7,7 @@ use super::auth::{
 use super::commands::{
     Compact, FreeRoom, Grant, Listen, Remaining, Renew, Revoke, Stage, Staged, Transaction, Txn,
 };
-use super::guarded::{Follow, Overview, Pin, RenewAs};
+use super::guarded::{Follow, Overview, Pin, PutAs, RenewAs};
 use super::machine::Kv;
 use super::queries::{Attached, Changes, Check, Leases, Range, Status, Value};
 use super::uploads::{LaterSteps, Upload, Uploaded};
@@ -40,6 +40,7 @@ operations! { Kv {
     command 23 As<'_, GrantWithGrace>;
     command 24 Attend;
     command 25 KeepTokensFor;
+    command 26 PutAs<'_>;
     query 1 Range<'_>;
     query 2 Changes<'_>;
     query 3 Value<'_>;

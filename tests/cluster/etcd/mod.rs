@@ -25,6 +25,7 @@ mod grace;
 mod large;
 mod loadgen;
 mod outages;
+mod puts;
 mod snapshots;
 mod users;
 mod watches;

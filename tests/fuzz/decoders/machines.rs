@@ -71,7 +71,7 @@ pub(crate) fn machines() -> Vec<Decoder> {
     decoders.extend(machine!(
         kv::Kv,
         [
-            Txn, Stage, Staged, Grant, Revoke, Renew, Remaining, Compact, Listen, RenewAs
+            Txn, Stage, Staged, Grant, Revoke, Renew, Remaining, Compact, Listen, RenewAs, PutAs
         ],
         [
             Range, Changes, Value, Check, Leases, Attached, Status, Follow, LaterSteps, Overview,

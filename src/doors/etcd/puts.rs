@@ -1,0 +1,156 @@
+//! The small puts that reach a thread in one turn share a command. Each keeps its own caller, revision and outcome.
+//!
+//! A put must not take effect long after its caller has left. So the command is then cancelled, and if that succeeds,
+//! the other puts are sent alone.
+
+use super::acting::{Acting, Credential};
+use super::failure::{Failure, GONE, Result};
+use super::limits::{JOINED_PUT_BYTES_MAX, JOINED_PUTS_GRACE};
+use super::protocol::messages::PutRequest;
+use futures_util::future::select_all;
+use margay_client::clock::now_ns;
+use margay_client::{ClientError, Fate, Refusal, Session};
+use margay_resources::kv::{Kv, PUTS_MAX, Put, PutAs, Refused};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+/// What became of a put.
+pub(super) enum Joined {
+    /// Its revision, or its failure.
+    Answered(Result<u64>),
+    /// It was not applied, and must be sent alone. So much of its time is spent.
+    Alone(Duration),
+}
+
+struct Waiting {
+    credential: Credential,
+    request: PutRequest,
+    answer: oneshot::Sender<Joined>,
+}
+
+type Revisions = std::result::Result<Vec<std::result::Result<u64, Refused>>, Refused>;
+
+/// The puts of this turn.
+#[derive(Default)]
+pub(super) struct Puts(Mutex<Vec<Waiting>>);
+
+impl Puts {
+    fn waiting(&self) -> MutexGuard<'_, Vec<Waiting>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The put as the machine takes it.
+pub(super) fn translate(request: &PutRequest) -> Put<'_> {
+    let mut put = Put::new(&request.key, &request.value);
+    put.value = put.value.filter(|_| !request.ignore_value);
+    put.lease = (!request.ignore_lease).then_some(request.lease);
+    put
+}
+
+/// Sends a valid put of this size with the others of this turn, if it allows that.
+pub(super) async fn join(acting: Acting<'_>, request: &PutRequest, bytes: usize) -> Joined {
+    let may_join = bytes <= JOINED_PUT_BYTES_MAX && !request.prev_kv && acting.store.joins_puts();
+    let Some(credential) = Credential::of(acting.caller).filter(|_| may_join) else {
+        return Joined::Alone(Duration::ZERO);
+    };
+    let (sessions, (answer, answered)) = (acting.store.sessions(), oneshot::channel());
+    let is_first = {
+        let mut waiting = sessions.puts.waiting();
+        waiting.push(Waiting {
+            credential,
+            request: request.clone(),
+            answer,
+        });
+        waiting.len() == 1
+    };
+    if is_first {
+        // A new task runs after all that are ready, so it finds their puts.
+        tokio::spawn(async move {
+            let mut first = std::mem::take(&mut *sessions.puts.waiting());
+            while first.len() > PUTS_MAX {
+                let (writes, last) = (
+                    sessions.writes.clone(),
+                    first.split_off(first.len() - PUTS_MAX),
+                );
+                tokio::spawn(async move { send(&writes, last).await });
+            }
+            send(&sessions.writes, first).await;
+        });
+    }
+    answered.await.unwrap_or(Joined::Answered(Err(GONE)))
+}
+
+/// Sends one command, and answers its puts.
+async fn send(writes: &Session<Kv>, mut puts: Vec<Waiting>) {
+    let began_ns = now_ns();
+    let failure: Option<Failure> = match commit(writes, &mut puts).await {
+        Fate::Done(Ok(revisions)) => {
+            for (put, revision) in puts.into_iter().zip(revisions) {
+                let _ = put
+                    .answer
+                    .send(Joined::Answered(revision.map_err(Failure::from)));
+            }
+            return;
+        }
+        Fate::Done(Err(_)) => None,
+        Fate::NotSent(error) | Fate::Refused(error) if may_succeed_alone(&error) => None,
+        Fate::NotSent(error)
+        | Fate::Refused(error)
+        | Fate::OutputGone(error)
+        | Fate::UnderWay(error)
+        | Fate::Unknown(error) => Some(error.into()),
+    };
+    let spent = Duration::from_nanos(now_ns() - began_ns);
+    for put in puts {
+        let joined = failure
+            .clone()
+            .map_or(Joined::Alone(spent), |it| Joined::Answered(Err(it)));
+        let _ = put.answer.send(joined);
+    }
+}
+
+async fn commit(writes: &Session<Kv>, puts: &mut Vec<Waiting>) -> Fate<Revisions> {
+    let session = match writes.opened().await {
+        Ok(session) => session,
+        Err(error) => return Fate::NotSent(error),
+    };
+    puts.retain(|it| !it.answer.is_closed());
+    if puts.is_empty() {
+        return Fate::Done(Ok(Vec::new()));
+    }
+    let all = puts
+        .iter()
+        .map(|it| (it.credential.caller(), translate(&it.request)));
+    let mut call = session.call(&PutAs(all.collect()));
+    let caller_left = async {
+        sleep(JOINED_PUTS_GRACE).await;
+        select_all(puts.iter_mut().map(|it| Box::pin(it.answer.closed()))).await;
+    };
+    let fate = tokio::select! {
+        biased;
+        fate = call.next_fate() => Some(fate),
+        () = caller_left => None,
+    };
+    if matches!(fate, None | Some(Fate::UnderWay(_))) {
+        // Only a client that is ending or overloaded refuses this. The outcome is told truly even then.
+        let _ = session.give_up(&call);
+    }
+    match fate {
+        Some(fate) => fate,
+        None => call.next_fate().await,
+    }
+}
+
+/// Is it the command or its session that has failed, and not the cluster?
+fn may_succeed_alone(error: &ClientError) -> bool {
+    matches!(
+        error,
+        ClientError::Submit(_)
+            | ClientError::Refused(
+                Refusal::Skipped | Refusal::BadOperation | Refusal::CommandTooLarge { .. }
+            )
+    ) || matches!(error, ClientError::Refused(refusal) if refusal.ends_session())
+}

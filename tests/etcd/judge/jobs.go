@@ -197,6 +197,8 @@ func resume() {
 	defer cancel()
 	client := sure(etcd.NewFromURL(os.Args[1]))
 	fillKeys(ctx, client, 1_000, podKey)
+	// The client resumes a watcher without events at the revision of its creation, so that must not be the fill's.
+	sure(client.Put(ctx, "other", ""))
 	var watchers []etcd.WatchChan
 	for range 1_000 {
 		watchers = append(watchers, client.Watch(ctx, podPrefix, etcd.WithPrefix()))

@@ -164,10 +164,10 @@ fn simultaneous_takes_of_large_items_stay_within_the_budget() {
     let gateway = Gateway::start(&cluster, &["--memory-budget", "64MiB"]);
     let item = "x".repeat(250_000);
     let push = json!({"queue": "q", "items": [item, item, item]});
-    let mut sockets = [(); 16].map(|()| {
+    for _ in 0..16 {
         assert!(gateway.output("queue/commands/Push", &push)["Ok"].is_number());
-        gateway.open("queue")
-    });
+    }
+    let mut sockets = [(); 8].map(|()| gateway.open("queue"));
     let buffered_bytes = || {
         let mut text = String::new();
         let mut metrics = gateway.send("GET /metrics", "", "");
@@ -181,20 +181,18 @@ fn simultaneous_takes_of_large_items_stay_within_the_budget() {
     for socket in &mut sockets {
         socket.send(&json!({"command": "Take", "input": take}));
     }
+    let posts =
+        [(); 8].map(|()| gateway.send("POST /v1/queue/commands/Take", "", &take.to_string()));
     buffered_bytes();
     cluster.node(1).resume();
+    let demand_whole = &|answer: Value| {
+        let is_refused = answer["error"]["code"] == "unavailable";
+        assert!(is_refused || answer["output"]["Ok"]["items"][2]["bytes"] == item);
+    };
     std::thread::scope(|scope| {
-        let item = item.as_str();
-        let takers = sockets.map(|mut socket| {
-            scope.spawn(move || {
-                let mut answer = socket.next();
-                while answer["type"] != "answer" {
-                    answer = socket.next();
-                }
-                let is_refused = answer["error"]["code"] == "unavailable";
-                assert!(is_refused || answer["output"]["Ok"]["items"][2]["bytes"] == item);
-            })
-        });
+        let at_sockets = sockets.map(|mut it| scope.spawn(move || demand_whole(it.next())));
+        let by_post = posts.map(|it| scope.spawn(move || demand_whole(Answer::of(it).json)));
+        let takers = Vec::from_iter(at_sockets.into_iter().chain(by_post));
         while !takers.iter().all(|it| it.is_finished()) {
             let bytes = buffered_bytes();
             assert!(bytes <= 24 << 20, "{bytes} are over three eighths");

@@ -17,7 +17,9 @@ use crate::room::{Room, Share};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::time::timeout;
 
 /// A request is in memory as JSON, encoded, and in the client's frame. An answer is there as often.
 const COPIES: usize = 3;
@@ -28,11 +30,10 @@ pub(super) struct Allowance {
     pub(super) decoder: Decoder,
     pub(super) full_nodes: FullNodes,
     pub(super) room: Room,
-    /// A POST waits for its leave to ask. Its answer is taken at once, so no slow reader can keep one.
+    /// A POST waits for its leave to ask or to take, and a WebSocket for its leave to fetch the items of a take. The
+    /// answer is taken at once, so no slow reader can keep one.
     pub(super) posted_queries: Semaphore,
     pub(super) socket_queries: Arc<Semaphore>,
-    /// A take waits for one before it fetches large items, and keeps it until its answer has left.
-    pub(super) large_takes: Arc<Semaphore>,
     sockets: Arc<Semaphore>,
     sockets_max: usize,
     /// What each WebSocket may leave unread.
@@ -51,7 +52,6 @@ impl Allowance {
             room: Room::new(budget.bytes() / 8 * 3),
             posted_queries: Semaphore::new(queries),
             socket_queries: Arc::new(Semaphore::new(queries)),
-            large_takes: Arc::new(Semaphore::new(queries)),
             sockets: Arc::new(Semaphore::new(sockets_max)),
             sockets_max,
             unread_bytes_max: Arc::new(AtomicUsize::new(usize::MAX)),
@@ -61,6 +61,15 @@ impl Allowance {
     /// A share for a request or an answer.
     pub(super) fn share(&self) -> Share {
         self.room.share_of_copies(COPIES)
+    }
+
+    pub(super) async fn leave_to_post(
+        &self,
+        patience: Duration,
+    ) -> Result<SemaphorePermit<'_>, Failure> {
+        let leave = timeout(patience, self.posted_queries.acquire()).await;
+        let leave = leave.ok().and_then(Result::ok);
+        leave.ok_or_else(|| Cause::Unavailable.because("too many queries are under way"))
     }
 
     pub(super) fn place_for_socket(&self) -> Result<OwnedSemaphorePermit, Failure> {

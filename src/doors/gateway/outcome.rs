@@ -16,7 +16,6 @@ use margay_json::{Description, Kind, Mistake, Operation};
 use serde_json::json;
 use std::fmt::{Display, Write};
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) type Outcome = Result<Done, Failure>;
 /// The same before the output is JSON.
@@ -32,8 +31,8 @@ pub(super) struct Done {
     is_repeated: bool,
     token: Option<Token>,
     warning: Option<String>,
-    /// Pays for a large output, and has the turn of a large take.
-    pub(super) payment: (Share, Option<OwnedSemaphorePermit>),
+    /// Pays for a large output.
+    pub(super) share: Share,
 }
 
 /// A request without an output.
@@ -201,9 +200,13 @@ impl Sent {
         }
     }
 
+    pub(super) fn is_take(&self) -> bool {
+        self.kind == Kind::Command && self.paging.is_some()
+    }
+
     /// A take gets its items whatever room there is. So none is sent while earlier ones have overdrawn the room.
     pub(super) fn admit(self, room: &Room) -> Result<Self, Failure> {
-        match self.kind == Kind::Command && self.paging.is_some() && room.is_overdrawn() {
+        match self.is_take() && room.is_overdrawn() {
             true => Err(Lack::Taken.into()),
             false => Ok(self),
         }
@@ -265,12 +268,16 @@ impl Output {
         self.reply.index.number()
     }
 
+    pub(super) fn lacks_items(&self) -> bool {
+        let paging = self.sent.paging.as_ref();
+        paging.is_some_and(|it| it.lacks_items(&self.reply.bytes))
+    }
+
     /// Fetches what it lacks, through the shared session of its group. Another thread writes a large one.
     pub(super) async fn write(
         self,
         shared: &Session<AnyMachine>,
         decoder: &Decoder,
-        large_takes: &Arc<Semaphore>,
         token: Option<Token>,
     ) -> Outcome {
         let Self {
@@ -291,11 +298,8 @@ impl Output {
             true => Cause::NoOutput.of(failure.mistake),
             false => failure,
         };
-        let (mut bytes, mut turn) = (reply.bytes, None);
+        let mut bytes = reply.bytes;
         if let Some(paging) = paging {
-            if paging.lacks_items(&bytes) {
-                turn = Arc::clone(large_takes).acquire_owned().await.ok();
-            }
             let ask = |query, input| {
                 shared
                     .read_encoded(query, input, QueryLevel::Linearizable)
@@ -331,7 +335,7 @@ impl Output {
             is_repeated,
             token,
             warning,
-            payment: (share, turn),
+            share,
         })
     }
 }

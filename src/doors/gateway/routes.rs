@@ -31,7 +31,6 @@ use percent_encoding::percent_decode_str;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
 
@@ -63,7 +62,7 @@ pub(super) struct Routes {
 /// The text of an answer, which is paid for until its connection lets go of it.
 struct Paid {
     text: String,
-    _payment: Option<(Share, Option<OwnedSemaphorePermit>)>,
+    _share: Option<Share>,
 }
 
 impl AsRef<[u8]> for Paid {
@@ -276,21 +275,20 @@ impl Routes {
             .ok_or_else(unread)??;
         let session = found.session(parameters, key.as_deref())?;
         let warning = found.check_group(&session, key.as_deref())?;
-        let sent =
-            Sent::new(description, operation, &bytes, warning).admit(&self.allowance.room)?;
+        let sent = Sent::new(description, operation, &bytes, warning);
+        // A take waits before its lease begins, and learns only then whether those before it have left room.
+        let _leave = match sent.is_take() {
+            true => Some(self.allowance.leave_to_post(self.settings.timeout).await?),
+            false => None,
+        };
+        let sent = sent.admit(&self.allowance.room)?;
         let client = &self.keyspaces.client;
         let output = if kind == Kind::Query {
             if parameters.level(&QUERY_LEVELS)? < QueryLevel::BoundedLinearizable {
                 // It is asked outside any session, and could otherwise go back behind an answer of this gateway.
                 Box::pin(async { client.at_least(&session.token().await?).await }).await?;
             }
-            let leave = timeout(
-                self.settings.timeout,
-                self.allowance.posted_queries.acquire(),
-            )
-            .await;
-            let _leave =
-                leave.map_err(|_| Cause::Unavailable.because("too many queries are under way"))?;
+            let _leave = self.allowance.leave_to_post(self.settings.timeout).await?;
             let reply = Box::pin(parameters.ask(client, &session, operation.id(), bytes)).await?;
             sent.on_reply(reply, self.allowance.share())?
         } else {
@@ -305,8 +303,7 @@ impl Routes {
             outcome::name_full_nodes(&mut outcome, &self.allowance.full_nodes, client).await;
             outcome?
         };
-        let token = session.token().await.ok();
-        Box::pin(output.write(&session, decoder, &self.allowance.large_takes, token)).await
+        Box::pin(output.write(&session, decoder, session.token().await.ok())).await
     }
 
     async fn command(
@@ -461,7 +458,7 @@ fn told(outcome: Outcome) -> Response {
         JSON,
         Bytes::from_owner(Paid {
             text,
-            _payment: outcome.ok().map(|it| it.payment),
+            _share: outcome.ok().map(|it| it.share),
         }),
     )
 }

@@ -382,16 +382,21 @@ impl Conversation {
     ) -> Result<(), End> {
         let outcome = match outcome {
             Ok(output) => {
-                let (decoder, takes) = (&self.allowance.decoder, &self.allowance.large_takes);
-                Box::pin(output.write(&self.socket.shared, decoder, takes, token)).await
+                let _leave = match output.lacks_items() {
+                    true => self.allowance.posted_queries.acquire().await.ok(),
+                    false => None,
+                };
+                Box::pin(output.write(&self.socket.shared, &self.allowance.decoder, token)).await
             }
             Err(failure) => Err(failure),
         };
         self.requests.force(self.requests.bytes() - size);
         self.metrics.note(&outcome);
         let before = format!(r#""type":"answer","id":{id},"#);
-        self.feed(Message::text(outcome::text(&before, &outcome)))
-            .await
+        let text = outcome::text(&before, &outcome);
+        // From here on, `sent` pays.
+        drop(outcome);
+        self.feed(Message::text(text)).await
     }
 
     async fn tell(&mut self, news: Value) -> Result<(), End> {

@@ -9,12 +9,12 @@ use super::limits::{JOINED_PUT_BYTES_MAX, JOINED_PUTS_GRACE};
 use super::protocol::messages::PutRequest;
 use futures_util::future::select_all;
 use margay_client::clock::now_ns;
-use margay_client::{ClientError, Fate, Refusal, Session};
-use margay_resources::kv::{Kv, PUTS_MAX, Put, PutAs, Refused};
+use margay_client::{ClientError, Fate, Refusal, Session, SubmitError};
+use margay_resources::kv::{Caller, Kv, PUTS_MAX, Put, PutAs, Refused};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// What became of a put.
 pub(super) enum Joined {
@@ -52,7 +52,10 @@ pub(super) fn translate(request: &PutRequest) -> Put<'_> {
 
 /// Sends a valid put of this size with the others of this turn, if it allows that.
 pub(super) async fn join(acting: Acting<'_>, request: &PutRequest, bytes: usize) -> Joined {
-    let may_join = bytes <= JOINED_PUT_BYTES_MAX && !request.prev_kv && acting.store.joins_puts();
+    // A user's right to a lease can take long to check, and a command of several puts cannot pause.
+    let is_quick =
+        bytes <= JOINED_PUT_BYTES_MAX && (request.lease == 0 || acting.caller == Caller::Anonymous);
+    let may_join = is_quick && !request.prev_kv && acting.store.joins_puts();
     let Some(credential) = Credential::of(acting.caller).filter(|_| may_join) else {
         return Joined::Alone(Duration::ZERO);
     };
@@ -113,9 +116,9 @@ async fn send(writes: &Session<Kv>, mut puts: Vec<Waiting>) {
 }
 
 async fn commit(writes: &Session<Kv>, puts: &mut Vec<Waiting>) -> Fate<Revisions> {
-    let session = match writes.opened().await {
-        Ok(session) => session,
-        Err(error) => return Fate::NotSent(error),
+    // The command gets a whole timeout of its own, so the puts must not have waited long for their session.
+    let Ok(Ok(session)) = timeout(JOINED_PUTS_GRACE, writes.opened()).await else {
+        return Fate::NotSent(SubmitError::NotOpen.into());
     };
     puts.retain(|it| !it.answer.is_closed());
     if puts.is_empty() {

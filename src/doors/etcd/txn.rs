@@ -40,7 +40,8 @@ pub(super) async fn put(
         }),
         Joined::Alone(Duration::ZERO) => Box::pin(put_alone(acting, &request, share)).await,
         Joined::Alone(spent) => {
-            let left = acting.store.settings.timeout.saturating_sub(spent);
+            let left = acting.store.settings.timeout.checked_sub(spent);
+            let left = left.ok_or(TIMED_OUT)?;
             let alone = Box::pin(timeout(left, put_alone(acting, &request, share)));
             alone.await.map_err(|_| TIMED_OUT)?
         }

@@ -25,8 +25,8 @@ const PREFETCHED_KEYS: usize = 16;
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct RenewAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, i64)>);
 
-/// Puts keys for several callers, each as a transaction of its own. Returns the revision of each, or why it was refused.
-/// It needs version 4 of the machine.
+/// Puts keys for several callers, each as a transaction of its own. Returns the revision of each, or why it was
+/// refused. It needs version 4 of the machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct PutAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, Put<'a>)>);

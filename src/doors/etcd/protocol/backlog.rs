@@ -6,7 +6,9 @@
 
 use super::pacing::Brake;
 use crate::etcd::failure::{GONE, Result, TOO_MANY};
-use crate::etcd::limits::{BACKLOG_BYTES_MAX, BACKLOG_UNPACED_BYTES, SMALL_BYTES_MAX, STALL};
+use crate::etcd::limits::{
+    BACKLOG_BYTES_MAX, BACKLOG_UNPACED_BYTES, CROWDED_BACKLOG_UNPACED_BYTES, SMALL_BYTES_MAX, STALL,
+};
 use crate::room::Share;
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -93,7 +95,7 @@ impl Shared {
     async fn fill(&self, body: &mut Incoming, brake: &Brake) -> Result<()> {
         while let Some(frame) = body.frame().await {
             let data = frame.map_err(|_| GONE)?.into_data().unwrap_or_default();
-            if self.queue().push(&data)? > BACKLOG_UNPACED_BYTES {
+            if self.queue().push(&data)? {
                 brake.charge(data.len());
             }
             self.changed.notify_one();
@@ -103,8 +105,8 @@ impl Shared {
 }
 
 impl Queue {
-    /// Returns how many bytes wait now.
-    fn push(&mut self, data: &[u8]) -> Result<usize> {
+    /// Returns whether the client must be slowed down.
+    fn push(&mut self, data: &[u8]) -> Result<bool> {
         if self.share.bytes() + data.len() > BACKLOG_BYTES_MAX {
             return Err(TOO_MANY);
         }
@@ -113,7 +115,11 @@ impl Queue {
             Some(last) if last.len() + data.len() <= PIECE_BYTES => last.extend_from_slice(data),
             _ => self.pieces.push_back(data.to_vec()),
         }
-        Ok(self.share.bytes())
+        let unpaced_bytes = match self.share.room().is_half_used() {
+            true => CROWDED_BACKLOG_UNPACED_BYTES,
+            false => BACKLOG_UNPACED_BYTES,
+        };
+        Ok(self.share.bytes() > unpaced_bytes)
     }
 
     fn pop(&mut self) -> Option<Result<Option<Bytes>>> {
@@ -138,6 +144,19 @@ impl Queue {
 mod tests {
     use super::*;
     use crate::room::Room;
+
+    #[test]
+    fn two_rounds_of_many_renewals_are_slowed_only_if_room_is_short() {
+        for (room_bytes, is_slowed) in [(128 << 20, false), (2 << 20, true)] {
+            let mut queue = Queue {
+                pieces: VecDeque::new(),
+                share: Room::new(room_bytes).share(),
+                end: None,
+            };
+            let mut renewals = (0..2 * 50_000).map(|_| queue.push(&[0; 15]).unwrap());
+            assert_eq!(renewals.any(|it| it), is_slowed);
+        }
+    }
 
     #[test]
     fn a_full_backlog_ends_its_stream_and_frees_its_room() {

@@ -57,11 +57,6 @@ impl Room {
         }
     }
 
-    #[cfg(feature = "etcd")]
-    pub(crate) fn is_half_used(&self) -> bool {
-        self.used_bytes() >= self.0.bytes_max / 2
-    }
-
     pub(crate) fn is_overdrawn(&self) -> bool {
         self.used_bytes() > self.0.bytes_max
     }

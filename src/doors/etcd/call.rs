@@ -223,7 +223,8 @@ impl Call {
 
     async fn open(mut self, method: Method, kind: Streamed) -> Result<Response<Body>> {
         if self.dialect == Dialect::Grpc && matches!(kind, Streamed::Watch | Streamed::KeepAlive) {
-            self.inlet.read_ahead(self.connection.brake.clone());
+            let brake = matches!(kind, Streamed::Watch).then(|| self.connection.brake.clone());
+            self.inlet.read_ahead(&self.routes.backlogs, brake);
         }
         self.admit(method)?;
         let routes = Arc::clone(&self.routes);

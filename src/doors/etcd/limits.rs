@@ -42,15 +42,15 @@ pub(super) const TXN_DEPTH_MAX: usize = 128;
 /// What a client may send on a connection before the door has read it.
 pub(super) const WINDOW_BYTES: u32 = 1 << 20;
 
-/// A stream of watches or renewals may be this far ahead of the door at any speed. A pause also delays the client's
-/// windows for the answers, and a client without answers sends all its renewals again. So it is the last resort.
+/// A stream of watches may be this far ahead of the door at any speed.
 pub(super) const BACKLOG_UNPACED_BYTES: usize = 4 << 20;
-/// The same while half of the room is in use.
-pub(super) const CROWDED_BACKLOG_UNPACED_BYTES: usize = 256 << 10;
-/// Beyond that, its connection pauses this long for each further byte.
-pub(super) const BACKLOG_BYTE_TIME: Duration = Duration::from_micros(10);
-/// A stream that gets this far ahead all the same ends with `too many requests`.
+/// Beyond that, its connection pauses this long for each further byte. A pause delays all streams, but no frame by more
+/// than the time of `WINDOW_BYTES`: a second.
+pub(super) const BACKLOG_BYTE_TIME: Duration = Duration::from_micros(1);
+/// A stream of watches or renewals that gets this far ahead ends, and its client opens another.
 pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
+/// All backlogs have this part of the budget to themselves, and room for two full ones at least.
+pub(super) const BACKLOG_SHARE: usize = 32;
 /// After this many frames of open streams, a connection lets its calls take them.
 pub(super) const FRAMES_PER_TURN: usize = 256;
 /// One read of HTTP/2. With the frames of a turn, that stays below the 2,000 at which the library ends a connection.
@@ -78,7 +78,7 @@ pub(super) const EVENT_COPIES: usize = 2;
 /// messages may take any time.
 pub(super) const STALL: Duration = Duration::from_secs(30);
 
-/// The time for such a piece, also of a stream, while another client lacks the room that it holds.
+/// The time for such a piece, also of a stream or its backlog, while another client lacks the room that it holds.
 pub(super) const CROWDED_STALL: Duration = Duration::from_secs(1);
 
 /// A connection that has no call for this long is closed, unless it speaks HTTP/2.

@@ -4,7 +4,7 @@ use super::acting::Credential;
 use super::call::{Answer, Call, Streamed};
 use super::failure::Failure;
 use super::lease::{self, Renewal};
-use super::limits::{CALLS_MAX, CONNECTIONS_MAX};
+use super::limits::{BACKLOG_BYTES_MAX, BACKLOG_SHARE, CALLS_MAX, CONNECTIONS_MAX};
 use super::metrics::{self, Method, Metrics};
 use super::protocol::messages::{CampaignResponse, LockResponse};
 use super::protocol::{self, Body, Brake, Dialect, Unread};
@@ -14,6 +14,7 @@ use super::{auth, election, maintenance, probes, range, txn};
 use crate::decoding::Decoder;
 use crate::listening::Places;
 use crate::roles::Principal;
+use crate::room::Room;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue, ORIGIN};
 use hyper::{Request, Response, StatusCode};
@@ -31,6 +32,8 @@ pub(super) struct Routes {
     pub(super) decoder: Decoder,
     pub(super) places: Arc<Places>,
     pub(super) unread: Unread,
+    /// Pays for the requests that wait in streams. Large requests cannot take it from renewals.
+    pub(super) backlogs: Room,
     calls_max: usize,
     /// Becomes true when the door stops.
     pub(super) stopping: watch::Sender<bool>,
@@ -88,6 +91,7 @@ impl Routes {
             places,
             hub: Hub::new(budget),
             unread: Unread::default(),
+            backlogs: Room::new((budget.bytes() / BACKLOG_SHARE).max(2 * BACKLOG_BYTES_MAX)),
             stopping: watch::Sender::new(false),
             renewals,
             metrics: Metrics::new(),
@@ -163,8 +167,8 @@ impl Routes {
 
     fn metrics_text(&self) -> String {
         let used = |calls: &Semaphore| self.calls_max - calls.available_permits();
-        let buffered =
-            self.store.room.used_bytes() + self.hub.room.used_bytes() + self.unread.all_bytes();
+        let rooms = [&self.store.room, &self.hub.room, &self.backlogs];
+        let buffered = rooms.map(Room::used_bytes).iter().sum::<usize>() + self.unread.all_bytes();
         let counts = [
             (
                 "requests",

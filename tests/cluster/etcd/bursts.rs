@@ -5,6 +5,7 @@ use super::grpc::{Grpc, Message};
 use serde_json::json;
 use std::io::Write;
 use std::net::TcpStream;
+use std::time::Duration;
 
 #[test]
 fn bursts_of_renewals_and_of_watch_requests_are_answered_in_order() {
@@ -34,6 +35,38 @@ fn bursts_of_renewals_and_of_watch_requests_are_answered_in_order() {
             let answer = watches.receive().unwrap();
             assert_eq!((answer.number(2), answer.number(flag)), (id, 1));
         }
+    }
+    assert!(!door.process.printed().contains("a connection is ended"));
+}
+
+/// A client without answers sends its renewals again and again. If its connection were slowed for that, its windows for
+/// the answers would come late, too.
+#[test]
+fn renewals_that_pile_up_end_their_stream_and_hold_up_no_other() {
+    const UNAVAILABLE: u8 = 14;
+    let cluster = cluster(1);
+    let door = Door::start_with(
+        &cluster,
+        &cluster.endpoints(),
+        &["--memory-budget", "64MiB"],
+    );
+    door.call("lease/grant", &json!({"ID": 7, "TTL": 600}));
+    let (grpc, renewal) = (Grpc::connect(&door), Message::default().with_number(1, 7));
+    let flooded = |bytes| {
+        let mut stream = grpc.open("Lease/LeaseKeepAlive");
+        stream.flood(&renewal, bytes);
+        stream
+    };
+    assert_eq!(flooded(9 << 20).status().0, UNAVAILABLE);
+
+    // Streams that nobody reads give their room back when another lacks it.
+    let mut stalled = [7 << 20, 7 << 20].map(flooded);
+    std::thread::sleep(Duration::from_secs(2));
+    assert_eq!(flooded(7 << 20).status().0, UNAVAILABLE);
+    assert_eq!(stalled[0].status().0, UNAVAILABLE);
+    let mut fresh = flooded(7 << 20);
+    for _ in 0..20_000 {
+        assert!(fresh.receive().unwrap().number(3) > 0);
     }
     assert!(!door.process.printed().contains("a connection is ended"));
 }

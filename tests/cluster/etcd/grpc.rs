@@ -6,6 +6,7 @@ use h2::client::{Builder, ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use hyper::body::Bytes;
 use hyper::{HeaderMap, Request};
+use std::future::poll_fn;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
@@ -49,6 +50,11 @@ impl Message {
     /// The revision in its header.
     pub(super) fn revision(&self) -> u64 {
         self.field(1).number(3)
+    }
+
+    fn framed(&self) -> Vec<u8> {
+        let length = u32::try_from(self.0.len()).expect("it is small");
+        [&[0][..], &length.to_be_bytes(), &self.0].concat()
     }
 
     fn push(mut self, mut number: u64) -> Self {
@@ -186,10 +192,34 @@ pub(super) struct Stream<'a> {
 
 impl Stream<'_> {
     pub(super) fn send(&mut self, message: &Message) {
-        let length = u32::try_from(message.0.len()).expect("it is small");
-        let frame = [&[0][..], &length.to_be_bytes(), &message.0].concat();
-        let sent = self.outgoing.send_data(frame.into(), false);
+        let sent = self.outgoing.send_data(message.framed().into(), false);
         sent.expect("the stream is open");
+    }
+
+    /// Repeats a message until the door has given windows for so many bytes of it.
+    pub(super) fn flood(&mut self, message: &Message, bytes: usize) {
+        let frame = message.framed();
+        let mut rest = Bytes::from(frame.repeat(bytes / frame.len()));
+        wait(self.runtime, async {
+            while !rest.is_empty() {
+                self.outgoing.reserve_capacity(rest.len());
+                let window = poll_fn(|context| self.outgoing.poll_capacity(context)).await;
+                let window = window
+                    .expect("the stream is open")
+                    .expect("it is not reset");
+                let piece = rest.split_to(window.min(rest.len()));
+                self.outgoing.send_data(piece, false).expect("it fits");
+            }
+        });
+    }
+
+    /// Passes over all messages, and returns how the call has ended.
+    pub(super) fn status(&mut self) -> Status {
+        loop {
+            if let Err(status) = self.receive() {
+                return status;
+            }
+        }
     }
 
     pub(super) fn send_only(&mut self, message: &Message) {

@@ -1,18 +1,22 @@
 //! What a client has sent on a stream, and the door has not served yet.
 //!
 //! The HTTP/2 library ends a connection that has about 2,000 small frames unread, long before its window is full. So a
-//! task takes each frame at once, and keeps only the bytes. That opens the window again, so a long backlog slows the
-//! client through `pacing` instead.
+//! task takes each frame at once, and keeps only the bytes. That opens the window again, so a long backlog of watches
+//! slows the client through `pacing` instead.
+//!
+//! Renewals are never slowed: a pause also delays the client's windows for the answers, and a client without answers
+//! sends all its renewals again. Their stream ends when it is too far ahead, and the next one begins without a backlog.
 
 use super::pacing::Brake;
-use crate::etcd::failure::{GONE, Result, TOO_MANY};
+use crate::etcd::failure::{Failure, GONE, Result, TOO_FAR_AHEAD};
 use crate::etcd::limits::{
-    BACKLOG_BYTES_MAX, BACKLOG_UNPACED_BYTES, CROWDED_BACKLOG_UNPACED_BYTES, SMALL_BYTES_MAX, STALL,
+    BACKLOG_BYTES_MAX, BACKLOG_UNPACED_BYTES, CROWDED_STALL, SMALL_BYTES_MAX, STALL,
 };
-use crate::room::Share;
+use crate::room::{Room, Share};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use margay_client::clock::now_ns;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -40,30 +44,28 @@ struct Queue {
     pieces: VecDeque<Vec<u8>>,
     /// Has the size of all pieces.
     share: Share,
+    /// When the first piece became the first.
+    moved_ns: u64,
     end: Option<Result<()>>,
 }
 
 impl Backlog {
     /// Must be called on the thread of the connection, whose turns the task shares.
-    pub(super) fn start(mut body: Incoming, share: Share, brake: Brake) -> Self {
-        let queue = Mutex::new(Queue {
-            pieces: VecDeque::new(),
-            share,
-            end: None,
-        });
+    pub(super) fn start(mut body: Incoming, room: Room, brake: Option<Brake>) -> Self {
         let shared = Arc::new(Shared {
-            queue,
+            queue: Mutex::new(Queue::new(room.share())),
             changed: Notify::new(),
         });
         let filled = Arc::clone(&shared);
         let (wanted, dropped) = oneshot::channel();
         tokio::spawn(async move {
-            let end = tokio::select! {
+            let failure = tokio::select! {
                 biased;
-                _ = dropped => Err(GONE),
-                end = filled.fill(&mut body, &brake) => end,
+                _ = dropped => GONE,
+                Err(failure) = filled.fill(&mut body, brake.as_ref()) => failure,
+                () = filled.crowded_out(&room) => TOO_FAR_AHEAD,
             };
-            filled.queue().finish(end);
+            filled.queue().fail(failure);
             filled.changed.notify_one();
             // Frames that are on their way to a dropped body would count as unread for ever.
             let discard =
@@ -92,86 +94,101 @@ impl Shared {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn fill(&self, body: &mut Incoming, brake: &Brake) -> Result<()> {
+    async fn fill(&self, body: &mut Incoming, brake: Option<&Brake>) -> Result<()> {
         while let Some(frame) = body.frame().await {
             let data = frame.map_err(|_| GONE)?.into_data().unwrap_or_default();
-            if self.queue().push(&data)? {
+            let bytes = self.queue().push(&data)?;
+            if let Some(brake) = brake.filter(|_| bytes > BACKLOG_UNPACED_BYTES) {
                 brake.charge(data.len());
             }
             self.changed.notify_one();
         }
+        self.queue().end = Some(Ok(()));
+        self.changed.notify_one();
         Ok(())
+    }
+
+    /// Waits until another stream lacks the room that this one holds without moving.
+    async fn crowded_out(&self, room: &Room) {
+        loop {
+            room.wanted().await;
+            if self.queue().is_stalled() {
+                return;
+            }
+        }
     }
 }
 
 impl Queue {
-    /// Returns whether the client must be slowed down.
-    fn push(&mut self, data: &[u8]) -> Result<bool> {
-        if self.share.bytes() + data.len() > BACKLOG_BYTES_MAX {
-            return Err(TOO_MANY);
+    const fn new(share: Share) -> Self {
+        Self {
+            pieces: VecDeque::new(),
+            share,
+            moved_ns: 0,
+            end: None,
         }
-        self.share.grow(data.len())?;
+    }
+
+    /// Returns the size of the backlog.
+    fn push(&mut self, data: &[u8]) -> Result<usize> {
+        if self.share.bytes() + data.len() > BACKLOG_BYTES_MAX
+            || self.share.grow(data.len()).is_err()
+        {
+            return Err(TOO_FAR_AHEAD);
+        }
         match self.pieces.back_mut() {
             Some(last) if last.len() + data.len() <= PIECE_BYTES => last.extend_from_slice(data),
-            _ => self.pieces.push_back(data.to_vec()),
+            Some(last) => {
+                last.shrink_to_fit();
+                self.pieces.push_back(data.to_vec());
+            }
+            None => {
+                self.moved_ns = now_ns();
+                self.pieces.push_back(data.to_vec());
+            }
         }
-        let unpaced_bytes = match self.share.room().is_half_used() {
-            true => CROWDED_BACKLOG_UNPACED_BYTES,
-            false => BACKLOG_UNPACED_BYTES,
-        };
-        Ok(self.share.bytes() > unpaced_bytes)
+        Ok(self.share.bytes())
     }
 
     fn pop(&mut self) -> Option<Result<Option<Bytes>>> {
         let Some(piece) = self.pieces.pop_front() else {
             return self.end.clone().map(|end| end.map(|()| None));
         };
+        self.moved_ns = now_ns();
         self.share.force(self.share.bytes() - piece.len());
         Some(Ok(Some(piece.into())))
     }
 
-    /// After a failure the room is free at once, because a client that reads nothing never lets the call end.
-    fn finish(&mut self, end: Result<()>) {
-        if end.is_err() {
-            self.pieces = VecDeque::new();
-            self.share.force(0);
-        }
-        self.end = Some(end);
+    fn is_stalled(&self) -> bool {
+        self.share.bytes() > SMALL_BYTES_MAX
+            && Duration::from_nanos(now_ns() - self.moved_ns) > CROWDED_STALL
+    }
+
+    /// The room is free at once, because a client that reads nothing never lets the call end.
+    fn fail(&mut self, failure: Failure) {
+        self.pieces = VecDeque::new();
+        self.share.force(0);
+        self.end = Some(Err(failure));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::room::Room;
-
-    #[test]
-    fn two_rounds_of_many_renewals_are_slowed_only_if_room_is_short() {
-        for (room_bytes, is_slowed) in [(128 << 20, false), (2 << 20, true)] {
-            let mut queue = Queue {
-                pieces: VecDeque::new(),
-                share: Room::new(room_bytes).share(),
-                end: None,
-            };
-            let mut renewals = (0..2 * 50_000).map(|_| queue.push(&[0; 15]).unwrap());
-            assert_eq!(renewals.any(|it| it), is_slowed);
-        }
-    }
 
     #[test]
     fn a_full_backlog_ends_its_stream_and_frees_its_room() {
         let room = Room::new(2 * BACKLOG_BYTES_MAX);
-        let mut queue = Queue {
-            pieces: VecDeque::new(),
-            share: room.share(),
-            end: None,
-        };
+        let mut queue = Queue::new(room.share());
         for _ in 0..BACKLOG_BYTES_MAX / 64 {
             queue.push(&[0; 64]).unwrap();
         }
         assert_eq!(queue.pieces.len(), BACKLOG_BYTES_MAX / PIECE_BYTES);
-        let end = queue.push(&[0]).map(drop);
-        queue.finish(end);
-        assert_eq!((queue.pop(), room.used_bytes()), (Some(Err(TOO_MANY)), 0));
+        let failure = queue.push(&[0]).unwrap_err();
+        queue.fail(failure);
+        assert_eq!(
+            (queue.pop(), room.used_bytes()),
+            (Some(Err(TOO_FAR_AHEAD)), 0)
+        );
     }
 }

@@ -7,7 +7,7 @@ use super::{Dialect, Message, PREFIX_BYTES, transaction};
 use crate::decoding::Decoder;
 use crate::etcd::failure::{Code, Failure, GONE, Result, TOO_MANY_OPERATIONS};
 use crate::etcd::limits::{ITEM_BYTES, ITEMS_HERE_MAX, RequestLimits, SMALL_BYTES_MAX};
-use crate::room::Share;
+use crate::room::{Room, Share};
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -86,15 +86,11 @@ impl Inlet {
         self.buffer_bytes_max = bytes_max;
     }
 
-    /// From now on, takes the frames of this stream even while nobody asks for a message.
-    pub(in crate::etcd) fn read_ahead(&mut self, brake: Brake) {
+    /// From now on, takes the frames of this stream even while nobody asks for a message. `room` pays for them.
+    pub(in crate::etcd) fn read_ahead(&mut self, room: &Room, brake: Option<Brake>) {
         if let Some(Source::Direct(body)) = self.body.take_if(|it| matches!(it, Source::Direct(_)))
         {
-            self.body = Some(Source::Queued(Backlog::start(
-                body,
-                self.share.room().share(),
-                brake,
-            )));
+            self.body = Some(Source::Queued(Backlog::start(body, room.clone(), brake)));
         }
     }
 

@@ -174,7 +174,7 @@ func (d *dice) request() proto.Message {
 	case roll < 83:
 		return d.txn(0)
 	case roll < 85:
-		return &pb.CompactionRequest{Revision: d.near(), Physical: true}
+		return &pb.CompactionRequest{Revision: max(1, d.near()), Physical: true}
 	case roll < 90:
 		// None expires during a run: the two stores would not agree on the moment.
 		return &pb.LeaseGrantRequest{ID: d.lease(), TTL: pick[int64](d, 36_000, 72_000, 9_000_000_000, 9_000_000_001)}

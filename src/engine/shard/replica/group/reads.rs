@@ -15,9 +15,6 @@ use margay_wire::client::{OUTPUT_BYTES_MAX, ResponseHead};
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 
-/// Most answers then take one allocation.
-const USUAL_OUTPUT_BYTES: usize = 512;
-
 /// A query and its requester.
 #[derive(Debug)]
 pub(crate) struct Question {
@@ -353,7 +350,7 @@ fn answer<S: Seams>(host: &Host, term: Term, context: &mut ShardContext<S>, ques
         index: host.applied_index(),
         events,
     };
-    let mut output = Vec::with_capacity(USUAL_OUTPUT_BYTES);
+    let mut output = context.responses.take_output();
     match host.answer(
         question.operation,
         &question.payload,
@@ -372,6 +369,7 @@ fn answer<S: Seams>(host: &Host, term: Term, context: &mut ShardContext<S>, ques
             context.refuse(question.to, head, &refusal_of(&error));
         }
     }
+    context.responses.keep_output(output);
 }
 
 /// A query is refused once its session has ended. The session was open when it was attached, so a missing one has

@@ -165,7 +165,7 @@ impl Splitter {
         }
     }
 
-    /// Reserves memory for a whole frame when its header arrives, which saves copies. Use it only for peers.
+    /// Reserves memory for a whole frame when its header arrives, which saves copies. Use it only for nodes.
     pub const fn trust(&mut self) {
         self.is_trusted = true;
     }

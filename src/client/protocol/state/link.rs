@@ -148,7 +148,7 @@ impl Link {
             secure: None,
             plain_life: 0,
             hello: Vec::new(),
-            splitter: Splitter::default(),
+            splitter: splitter(),
             backoff: Backoff::default(),
             retry_at_ns: 0,
             greeted_ns: 0,
@@ -230,7 +230,7 @@ impl Link {
         self.secure = None;
         self.has_checksums = false;
         self.hello.clear();
-        self.splitter = Splitter::default();
+        self.splitter = splitter();
         self.asked_at_ns = None;
         self.is_silence_armed = false;
         self.keep_alive_at_ns = u64::MAX;
@@ -291,4 +291,11 @@ impl Link {
             self.out_sent = 0;
         }
     }
+}
+
+/// A client has few connections, so each may reserve a whole answer at once. That spares copies of large ones.
+fn splitter() -> Splitter {
+    let mut splitter = Splitter::default();
+    splitter.trust();
+    splitter
 }

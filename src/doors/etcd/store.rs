@@ -51,7 +51,7 @@ pub struct Settings {
     pub has_open_probes: bool,
     /// The memory for all that its callers cause.
     pub budget: Budget,
-    /// The threads that serve connections, from 1 to 64. By default, half of the processors, and at most 8.
+    /// The threads that serve connections, from 1 to 64. By default, half of the processors, from 2 to 8.
     pub threads: usize,
     /// The comparisons or operations of one branch of a transaction, as etcd's `--max-txn-ops`.
     pub txn_operations_max: usize,

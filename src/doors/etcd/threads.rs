@@ -19,10 +19,11 @@ thread_local! {
 
 pub(super) type CallsByThread = Family<[(&'static str, usize); 1], Counter>;
 
-/// Half of the processors: a node often runs on the same host.
+/// Half of the processors: a node often runs on the same host. But calls take more time here than in the node, so of
+/// two processors the door may use both.
 pub(super) fn default_count() -> usize {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    (processors / 2).clamp(1, THREADS_DEFAULT_MAX)
+    (processors / 2).clamp(processors.min(2), THREADS_DEFAULT_MAX)
 }
 
 /// The place of this thread among [`Threads`].

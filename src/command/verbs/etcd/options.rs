@@ -38,7 +38,7 @@ pub(crate) struct DoorOptions {
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
     pub(super) progress_interval: Option<Duration>,
 
-    /// Threads for calls [default: half the processors, up to 8]
+    /// Threads for calls [default: half the processors, 2 to 8]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
     pub(super) threads: Option<u8>,
 

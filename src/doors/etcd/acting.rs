@@ -62,6 +62,12 @@ impl<Q: Query<Kv>> Answered<Q> {
     }
 }
 
+impl<Q: Query<Kv>> From<margay_client::Answered<Kv, Q>> for Answered<Q> {
+    fn from(answer: margay_client::Answered<Kv, Q>) -> Self {
+        Self(answer.into_reply().bytes.into(), PhantomData)
+    }
+}
+
 impl Answered<Range<'_>> {
     /// Lets the answer outlive the keys that were asked for.
     pub(super) fn detach(self) -> Answered<Range<'static>> {

@@ -50,7 +50,7 @@ pub(super) fn key_value(pair: &Pair<'_>, value: Bytes) -> KeyValue {
     with_bytes(pair, Bytes::copy_from_slice(pair.key), value)
 }
 
-const fn with_bytes(pair: &Pair<'_>, key: Bytes, value: Bytes) -> KeyValue {
+pub(super) const fn with_bytes(pair: &Pair<'_>, key: Bytes, value: Bytes) -> KeyValue {
     KeyValue {
         key,
         create_revision: pair.created.cast_signed(),

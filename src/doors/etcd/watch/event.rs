@@ -26,7 +26,9 @@ impl Event {
     /// A deletion has left the version 0.
     pub(super) fn new(pair: KeyValue, previous: Option<KeyValue>) -> Self {
         let kind = if pair.version == 0 { DELETE } else { PUT };
-        let (key, revision) = (pair.key.clone(), pair.mod_revision.cast_unsigned());
+        // A copy, so that an event does not keep a whole page alive.
+        let key = Bytes::copy_from_slice(&pair.key);
+        let revision = pair.mod_revision.cast_unsigned();
         let value_bytes = previous
             .as_ref()
             .map_or(0, |it| it.value.len())

@@ -1,14 +1,15 @@
 //! Reads whole revisions from the store, as events.
 
 use super::event::Event;
-use crate::etcd::acting::Source;
+use crate::etcd::acting::{Answered, Source};
 use crate::etcd::failure::Result;
 use crate::etcd::protocol::messages::KeyValue;
-use crate::etcd::range::whole;
+use crate::etcd::range::{whole, with_bytes};
 use crate::etcd::store::Store;
 use crate::room::Share;
+use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use margay_client::{Answered, QueryLevel, Session};
+use margay_client::{QueryLevel, Session};
 use margay_resources::kv::{Change, ChangePage, Changes, Follow, Kv, Pair, Refused};
 use margay_types::Index;
 
@@ -37,31 +38,48 @@ pub(super) enum Pulled {
 
 /// A page of changes. Only version 3 of the machine has rights, and etcd's previous values.
 enum Asked<'a> {
-    Plain(Answered<Kv, Changes<'a>>),
-    Followed(Answered<Kv, Follow<'a>>),
+    Plain(Answered<Changes<'a>>),
+    Followed(Answered<Follow<'a>>),
 }
 
 impl<'a> Asked<'a> {
+    /// Returns the page with the index of its state.
     async fn of(
         store: &Store,
         session: &Session<Kv>,
         query: Changes<'a>,
         level: QueryLevel,
-    ) -> Result<Self> {
-        Ok(match store.takes_callers() {
-            true => Self::Followed(session.ask(&Follow(query), level).await?),
-            false => Self::Plain(session.ask(&query, level).await?),
+    ) -> Result<(Self, Index)> {
+        Ok(if store.takes_callers() {
+            let answer = session.ask(&Follow(query), level).await?;
+            let index = answer.index();
+            (Self::Followed(answer.into()), index)
+        } else {
+            let answer = session.ask(&query, level).await?;
+            let index = answer.index();
+            (Self::Plain(answer.into()), index)
         })
     }
 
-    /// The index of the state, its epoch of rights, and the page.
-    fn read(&self) -> Result<(Index, u64, std::result::Result<ChangePage<'_>, Refused>)> {
-        Ok(match self {
-            Self::Plain(answer) => (answer.index(), 0, answer.value()?),
-            Self::Followed(answer) => answer
-                .value()
-                .map(|(epoch, page)| (answer.index(), epoch, page))?,
-        })
+    /// The epoch of rights of the state, and the page.
+    fn read(&self) -> Result<(u64, std::result::Result<ChangePage<'_>, Refused>)> {
+        match self {
+            Self::Plain(answer) => Ok((0, answer.value()?)),
+            Self::Followed(answer) => answer.value(),
+        }
+    }
+
+    fn share(&self, part: &[u8]) -> Bytes {
+        match self {
+            Self::Plain(answer) => answer.share(part),
+            Self::Followed(answer) => answer.share(part),
+        }
+    }
+
+    /// The event of a change whose values are all in the page.
+    fn event(&self, change: &Change<'_>) -> Event {
+        let shared = |it: &Pair<'_>| with_bytes(it, self.share(it.key), self.share(it.value));
+        Event::new(shared(&change.pair), change.previous.as_ref().map(shared))
     }
 }
 
@@ -74,12 +92,15 @@ pub(super) async fn pull(
     is_wanted: impl Fn(&[u8]) -> bool,
 ) -> Result<Pulled> {
     let (mut events, first) = (Vec::new(), query.from.revision);
+    let mut level = QueryLevel::Sequential;
     loop {
-        let mut answer = Asked::of(store, session, query, QueryLevel::Sequential).await?;
-        if answer.read()?.2 == Err(Refused::FutureRevision) {
-            answer = Asked::of(store, session, query, QueryLevel::Linearizable).await?;
+        let (answer, index) = Asked::of(store, session, query, level).await?;
+        let (rights_epoch, page) = answer.read()?;
+        let was = std::mem::replace(&mut level, QueryLevel::Sequential);
+        if was == QueryLevel::Sequential && matches!(page, Err(Refused::FutureRevision)) {
+            level = QueryLevel::Linearizable;
+            continue;
         }
-        let (index, rights_epoch, page) = answer.read()?;
         store.note_rights(rights_epoch);
         let page = match page {
             Err(Refused::Compacted(revision)) => return Ok(Pulled::Compacted(revision)),
@@ -114,7 +135,11 @@ pub(super) async fn pull(
                     // A large revision has more pages of them.
                     query.value_bytes_max = VALUE_HEAD_BYTES;
                 }
-                taken.push(event(store, Source::Session(session), change, is_omitted));
+                let is_whole = pairs(change).all(|it| it.value.len() as u64 == it.value_bytes);
+                match is_whole && !is_omitted && taken.is_empty() {
+                    true => events.push(answer.event(change)),
+                    false => taken.push(event(store, Source::Session(session), change, is_omitted)),
+                }
             }
         }
         let mut taken = stream::iter(taken).buffered(VALUES_AT_ONCE);

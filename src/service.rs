@@ -34,7 +34,7 @@ use margay_node::runtime::{
 use margay_raft::Options;
 use margay_raft::options::Window;
 use margay_types::{Incarnation, ProcessLife, ShardId};
-use margay_wire::admin::{Durability, IoReport, IoSettings};
+use margay_wire::admin::{Durability, IoReport, IoSettings, Services};
 use rustix::rand::{GetRandomFlags, getrandom};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -407,6 +407,7 @@ fn facts(
         },
         driver,
         settings: config.tuning.clone(),
+        services: Services::default(),
         io: IoSettings {
             write_unit_bytes: u32::try_from(disk.write_unit_bytes).unwrap_or(u32::MAX),
             in_flight_writes_max: u16::try_from(config.log.in_flight_writes).unwrap_or(u16::MAX),

@@ -369,6 +369,7 @@ impl Node {
             raft: margay_raft::Options::default(),
             election_timeout_min: margay_types::Ticks::new(0),
             settings: Vec::new(),
+            services: margay_wire::admin::Services::default(),
             is_bare_metal: false,
             homing_ticks: SETTLED_TICKS / 5,
             seed: place as u64 + 1,

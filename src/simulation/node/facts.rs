@@ -24,6 +24,7 @@ impl Node {
             raft: margay_raft::Options::default(),
             election_timeout_min: margay_types::Ticks::new(0),
             settings: Vec::new(),
+            services: margay_wire::admin::Services::default(),
             is_bare_metal: self.is_bare_metal,
             // A third of all lives move leadership very often.
             homing_ticks: match self.process_life().number() % 3 {

@@ -39,6 +39,7 @@ mod quorums;
 mod recovery;
 mod requests;
 pub mod security;
+mod services;
 mod sessions;
 mod settings;
 mod skip;
@@ -89,6 +90,7 @@ pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, R
 #[cfg(test)]
 pub use requests::Example;
 pub use requests::{OperatorRequest, Request};
+pub use services::{Services, ServicesRequest};
 pub use sessions::{SessionExpire, SessionListRequest, SessionPage, SessionRow};
 pub use settings::{ClusterSetting, Leases, NodeTiming, SettingsRequest, TimingRequest};
 pub use skip::{GroupSkip, SkipState};

@@ -42,7 +42,7 @@ pub(crate) fn operators() -> Vec<Decoder> {
             KnownNodesRequest, LogsRequest, MapRequest, NodeChangeRequest, NodeInfoRequest,
             NodeReplace, RecoveryPromise, RecoveryRestart, RecoveryStep, ReplicaRecover,
             ReplicaReplace, SessionExpire, SessionListRequest, SettingsRequest, SlotMapRequest,
-            StatusRequest, TimingRequest, UpgradeRequest, IoRequest, TuningRequest,
+            StatusRequest, TimingRequest, UpgradeRequest, IoRequest, TuningRequest, ServicesRequest,
         }
         access::{AccessChange, AccessListRequest, CallersRequest}
         backup_times::{BackupFinished, BackupTimesRequest}

@@ -215,6 +215,7 @@ impl Node {
             raft: margay_raft::Options::default(),
             election_timeout_min: margay_types::Ticks::new(0),
             settings: Vec::new(),
+            services: margay_wire::admin::Services::default(),
             is_bare_metal: false,
             homing_ticks: margay_engine::limits::HOMING_TICKS,
             seed: life.number() * 7919,

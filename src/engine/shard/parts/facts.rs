@@ -2,7 +2,7 @@
 
 use margay_raft::Options;
 use margay_types::{Incarnation, ProcessLife, ShardId, Ticks};
-use margay_wire::admin::{Durability, IoReport, IoSettings, is_elsewhere};
+use margay_wire::admin::{Durability, IoReport, IoSettings, Services, is_elsewhere};
 
 /// What a node knows about itself before it belongs to a cluster.
 #[derive(Clone, Debug)]
@@ -23,6 +23,8 @@ pub struct NodeFacts {
     pub driver: IoReport,
     /// Its settings that bear on speed.
     pub settings: Vec<(String, String)>,
+    /// Its settings for founding a cluster, and its door.
+    pub services: Services,
     /// The windows of its replicas, and their election timeout unless the cluster sets one.
     pub raft: Options,
     /// Its election timeout is never shorter, whatever the cluster sets.

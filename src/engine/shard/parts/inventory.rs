@@ -49,6 +49,12 @@ impl GroupInventory {
         self.census.as_ref().is_some_and(|it| it.is_deleted(group))
     }
 
+    /// Is it known that no group was ever deleted?
+    pub(crate) fn has_all_groups(&self) -> bool {
+        let is_whole = |it: &Arc<Census>| it.deleted.is_empty() && it.forgotten == Index::ZERO;
+        self.census.as_ref().is_some_and(is_whole)
+    }
+
     /// The removal of a replica is in this batch.
     pub(crate) fn on_removed(&mut self, group: GroupId, batch: Sequence) {
         self.removing.insert(group, batch);

@@ -123,6 +123,7 @@ fn need_of_operator<'a, S: Seams>(
         | Asked::Timing(_)
         | Asked::Io(_)
         | Asked::Tuning(_)
+        | Asked::Services(_)
         | Asked::Logs(_)
         | Asked::Quorums(_)
         | Asked::Usage(_)

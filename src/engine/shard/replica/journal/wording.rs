@@ -66,6 +66,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::Timing(_)
         | Asked::Io(_)
         | Asked::Tuning(_)
+        | Asked::Services(_)
         | Asked::Logs(_)
         | Asked::Kept(_)
         | Asked::Chain(_)

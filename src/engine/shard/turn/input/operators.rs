@@ -61,6 +61,11 @@ impl<S: Seams> Shard<S> {
             Asked::Io(asked) => answer(to, asked, |_| Ok(self.context.facts.driver.clone())),
             Asked::Security(asked) => answer(to, asked, |_| Ok(self.access.report().clone())),
             Asked::Diagnosis(asked) => answer(to, asked, |_| Ok(S::diagnosis())),
+            Asked::Services(asked) => answer(to, asked, |_| {
+                let mut services = context.facts.services.clone();
+                services.has_all_keyspaces = context.inventory.has_all_groups();
+                Ok(services)
+            }),
             Asked::Map(fields) => return self.route_map(to, fields),
             // The nodes of the cluster
             Asked::Claim(asked) => {

@@ -117,7 +117,7 @@ impl Call {
                 }
                 let (request, caller) = (self.request().await?, self.connection.credential.caller());
                 let answer = serve(Acting { store, caller }, request, &mut share).await;
-                routes.metrics.note_request(method.name, Duration::from_nanos(now_ns() - began_ns));
+                routes.metrics.note_request(method, Duration::from_nanos(now_ns() - began_ns));
                 if !matches!(code_of(&answer), Some(Code::Unauthenticated | Code::InvalidArgument)) {
                     store.used_tokens.note(caller);
                 }
@@ -367,10 +367,15 @@ impl Call {
     }
 
     fn admit(&self, method: Method) -> Result<()> {
-        if let Some(principal) = &self.connection.principal {
-            needs::demand(principal, method, &self.routes.store.settings.keyspace)?;
+        let store = &self.routes.store;
+        self.routes.metrics.note_started(method);
+        if let Some(principal) = &self.connection.principal
+            && let Err(denied) = needs::demand(principal, method, &store.settings.keyspace)
+        {
+            // `etcdctl endpoint health` takes a denial for health.
+            return store.demand_health().and(Err(denied));
         }
-        match self.needs_leader && self.routes.store.situation().is_none() {
+        match self.needs_leader && store.situation().is_none() {
             true => Err(NO_LEADER),
             false => Ok(()),
         }

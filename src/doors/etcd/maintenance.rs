@@ -1,16 +1,17 @@
-//! What a door says of itself and its cluster. Its members are the doors, because clients switch to their URLs.
+//! What a door says of itself and its cluster. Its members have the URLs of doors, because clients switch to them.
 
 use super::acting::Acting;
-use super::failure::{Code, Failure, NO_LEADER, Result};
+use super::failure::{Code, Failure, GONE, NO_LEADER, Result};
 use super::protocol::messages::{
     AlarmMember, AlarmRequest, AlarmResponse, Empty, HeaderResponse, HealthRequest, HealthResponse,
-    Member, MemberListResponse, StatusResponse,
+    Member, MemberListResponse, MoveLeaderRequest, StatusResponse,
 };
 use super::store::{Store, member_id};
 use super::{auth, sessions};
 use crate::room::Share;
 use margay_resources::kv::{Authorize, Manage};
 use std::net::SocketAddr;
+use tokio::task::spawn_blocking;
 
 /// Clients choose what they ask for by it. Kubernetes asks for progress only from 3.5.13 on.
 pub(super) const VERSION: &str = "3.7.0";
@@ -32,6 +33,8 @@ pub(super) async fn status(
         // etcdctl divides by the size.
         db_size: 1,
         db_size_in_use: 1,
+        is_learner: store.members.as_ref().is_some_and(|it| it.is_learner()),
+        errors: Vec::from_iter(store.trouble()),
         ..StatusResponse::default()
     };
     if store.situation().is_none() {
@@ -44,11 +47,13 @@ pub(super) async fn status(
         now.is_full
             .then(|| format!("memberID:{} alarm:NOSPACE ", store.member_id)),
     );
+    let members = store.members.as_ref();
+    let replica = members.and_then(|it| it.replica().status);
     Ok(StatusResponse {
         header: store.header(standing.revision),
-        leader: store.member_id,
+        leader: members.map_or(store.member_id, |it| it.leader().unwrap_or(0)),
         raft_index: index,
-        raft_applied_index: index,
+        raft_applied_index: replica.map_or(index, |it| it.applied.number().min(index)),
         db_size: standing.bytes.max(1).cast_signed(),
         db_size_in_use: standing.bytes.max(1).cast_signed(),
         db_size_quota: standing.bytes_max.cast_signed(),
@@ -63,17 +68,34 @@ pub(super) fn members(store: &Store, own_address: SocketAddr) -> MemberListRespo
         name: format!("door-{id:x}"),
         peer_urls: Vec::new(),
         client_urls: vec![url.clone()],
+        is_learner: false,
     };
     let scheme = store.settings.tls.as_ref().map_or("http", |_| "https");
-    let members = match store.settings.advertise.as_slice() {
-        [] => vec![member(
+    let members = match (&store.members, store.settings.advertise.as_slice()) {
+        (Some(members), _) => members.all(),
+        (None, []) => vec![member(
             store.member_id,
             &format!("{scheme}://{own_address}"),
         )],
-        urls => urls.iter().map(|url| member(member_id(url), url)).collect(),
+        (None, urls) => urls.iter().map(|url| member(member_id(url), url)).collect(),
     };
     let header = store.header(0);
     MemberListResponse { header, members }
+}
+
+pub(super) async fn move_leader(
+    acting @ Acting { store, .. }: Acting<'_>,
+    request: MoveLeaderRequest,
+    _: &mut Share,
+) -> Result<HeaderResponse> {
+    let members = store.members.clone();
+    let members = members.ok_or_else(|| not_offered("MoveLeader"))?;
+    acting.authorize(Authorize::Root).await?;
+    let timeout = store.settings.timeout;
+    let moved = spawn_blocking(move || members.move_leader(request.target_id, timeout));
+    moved.await.map_err(|_| GONE)??;
+    let header = store.header(0);
+    Ok(HeaderResponse { header })
 }
 
 /// The only alarm is that of a full store. It ends by itself when there is room.

@@ -2,12 +2,14 @@
 
 use super::failure::Code;
 use super::maintenance::VERSION;
+use super::members::{Members, id_of};
+use super::protocol::Traffic;
 use super::store::Store;
 use crate::endings::Endings;
 use margay_resources::kv::Situation;
 use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, LabelSetEncoder};
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::gauge::Gauge;
@@ -27,35 +29,33 @@ pub(super) struct Method {
     pub(super) kind: &'static str,
 }
 
-/// Calls of one method that have ended in one way. `None` is success.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Handled(Method, Option<Code>);
-
 /// Each call is counted, so the rest of the method is not hashed.
-impl std::hash::Hash for Handled {
+impl std::hash::Hash for Method {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
-        self.0.name.hash(state);
+        self.name.hash(state);
     }
 }
 
-impl EncodeLabelSet for Handled {
+impl EncodeLabelSet for Method {
     fn encode(&self, encoder: &mut LabelSetEncoder<'_>) -> std::fmt::Result {
-        let Self(
-            Method {
-                service,
-                name,
-                kind,
-            },
-            code,
-        ) = *self;
-        let code = code.map_or("OK".to_owned(), |it| format!("{it:?}"));
         [
-            ("grpc_code", code.as_str()),
-            ("grpc_method", name),
-            ("grpc_service", service),
-            ("grpc_type", kind),
+            ("grpc_method", self.name),
+            ("grpc_service", self.service),
+            ("grpc_type", self.kind),
         ]
         .encode(encoder)
+    }
+}
+
+/// Calls of one method that have ended in one way. `None` is success.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Handled(Method, Option<Code>);
+
+impl EncodeLabelSet for Handled {
+    fn encode(&self, encoder: &mut LabelSetEncoder<'_>) -> std::fmt::Result {
+        let code = self.1.map_or("OK".to_owned(), |it| format!("{it:?}"));
+        [("grpc_code", code.as_str())].encode(encoder)?;
+        self.0.encode(encoder)
     }
 }
 
@@ -63,24 +63,39 @@ impl EncodeLabelSet for Handled {
 pub(super) struct Metrics {
     durations: ByMethod,
     failures: Family<[(&'static str, String); 1], Counter>,
+    started: Family<Method, Counter>,
     handled: Family<Handled, Counter>,
+    /// The durations again, under etcd's name and labels.
+    handling: Family<Method, Histogram, fn() -> Histogram>,
+    traffic: Traffic,
 }
 
 impl Metrics {
     pub(super) fn new() -> Self {
+        let histogram: fn() -> Histogram =
+            || Histogram::new(exponential_buckets(0.000_25, 2.0, 16));
         Self {
-            durations: ByMethod::new_with_constructor(|| {
-                Histogram::new(exponential_buckets(0.000_25, 2.0, 16))
-            }),
+            durations: Family::new_with_constructor(histogram),
             failures: Family::default(),
+            started: Family::default(),
             handled: Family::default(),
+            handling: Family::new_with_constructor(histogram),
+            traffic: Traffic::default(),
         }
     }
 
-    pub(super) fn note_request(&self, method: &'static str, took: Duration) {
-        self.durations
-            .get_or_create(&[("method", method)])
-            .observe(took.as_secs_f64());
+    pub(super) fn traffic(&self) -> Traffic {
+        self.traffic.clone()
+    }
+
+    pub(super) fn note_started(&self, method: Method) {
+        self.started.get_or_create(&method).inc();
+    }
+
+    pub(super) fn note_request(&self, method: Method, took: Duration) {
+        let (name, seconds) = ([("method", method.name)], took.as_secs_f64());
+        self.durations.get_or_create(&name).observe(seconds);
+        self.handling.get_or_create(&method).observe(seconds);
     }
 
     pub(super) fn note_handled(&self, method: Method, failed: Option<Code>) {
@@ -101,11 +116,10 @@ impl Metrics {
         counts: &[(&str, &str, usize)],
     ) -> String {
         let (mut all, situation) = (Registry::default(), store.situation());
-        all.register(
-            "grpc_server_handled",
-            "Calls that have ended, also those in JSON",
-            self.handled.clone(),
-        );
+        self.register_calls(&mut all);
+        if let Some(members) = &store.members {
+            register_member(&mut all, members, store.member_id);
+        }
         register_like_etcd(&mut all, situation);
         let registry = all.sub_registry_with_prefix("margay_etcd");
         endings.register(registry);
@@ -162,6 +176,74 @@ impl Metrics {
         let mut text = String::new();
         encode(&mut text, &all).expect("a string takes any text");
         text
+    }
+
+    /// The calls, under the names that etcd has for them.
+    fn register_calls(&self, registry: &mut Registry) {
+        let help = "Calls that have begun, also those in JSON";
+        registry.register("grpc_server_started", help, self.started.clone());
+        let help = "Calls that have ended, also those in JSON";
+        registry.register("grpc_server_handled", help, self.handled.clone());
+        let help = "Time until the answer to a single request";
+        registry.register("grpc_server_handling_seconds", help, self.handling.clone());
+        let Traffic { received, sent } = self.traffic();
+        let network = registry.sub_registry_with_prefix("etcd_network_client_grpc");
+        network.register(
+            "received_bytes",
+            "Bytes from clients, without TLS",
+            received,
+        );
+        network.register("sent_bytes", "Bytes to clients, without TLS", sent);
+    }
+}
+
+/// The replica of the door's node, under the names that etcd has for a member.
+fn register_member(registry: &mut Registry, members: &Members, own_id: u64) {
+    let (registry, replica) = (
+        registry.sub_registry_with_prefix("etcd_server"),
+        members.replica(),
+    );
+    let leader = replica.status.as_ref().and_then(|it| it.leader);
+    for (name, help, is) in [
+        (
+            "is_leader",
+            "Whether its node leads the keyspace",
+            leader.map(id_of) == Some(own_id),
+        ),
+        (
+            "is_learner",
+            "Whether its node has no vote in the keyspace",
+            members.is_learner(),
+        ),
+    ] {
+        registry.register(name, help, ConstGauge::new(i64::from(is)));
+    }
+    let changes = ConstCounter::new(replica.leader_changes);
+    registry.register(
+        "leader_changes_seen",
+        "Leaders that its node has had",
+        changes,
+    );
+    let Some(own) = replica.status else { return };
+    let (commit, applied) = (own.commit.number(), own.applied.number());
+    for (name, help, count) in [
+        (
+            "proposals_committed_total",
+            "Entries that its node knows to be committed",
+            commit,
+        ),
+        (
+            "proposals_applied_total",
+            "Entries that its node has applied",
+            applied,
+        ),
+        (
+            "proposals_pending",
+            "Entries of its node that are not committed",
+            own.last.number().saturating_sub(commit),
+        ),
+    ] {
+        registry.register(name, help, ConstGauge::new(count.cast_signed()));
     }
 }
 

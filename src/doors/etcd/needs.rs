@@ -14,6 +14,7 @@ pub(super) fn demand(principal: &Principal, method: Method, keyspace: &str) -> R
         "Check" | "MemberList" | "Status" | "Alarm" | "Authenticate" | "AuthStatus" => Role::Backup,
         "Range" | "RangeStream" | "Txn" | "Watch" | "LeaseTimeToLive" | "LeaseLeases"
         | "Leader" | "Observe" => Role::Read,
+        "MoveLeader" => Role::Admin,
         _ => Role::Write,
     };
     principal.demand(role, keyspace).map_err(|_| DENIED)

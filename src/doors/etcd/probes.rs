@@ -2,21 +2,21 @@
 
 use super::maintenance::VERSION;
 use super::protocol::{Body, plain};
+use super::store::Store;
 use hyper::{Response, StatusCode, Uri};
-use margay_resources::kv::Situation;
 use serde_json::json;
 
 /// The status of a probe. `None` for any other path.
-pub(super) fn status(uri: &Uri, situation: Option<Situation>) -> Option<StatusCode> {
+pub(super) fn status(uri: &Uri, store: &Store) -> Option<StatusCode> {
     let is_probe = matches!(
         uri.path().split('/').nth(1),
         Some("health" | "livez" | "readyz")
     );
-    is_probe.then(|| answer(uri, situation).status())
+    is_probe.then(|| answer(uri, store).status())
 }
 
-pub(super) fn answer(uri: &Uri, situation: Option<Situation>) -> Response<Body> {
-    let has_leader = situation.is_some();
+pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
+    let (situation, trouble) = (store.situation(), store.trouble());
     let status = |is_well: bool| match is_well {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
@@ -38,7 +38,8 @@ pub(super) fn answer(uri: &Uri, situation: Option<Situation>) -> Response<Body> 
             let reason = match situation {
                 None if !has("serializable=true") => "RAFT NO LEADER",
                 Some(now) if now.is_full && !has("exclude=NOSPACE") => "ALARM NOSPACE",
-                None | Some(_) => "",
+                _ if has("serializable=true") => "",
+                None | Some(_) => trouble.as_deref().unwrap_or_default(),
             };
             let is_well = reason.is_empty();
             (
@@ -48,8 +49,9 @@ pub(super) fn answer(uri: &Uri, situation: Option<Situation>) -> Response<Body> 
         }
         "livez" => return plain(StatusCode::OK, "text/plain", "ok\n"),
         "readyz" => {
-            let text = if has_leader { "ok\n" } else { "no leader\n" };
-            return plain(status(has_leader), "text/plain", text);
+            let trouble = situation.map_or(Some("no leader"), |_| trouble.as_deref());
+            let text = format!("{}\n", trouble.unwrap_or("ok"));
+            return plain(status(trouble.is_none()), "text/plain", text);
         }
         "v3" => (
             StatusCode::METHOD_NOT_ALLOWED,

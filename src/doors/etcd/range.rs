@@ -23,6 +23,9 @@ pub(super) const BY_CREATION: i32 = 2;
 const BY_VALUE: i32 = 4;
 const DESCENDING: i32 = 2;
 
+/// `etcdctl endpoint health` reads this key.
+const HEALTH_KEY: &[u8] = b"health";
+
 /// About the largest page of the store.
 const PAGE_BYTES_MAX: usize = 640 << 10;
 
@@ -67,6 +70,9 @@ pub(super) async fn range(
     share: &mut Share,
 ) -> Result<RangeResponse> {
     Operation::Range(&request).check(0)?;
+    if *request.key == *HEALTH_KEY && request.range_end.is_empty() {
+        acting.store.demand_health()?;
+    }
     match request.serializable {
         true => Box::pin(range_at_any_replica(acting, &request, share)).await,
         false => Scan::of(acting, &request).all(share).await,

@@ -42,10 +42,19 @@ pub(super) struct Routes {
     pub(super) lease_streams: Arc<Semaphore>,
 }
 
+/// What an address of a door serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Port {
+    Calls,
+    /// Only metrics and probes, and without TLS.
+    Metrics,
+}
+
 /// What a call knows of its connection.
 #[derive(Clone)]
 pub(super) struct Connection {
     pub(super) own_address: SocketAddr,
+    port: Port,
     /// Closes it.
     pub(super) hang_up: Arc<Notify>,
     pub(super) unread: Unread,
@@ -60,13 +69,14 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(
-        own_address: SocketAddr,
+        (own_address, port): (SocketAddr, Port),
         credential: Credential,
         principal: Option<Arc<Principal>>,
         routes: &Routes,
     ) -> Self {
         Self {
             own_address,
+            port,
             credential,
             principal,
             hang_up: Arc::default(),
@@ -129,12 +139,12 @@ impl Routes {
         dialect: Dialect,
     ) -> Answer {
         let (head, body) = request.into_parts();
-        if head.method != hyper::Method::POST {
+        if head.method != hyper::Method::POST || connection.port == Port::Metrics {
             return Box::pin(ready(Ok(match head.uri.path() {
                 "/metrics" => {
                     protocol::plain(StatusCode::OK, metrics::CONTENT_TYPE, self.metrics_text())
                 }
-                _ => probes::answer(&head.uri, self.store.situation()),
+                _ => probes::answer(&head.uri, &self.store),
             })));
         }
         // Else any page that is open in a browser on this host could write to a door on loopback.
@@ -313,6 +323,9 @@ fn route_services(call: Call, name: &str, path: &str) -> Answer {
         }
         "Maintenance/Defragment" | "maintenance/defragment" => {
             unary!(call, MAINTENANCE, "Defragment", maintenance::defragment)
+        }
+        "Maintenance/MoveLeader" | "maintenance/transfer-leadership" => {
+            unary!(call, MAINTENANCE, "MoveLeader", maintenance::move_leader)
         }
         "Maintenance/Snapshot" | "maintenance/snapshot" => {
             call.stream(method(MAINTENANCE, "Snapshot", ONE_WAY), Streamed::Snapshot)

@@ -3,10 +3,11 @@
 use super::acting::Credential;
 use super::limits::{CONNECTION_STREAMS_MAX, IDLE, SMALL_BYTES_MAX, STALL, STOPPING, WINDOW_BYTES};
 use super::protocol::{Lenient, gather};
-use super::routes::{Connection, Routes};
-use super::store::{Settings, Store};
+use super::routes::{Connection, Port, Routes};
+use super::settings::Settings;
+use super::store::Store;
 use super::threads::Threads;
-use super::{attendance, lease, probes};
+use super::{attendance, compaction, lease, probes};
 use crate::decoding::Decoder;
 use crate::listening::Activity;
 use crate::listening::{self, PAUSE, new_runtime};
@@ -27,12 +28,14 @@ use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 /// A door that has found its keyspace.
 pub struct Door {
     store: Store,
     runtime: Runtime,
+    listeners: Vec<(std::net::TcpListener, Port)>,
     /// The other threads end with these.
     _running: Vec<oneshot::Sender<()>>,
 }
@@ -59,6 +62,7 @@ impl Door {
         Ok(Self {
             store,
             runtime,
+            listeners: Vec::new(),
             _running: running,
         })
     }
@@ -70,16 +74,26 @@ impl Door {
         Some((standing.bytes, standing.bytes_max))
     }
 
+    /// Adds a further address for its clients.
+    pub fn listen_also(&mut self, listener: std::net::TcpListener) {
+        self.listeners.push((listener, Port::Calls));
+    }
+
+    /// Adds an address for metrics and probes alone, in plain text.
+    pub fn listen_for_metrics(&mut self, listener: std::net::TcpListener) {
+        self.listeners.push((listener, Port::Metrics));
+    }
+
     /// Serves, also on this thread, until `should_stop` says so. Streams then end, and single calls get a few seconds.
     ///
     /// # Errors
     /// If the listener cannot be used.
     pub fn serve(
-        self,
+        mut self,
         listener: std::net::TcpListener,
         should_stop: impl Fn() -> bool,
     ) -> io::Result<()> {
-        listener.set_nonblocking(true)?;
+        self.listen_also(listener);
         let handle = self.store.threads.watching().clone();
         let settings = &self.store.settings;
         let handshakes = Handshakes::start(
@@ -90,10 +104,15 @@ impl Door {
         let (renewals, waiting) = mpsc::channel(lease::UNDER_WAY_MAX);
         let routes = Arc::new(Routes::new(self.store, renewals, Decoder::start()?));
         self.runtime.block_on(async {
-            let listener = TcpListener::from_std(listener)?;
             let [a, b, c, d, e, f] = [(); 6].map(|()| Arc::clone(&routes));
-            let mut tasks = tokio::task::JoinSet::new();
-            let accepting = tasks.spawn(accept(listener, handshakes, a));
+            let (mut tasks, mut accepting) = (tokio::task::JoinSet::new(), Vec::new());
+            for (listener, port) in self.listeners {
+                listener.set_nonblocking(true)?;
+                let (listener, routes) = (TcpListener::from_std(listener)?, Arc::clone(&routes));
+                let handshakes = handshakes.clone().filter(|_| port == Port::Calls);
+                accepting.push(tasks.spawn(accept((listener, port), handshakes, routes)));
+            }
+            tasks.spawn(async move { compaction::compact(&a.store).await });
             tasks.spawn(async move { b.store.observe().await });
             tasks.spawn_on(async move { c.hub.follow(&c.store).await }, &handle);
             tasks.spawn(async move { lease::renew(&d.store, waiting).await });
@@ -107,7 +126,7 @@ impl Door {
                     )));
                 }
             }
-            accepting.abort();
+            accepting.iter().for_each(AbortHandle::abort);
             attending.abort();
             routes.stopping.send_replace(true);
             let _ = timeout(STOPPING, routes.places.drain()).await;
@@ -118,7 +137,11 @@ impl Door {
     }
 }
 
-async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, routes: Arc<Routes>) {
+async fn accept(
+    (listener, port): (TcpListener, Port),
+    handshakes: Option<Arc<Handshakes>>,
+    routes: Arc<Routes>,
+) {
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1()
@@ -153,7 +176,7 @@ async fn accept(listener: TcpListener, handshakes: Option<Arc<Handshakes>>, rout
                 Box::pin(async move {
                     let (client, places) = (socket.peer_addr().ok()?, Arc::clone(&there.places));
                     let (cause, reason) =
-                        Box::pin(greet(builder, socket, handshakes, there)).await?;
+                        Box::pin(greet(builder, (socket, port), handshakes, there)).await?;
                     places.endings().note(client, cause, reason);
                     Some(())
                 })
@@ -170,26 +193,24 @@ type Ending = (&'static str, String);
 /// Serves a connection. Returns nothing if its client has ended it, or if the door stops.
 async fn greet(
     builder: Builder<TokioExecutor>,
-    socket: TcpStream,
+    (socket, port): (TcpStream, Port),
     handshakes: Option<Arc<Handshakes>>,
     routes: Arc<Routes>,
 ) -> Option<Ending> {
-    let own_address = margay_tls::unmapped(socket.local_addr().ok()?);
+    let place = (margay_tls::unmapped(socket.local_addr().ok()?), port);
 
     let Some(handshakes) = handshakes else {
         return converse(
             &builder,
             socket,
-            Connection::new(own_address, Credential::Nothing, None, &routes),
+            Connection::new(place, Credential::Nothing, None, &routes),
             routes,
         )
         .await;
     };
     let settings = &routes.store.settings;
     let socket = match settings.has_open_probes {
-        true => {
-            answer_if_plain(socket, |uri| probes::status(uri, routes.store.situation())).await?
-        }
+        true => answer_if_plain(socket, |uri| probes::status(uri, &routes.store)).await?,
         false => socket,
     };
     let Some((mut stream, client)) = handshakes.accept(socket).await else {
@@ -211,7 +232,7 @@ async fn greet(
         Ok(read) => read.ok()?,
         Err(_) => return Some(("timeout", "it has sent no request".to_owned())),
     }
-    let connection = Connection::new(own_address, credential, principal.clone(), &routes);
+    let connection = Connection::new(place, credential, principal.clone(), &routes);
     let revoked = async {
         match &principal {
             Some(principal) => principal.loses_role(&settings.keyspace).await,
@@ -239,7 +260,7 @@ async fn converse(
 
     let (hang_up, brake) = (Arc::clone(&connection.hang_up), connection.brake.clone());
     let (places, activity) = (Arc::clone(&routes.places), Arc::new(Activity::default()));
-    let calls = Arc::clone(&activity);
+    let (calls, traffic) = (Arc::clone(&activity), routes.metrics.traffic());
     let service = service_fn(move |request| {
         let (busy, unread) = (calls.begin_call(), connection.unread.clone());
         let response = Arc::clone(&routes).respond(request, connection.clone());
@@ -250,8 +271,9 @@ async fn converse(
         }
     });
     let serve = |socket| async move {
-        let mut served =
-            pin!(builder.serve_connection(TokioIo::new(Lenient::new(socket, brake)), service));
+        let mut served = pin!(
+            builder.serve_connection(TokioIo::new(Lenient::new(socket, brake, traffic)), service)
+        );
         tokio::select! {
             biased;
             ended = &mut served => return ending_of(&*ended.err()?),

@@ -3,7 +3,7 @@
 
 use super::puts::Puts;
 use super::remainders::Remainders;
-use super::store::Settings;
+use super::settings::Settings;
 use super::threads::{self, Threads};
 use futures_util::future::{join_all, try_join_all};
 use margay_client::{Client, ClientError, Options, QueryLevel, ReadAt, Refusal, Session};

@@ -1,18 +1,18 @@
 //! The keyspace behind a door: its sessions, and whether it answers.
 
-use super::failure::{Failure, NO_SPACE, Result};
-use super::limits::{LEADERLESS, ROOM_SHARE, RequestLimits, SCANS_MAX};
+use super::failure::{Code, Failure, NO_SPACE, Result};
+use super::limits::{LEADERLESS, ROOM_SHARE, SCANS_MAX};
+use super::members::{self, Members};
 use super::passwords::Passwords;
 use super::protocol::messages::ResponseHeader;
 use super::sessions::{self, Contact, DoorSessions, Identity, Sessions};
-use super::threads::{self, Threads};
+use super::settings::Settings;
+use super::threads::Threads;
 use super::tokens::UsedTokens;
-use crate::Budget;
 use crate::full_nodes::FullNodes;
 use crate::room::Room;
 use margay_client::{ClientError, Conclusion, QueryLevel, ReadAt, Refusal, Session};
 use margay_resources::kv::{Attendance, Attended, Kv, Situation};
-use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -25,90 +25,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The pause between two looks at the store.
 const LOOK: Duration = Duration::from_millis(500);
-
-/// What a door serves, and how.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Settings {
-    /// The addresses of nodes, with commas between them.
-    pub addresses: String,
-    /// The name of the cluster, if nodes of another one are to be passed over.
-    pub cluster: Option<String>,
-    /// A keyspace of the machine `kv`, with one group.
-    pub keyspace: String,
-    /// The URLs of all doors, this one first. Without any, the door names the address at which a client has reached it.
-    pub advertise: Vec<String>,
-    /// How often a quiet watcher that asks for it is told the revision.
-    pub progress_interval: Duration,
-    /// How long a request waits for the cluster.
-    pub timeout: Duration,
-    /// The certificate for the clients of etcd. If it comes with authorities, they need certificates, too. Towards the
-    /// cluster, a door uses the TLS of its process.
-    pub tls: Option<Arc<margay_tls::Store>>,
-    /// With these, each caller gets just what the cluster grants to the name in its certificate.
-    pub roles: Option<Arc<crate::Roles>>,
-    /// Whether probes are answered in plain text, although the port has TLS.
-    pub has_open_probes: bool,
-    /// The memory for all that its callers cause.
-    pub budget: Budget,
-    /// The threads that serve connections, from 1 to 64. By default, half of the processors, from 2 to 8.
-    pub threads: usize,
-    /// The comparisons or operations of one branch of a transaction, as etcd's `--max-txn-ops`.
-    pub txn_operations_max: usize,
-    /// The size of one write, as etcd's `--max-request-bytes`.
-    pub request_bytes_max: usize,
-    /// Whether clients may speak TLS 1.2, too.
-    pub takes_tls12: bool,
-    /// Whether the common name in a client's certificate is a user, as with etcd's `--client-cert-auth`.
-    pub takes_common_names: bool,
-    /// How long an idle token is valid, as etcd's `--auth-token-ttl`. By default, five minutes.
-    pub token_ttl_seconds: Option<u32>,
-    /// Whether the status, the members and the alarms need a user while users are enabled, as in etcd 3.7.
-    pub requires_login: bool,
-    /// Whether a snapshot comes from any replica while the store has no leader.
-    pub allows_stale_snapshot: bool,
-}
-
-impl Settings {
-    /// The default settings for a keyspace.
-    #[must_use]
-    pub fn new(addresses: &str, keyspace: &str) -> Self {
-        Self {
-            addresses: addresses.to_owned(),
-            cluster: None,
-            keyspace: keyspace.to_owned(),
-            advertise: Vec::new(),
-            progress_interval: Duration::from_secs(5),
-            timeout: margay_client::options::TIMEOUT,
-            tls: None,
-            roles: None,
-            has_open_probes: false,
-            budget: Budget::default(),
-            threads: threads::default_count(),
-            txn_operations_max: RequestLimits::DEFAULT.operations,
-            request_bytes_max: RequestLimits::DEFAULT.write_bytes,
-            takes_tls12: false,
-            takes_common_names: false,
-            token_ttl_seconds: None,
-            requires_login: false,
-            allows_stale_snapshot: false,
-        }
-    }
-
-    pub(super) const fn limits(&self) -> RequestLimits {
-        RequestLimits {
-            write_bytes: self.request_bytes_max,
-            operations: self.txn_operations_max,
-        }
-    }
-
-    pub(super) fn not_reached(&self, reason: &dyn Display) -> ClientError {
-        ClientError::NotReached {
-            addresses: self.addresses.clone(),
-            reason: reason.to_string(),
-        }
-    }
-}
 
 /// What all calls of a door share.
 pub(super) struct Store {
@@ -133,6 +49,8 @@ pub(super) struct Store {
     pub(super) passwords: Passwords,
     pub(super) used_tokens: UsedTokens,
     pub(super) member_id: u64,
+    /// Only a door that its node has started has them.
+    pub(super) members: Option<Arc<Members>>,
     full_nodes: FullNodes,
 }
 
@@ -151,9 +69,19 @@ impl Store {
             opened => opened?,
         };
         let (first, has_leader) = (contact.first, !contact.is_provisional());
+        let endpoints = Vec::from_iter(settings.addresses.split(',').map(str::to_owned));
+        let group = contact.session.group();
+        let members = settings
+            .node
+            .map(|it| Members::follow(it, endpoints, group));
+        let members = members
+            .transpose()
+            .map_err(|it| settings.not_reached(&it))?;
         let sessions = DoorSessions::open(contact, &settings, &threads).await?;
+        let url = settings.advertise.first().unwrap_or(&settings.keyspace);
         Ok(Self {
-            member_id: member_id(settings.advertise.first().unwrap_or(&settings.keyspace)),
+            member_id: settings.node.map_or(member_id(url), members::id_of),
+            members,
             room: Room::new(settings.budget.bytes() / ROOM_SHARE),
             full_nodes: FullNodes::new(&settings.addresses),
             passwords: Passwords::new(settings.threads),
@@ -219,7 +147,10 @@ impl Store {
         &self,
         session: &Session<Kv>,
     ) -> std::result::Result<Situation, ClientError> {
-        let (now, _) = sessions::look(session).await?;
+        let (now, index) = sessions::look(session).await?;
+        if let Some(members) = &self.members {
+            members.note_index(session.group(), index);
+        }
         self.takes_callers.fetch_or(now.takes_callers, Relaxed);
         Ok(now)
     }
@@ -227,6 +158,19 @@ impl Store {
     /// How it stood a moment ago, unless it has no leader.
     pub(super) fn situation(&self) -> Option<Situation> {
         *self.situation.borrow()
+    }
+
+    /// Why the door is not healthy although the store may answer.
+    pub(super) fn trouble(&self) -> Option<String> {
+        self.members.as_ref()?.trouble()
+    }
+
+    /// Fails with that reason.
+    pub(super) fn demand_health(&self) -> Result<()> {
+        self.trouble().map_or(Ok(()), |why| {
+            let text = format!("this member is not healthy: {why}");
+            Err(Failure::new(Code::Unavailable, text))
+        })
     }
 
     /// Events have come with this epoch of rights. Only the thread of the watches calls it.

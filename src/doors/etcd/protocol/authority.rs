@@ -6,6 +6,7 @@
 
 use super::pacing::{Brake, Pacing};
 use crate::etcd::limits::READ_BYTES_MAX;
+use prometheus_client::metrics::counter::Counter;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -28,22 +29,31 @@ const HUFFMAN_X: u8 = 0xfc;
 /// A value up to this length is no URL, and may have more bytes than characters, as `[::1]` has.
 const KEPT_BYTES_MAX: usize = 8;
 
-/// A connection whose requests have a valid authority. It counts the frames for `pacing`, since it sees them anyway.
+/// The bytes of all connections.
+#[derive(Clone, Default)]
+pub(in crate::etcd) struct Traffic {
+    pub(in crate::etcd) received: Counter,
+    pub(in crate::etcd) sent: Counter,
+}
+
+/// A connection whose requests have a valid authority. It counts frames and bytes, since it sees them anyway.
 pub(in crate::etcd) struct Lenient<S> {
     socket: S,
     frames: Frames,
     pacing: Pacing,
+    traffic: Traffic,
     /// The first bytes, until they tell the protocol. The library takes a preface that comes in pieces for HTTP/1.
     start: Vec<u8>,
 }
 
 impl<S> Lenient<S> {
-    pub(in crate::etcd) fn new(socket: S, brake: Brake) -> Self {
+    pub(in crate::etcd) fn new(socket: S, brake: Brake, traffic: Traffic) -> Self {
         let frames = Frames::default();
         Self {
             socket,
             frames,
             pacing: Pacing::new(brake),
+            traffic,
             start: Vec::new(),
         }
     }
@@ -74,6 +84,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
             socket,
             frames,
             pacing,
+            traffic,
             ..
         } = &mut *self;
         ready!(pacing.poll_ready(&mut frames.open_count, context));
@@ -85,6 +96,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
         };
         ready!(Pin::new(&mut socket.take(bytes_max)).poll_read(context, buffer))?;
         frames.pass(&mut buffer.filled_mut()[known..]);
+        traffic
+            .received
+            .inc_by((buffer.filled().len() - known) as u64);
         Poll::Ready(Ok(()))
     }
 }
@@ -95,7 +109,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write(context, bytes)
+        let count = ready!(Pin::new(&mut self.socket).poll_write(context, bytes))?;
+        self.traffic.sent.inc_by(count as u64);
+        Poll::Ready(Ok(count))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -248,6 +248,10 @@ messages! {
         2 name: String = (string);
         3 peer_urls as "peerURLs": Vec<String> = (string, repeated);
         4 client_urls as "clientURLs": Vec<String> = (string, repeated);
+        5 is_learner as "isLearner": bool = (bool);
+    }
+    MoveLeaderRequest {
+        1 target_id as "targetID": u64 = (uint64);
     }
     MemberListResponse {
         1 header: Option<ResponseHeader> = (message, optional);
@@ -283,6 +287,7 @@ messages! {
         7 raft_applied_index as "raftAppliedIndex": u64 = (uint64);
         8 errors: Vec<String> = (string, repeated);
         9 db_size_in_use as "dbSizeInUse": i64 = (int64);
+        10 is_learner as "isLearner": bool = (bool);
         11 storage_version as "storageVersion": String = (string);
         12 db_size_quota as "dbSizeQuota": i64 = (int64);
     }

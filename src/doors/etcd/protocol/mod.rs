@@ -12,7 +12,7 @@ mod pacing;
 mod transaction;
 mod unread;
 
-pub(super) use authority::Lenient;
+pub(super) use authority::{Lenient, Traffic};
 pub(super) use gathering::gather;
 pub(super) use incoming::Inlet;
 pub(super) use json::Json;

@@ -1,0 +1,162 @@
+//! Which nodes have a door, and at which URL.
+//!
+//! A node that does not answer stays a member: if it were left out, all members would seem healthy.
+
+use margay_client::operator::{Deadline, ask, ask_cluster};
+use margay_types::{GroupId, NodeId};
+use margay_wire::Refusal;
+use margay_wire::admin::{Map, MapNode, MapRequest, ServicesRequest};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::thread;
+use std::time::Duration;
+
+const MAP_PATIENCE: Duration = Duration::from_secs(5);
+const NODE_PATIENCE: Duration = Duration::from_secs(1);
+
+#[derive(Clone)]
+pub(super) struct List {
+    map: Map,
+    /// The last word of each node that has answered: the URL of its door, if it has one.
+    told: BTreeMap<NodeId, Option<String>>,
+}
+
+/// Where a node is, and whether it should have a replica of a group.
+pub(super) struct Place {
+    pub(super) node: NodeId,
+    pub(super) address: String,
+    pub(super) is_member: bool,
+}
+
+impl List {
+    pub(super) fn read(own: NodeId, endpoints: &[String]) -> Result<Self, String> {
+        let map = ask_cluster(endpoints, &MapRequest, Deadline::after(MAP_PATIENCE));
+        let mut list = Self {
+            map: map.map_err(|error| error.to_string())?,
+            told: BTreeMap::new(),
+        };
+        list.ask_nodes();
+        match list.told.get(&own) {
+            Some(Some(_)) => Ok(list),
+            Some(None) => Err(format!("node {own} has no `etcd.listen`")),
+            None => Err(format!("node {own} does not answer")),
+        }
+    }
+
+    pub(super) fn refresh(&mut self, own: NodeId, endpoints: &[String]) {
+        let own = self.map.node(own).map(|it| it.address.clone());
+        let asked: Vec<String> = own.into_iter().chain(endpoints.iter().cloned()).collect();
+        let map = ask_cluster(&asked, &MapRequest, Deadline::after(MAP_PATIENCE));
+        if let Some(map) = map.ok().filter(|it| it.cluster == self.map.cluster) {
+            self.map = map;
+        }
+        self.ask_nodes();
+    }
+
+    fn ask_nodes(&mut self) {
+        let deadline = Deadline::after(NODE_PATIENCE);
+        let door_of =
+            |node: &MapNode| match ask(&node.address, &ServicesRequest::default(), deadline) {
+                Ok(services) => Some((node.node, services.door_url)),
+                // It is too old to have one.
+                Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
+                    Some((node.node, None))
+                }
+                Err(_) => None,
+            };
+        thread::scope(|scope| {
+            let start = |node| thread::Builder::new().spawn_scoped(scope, move || door_of(node));
+            let asking = Vec::from_iter(self.map.nodes.iter().flat_map(start));
+            self.told
+                .extend(asking.into_iter().filter_map(|it| it.join().ok()?));
+        });
+    }
+
+    pub(super) const fn map(&self) -> &Map {
+        &self.map
+    }
+
+    pub(super) fn place_of(&self, node: NodeId, group: GroupId) -> Option<Place> {
+        Some(Place {
+            node,
+            address: self.map.node(node)?.address.clone(),
+            is_member: (self.map.group(group)).is_some_and(|it| it.members.contains(&node)),
+        })
+    }
+
+    /// Each node with a door that a client of this one can reach, with its name and that URL.
+    pub(super) fn doors(&self, own: NodeId) -> impl Iterator<Item = (NodeId, &str, String)> {
+        let model = self.map.node(own).zip(self.told.get(&own));
+        self.map.nodes.iter().filter_map(move |node| {
+            let url = match (self.told.get(&node.node), model) {
+                (Some(told), _) => told.clone()?,
+                (None, Some((own, url))) => guess(url.as_ref()?, &own.address, &node.address),
+                (None, None) => return None,
+            };
+            let (host, _) = split(&node.address);
+            let url = url.replacen("://:", &format!("://{host}:"), 1);
+            let is_far = is_loopback(split(&url).0) && !is_loopback(host) && node.node != own;
+            (!is_far).then_some((node.node, host, url))
+        })
+    }
+}
+
+/// The URL of a node that has never answered, if it has the settings of this one. On one host, its ports are as far
+/// apart.
+fn guess(own_url: &str, own_address: &str, address: &str) -> String {
+    let (scheme, _) = own_url.split_once("://").unwrap_or_default();
+    let port = (split(own_url).1).wrapping_add(split(address).1.wrapping_sub(split(own_address).1));
+    format!("{scheme}://:{port}")
+}
+
+/// The host and the port of an address or a URL.
+fn split(address: &str) -> (&str, u16) {
+    let address = address.rsplit("://").next().unwrap_or(address);
+    let parts = address.rsplit_once(':');
+    let parts = parts.and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    parts.unwrap_or((address, 443))
+}
+
+fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || address.is_ok_and(|it| it.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_types::{ClusterId, Incarnation, Index};
+
+    #[test]
+    fn a_silent_node_is_listed_and_one_without_a_reachable_door_is_not() {
+        let nodes = (1..=5).map(|number| MapNode {
+            node: NodeId::new(number),
+            incarnation: Incarnation::new([1; 16]),
+            address: format!("n{number}:7400"),
+            shards: 1,
+            shard_ports: Vec::new(),
+        });
+        let map = Map {
+            cluster: ClusterId::ZERO,
+            version: Index::ZERO,
+            nodes: nodes.collect(),
+            keyspaces: Vec::new(),
+            groups: Vec::new(),
+        };
+        let told = [
+            Some("https://:2379"),
+            Some("https://b:99"),
+            None,
+            Some("http://127.0.0.1:2379"),
+        ];
+        let told = (1..)
+            .zip(told)
+            .map(|(it, url)| (NodeId::new(it), url.map(str::to_owned)));
+        let list = List {
+            map,
+            told: told.collect(),
+        };
+        let urls = Vec::from_iter(list.doors(NodeId::new(1)).map(|it| it.2));
+        assert_eq!(urls, ["https://n1:2379", "https://b:99", "https://n5:2379"]);
+    }
+}

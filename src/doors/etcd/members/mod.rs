@@ -1,0 +1,167 @@
+//! A door that stands for a node, as a member of etcd does: it is as healthy as that node's replica, and the other
+//! members are the nodes that have a door.
+//!
+//! So a script that restarts one node after the other, and waits until all members are healthy, keeps the quorum.
+
+mod list;
+mod replica;
+
+use super::failure::{Code, Failure, NO_LEADER, Result, TIMED_OUT};
+use super::protocol::messages::Member;
+use super::store::member_id;
+use list::List;
+use margay_client::operator::{Deadline, OperatorError, ask_leader};
+use margay_types::{GroupId, Index, NodeId};
+use margay_wire::admin::{GroupTransfer, Intent, MemberType, Transferred};
+use replica::{Replica, ReplicaView};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+const REPLICA_PAUSE: Duration = Duration::from_millis(250);
+const LIST_PAUSE: Duration = Duration::from_secs(2);
+
+/// What the door knows of its node and the others.
+pub(super) struct Members {
+    own: NodeId,
+    known: Mutex<Known>,
+}
+
+struct Known {
+    list: List,
+    replica: ReplicaView,
+    /// The group of the store, and an index that its leader has lately applied.
+    store: (GroupId, Option<Index>),
+}
+
+impl Members {
+    /// Reads the members, and follows them on threads of their own. It blocks until it has the whole list.
+    pub(super) fn follow(
+        own: NodeId,
+        endpoints: Vec<String>,
+        group: GroupId,
+    ) -> std::result::Result<Arc<Self>, String> {
+        let mut list = List::read(own, &endpoints)?;
+        let members = Arc::new(Self {
+            own,
+            known: Mutex::new(Known {
+                list: list.clone(),
+                replica: ReplicaView::default(),
+                store: (group, None),
+            }),
+        });
+        let mut replica = Replica::default();
+        members.repeat("replica", REPLICA_PAUSE, move |it| {
+            let known = it.known();
+            let (place, store) = (known.list.place_of(own, known.store.0), known.store);
+            drop(known);
+            let view = replica.look(place, store);
+            it.known().replica = view;
+        })?;
+        members.repeat("members", LIST_PAUSE, move |it| {
+            list.refresh(own, &endpoints);
+            it.known().list.clone_from(&list);
+        })?;
+        Ok(members)
+    }
+
+    /// Runs `step` for as long as the door lives.
+    fn repeat(
+        self: &Arc<Self>,
+        name: &str,
+        pause: Duration,
+        mut step: impl FnMut(&Self) + Send + 'static,
+    ) -> std::result::Result<(), String> {
+        let members = Arc::downgrade(self);
+        let started = thread::Builder::new().name(name.to_owned()).spawn(move || {
+            while members.upgrade().map(|it| step(&it)).is_some() {
+                thread::sleep(pause);
+            }
+        });
+        started.map(drop).map_err(|error| error.to_string())
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The leader of the store has answered at this index.
+    pub(super) fn note_index(&self, group: GroupId, index: Index) {
+        self.known().store = (group, Some(index));
+    }
+
+    /// Why the cluster cannot count on this node for the store, if it cannot.
+    pub(super) fn trouble(&self) -> Option<String> {
+        self.known().replica.trouble.clone()
+    }
+
+    pub(super) fn replica(&self) -> ReplicaView {
+        self.known().replica.clone()
+    }
+
+    pub(super) fn is_learner(&self) -> bool {
+        !self.known().votes(self.own)
+    }
+
+    /// The id of the member that leads the store.
+    pub(super) fn leader(&self) -> Option<u64> {
+        let known = self.known();
+        let hint = || Some(known.list.map().group(known.store.0)?.leader?.node);
+        let told = known.replica.status.as_ref().and_then(|it| it.leader);
+        told.or_else(hint).map(id_of)
+    }
+
+    pub(super) fn all(&self) -> Vec<Member> {
+        let known = self.known();
+        let member = |(node, name, url): (NodeId, &str, String)| Member {
+            id: id_of(node),
+            name: name.to_owned(),
+            peer_urls: Vec::new(),
+            client_urls: vec![url],
+            is_learner: !known.votes(node),
+        };
+        known.list.doors(self.own).map(member).collect()
+    }
+
+    /// Lets the node of this member lead the store. It blocks.
+    pub(super) fn move_leader(&self, id: u64, timeout: Duration) -> Result<()> {
+        let refused = Failure::new(
+            Code::FailedPrecondition,
+            "etcdserver: bad leader transferee",
+        );
+        let (map, group) = {
+            let known = self.known();
+            (known.list.map().clone(), known.store.0)
+        };
+        let Some(to) = map.nodes.iter().find(|it| id_of(it.node) == id) else {
+            return Err(refused);
+        };
+        let asked = GroupTransfer::new(group, to.node, Intent::Begin);
+        let endpoints = [to.address.clone()];
+        match ask_leader(&endpoints, (&map, group), &asked, Deadline::after(timeout)) {
+            Ok(Some(Transferred::Done)) => Ok(()),
+            Ok(Some(_)) => Err(refused),
+            Ok(None) => Err(NO_LEADER),
+            Err(error @ OperatorError::Refused { .. }) => {
+                Err(Failure::new(Code::FailedPrecondition, error.to_string()))
+            }
+            Err(_) => Err(TIMED_OUT),
+        }
+    }
+}
+
+impl Known {
+    /// Only a replica knows which members are still catching up.
+    fn votes(&self, node: NodeId) -> bool {
+        match &self.replica.status {
+            Some(own) => (own.members.iter())
+                .any(|it| it.node == node && it.member_type == MemberType::Active),
+            None => (self.list.place_of(node, self.store.0)).is_some_and(|it| it.is_member),
+        }
+    }
+}
+
+/// The id of the member that stands for a node. All doors agree on it.
+pub(super) fn id_of(node: NodeId) -> u64 {
+    member_id(&format!("node {node}"))
+}

@@ -1,0 +1,148 @@
+//! Whether the cluster can count on the replica that the node of a door has of the store.
+
+use super::list::Place;
+use margay_client::clock::now_ns;
+use margay_client::operator::{Deadline, Line};
+use margay_types::{GroupId, Index, NodeId};
+use margay_wire::admin::{Formation, GroupStatus, HealthReason, ReplicaRole, StatusRequest};
+use std::time::Duration;
+
+/// A replica that needs longer for what its leader had applied is behind. A busy one nearly always lacks something.
+const LAG_NS_MAX: u64 = 3_000_000_000;
+const PATIENCE: Duration = Duration::from_nanos(LAG_NS_MAX);
+
+/// With these codes, a replica has forgotten, has another history, is damaged, is rebuilt, or has left.
+const FLAWS: [u16; 5] = [204, 205, 210, 217, 235];
+const NODE_STOPPING: u16 = 218;
+
+/// The result of a look.
+#[derive(Clone)]
+pub(in crate::etcd) struct ReplicaView {
+    pub(in crate::etcd) status: Option<GroupStatus>,
+    pub(in crate::etcd) leader_changes: u64,
+    pub(super) trouble: Option<String>,
+}
+
+impl Default for ReplicaView {
+    fn default() -> Self {
+        Self {
+            status: None,
+            leader_changes: 0,
+            trouble: Some("its node has not answered yet".to_owned()),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Replica {
+    line: Option<Line>,
+    group: Option<GroupId>,
+    progress: Progress,
+    leader: Option<NodeId>,
+    leader_changes: u64,
+}
+
+impl Replica {
+    /// `leaders_index` was applied by the leader of the group a moment ago.
+    pub(super) fn look(
+        &mut self,
+        place: Option<Place>,
+        (group, leaders_index): (GroupId, Option<Index>),
+    ) -> ReplicaView {
+        let asked = self.ask(place, group);
+        let status = asked.as_ref().ok().cloned().flatten();
+        if status.is_none() || self.group.replace(group) != Some(group) {
+            self.progress = Progress::default();
+        }
+        let lag = status.as_ref().and_then(|own| {
+            let reached = own.applied.min(own.durable);
+            let is_current = self.progress.note(reached, leaders_index, now_ns());
+            (!is_current).then(|| "the replica of its node is behind".to_owned())
+        });
+        if let Some(leader) = status.as_ref().and_then(|it| it.leader) {
+            self.leader_changes += u64::from(self.leader.replace(leader) != Some(leader));
+        }
+        ReplicaView {
+            status,
+            leader_changes: self.leader_changes,
+            trouble: asked.err().or(lag),
+        }
+    }
+
+    /// The replica if it is fit, and `None` if the node needs none.
+    fn ask(&mut self, place: Option<Place>, group: GroupId) -> Result<Option<GroupStatus>, String> {
+        let place = place.ok_or("its node is not in the cluster")?;
+        self.line.take_if(|it| it.address() != place.address);
+        let line = self.line.get_or_insert_with(|| Line::to(place.address));
+        let asked = StatusRequest {
+            from_group: group,
+            groups_max: 1,
+        };
+        let status = line.ask(&asked, Deadline::after(PATIENCE));
+        let status = status.map_err(|error| format!("its node does not answer: {error}"))?;
+        if !matches!(status.formation, Formation::Member { node, .. } if node == place.node) {
+            return Err("another node has the address of its own".to_owned());
+        }
+        let is_flaw = |it: &&HealthReason| {
+            it.code == NODE_STOPPING || (it.group == Some(group) && FLAWS.contains(&it.code))
+        };
+        if let Some(flaw) = status.health.iter().find(is_flaw) {
+            return Err(format!("its node reports M{}: {}", flaw.code, flaw.text));
+        }
+        match status.groups.into_iter().find(|it| it.group == group) {
+            Some(own) if own.role == ReplicaRole::Inactive || own.stopped.is_some() => {
+                Err("the replica of its node does not run".to_owned())
+            }
+            None if place.is_member => Err("its node lacks its replica".to_owned()),
+            own => Ok(own),
+        }
+    }
+}
+
+/// Whether a replica keeps up with its leader.
+#[derive(Default)]
+struct Progress {
+    /// An index of the leader that the replica has not reached yet, and since when it should.
+    target: Option<(Index, u64)>,
+    is_current: bool,
+}
+
+impl Progress {
+    fn note(&mut self, reached: Index, leaders_index: Option<Index>, now_ns: u64) -> bool {
+        self.target = self.target.or(leaders_index.map(|it| (it, now_ns)));
+        if let Some((index, since_ns)) = self.target {
+            let is_reached = self.target.take_if(|_| reached >= index).is_some();
+            self.is_current = now_ns - since_ns <= LAG_NS_MAX && (self.is_current || is_reached);
+        }
+        self.is_current
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_is_current_once_it_reaches_its_leader_in_time_and_while_it_goes_on_doing_so() {
+        let mut progress = Progress::default();
+        assert!(!progress.note(Index::new(9), None, 0));
+        let mut at = |second: u64, reached, leaders| {
+            progress.note(
+                Index::new(reached),
+                Some(Index::new(leaders)),
+                second * 1_000_000_000,
+            )
+        };
+        // A long replay, after which the leader is further.
+        assert_eq!(
+            [at(0, 1, 100), at(9, 100, 200), at(10, 150, 210)],
+            [false; 3]
+        );
+        // Under load it is never level.
+        assert_eq!(
+            [at(11, 210, 220), at(12, 220, 230), at(15, 225, 260)],
+            [true; 3]
+        );
+        assert!(!at(16, 225, 270));
+    }
+}

@@ -66,6 +66,7 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
         signals,
         lock,
         security,
+        services,
     } = start;
     let machines = &machines.clone().inspect();
     warn_of_flaws(machines);
@@ -86,7 +87,10 @@ pub(crate) fn run(machines: &Registry, start: Start) -> Result<Option<Code>, Run
             segments_max: shares.segments_max,
             ..config.log.options()
         },
-        facts: facts(&config, node.incarnation, &disk, driver, life, seed),
+        facts: NodeFacts {
+            services,
+            ..facts(&config, node.incarnation, &disk, driver, life, seed)
+        },
         machines: machines.clone(),
         data: config.data.clone(),
         secret,

@@ -234,6 +234,8 @@ codes! {
     DoubtfulValue = 197, Done, "a value may not mean what it seems to";
     /// `shards.poll_us` is set, and the shards have no cores of their own.
     PollingOff = 198, Done, "the shards do not poll";
+    /// A blank node with `cluster.nodes` cannot found its cluster yet.
+    FoundingWaits = 199, Done, "the cluster is not founded yet";
 
     /// A durable write failed. Nothing in it was acknowledged.
     LogDeviceFailed = 201, LogDeviceFailed, "the log device failed";
@@ -345,6 +347,8 @@ codes! {
     DoorWithoutStore = 262, Refused, "the door has no keyspace that it can serve";
     /// The budget of the disk, or the device, holds up the writes of a log.
     WritesDelayed = 263, Done, "writes are delayed";
+    /// The door or the gateway that a node runs has ended, or cannot start.
+    DoorDown = 264, Done, "the door of the node is down";
 
     /// A file of TLS cannot be read, or does not fit the others.
     CertificateUnfit = 270, Configuration, "a certificate or its key cannot be used";

@@ -4,6 +4,7 @@
 //! * `addresses` — nodes that are not where they are looked for.
 //! * `following` — clients while all nodes are replaced, and beside another cluster.
 //! * `formation` — a cluster comes to be, and serves.
+//! * `founding` — nodes that form their cluster by themselves, and those that must not.
 //! * `dev` — a cluster in the foreground, from one command.
 //! * `operators` — what operators are told while nodes come and go.
 //! * `failures` — nodes are killed and stopped under load.
@@ -84,6 +85,7 @@ mod failures;
 mod flips;
 mod following;
 mod formation;
+mod founding;
 mod full_disk;
 mod half_open;
 mod health;

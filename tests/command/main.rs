@@ -10,6 +10,8 @@ mod dev;
 mod etcd;
 mod explain;
 mod generate;
+#[cfg(feature = "etcd")]
+mod generate_config;
 mod inspect;
 mod keyspaces;
 mod kv;

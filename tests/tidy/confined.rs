@@ -88,6 +88,8 @@ const CONFINED: [Confined; 13] = [
         places: &[
             "loadgen/latency/interval_log.rs",
             "src/command/terminal/quantity.rs",
+            // `cluster.found_until`, which only permits a bootstrap.
+            "src/node/config/services.rs",
             "src/tls/certificate.rs",
         ],
         reason: WALL_CLOCK,

@@ -145,7 +145,7 @@ const GRANTS: [Grant; 5] = [
         reason: "shows the files of a node by the code that a start reads them with",
     },
     Grant {
-        file: "src/command/verbs/run.rs",
+        file: "src/command/verbs/run/mod.rs",
         import: "storage",
         reason: "says who starts, by the manifest that was read",
     },

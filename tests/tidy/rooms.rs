@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 66] = [
+const ROOMS: [Room; 68] = [
     room("command", "build", &[]),
     room("command", "arguments", &["help", "verbs", "terminal"]),
     room("command", "help", &[]),
@@ -52,8 +52,20 @@ const ROOMS: [Room; 66] = [
         "dev",
         &["bootstrap", "etcd", "format", "gateway"],
     ),
-    // The unit of a door or a gateway has its options.
-    room("command/verbs", "generate", &["etcd", "gateway"]),
+    // The check of settings is the first step of a start.
+    room("command/verbs", "check", &["run"]),
+    // A node can do by itself what operators do by hand.
+    room(
+        "command/verbs",
+        "run",
+        &["bootstrap", "etcd", "format", "gateway"],
+    ),
+    // Units and settings have the options of the verbs that they stand for, and settings are checked against an import.
+    room(
+        "command/verbs",
+        "generate",
+        &["backup", "bootstrap", "etcd", "gateway"],
+    ),
     // A bundle has what `status` prints.
     room("command/verbs", "debug", &["status"]),
     // A door can set the limit of its keyspace.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// What a door needs besides its budget.
-const PROCESS_BYTES: u64 = 128 << 20;
+pub(crate) const PROCESS_BYTES: u64 = 128 << 20;
 
 /// Who may reach a door, and how much its callers may use.
 #[derive(Args, Debug, Default)]
@@ -49,7 +49,7 @@ pub(crate) struct Admission {
 
     /// Memory for its callers [default: half of the limit, up to 2GiB]
     #[arg(long, value_name = "SIZE", value_parser = budget_bytes)]
-    memory_budget: Option<u64>,
+    pub(crate) memory_budget: Option<u64>,
 }
 
 impl Admission {

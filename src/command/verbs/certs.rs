@@ -38,6 +38,10 @@ enum Action {
         #[arg(long, value_name = "N", default_value_t = 3_650)]
         #[arg(value_parser = value_parser!(u16).range(1..))]
         days: u16,
+
+        /// Succeed, and change nothing, if it exists
+        #[arg(long)]
+        if_missing: bool,
     },
     /// Make the certificate of a node; it may do everything in its cluster
     #[command(mut_arg("hosts", |it| it.required(true)))]
@@ -78,6 +82,10 @@ struct Wanted {
     /// Replace files of this name
     #[arg(long)]
     renew: bool,
+
+    /// Succeed, and change nothing, if it exists
+    #[arg(long, conflicts_with = "renew")]
+    if_missing: bool,
 }
 
 /// What was made, for programs.
@@ -95,7 +103,17 @@ impl Certs {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let cluster = globals.cluster.as_deref();
         match &self.action {
-            Action::Init { folder, days } => init(console, folder, *days, cluster),
+            Action::Init {
+                folder,
+                if_missing: true,
+                ..
+            } if keeps(console, folder, AUTHORITY) => Ok(Exit::Done),
+            Action::Node(it) | Action::Client(it)
+                if it.if_missing && keeps(console, &it.folder, &it.name) =>
+            {
+                Ok(Exit::Done)
+            }
+            Action::Init { folder, days, .. } => init(console, folder, *days, cluster),
             Action::Node(wanted) => wanted.make(console, Holder::Node(cluster)),
             Action::Client(wanted) => wanted.make(console, Holder::Client),
             Action::Check {
@@ -104,6 +122,17 @@ impl Certs {
             } => check(console, trusted_ca_file, files),
         }
     }
+}
+
+/// Says so if both files of this name exist.
+fn keeps(console: &Console, folder: &Path, name: &str) -> bool {
+    let [cert, key] = CertificateFolder(folder.into()).files(name);
+    let exists = cert.is_file() && key.is_file();
+    if exists {
+        let report = serde_json::json!({"changed": false, "cert": cert.to_string_lossy()});
+        console.result(&report, |_| format!("{} exists already", cert.display()));
+    }
+    exists
 }
 
 /// What was checked, for programs.

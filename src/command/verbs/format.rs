@@ -3,7 +3,9 @@
 //! The node incarnation is drawn here and identifies this directory forever. If a node loses its disk, the directory is
 //! formatted again and becomes another node. So it can never vote against a promise of the old one.
 
-use crate::local::data_directory::{MANIFEST_FILES, UNFINISHED_FILE, demand_empty, failed};
+use crate::local::data_directory::{
+    MANIFEST_FILES, UNFINISHED_FILE, demand_empty, failed, has_manifest,
+};
 use crate::local::{identity, ownership, runtime_failure, settings};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
@@ -23,6 +25,10 @@ pub(crate) struct Format {
     /// The directory; it is created, or must be empty
     #[arg(long, value_name = "DIR")]
     data: Option<String>,
+
+    /// Succeed, and change nothing, if it has a node already
+    #[arg(long)]
+    if_missing: bool,
 }
 
 /// The new node.
@@ -30,6 +36,7 @@ pub(crate) struct Format {
 struct Report {
     directory: String,
     incarnation: String,
+    changed: bool,
 }
 
 impl Format {
@@ -39,20 +46,28 @@ impl Format {
             layers.add_flag("data", data.clone(), "--data");
         }
         let directory = settings::resolve(console, &layers)?.data;
-        let incarnation = draw().map_err(|error| failed(&directory, &error))?;
-        format(&directory, incarnation)?;
+        let changed = !(self.if_missing && has_manifest(&directory));
+        if changed {
+            format(
+                &directory,
+                draw().map_err(|error| failed(&directory, &error))?,
+            )?;
+        }
+        let incarnation = identity::read(&directory)?.incarnation;
         if let Some((code, text)) = ownership::warning(&directory) {
             console.warn(&format!("{code} {text}"));
         }
         let report = Report {
             directory: directory.display().to_string(),
             incarnation: incarnation.to_string(),
+            changed,
         };
         console.result(&report, |report| {
-            format!(
-                "formatted {} as node incarnation {}",
-                report.directory, report.incarnation
-            )
+            let (directory, incarnation) = (&report.directory, &report.incarnation);
+            match changed {
+                true => format!("formatted {directory} as node incarnation {incarnation}"),
+                false => format!("{directory} has node incarnation {incarnation} already"),
+            }
         });
         Ok(Exit::Done)
     }

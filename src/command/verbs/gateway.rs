@@ -126,6 +126,10 @@ impl GatewayOptions {
 }
 
 impl Gateway {
+    pub(super) fn into_admission(self) -> Admission {
+        self.admission
+    }
+
     pub(super) fn execute(
         &self,
         console: &Console,

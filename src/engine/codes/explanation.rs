@@ -124,6 +124,8 @@ impl Code {
             Self::DoorExposed => &door::DOOR_EXPOSED,
             Self::DoorNotListening => &door::DOOR_NOT_LISTENING,
             Self::DoorWithoutStore => &door::DOOR_WITHOUT_STORE,
+            Self::DoorDown => &door::DOOR_DOWN,
+            Self::FoundingWaits => &host::FOUNDING_WAITS,
             Self::LockLost => &lock::LOCK_LOST,
             Self::NotStarted => &lock::NOT_STARTED,
             Self::BackupNotWritten => &backup::BACKUP_NOT_WRITTEN,

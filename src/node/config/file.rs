@@ -82,10 +82,8 @@ impl Reader<'_> {
             DeValue::String(text) => text.to_string(),
             DeValue::Integer(number) if number.radix() == 10 => number.to_string(),
             DeValue::Boolean(truth) => truth.to_string(),
-            other @ (DeValue::Integer(_)
-            | DeValue::Float(_)
-            | DeValue::Datetime(_)
-            | DeValue::Array(_)) => {
+            DeValue::Datetime(time) => time.to_string(),
+            other @ (DeValue::Integer(_) | DeValue::Float(_) | DeValue::Array(_)) => {
                 let form = if other.is_array() {
                     r#": write a list as one string, "a,b""#
                 } else {

@@ -24,6 +24,7 @@ mod nearest;
 mod problem;
 mod profile;
 mod security;
+mod services;
 mod setting;
 #[path = "../../client/input/size.rs"]
 #[expect(unreachable_pub, reason = "it is public where it comes from")]
@@ -39,6 +40,7 @@ pub use layers::Layers;
 pub use problem::{Problem, Problems, Subject};
 pub use profile::Profile;
 pub use security::{HttpTls, LACKS_MODE, SecurityConfig, SecurityMode};
+pub use services::{DoorConfig, FoundingConfig, ServicesConfig};
 pub use setting::{Range, Restart, SETTINGS, Setting};
 pub use source::Source;
 
@@ -83,6 +85,8 @@ pub struct Config {
     pub security: Option<SecurityConfig>,
     /// `security.cert` is set and `security.mode` is not, not even to `off`: the node is open by mistake.
     pub lacks_security_mode: bool,
+    /// `cluster.*`, `etcd.*` and `gateway.*`.
+    pub services: ServicesConfig,
 }
 
 /// Settings of the log of each shard.
@@ -161,7 +165,13 @@ impl Config {
         let data = layers.value(&setting::DATA, value::path, problems);
         let listen = layers.value(&setting::LISTEN, value::address, problems);
         let http_listen = layers.value(&setting::HTTP_LISTEN, value::optional_address, problems);
-        problems.extend(shared_port(layers, listen, http_listen.flatten()));
+        let services = ServicesConfig::read(layers, problems);
+        problems.extend(shared_port(
+            layers,
+            listen,
+            http_listen.flatten(),
+            &services,
+        ));
         let cores = layers.value(&setting::CORES, Cores::parse, problems);
         let poll_us = layers.value(&setting::POLL, value::number, problems);
         let iops = layers.value(&setting::DISK_IOPS, value::iops, problems);
@@ -181,6 +191,7 @@ impl Config {
         Some(Self {
             lacks_security_mode: security::lacks_mode(layers),
             security,
+            services,
             memory_limit_bytes: memory_limit_bytes?,
             election_timeout_min_ms: timeout_ms?,
             data: data?,
@@ -214,19 +225,34 @@ fn tuning(layers: &Layers) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The problem if `http.listen` would take the port of `listen`.
+/// The problem if a setting would take the port of an earlier one.
 fn shared_port(
     layers: &Layers,
     listen: Option<SocketAddr>,
     http: Option<SocketAddr>,
+    services: &ServicesConfig,
 ) -> Option<Problem> {
-    let (listen, http, key) = (listen?, http?, setting::HTTP_LISTEN.key);
-    let is_any = listen.ip().is_unspecified() || http.ip().is_unspecified();
-    let is_shared = listen.port() == http.port() && (is_any || listen.ip() == http.ip());
-    let (text, source) = layers.get(key).filter(|_| is_shared)?;
+    let own = [
+        (setting::LISTEN.key, listen),
+        (setting::HTTP_LISTEN.key, http),
+    ];
+    let own = own.into_iter().filter_map(|(key, it)| Some((key, it?)));
+    let doors = services
+        .doors()
+        .flat_map(|(key, door)| door.listen.iter().map(move |it| (key, *it)));
+    let all: Vec<(&str, SocketAddr)> = own.chain(doors).collect();
+    let is_shared = |one: SocketAddr, other: SocketAddr| {
+        let is_any = one.ip().is_unspecified() || other.ip().is_unspecified();
+        one.port() == other.port() && (is_any || one.ip() == other.ip())
+    };
+    let (key, rival) = all.iter().enumerate().find_map(|(at, (key, address))| {
+        let (rival, _) = all[..at].iter().find(|it| is_shared(it.1, *address))?;
+        Some((*key, rival))
+    })?;
+    let (text, source) = layers.get(key)?;
     let problem = Problem::new(Code::ValueRefused, Subject::Setting(key.to_owned()));
     let problem = problem.value(text).source(source.clone());
-    Some(problem.reason("`listen` has this port; the usual one is 7480"))
+    Some(problem.reason(format!("`{rival}` has this port")))
 }
 
 #[cfg(test)]

@@ -143,7 +143,7 @@ pub(super) fn lacks_mode(layers: &Layers) -> bool {
         && certificate.is_some_and(|(path, _)| path.trim() != setting::NONE)
 }
 
-fn missing(setting: &Setting, reason: &str) -> Problem {
+pub(super) fn missing(setting: &Setting, reason: &str) -> Problem {
     Problem::new(Code::ValueMissing, Subject::Setting(setting.key.to_owned()))
         .reason(reason)
         .remedy(format!("set it: {}", setting.unit))

@@ -344,11 +344,97 @@ pub(super) const HTTP_HOSTS: Setting = Setting {
     restart: Restart::Needed,
 };
 
+pub(super) const CLUSTER_NAME: Setting = Setting {
+    key: "cluster.name",
+    default: Some(NONE),
+    range: None,
+    unit: "name",
+    consequence: "the name of the cluster that the nodes of cluster.nodes found",
+    restart: Restart::Needed,
+};
+
+pub(super) const CLUSTER_NODES: Setting = Setting {
+    key: "cluster.nodes",
+    default: Some(NONE),
+    range: None,
+    unit: "hosts, with commas",
+    consequence: "the nodes that found the cluster, by the addresses at which all others reach them; give all the \
+                  same list; a member ignores it",
+    restart: Restart::Needed,
+};
+
+pub(super) const FOUND_UNTIL: Setting = Setting {
+    key: "cluster.found_until",
+    default: Some(NONE),
+    range: None,
+    unit: "time in UTC, at most a day ahead",
+    consequence: "until then, blank nodes found the cluster, and a node formats an empty directory unless systemd \
+                  runs it; so until then, losing all disks makes a new, empty cluster",
+    restart: Restart::Needed,
+};
+
+pub(super) const ETCD_LISTEN: Setting = Setting {
+    key: "etcd.listen",
+    default: Some("off"),
+    range: None,
+    unit: "off, or addresses with ports",
+    consequence: "the node runs a door for the clients of etcd there, usually with port 2379; door and gateway take \
+                  up to a quarter of the memory",
+    restart: Restart::Needed,
+};
+
+pub(super) const ETCD_CREATE: Setting = Setting {
+    key: "etcd.create",
+    default: Some("true"),
+    range: None,
+    unit: "true or false",
+    consequence: "whether the keyspace of the door is created when the cluster is founded; with false, the door \
+                  waits for an import",
+    restart: Restart::Needed,
+};
+
+pub(super) const ETCD_OPTIONS: Setting = Setting {
+    key: "etcd.options",
+    default: Some(NONE),
+    range: None,
+    unit: "options of `margay etcd`",
+    consequence: "further options of the door; unless they name others, it has the certificate of the node, and \
+                  checks the roles of its callers",
+    restart: Restart::Needed,
+};
+
+pub(super) const GATEWAY_LISTEN: Setting = Setting {
+    key: "gateway.listen",
+    default: Some("off"),
+    range: None,
+    unit: "off, or address:port",
+    consequence: "the node runs a gateway for JSON there, usually with port 7580",
+    restart: Restart::Needed,
+};
+
+pub(super) const GATEWAY_OPTIONS: Setting = Setting {
+    key: "gateway.options",
+    default: Some(NONE),
+    range: None,
+    unit: "options of `margay gateway`",
+    consequence: "further options of the gateway; with the certificate of the node, it always checks the roles of \
+                  its callers",
+    restart: Restart::Needed,
+};
+
 /// All settings, in the order of the reference.
-pub const SETTINGS: [&Setting; 23] = [
+pub const SETTINGS: [&Setting; 31] = [
     &DATA,
     &LISTEN,
     &HTTP_LISTEN,
+    &CLUSTER_NAME,
+    &CLUSTER_NODES,
+    &FOUND_UNTIL,
+    &ETCD_LISTEN,
+    &ETCD_CREATE,
+    &ETCD_OPTIONS,
+    &GATEWAY_LISTEN,
+    &GATEWAY_OPTIONS,
     &CORES,
     &POLL,
     &IO_DRIVER,
@@ -372,7 +458,7 @@ pub const SETTINGS: [&Setting; 23] = [
 ];
 
 /// An operator should be able to know all settings.
-const SETTINGS_MAX: usize = 23;
+const SETTINGS_MAX: usize = 31;
 
 const _: () = assert!(SETTINGS.len() <= SETTINGS_MAX);
 

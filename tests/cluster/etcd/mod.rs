@@ -7,6 +7,7 @@
 //! * `calls` — keys, leases and refusals, and the door of `dev`.
 //! * `elections` — the services for locks and elections.
 //! * `grace` — leases while no door serves.
+//! * `hosted` — doors that their nodes run: members, health, and their processes.
 //! * `watches` — watchers that are behind, idle, or do not read.
 //! * `large` — requests and answers at etcd's limits, and a full store.
 //! * `users` — logins and rights, at several doors.
@@ -22,6 +23,7 @@ mod bursts;
 mod calls;
 mod elections;
 mod grace;
+mod hosted;
 mod large;
 mod loadgen;
 mod outages;

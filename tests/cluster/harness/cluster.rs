@@ -1,6 +1,6 @@
 //! Three nodes on this machine, formed into a cluster by the command line.
 
-use super::node::{Node, formatted, margay};
+use super::node::{Node, formatted, found_until, margay, node_on};
 use super::turns::take_turn;
 use super::waiting::eventually;
 use super::wire::Wire;
@@ -46,6 +46,23 @@ impl Cluster {
             nodes: nodes.collect(),
             directory,
         }
+    }
+
+    /// Nodes without a directory, which do not run yet. Their settings let them found `prod` within an hour.
+    pub(crate) fn founders(count: usize) -> Self {
+        let mut cluster = Self::blank(0);
+        for number in 1..=count {
+            cluster
+                .nodes
+                .push(node_on(&cluster.directory().join(format!("n{number}"))));
+        }
+        let nodes = format!("cluster.nodes={}", cluster.endpoints().join(","));
+        for node in &mut cluster.nodes {
+            for setting in ["cluster.name=prod", &nodes, &found_until("1 hour")] {
+                node.add_setting(setting);
+            }
+        }
+        cluster
     }
 
     /// Three blank nodes, of which the last one is at the other end of the wire, started through `inside`.

@@ -49,7 +49,9 @@ pub(crate) use host::{after, is_root, name_spaces};
 pub(crate) use http::Http;
 pub(crate) use lease::Lease;
 pub(crate) use load::{Load, Shape};
-pub(crate) use node::{Node, formatted, has_io_uring, margay, node_on, text};
+pub(crate) use node::{
+    Node, demand_logged, formatted, found_until, has_io_uring, margay, node_on, text,
+};
 pub(crate) use porcupine::Porcupine;
 pub(crate) use queue::Queue;
 pub(crate) use raw_client::RawClient;

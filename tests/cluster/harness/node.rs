@@ -25,6 +25,24 @@ pub(crate) fn formatted(parent: &Path, name: &str) -> Node {
     node
 }
 
+/// The setting for a time from now, such as `1 hour` or `-1 minute`.
+pub(crate) fn found_until(time: &str) -> String {
+    let date = Command::new("date")
+        .args(["-u", "-d", time, "+%FT%TZ"])
+        .output();
+    let date = String::from_utf8(date.expect("it is installed").stdout);
+    format!("cluster.found_until={}", date.expect("it is text").trim())
+}
+
+/// Waits until the log of a node has these words.
+#[track_caller]
+pub(crate) fn demand_logged(node: &Node, words: &str) {
+    super::eventually(words, || {
+        let log = node.log();
+        log.contains(words).then_some(()).ok_or(log)
+    });
+}
+
 /// Lists the running test as skipped if not.
 pub(crate) fn has_io_uring() -> bool {
     let tried = margay::runtime::try_io_uring(1);

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 /// A door or a gateway that gives its callers their own roles.
 struct Edge {
-    process: Verb,
+    /// `None` if its node runs it.
+    process: Option<Verb>,
     http: Http,
 }
 
@@ -50,7 +51,10 @@ impl Edge {
         certs.add_to(&mut command, "edge");
         let process = Verb::of(cluster, command);
         http.says("/health", 200, "");
-        Self { process, http }
+        Self {
+            process: Some(process),
+            http,
+        }
     }
 
     /// `certs` has signed the server's certificate, and `own` that of the caller.
@@ -95,8 +99,12 @@ impl Edge {
         });
     }
 
+    fn process(&self) -> &Verb {
+        self.process.as_ref().expect("the test has started it")
+    }
+
     fn demand_problem(&self, certs: &Certs, code: &str) {
-        self.process.says(code);
+        self.process().says(code);
         let metrics = self.ask(certs, ADMIN, "GET /metrics", "");
         assert!(metrics.contains("_certificate_problems 1"), "{metrics}");
     }
@@ -216,7 +224,7 @@ fn a_door_gives_each_caller_its_own_role_and_a_revocation_ends_its_watch() {
     );
     door.answers(&certs, ADMIN, put, 200);
     door.answers(&certs, "app", get, 403);
-    door.process.says("app needs the role read on etcd");
+    door.process().says("app needs the role read on etcd");
     for (role, allowed, denied) in [
         ("backup *", vec![snapshot], vec![get, put]),
         (
@@ -283,7 +291,7 @@ fn a_lock_outlives_a_change_of_authority_at_a_gateway_and_ends_with_its_role() {
         "callers.crt",
         &(certs.read("ca.crt") + &next.read("ca.crt")),
     );
-    gateway.process.says("authorities=2");
+    gateway.process().says("authorities=2");
     let mut holder = gateway.socket(&certs, (&next, "app"));
     holder.acquire("a");
     holder.hears("Granted");
@@ -369,4 +377,44 @@ fn loadgen_measures_a_door_with_the_certificate_that_it_is_given() {
         let output = command.output().unwrap();
         assert_eq!(output.status.success(), is_allowed, "{output:?}");
     }
+}
+
+#[test]
+fn a_door_and_a_gateway_with_the_key_of_their_node_give_callers_only_their_own_roles() {
+    let mut cluster = Cluster::founders(1);
+    let certs = Certs::new(&cluster, "certs");
+    let [door, gateway] = ["etcd", "gateway"].map(|verb| {
+        let http = Http::draw();
+        cluster.nodes[0].add_setting(&format!("{verb}.listen={}", http.address));
+        Edge {
+            process: None,
+            http,
+        }
+    });
+    cluster.nodes[0].add_setting("http.tls=open-probes");
+    certs.start(&mut cluster.nodes[0], "required", "node");
+    for (edge, call) in [
+        (&door, ("/v3/kv/put", r#"{"key":"YQ=="}"#)),
+        (&gateway, ("/v1/etcd/queries/Status", "null")),
+    ] {
+        edge.http.says("/health", 200, "");
+        edge.answers(&certs, ADMIN, call, 200);
+        edge.answers(&certs, "app", call, 403);
+    }
+    certs.administer(&cluster, "access grant app write etcd");
+    door.answers(&certs, "app", ("/v3/kv/put", r#"{"key":"YQ=="}"#), 200);
+    door.answers(
+        &certs,
+        "app",
+        ("/v3/maintenance/transfer-leadership", "{}"),
+        403,
+    );
+
+    cluster.nodes[0].kill();
+    cluster.nodes[0].add_setting("gateway.options=--insecure");
+    let refused = cluster.nodes[0].command().output().unwrap();
+    assert!(
+        super::printed(&refused).contains("all rights of the node"),
+        "{refused:?}"
+    );
 }

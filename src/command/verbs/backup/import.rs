@@ -12,6 +12,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::Xxh3;
 
+const V2_KEYS: &str =
+    "warning: clients of this etcd have used API version 2, whose keys are not imported";
+
 /// What a file has, for programs.
 #[derive(Serialize)]
 pub(super) struct Summary {
@@ -83,6 +86,28 @@ pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
         format!("{} is a whole file of etcd: {}", it.file, it.contents())
     });
     Ok(())
+}
+
+/// The size that a store would have here. Its etcd may run, which can disturb the reading but nothing else.
+///
+/// # Errors
+/// The file cannot be imported.
+pub(in crate::verbs) fn size_of_import(console: &Console, path: &Path) -> Result<u64, Failure> {
+    let path = &file_of(path).unwrap_or_else(|| path.to_owned());
+    let read = || {
+        let file = SnapshotFile::open(File::open(path)?)?;
+        let log = file
+            .applied()
+            .and_then(|it| MemberLog::beside(path, it).ok()?);
+        if log.is_some_and(|it| it.has_v2_keys) {
+            console.warn(V2_KEYS);
+        }
+        Ok(file.import(true)?.bytes)
+    };
+    read().map_err(|error: SnapshotError| {
+        failure(path, &error)
+            .remedy("the surest is a file of `etcdctl snapshot save`, not compressed")
+    })
 }
 
 /// Makes the state. `kept_revision` is the last revision of the stopped source.
@@ -176,9 +201,7 @@ fn check_member(console: &Console, path: &Path, applied: Applied) -> Result<(), 
         ));
     }
     if log.has_v2_keys {
-        console.warn(
-            "warning: clients of this etcd have used API version 2, whose keys are not imported",
-        );
+        console.warn(V2_KEYS);
     }
     if log.missing_writes == 0 {
         return Ok(());

@@ -43,6 +43,9 @@ mod stream;
 mod target;
 mod verify;
 
+#[cfg(feature = "etcd")]
+pub(super) use import::size_of_import;
+
 use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};
 use margay_machine::Registry;

@@ -14,6 +14,7 @@
 mod candidate;
 mod claims;
 mod conflict;
+pub(super) mod founder;
 
 use crate::cluster::{Named, attempts, demand_one_machine, node_at, operator_failure};
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
@@ -123,10 +124,21 @@ impl Bootstrap {
     /// The node that prevents it, and why. Or that there is no leader yet. It is safe to repeat.
     pub(super) fn form(&self, console: &Console, deadline: Deadline) -> Result<Formed, Failure> {
         self.demand_names_of_nodes()?;
-        let mut candidates = self.candidates(console, deadline)?;
+        let candidates = self.candidates(console, deadline)?;
         let genesis = self.genesis(&candidates)?;
-        let cluster = genesis.cluster_id();
         demand_blank_or_same(&candidates, &genesis)?;
+        self.form_of(console, candidates, genesis, deadline)
+    }
+
+    /// The steps that change the nodes, which were blank or had this genesis a moment ago.
+    fn form_of(
+        &self,
+        console: &Console,
+        mut candidates: Vec<Candidate<'_>>,
+        genesis: Genesis,
+        deadline: Deadline,
+    ) -> Result<Formed, Failure> {
+        let cluster = genesis.cluster_id();
         // All attempts must claim nodes in the same order, which is by incarnation.
         candidates.sort_by_key(|candidate| candidate.info.incarnation);
         let forming = claim(&candidates, &genesis, deadline)?;
@@ -154,7 +166,9 @@ impl Bootstrap {
         deadline
     }
 
-    fn demand_names_of_nodes(&self) -> Result<(), Failure> {
+    /// # Errors
+    /// A node is named twice, or by an address that stands for every machine.
+    pub(super) fn demand_names_of_nodes(&self) -> Result<(), Failure> {
         self.nodes.iter().try_for_each(demand_one_machine)?;
         let mut names: Vec<&Endpoint> = self.nodes.iter().collect();
         names.sort_unstable();

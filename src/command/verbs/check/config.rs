@@ -15,6 +15,7 @@ use crate::local::identity::{self, made_for};
 use crate::local::ownership;
 use crate::local::settings::{self, SettingOptions};
 use crate::terminal::{Console, Globals, table};
+use crate::verbs::run::services::Services;
 use clap::Args;
 use margay_engine::codes::{Code, Exit, program};
 use margay_node::config::{Config, Layers, Problem, SETTINGS, Source, Subject};
@@ -62,11 +63,14 @@ impl CheckConfig {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Exit {
         let layers = self.settings.layers(globals);
         let found = Config::new(&layers);
-        let good = found.iter();
-        let at_home = good.flat_map(|it| {
+        let at_home = found.iter().flat_map(|it| {
+            let certificates = certificates::problems(it, &layers);
+            // A door would name the same file again.
+            let services = services(it, &layers).filter(|_| certificates.is_empty());
             home(it, &layers)
                 .into_iter()
-                .chain(certificates::problems(it, &layers))
+                .chain(certificates)
+                .chain(services)
         });
         let at_home: Vec<Problem> = at_home.collect();
         let owner = found
@@ -132,6 +136,25 @@ fn home(config: &Config, layers: &Layers) -> Option<Problem> {
         }
     };
     problem(CORES, code, told)
+}
+
+/// Why the cluster could never be founded, or the door or the gateway could never start.
+fn services(config: &Config, layers: &Layers) -> Option<Problem> {
+    let failure = Services::plan(config).err()?;
+    let named = failure.facts().find(|(key, _)| *key == "setting");
+    let key = named
+        .map(|it| it.1)
+        .or(config.services.doors().next().map(|it| it.0))?;
+    let (value, source) = layers.get(key)?;
+    Some(Problem {
+        code: failure.code(),
+        subject: Subject::Setting(key.to_owned()),
+        value: Some(value.to_owned()),
+        source: Some(source.clone()),
+        reason: Some(failure.known()),
+        nearest: None,
+        remedy: Some(Vec::from_iter(failure.remedies()).join(" ")).filter(|it| !it.is_empty()),
+    })
 }
 
 /// The setting with the node's directory.

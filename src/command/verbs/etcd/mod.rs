@@ -7,7 +7,7 @@
 //! The address comes first, so that a door that cannot listen creates nothing.
 
 pub(super) mod options;
-mod store;
+pub(super) mod store;
 
 use crate::cluster::{caller_roles, choose, client_failure};
 use crate::local::{door, logging};
@@ -21,6 +21,7 @@ use margay_engine::codes::{Code, Exit, Failure, program};
 use margay_json::Catalog;
 use margay_node::runtime::host::service_manager;
 use margay_tls::Store;
+use margay_types::NodeId;
 use options::DoorOptions;
 use std::io;
 use std::sync::Arc;
@@ -51,8 +52,11 @@ impl Etcd {
         catalog: &Catalog,
     ) -> Outcome {
         let should_stop = door::stop_signal()?;
-        let (listener, address) = self.options.bind("--listen")?;
+        self.options.retention()?;
+        let [mut listeners, for_metrics] = self.options.bind()?;
+        let (listener, address) = listeners.remove(0);
         let _lines = logging::start(globals);
+        warn_of_variables();
         let tls = self.options.admission.followed_certificates(
             self.options
                 .advertised()
@@ -66,31 +70,28 @@ impl Etcd {
         if should_stop() {
             return Ok(Exit::Done);
         }
-        let (door, keyspace) = (door?, self.options.keyspace());
+        let (mut door, keyspace) = (door?, self.options.keyspace());
+        listeners
+            .into_iter()
+            .for_each(|(it, _)| door.listen_also(it));
+        for_metrics
+            .into_iter()
+            .for_each(|(it, _)| door.listen_for_metrics(it));
         // As for etcd, 0 asks for nothing.
-        if let Some(bytes) = self
-            .options
-            .quota_backend_bytes
-            .filter(|it| *it > 0 && leaves_room(&door, *it))
-        {
-            match alter_options(
-                console,
-                &globals,
-                catalog,
-                keyspace,
-                &[format!("bytes_max={bytes}").into()],
-            ) {
-                Ok(0) => {}
-                Ok(_) => tracing::info!(
+        let quota_bytes = self.options.quota_backend_bytes;
+        if let Some(bytes) = quota_bytes.filter(|it| *it > 0 && leaves_room(&door, *it)) {
+            let options = [format!("bytes_max={bytes}").into()];
+            let changes = alter_options(console, &globals, catalog, keyspace, &options).map_err(|it| {
+                it.remedy(format!(
+                    "or drop the flag, and run: margay keyspace alter {keyspace} --options bytes_max={bytes}"
+                ))
+            })?;
+            if changes > 0 {
+                tracing::info!(
                     keyspace,
                     bytes,
                     "the keyspace has the limit of --quota-backend-bytes now"
-                ),
-                Err(failure) => {
-                    return Err(failure.remedy(format!(
-                        "or drop the flag, and run: margay keyspace alter {keyspace} --options bytes_max={bytes}"
-                    )));
-                }
+                );
             }
         }
         tracing::info!(%address, keyspace, version = %version(), "serving the API of etcd");
@@ -98,6 +99,21 @@ impl Etcd {
         door.serve(listener, should_stop).map_err(serve_failure)?;
         tracing::info!("stopped");
         Ok(Exit::Done)
+    }
+}
+
+/// Whoever keeps the environment of etcd may believe that the door has its certificates.
+fn warn_of_variables() {
+    // Kubernetes sets the others for a service that is called etcd.
+    let is_setting = |it: &String| {
+        it.strip_prefix("ETCD_")
+            .is_some_and(|it| !it.starts_with("PORT") && !it.starts_with("SERVICE_"))
+    };
+    let names = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
+    let names = Vec::from_iter(names.filter(is_setting)).join(" ");
+    if !names.is_empty() {
+        let advice = program::commands("`margay generate config --from-etcd FILE` translates them");
+        tracing::warn!(code = %Code::DoubtfulValue, "these variables of etcd are ignored: {names}; {advice}");
     }
 }
 
@@ -156,6 +172,8 @@ pub(super) fn open(
         settings.roles.clone_from(&roles);
         settings.has_open_probes = options.admission.open_probes;
         settings.budget = budget;
+        settings.node = options.node.map(NodeId::new);
+        settings.retention = options.retention()?;
         settings.token_ttl_seconds = options.auth_token_ttl;
         settings.requires_login = options.require_login;
         settings.allows_stale_snapshot = options.allow_stale_snapshot;

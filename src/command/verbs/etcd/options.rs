@@ -3,7 +3,8 @@
 use crate::local::door::{self, Admission, address};
 use crate::terminal::argument_value;
 use clap::Args;
-use margay_engine::codes::Failure;
+use margay_doors::etcd::Retention;
+use margay_engine::codes::{Code, Failure};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::time::Duration;
 
@@ -12,15 +13,24 @@ pub(crate) const LISTEN_DEFAULT: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2379);
 const KEYSPACE_DEFAULT: &str = "etcd";
 const TLS12: &str = "TLS1.2";
+const BY_REVISION: &str = "revision";
 /// Twice that fits into an upload of the machine.
 const REQUEST_BYTES_MAX: u32 = 120 << 20;
 
 /// Where a door listens, and what it serves.
 #[derive(Args, Debug, Default)]
 pub(crate) struct DoorOptions {
-    /// Address for its clients [default: 127.0.0.1:2379]
-    #[arg(long, value_name = "IP:PORT", value_parser = address)]
-    pub(crate) listen: Option<SocketAddr>,
+    /// Addresses for its clients [default: 127.0.0.1:2379]
+    #[arg(long, value_name = "IP:PORT,..", value_delimiter = ',', value_parser = address)]
+    pub(crate) listen: Vec<SocketAddr>,
+
+    /// Addresses for metrics and probes alone, without TLS
+    #[arg(long, value_name = "IP:PORT,..", value_delimiter = ',', value_parser = address)]
+    pub(super) listen_metrics: Vec<SocketAddr>,
+
+    /// The node that has started it
+    #[arg(long, hide = true, value_name = "NUMBER")]
+    pub(super) node: Option<u16>,
 
     /// Keyspace to serve; created if it is missing [default: etcd]
     #[arg(long, value_name = "NAME", value_parser = argument_value::name)]
@@ -32,7 +42,7 @@ pub(crate) struct DoorOptions {
 
     /// URLs of all doors, this one first [default: as addressed]
     #[arg(long, value_name = "URL,..", value_delimiter = ',', value_parser = url)]
-    pub(super) advertise: Vec<String>,
+    pub(crate) advertise: Vec<String>,
 
     /// How often idle watchers may get the revision [default: 5s]
     #[arg(long, value_name = "TIME", value_parser = argument_value::time)]
@@ -52,7 +62,16 @@ pub(crate) struct DoorOptions {
 
     /// Set the limit of the keyspace at the start [default: leave it]
     #[arg(long, value_name = "SIZE", value_parser = margay_client::input::size)]
-    pub(super) quota_backend_bytes: Option<u64>,
+    pub(crate) quota_backend_bytes: Option<u64>,
+
+    /// Compact older history: 30m, or a number of hours
+    #[arg(long, value_name = "TIME")]
+    auto_compaction_retention: Option<String>,
+
+    /// With revision, that is a number of revisions [default: periodic]
+    #[arg(long, value_name = "MODE", value_parser = ["periodic", BY_REVISION])]
+    #[arg(hide_possible_values = true)]
+    auto_compaction_mode: Option<String>,
 
     /// Seconds for which an idle token is valid [default: 300]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
@@ -87,7 +106,7 @@ impl DoorOptions {
     }
 
     /// Its own address for clients, if the user has named one.
-    pub(super) fn advertised(&self) -> Option<String> {
+    pub(crate) fn advertised(&self) -> Option<String> {
         let (_, host) = self.advertise.first()?.split_once("://")?;
         Some(host.to_owned())
     }
@@ -96,29 +115,63 @@ impl DoorOptions {
         self.tls_min_version.as_deref() == Some(TLS12)
     }
 
-    /// The address to listen on.
+    /// How much history the door leaves, if it compacts. As for etcd, 0 asks for nothing.
     ///
     /// # Errors
-    /// Other machines could reach it, and the user has not agreed to that.
-    pub(crate) fn address(&self) -> Result<SocketAddr, Failure> {
-        self.admission.allow(self.listen.unwrap_or(LISTEN_DEFAULT))
+    /// The value does not fit the mode.
+    pub(crate) fn retention(&self) -> Result<Option<Retention>, Failure> {
+        let text = self.auto_compaction_retention.as_deref().unwrap_or("0");
+        let retention = match (text.parse::<u32>(), self.auto_compaction_mode.as_deref()) {
+            (Ok(0), _) => Ok(None),
+            (Ok(count), Some(BY_REVISION)) => Ok(Some(Retention::Revisions(count.into()))),
+            (Ok(hours), _) => Ok(Some(Retention::Time(Duration::from_hours(hours.into())))),
+            (Err(_), Some(BY_REVISION)) => Err("it must be a number of revisions".to_owned()),
+            (Err(_), _) => argument_value::time_or_zero(text)
+                .map(|it| (!it.is_zero()).then_some(Retention::Time(it))),
+        };
+        retention.map_err(|reason| {
+            let failure = Failure::new(Code::Misused).with("option", "--auto-compaction-retention");
+            failure.with("reason", reason)
+        })
     }
 
-    /// Listens. `option` is the one with which the user can name another address.
+    /// Listens for clients at each address, of which there is at least one, and for metrics.
     ///
     /// # Errors
-    /// As [`Self::address`], or the kernel refuses it.
-    pub(crate) fn bind(&self, option: &str) -> Result<(TcpListener, SocketAddr), Failure> {
-        door::bind(self.address()?, option, "an etcd")
+    /// Other machines could reach it, and the user has not agreed to that. Or the kernel refuses it.
+    pub(super) fn bind(&self) -> Result<[Vec<(TcpListener, SocketAddr)>; 2], Failure> {
+        let option = self.node.map_or("--listen", |_| "etcd.listen");
+        let default = self.listen.is_empty().then_some(LISTEN_DEFAULT);
+        let for_clients = self.listen.iter().copied().chain(default);
+        let for_clients =
+            for_clients.map(|it| door::bind(self.admission.allow(it)?, option, "an etcd"));
+        let for_metrics = self
+            .listen_metrics
+            .iter()
+            .map(|it| door::bind(*it, "--listen-metrics", "an etcd"));
+        Ok([
+            for_clients.collect::<Result<_, _>>()?,
+            for_metrics.collect::<Result<_, _>>()?,
+        ])
     }
 
     /// The options that the user has given and a gateway lacks, as arguments.
     pub(crate) fn words(&self) -> Vec<String> {
         let interval = self.progress_interval.map(humantime::format_duration);
         let advertise = Some(self.advertise.join(",")).filter(|it| !it.is_empty());
+        let metrics = self.listen_metrics.iter().map(ToString::to_string);
         let given = [
             ("--keyspace", self.keyspace.clone()),
             ("--advertise", advertise),
+            (
+                "--listen-metrics",
+                metrics.reduce(|all, it| format!("{all},{it}")),
+            ),
+            (
+                "--auto-compaction-retention",
+                self.auto_compaction_retention.clone(),
+            ),
+            ("--auto-compaction-mode", self.auto_compaction_mode.clone()),
             ("--threads", self.threads.map(|it| it.to_string())),
             ("--max-txn-ops", self.max_txn_ops.map(|it| it.to_string())),
             (

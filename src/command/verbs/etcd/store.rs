@@ -1,22 +1,24 @@
 //! Finds the keyspace of a door, and creates it if it is missing.
 
-use crate::cluster::{MachineOffers, endpoint_failure, read_map};
+use crate::cluster::{MachineOffers, at_once, endpoint_failure, groups_being_restored, read_map};
 use crate::terminal::{Globals, counted, refused};
-use margay_client::operator::{keyspace_create, keyspace_list};
+use margay_client::operator::{Deadline, ask, keyspace_create, keyspace_list};
 use margay_engine::codes::{Code, Failure};
-use margay_wire::admin::{Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal};
+use margay_wire::admin::{
+    Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Map, MapNode, ServicesRequest,
+};
 
 /// The machine that has etcd's model of data.
 pub(super) const MACHINE: &str = "kv";
+const REPLICAS_MAX: u16 = 5;
 
 /// Makes sure that the keyspace is there. Returns whether this call has created it.
 ///
 /// # Errors
 /// The cluster does not answer, cannot create it, or has a keyspace of this name that a door cannot serve.
 pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result<bool, Failure> {
-    let find = |all: &[Keyspace]| all.iter().find(|it| it.name == name).map(demand_fit);
     let map = read_map(globals)?;
-    if let Some(fit) = find(&map.keyspaces) {
+    if let Some(fit) = find(&map.keyspaces, name) {
         return fit.map(|()| false);
     }
     if !may_create {
@@ -27,15 +29,76 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
                 "restore it, or: margay keyspace create {name} --machine {MACHINE}"
             )));
     }
+    create(globals, &map, name, 0)
+}
+
+/// The same for the door of a node, which starts only when the keyspace serves. It is created only in a cluster that
+/// has never deleted one, so that it cannot take the place of a store that is to be restored.
+///
+/// # Errors
+/// What the door waits for.
+pub(in crate::verbs) fn provide_for_node(
+    globals: &Globals,
+    map: &Map,
+    name: &str,
+    may_create: bool,
+) -> Result<(), Failure> {
+    let missing = |reason: &str| {
+        let failure = Failure::new(Code::DoorWithoutStore).with("keyspace", name);
+        failure.with("reason", reason)
+    };
+    if let Some(keyspace) = map.keyspace(name) {
+        demand_fit(keyspace)?;
+        return match groups_being_restored(globals).contains(&keyspace.groups[0]) {
+            true => Err(missing("it is being restored")),
+            false => Ok(()),
+        };
+    }
+    if !may_create || !has_all_keyspaces(map, globals.deadline()) {
+        return Err(missing("it is missing").remedy(format!(
+            "margay restore --from PATH, or for an empty store: margay keyspace create {name} --machine {MACHINE}"
+        )));
+    }
+    // Who runs five members of etcd wants to survive the loss of two.
+    let replicas = if map.nodes.len() >= usize::from(REPLICAS_MAX) {
+        REPLICAS_MAX
+    } else {
+        0
+    };
+    if create(globals, map, name, replicas)? {
+        tracing::info!(keyspace = name, machine = MACHINE, "created the keyspace");
+    }
+    Ok(())
+}
+
+/// Does a majority know that none was ever deleted? This node alone may have been away.
+fn has_all_keyspaces(map: &Map, deadline: Deadline) -> bool {
+    let says_so = |node: &MapNode| {
+        ask(&node.address, &ServicesRequest::default(), deadline)
+            .is_ok_and(|it| it.has_all_keyspaces)
+    };
+    at_once(&map.nodes, says_so)
+        .iter()
+        .filter(|it| **it)
+        .count()
+        > map.nodes.len() / 2
+}
+
+fn find(all: &[Keyspace], name: &str) -> Option<Result<(), Failure>> {
+    all.iter().find(|it| it.name == name).map(demand_fit)
+}
+
+/// Returns whether this call has created it. 0 `replicas` are the default.
+fn create(globals: &Globals, map: &Map, name: &str, replicas: u16) -> Result<bool, Failure> {
     let (endpoints, timeout) = (globals.addresses(), globals.timeout());
-    let offers = MachineOffers::ask(&map, &endpoints, timeout);
+    let offers = MachineOffers::ask(map, &endpoints, timeout);
     let request = KeyspaceCreate {
         name: name.to_owned(),
         machine: MACHINE.to_owned(),
         machine_version: offers.first_version(MACHINE),
         options: Vec::new(),
         groups: 1,
-        replicas: 0,
+        replicas,
     };
     let refusal = match keyspace_create(&endpoints, &request, timeout).map_err(endpoint_failure)? {
         KeyspaceCreated::Created(_) => return Ok(true),
@@ -47,7 +110,7 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
     }
     // Somebody else may have been faster, with other settings.
     let list = keyspace_list(&endpoints, timeout).map_err(endpoint_failure)?;
-    let fit = find(&list.keyspaces).ok_or_else(|| {
+    let fit = find(&list.keyspaces, name).ok_or_else(|| {
         refused::keyspace(name)
             .because("it is missing, and cannot be created")
             .remedy(format!(

@@ -5,6 +5,7 @@ mod alerts;
 mod backup;
 mod client_unit;
 mod completion;
+mod config;
 mod dashboard;
 
 mod man;
@@ -22,7 +23,7 @@ use clap::{Args, Command, Subcommand};
 use margay_engine::codes::{Exit, program};
 use serde::Serialize;
 
-/// Print a file for another program, such as a unit for systemd, or write a new project
+/// Print settings, a unit for systemd or another file, or write a new project
 #[derive(Args, Debug)]
 pub(crate) struct Generate {
     #[command(subcommand)]
@@ -32,6 +33,7 @@ pub(crate) struct Generate {
 /// What to print.
 #[derive(Debug, Subcommand)]
 enum GenerateVerb {
+    Config(config::ConfigFile),
     Systemd(Box<systemd::Systemd>),
     /// Print the seccomp profile that a container needs, as JSON
     Seccomp,
@@ -60,6 +62,7 @@ impl Generate {
         let text = match &self.verb {
             GenerateVerb::Systemd(systemd) => systemd.text(console, globals)?,
             // These have a structure of their own for programs.
+            GenerateVerb::Config(config) => return config.execute(console, globals),
             GenerateVerb::Alerts(alerts) => return alerts.execute(console),
             GenerateVerb::Dashboard(dashboard) => return dashboard.execute(console),
             GenerateVerb::Seccomp => return seccomp::execute(console),

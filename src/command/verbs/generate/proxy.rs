@@ -35,7 +35,7 @@ pub(super) struct ProxyUnit {
 struct DoorOptions {
     /// Address for its clients
     #[arg(long, value_name = "IP:PORT", value_parser = crate::local::door::address)]
-    listen: Option<std::net::SocketAddr>,
+    listen: Vec<std::net::SocketAddr>,
 
     #[command(flatten)]
     admission: crate::local::door::Admission,
@@ -56,10 +56,13 @@ impl ProxyUnit {
         console: &Console,
         globals: &Globals,
     ) -> Result<Option<String>, Failure> {
-        let (admission, listen) = (&self.door.admission, self.door.listen);
+        let (admission, listen) = (&self.door.admission, &self.door.listen);
+        if self.gateway && listen.len() > 1 {
+            return Err(misused("a gateway listens on one address".to_owned()));
+        }
         let shared: Vec<String> = listen
+            .iter()
             .map(|it| format!("--listen={it}"))
-            .into_iter()
             .chain(admission.words())
             .collect();
         let files = admission.files().to_vec();
@@ -90,10 +93,9 @@ impl ProxyUnit {
                 .map(|()| None);
             }
         };
-        let port = listen
-            .map(|it| admission.allow(it))
-            .transpose()?
-            .map(|it| it.port());
+        listen
+            .iter()
+            .try_for_each(|it| admission.allow(*it).map(drop))?;
         let mut words = [vec![verb.to_owned()], shared, for_door, for_gateway].concat();
         let strict = "--refuse-wrong-groups".to_owned();
         words.extend((self.gateway && !words.contains(&strict)).then_some(strict));
@@ -107,7 +109,9 @@ impl ProxyUnit {
             mounts = mounts(&command.paths)?,
             command = command.line,
         );
-        let is_privileged = port.is_some_and(|it| (1..UNPRIVILEGED_PORT_MIN).contains(&it));
+        let is_privileged = listen
+            .iter()
+            .any(|it| (1..UNPRIVILEGED_PORT_MIN).contains(&it.port()));
         Ok(Some(
             unit + &sandbox(&command.paths, is_privileged) + super::unit::AT_BOOT,
         ))

@@ -186,9 +186,12 @@ impl Service {
             profile,
         ];
         let files = self.config.security.iter().flat_map(SecurityConfig::paths);
+        let options = self.config.services.doors().flat_map(|(_, it)| &it.options);
+        let of_doors = options.map(|it| it.rsplit('=').next().filter(|it| it.starts_with('/')));
         with_targets(
             paths
                 .into_iter()
+                .chain(of_doors)
                 .chain(files.map(|(_, it)| it.to_str()))
                 .flatten(),
         )
@@ -248,7 +251,12 @@ impl Service {
             .layers
             .get(HTTP_LISTEN)
             .and_then(|(text, _)| text.parse::<SocketAddr>().ok());
-        let mut addresses = http.into_iter().chain([self.config.listen]);
+        let doors = self
+            .config
+            .services
+            .doors()
+            .flat_map(|(_, it)| it.listen.clone());
+        let mut addresses = http.into_iter().chain([self.config.listen]).chain(doors);
         addresses.any(|it| (1..UNPRIVILEGED_PORT_MIN).contains(&it.port()))
     }
 }

@@ -40,3 +40,21 @@ pub(super) const DOOR_WITHOUT_STORE: Explanation = Explanation {
         "margay upgrade finalize",
     ],
 };
+
+pub(super) const DOOR_DOWN: Explanation = Explanation {
+    meaning: "The node runs a door for `etcd.listen`, and a gateway for `gateway.listen`, each as a process of its \
+              own. One has ended, or waits for its cluster or its keyspace. This line or those before it say why.",
+    danger: "Its clients must use another host. The replicas of the node go on.",
+    done: "Tries again and again, with pauses of up to 8 seconds.",
+    remedy: "Free a port that is taken. Restore or create a keyspace that is missing: the door then starts by itself. \
+             If the kernel has killed the process, raise `--memory-budget` in its options or the limit of the node.",
+    avoid: "Do not create an empty keyspace in the place of one that you mean to restore.",
+    concerns: &[
+        "etcd.listen",
+        "etcd.create",
+        "etcd.options",
+        "gateway.listen",
+        "M261",
+        "M262",
+    ],
+};

@@ -137,3 +137,20 @@ pub(super) const FEWER_SHARDS: Explanation = Explanation {
     avoid: "Do not delete the directory of a node that has joined a cluster: let it leave first.",
     concerns: &["shards.cores", "log.segment_bytes", "LimitNOFILE="],
 };
+
+pub(super) const FOUNDING_WAITS: Explanation = Explanation {
+    meaning: "This node is blank, and has `cluster.nodes`. A cluster is founded when all these nodes run, are blank, \
+              have the same name and list, and `cluster.found_until` has passed on none. The line says what lacks.",
+    danger: "None. A blank node has no data and no vote.",
+    done: "Asks the nodes again and again. It never takes the place of a member by itself.",
+    remedy: "For a new cluster, start all nodes with the same settings, or run `margay bootstrap`. If the cluster \
+             exists, mount the disk of this node; if that is lost, run `margay node replace`. A node that is not in \
+             the list needs `margay node join`. If a disk was lost while the cluster was being founded, format all.",
+    avoid: "Do not move `cluster.found_until` on while disks are missing: blank nodes would found an empty cluster.",
+    concerns: &[
+        "cluster.name",
+        "cluster.nodes",
+        "cluster.found_until",
+        "M111",
+    ],
+};

@@ -9,11 +9,12 @@ use crate::runtime::error::RuntimeError;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::io::{Errno, read};
+use rustix::io::{Errno, read, retry_on_intr};
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 /// One signal, as a signalfd tells it: `signalfd_siginfo`.
@@ -22,7 +23,7 @@ const SIGNAL_BYTES: usize = 128;
 /// Proof that the signals are blocked, and where they arrive.
 #[derive(Debug)]
 pub struct Signals {
-    descriptor: SignalFd,
+    descriptor: OwnedFd,
 }
 
 impl Signals {
@@ -78,7 +79,31 @@ impl Signals {
         set.thread_block().map_err(|error| refused(error.into()))?;
         let descriptor = SignalFd::with_flags(&set, SfdFlags::SFD_CLOEXEC);
         let descriptor = descriptor.map_err(|error| refused(error.into()))?;
+        let descriptor = descriptor.as_fd().try_clone_to_owned().map_err(refused)?;
         Ok(Self { descriptor })
+    }
+
+    /// The same signals, each of which arrives only after `first` has run on another thread.
+    ///
+    /// # Errors
+    /// `Kernel` when there is no descriptor or thread left.
+    pub fn after(self, first: impl Fn() + Send + 'static) -> Result<Self, RuntimeError> {
+        let (reader, mut writer) = io::pipe().map_err(refused)?;
+        // If this ends, the closed pipe reads as a signal. So a process never becomes deaf to them.
+        let relay = move || {
+            let mut signal = [0; SIGNAL_BYTES];
+            while retry_on_intr(|| read(&self.descriptor, &mut signal)).is_ok() {
+                first();
+                if writer.write_all(&signal).is_err() {
+                    return;
+                }
+            }
+        };
+        let thread = thread::Builder::new().name("signals".to_owned());
+        thread.spawn(relay).map_err(refused)?;
+        Ok(Self {
+            descriptor: reader.into(),
+        })
     }
 
     /// Waits for a signal, at most for this time; true when one came. It is taken: the next wait is for another one.
@@ -99,7 +124,7 @@ impl Signals {
 
     /// The descriptor, for another owner to wait on.
     pub(crate) fn descriptor(&self) -> io::Result<OwnedFd> {
-        self.descriptor.as_fd().try_clone_to_owned()
+        self.descriptor.try_clone()
     }
 }
 

@@ -4,8 +4,14 @@
 //!   settings ──> data directory ──> lock ──> identity ──> address ──> shards
 //! ```
 //!
-//! All checks come before the first write. A blank node listens and waits for a bootstrap; it never forms a cluster by
-//! itself. The shards are started by `margay::Server`, which knows the machines.
+//! All checks come before the first write. A blank node listens and waits for a bootstrap, unless its settings let it
+//! found a cluster. The shards are started by `margay::Server`, which knows the machines.
+
+mod child;
+mod door_line;
+mod founding;
+pub(super) mod services;
+mod waiting;
 
 use crate::local::capacity::Fitted;
 use crate::local::data_directory::demand_formatted;
@@ -24,6 +30,8 @@ use margay_node::config::{SETTINGS, Setting};
 use margay_node::runtime::host::diagnosis;
 use margay_node::runtime::{DirectoryLock, HostCores, RuntimeError, ShardPlacement, Signals};
 use margay_node::runtime::{Security, huge_pages};
+use services::Services;
+use std::path::Path;
 use std::sync::Arc;
 
 const UNOPTIMISED: &str = "this build is not optimised: do not deploy or measure it; \
@@ -54,6 +62,8 @@ pub struct Start {
     pub lock: DirectoryLock,
     /// `None` without TLS.
     pub security: Option<Arc<Security>>,
+    /// What the node tells others of its founding and its door.
+    pub services: margay_wire::admin::Services,
 }
 
 impl Run {
@@ -66,10 +76,13 @@ impl Run {
         // This comes first, so that a signal right after the start also stops the server in an orderly way.
         let signals = Signals::block_for_node().map_err(runtime_failure)?;
         let layers = self.settings.layers(globals);
-        let config = settings::resolve(console, &layers)?;
+        let mut config = settings::resolve(console, &layers)?;
         let _lines = logging::start(globals);
         let value = |it: &Setting| Some(format!("{} = {}\n", it.key, layers.get(it.key)?.0));
         diagnosis::note_settings(SETTINGS.into_iter().filter_map(value).collect());
+        let services = Services::plan(&config)?;
+        config.memory_limit_bytes = services.node_memory_bytes();
+        services.format_if_new()?;
         let patience = Patience::new(globals);
         if patience
             .wait_for_directory(&config.data, &signals)?
@@ -78,7 +91,8 @@ impl Run {
             return Ok(Exit::Done);
         }
         let cores = HostCores::find();
-        let start = Start::prepare(console, config, &cores, signals)?;
+        let mut start = Start::prepare(console, config, &cores, signals)?;
+        start.services = services.report(&start.config);
         console.note_in_passing(start.greeting());
         if !margay_node::IS_OPTIMISED {
             console.note_in_passing(UNOPTIMISED.to_owned());
@@ -105,16 +119,22 @@ impl Run {
             }
         }
         huge_pages::refuse();
+        let (_children, signals) = services.start(globals, &start.shards, start.signals)?;
         let data = start.config.data.clone();
-        match serve(start).map_err(runtime_failure)? {
-            None | Some(Code::NodeLeft) => Ok(Exit::Done),
-            Some(code) => {
-                if code == Code::NodeGone {
-                    identity::demand_member(&data, &identity::read(&data)?)?;
-                }
-                let failure = Failure::new(code);
-                Err(failure.remedy("see the log above: it names the place and the reason"))
+        conclude(serve(Start { signals, ..start }), &data)
+    }
+}
+
+/// What the end of the shards means for the process.
+fn conclude(ended: Result<Option<Code>, RuntimeError>, data: &Path) -> Outcome {
+    match ended.map_err(runtime_failure)? {
+        None | Some(Code::NodeLeft) => Ok(Exit::Done),
+        Some(code) => {
+            if code == Code::NodeGone {
+                identity::demand_member(data, &identity::read(data)?)?;
             }
+            let failure = Failure::new(code);
+            Err(failure.remedy("see the log above: it names the place and the reason"))
         }
     }
 }
@@ -161,6 +181,7 @@ impl Start {
             signals,
             lock,
             security,
+            services: margay_wire::admin::Services::default(),
         })
     }
 

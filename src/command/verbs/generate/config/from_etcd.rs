@@ -1,0 +1,147 @@
+//! `generate config --from-etcd`: settings that wait for the import, and whether store and certificates will fit.
+
+use super::draft::Draft;
+use super::etcd_file;
+use super::translation::Translation;
+use crate::terminal::{Console, file_failure, rough_size};
+use crate::verbs::backup::size_of_import;
+use crate::verbs::etcd::options::DoorOptions;
+use clap::{Args, Parser};
+use margay_engine::codes::{Code, Failure};
+use margay_node::runtime::host::memory;
+use margay_tls::client_fault;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// A store needs a copy while it is checkpointed or imported, and the door needs a quarter of the host.
+const MEMORY_PER_BYTE: u64 = 3;
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Options for a move from etcd")]
+pub(super) struct FromEtcd {
+    /// The ETCD_* variables or the YAML of the member on this host
+    #[arg(long, value_name = "FILE", conflicts_with = "etcd")]
+    from_etcd: Option<PathBuf>,
+
+    /// A snapshot or the member's directory: check store and certificates
+    #[arg(long, value_name = "PATH", requires = "from_etcd")]
+    etcd_data: Option<PathBuf>,
+
+    /// Check these certificates of its clients, too
+    #[arg(
+        long,
+        value_name = "FILE,..",
+        value_delimiter = ',',
+        requires = "from_etcd"
+    )]
+    etcd_clients: Vec<PathBuf>,
+}
+
+#[derive(Parser)]
+struct Typed {
+    #[command(flatten)]
+    door: DoorOptions,
+}
+
+impl FromEtcd {
+    pub(super) fn add_to(&self, draft: &mut Draft, console: &Console) -> Result<(), Failure> {
+        let Some(path) = &self.from_etcd else {
+            return Ok(());
+        };
+        let failure = |code, reason: String| {
+            Failure::new(code)
+                .with("file", path.display())
+                .with("reason", reason)
+        };
+        let bytes = fs::read(path).map_err(|it| failure(Code::FileUnreadable, it.to_string()))?;
+        let flags = etcd_file::read(&bytes).map_err(|it| failure(Code::FileMalformed, it))?;
+        let etcd = Translation::of(flags).map_err(|it| failure(Code::ValueRefused, it))?;
+        let words = ["etcd"]
+            .into_iter()
+            .chain(etcd.options.iter().map(String::as_str));
+        let first_line = |error: clap::Error| {
+            error
+                .to_string()
+                .lines()
+                .next()
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let Typed { door } = Typed::try_parse_from(words)
+            .map_err(|it| failure(Code::ValueRefused, first_line(it)))?;
+        door.retention()?;
+        let listen = Vec::from_iter(etcd.listen.iter().map(ToString::to_string));
+        draft.settings.extend([
+            ("etcd.listen", listen.join(",").into()),
+            ("etcd.create", false.into()),
+            ("etcd.options", etcd.options_text().into()),
+        ]);
+        draft.notes.clone_from(&etcd.notes);
+        if let Some(data) = &self.etcd_data {
+            check_store(
+                draft,
+                size_of_import(console, data)?,
+                door.quota_backend_bytes,
+            );
+            check_own_certificate(draft, &door);
+        }
+        for client in &self.etcd_clients {
+            check_client(draft, etcd.option("trusted-ca-file"), client)?;
+        }
+        (draft.name, draft.nodes) = (etcd.name, etcd.nodes);
+        Ok(())
+    }
+}
+
+fn check_store(draft: &mut Draft, bytes: u64, quota_bytes: Option<u64>) {
+    let (size, needed) = (rough_size(bytes), MEMORY_PER_BYTE * bytes);
+    draft.notes.push(format!(
+        "the store has {size} here, where each version of a key counts 240 bytes more"
+    ));
+    if let Some(quota) = quota_bytes.filter(|it| bytes > it / 2) {
+        let quota = rough_size(quota);
+        draft.misfits.push(format!(
+            "{size} is over half of quota-backend-bytes, {quota}: raise or drop that option"
+        ));
+    }
+    if let Some(limit) = memory::limit_bytes().filter(|it| *it < needed) {
+        let (needed, limit) = (rough_size(needed), rough_size(limit));
+        draft.misfits.push(format!(
+            "a node with this store needs about {needed} of memory, and this host has {limit}"
+        ));
+    }
+}
+
+fn check_own_certificate(draft: &mut Draft, door: &DoorOptions) {
+    match (door.admission.certificates(), door.advertised()) {
+        (Err(failure), _) => draft.misfits.push(failure.known()),
+        (Ok(Some(store)), Some(address)) if !store.current().certificate().is_for(&address) => {
+            draft.misfits.push(format!(
+                "cert-file is not for {address}, which clients are told to use"
+            ));
+        }
+        (Ok(Some(_)), _) => draft
+            .notes
+            .push("the door takes cert-file; let its user read key-file".to_owned()),
+        (Ok(None), _) => {}
+    }
+}
+
+fn check_client(
+    draft: &mut Draft,
+    authorities: Option<&str>,
+    client: &Path,
+) -> Result<(), Failure> {
+    let name = client.display();
+    let Some(authorities) = authorities else {
+        draft.notes.push(format!("{name} is not needed"));
+        return Ok(());
+    };
+    match client_fault(Path::new(authorities), client).map_err(|it| file_failure(&it))? {
+        Some(fault) => draft
+            .misfits
+            .push(format!("the door would refuse {name}: it {fault}")),
+        None => draft.notes.push(format!("the door takes {name}")),
+    }
+    Ok(())
+}

@@ -1,0 +1,287 @@
+//! What each setting of etcd becomes here, or why it has no equal.
+
+use super::etcd_file::Flags;
+use crate::terminal::argument_value;
+use crate::terminal::shell_word::quoted;
+use margay_client::input::Endpoint;
+use std::net::SocketAddr;
+
+/// A door has these under the same names.
+const SAME: [&str; 6] = [
+    "quota-backend-bytes",
+    "max-request-bytes",
+    "max-txn-ops",
+    "auth-token-ttl",
+    "auto-compaction-mode",
+    "auto-compaction-retention",
+];
+
+/// What an operator needs to know of a setting that is left out, by the beginning of its name.
+const ADVICE: [(&str, &str); 12] = [
+    ("name", "a node is known by its address"),
+    (
+        "data-dir",
+        "`data` is a directory of its own; import this one with `margay restore --from`",
+    ),
+    ("wal-dir", "before the import, link it to member/wal"),
+    ("initial-", "the settings cluster.* found the cluster"),
+    ("listen-peer-urls", "nodes use the port of `listen`"),
+    (
+        "peer-",
+        "nodes need certificates of their own, from `margay certs node`",
+    ),
+    (
+        "election-timeout",
+        "the cluster stores it: margay config set election_timeout",
+    ),
+    ("heartbeat-interval", "it follows from the election timeout"),
+    (
+        "auth-token",
+        "there is no JWT, so restart clients that log in only once",
+    ),
+    (
+        "client-crl-file",
+        "REVOKED CERTIFICATES GET IN AGAIN, unless users or another authority keep them out",
+    ),
+    ("auto-tls", "a door needs --cert-file and --key-file"),
+    (
+        "config-file",
+        "etcd reads that file instead of all variables, so give that one to --from-etcd",
+    ),
+];
+
+/// The settings of one member of etcd, in Margay's words.
+pub(super) struct Translation {
+    /// Those that are not translated yet.
+    rest: Flags,
+    pub(super) name: Option<String>,
+    pub(super) nodes: Vec<String>,
+    pub(super) listen: Vec<SocketAddr>,
+    /// Of the door.
+    pub(super) options: Vec<String>,
+    pub(super) notes: Vec<String>,
+}
+
+impl Translation {
+    /// # Errors
+    /// A value that cannot be read.
+    pub(super) fn of(mut flags: Flags) -> Result<Self, String> {
+        flags.retain(|_, value| !matches!(value.to_lowercase().as_str(), "false" | "0"));
+        let mut it = Self {
+            rest: flags,
+            name: None,
+            nodes: Vec::new(),
+            listen: Vec::new(),
+            options: Vec::new(),
+            notes: Vec::new(),
+        };
+        it.take_cluster()?;
+        let has_tls = it.take_addresses()?;
+        it.take_tls(has_tls)?;
+        SAME.iter()
+            .try_for_each(|name| it.pass_on(name).map(drop))?;
+        for prefix in ["experimental-", ""] {
+            if let Some(time) = it.take(&format!("{prefix}watch-progress-notify-interval"))? {
+                // YAML has it in nanoseconds.
+                let time = time
+                    .parse()
+                    .map_or(time, |ns: u64| format!("{}ms", ns.div_ceil(1_000_000)));
+                it.options
+                    .retain(|it| !it.starts_with("--progress-interval="));
+                it.options.push(format!("--progress-interval={time}"));
+            }
+        }
+        for name in std::mem::take(&mut it.rest).into_keys() {
+            let advice = match ADVICE.iter().find(|(start, _)| name.starts_with(start)) {
+                _ if name.starts_with(char::is_uppercase) => {
+                    "; flags are not read, so write them as variables".into()
+                }
+                advice => advice.map(|it| format!("; {}", it.1)).unwrap_or_default(),
+            };
+            it.notes.push(format!("{name} has no equal{advice}"));
+        }
+        Ok(it)
+    }
+
+    /// The value of `etcd.options`.
+    pub(super) fn options_text(&self) -> String {
+        Vec::from_iter(self.options.iter().map(|it| quoted(it))).join(" ")
+    }
+
+    /// The value of an option of the door.
+    pub(super) fn option(&self, name: &str) -> Option<&str> {
+        (self.options.iter())
+            .find_map(|it| it.strip_prefix("--")?.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    fn take(&mut self, name: &str) -> Result<Option<String>, String> {
+        match self.rest.remove(name) {
+            Some(value)
+                if value.contains(['$', '\u{201c}', '\u{2018}']) || value.contains("{{") =>
+            {
+                Err(format!(
+                    "{name} is `{value}`: write its value, without a variable or curly quotes"
+                ))
+            }
+            value => Ok(value),
+        }
+    }
+
+    /// Returns whether it is set.
+    fn pass_on(&mut self, name: &str) -> Result<bool, String> {
+        let option = self.take(name)?.map(|value| format!("--{name}={value}"));
+        self.options.extend(option.clone());
+        Ok(option.is_some())
+    }
+
+    fn take_urls(&mut self, name: &str) -> Result<Vec<Url>, String> {
+        let text = self.take(name)?.unwrap_or_default();
+        let urls = text.split(',').map(str::trim).filter(|it| !it.is_empty());
+        // The members of `initial-cluster` have their names in front.
+        let read = |url: &str| Url::read(url.rsplit('=').next().unwrap_or(url));
+        urls.map(|it| {
+            read(it).ok_or_else(|| format!("{name} has `{it}`, which is no URL with a port"))
+        })
+        .collect()
+    }
+
+    fn take_cluster(&mut self) -> Result<(), String> {
+        let token = self.take("initial-cluster-token")?;
+        self.name = token.filter(|it| argument_value::name(it).is_ok());
+        let members = self
+            .rest
+            .get("initial-cluster")
+            .cloned()
+            .unwrap_or_default();
+        let names = members
+            .split(',')
+            .map(str::trim)
+            .filter(|it| !it.is_empty());
+        let mut seen: Vec<&str> = Vec::new();
+        // A member with several URLs is there once for each.
+        for (member, url) in names.zip(self.take_urls("initial-cluster")?) {
+            let name = member.split('=').next().unwrap_or(member);
+            if !seen.contains(&name) {
+                seen.push(name);
+                self.nodes.push(url.host.parse::<Endpoint>()?.to_string());
+            }
+        }
+        // The members' files may list them in different orders, and the nodes must agree.
+        self.nodes.sort_unstable();
+        Ok(())
+    }
+
+    /// Returns whether clients use TLS.
+    fn take_addresses(&mut self) -> Result<bool, String> {
+        let default = "http://localhost:2379".to_owned();
+        self.rest
+            .entry("listen-client-urls".to_owned())
+            .or_insert(default);
+        let urls = self.take_urls("listen-client-urls")?;
+        let has_tls = urls.iter().any(Url::has_tls);
+        self.listen = self.addresses("listen-client-urls", urls, has_tls);
+        if self.listen.is_empty() {
+            return Err("listen-client-urls has no IP address".to_owned());
+        }
+        let urls = self.take_urls("listen-metrics-urls")?;
+        let for_metrics = self.addresses("listen-metrics-urls", urls, false);
+        self.options.extend(
+            for_metrics
+                .iter()
+                .map(|it| format!("--listen-metrics={it}")),
+        );
+        let urls = self.take_urls("advertise-client-urls")?;
+        let own = urls.iter().filter(|it| it.has_tls() == has_tls);
+        let own = own.filter(|it| !it.address().is_some_and(|it| it.ip().is_unspecified()));
+        let own = own.min_by_key(|it| it.address().is_some_and(|it| it.ip().is_loopback()));
+        self.options
+            .extend(own.map(|it| format!("--advertise={it}")));
+        Ok(has_tls)
+    }
+
+    /// One port of a door either has TLS at all its addresses, or at none.
+    fn addresses(&mut self, name: &str, urls: Vec<Url>, has_tls: bool) -> Vec<SocketAddr> {
+        let mut addresses: Vec<SocketAddr> = Vec::new();
+        for url in urls {
+            match url.address().filter(|_| url.has_tls() == has_tls) {
+                Some(address) if addresses.contains(&address) => {}
+                Some(address) => addresses.push(address),
+                None => self.notes.push(format!(
+                    "{name} has no equal for {url}; here it takes only IP addresses, and all {} TLS",
+                    if has_tls { "with" } else { "without" }
+                )),
+            }
+        }
+        addresses
+    }
+
+    fn take_tls(&mut self, has_tls: bool) -> Result<(), String> {
+        let mut has_authorities = false;
+        if has_tls {
+            if !(self.pass_on("cert-file")? && self.pass_on("key-file")?) {
+                return Err(
+                    "clients use TLS, but cert-file or key-file is not set; there is no auto-tls"
+                        .to_owned(),
+                );
+            }
+            has_authorities = self.pass_on("trusted-ca-file")?;
+            let least = self.take("tls-min-version")?;
+            self.options.push(format!(
+                "--tls-min-version={}",
+                least.as_deref().unwrap_or("TLS1.2")
+            ));
+            if self.take("client-cert-auth")?.is_some() {
+                if !has_authorities {
+                    return Err("client-cert-auth needs trusted-ca-file here".to_owned());
+                }
+                self.options.push("--client-cert-auth".to_owned());
+            }
+        }
+        if !has_authorities {
+            self.options.push("--insecure".to_owned());
+            self.notes
+                .push("the door asks its clients for no certificate, as this etcd".to_owned());
+        }
+        Ok(())
+    }
+}
+
+struct Url {
+    scheme: String,
+    host: String,
+    port: u16,
+}
+
+impl Url {
+    fn read(text: &str) -> Option<Self> {
+        let (scheme, rest) = text.trim_end_matches('/').split_once("://")?;
+        let (host, port) = rest.rsplit_once(':')?;
+        Some(Self {
+            scheme: scheme.to_lowercase(),
+            host: host.to_owned(),
+            port: port.parse().ok()?,
+        })
+    }
+
+    fn has_tls(&self) -> bool {
+        self.scheme == "https"
+    }
+
+    fn address(&self) -> Option<SocketAddr> {
+        let host = match self.host.as_str() {
+            "localhost" => "127.0.0.1",
+            "" => "[::]",
+            host => host,
+        };
+        format!("{host}:{}", self.port)
+            .parse()
+            .ok()
+            .filter(|_| self.scheme.starts_with("http"))
+    }
+}
+
+impl std::fmt::Display for Url {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}://{}:{}", self.scheme, self.host, self.port)
+    }
+}

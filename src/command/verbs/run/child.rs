@@ -1,0 +1,117 @@
+//! The process of a door or a gateway that a node runs. It is started again whenever it ends, and ends with the node.
+
+use super::waiting::Waiting;
+use crate::local::parent::own_program;
+use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Failure};
+use rustix::process::{Pid, Signal, kill_process};
+use std::process::{self, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+const LOOK: Duration = Duration::from_millis(100);
+/// The pause before a start doubles up to the longest, and begins anew after a life of that length.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(8);
+/// A door gives its calls three seconds.
+const STOP_TIME: Duration = Duration::from_secs(5);
+/// Out of memory, the kernel should take the child first. The unit of a node has -900.
+const OOM_SCORE_ABOVE: i32 = 900;
+const OOM_SCORE_MAX: i32 = 1_000;
+
+#[derive(Default)]
+pub(super) struct Child(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    process: Option<process::Child>,
+    is_stopped: bool,
+}
+
+impl Child {
+    /// Runs for ever, because the process ends with this thread. `words` gives its command line when it can start.
+    pub(super) fn keep(
+        &self,
+        verb: &str,
+        words: impl Fn() -> Result<Option<Vec<String>>, Failure>,
+    ) {
+        let mut waiting = Waiting::new(Code::DoorDown, format!("`margay {verb}` waits"));
+        let mut pause = PAUSE_MIN;
+        while !self.state().is_stopped {
+            let Some(words) = words().inspect_err(|it| waiting.tell(it)).ok().flatten() else {
+                thread::sleep(PAUSE_MIN);
+                continue;
+            };
+            let short_life = Deadline::after(PAUSE_MAX);
+            let Some(end) = self.run(&words).unwrap_or_else(|it| Some(it.to_string())) else {
+                break;
+            };
+            pause = short_life
+                .left()
+                .map_or(PAUSE_MIN, |_| (2 * pause).min(PAUSE_MAX));
+            let (code, after) = (Code::DoorDown, humantime::format_duration(pause));
+            tracing::error!(%code, "`margay {verb}` has ended ({end}), and starts again in {after}");
+            thread::sleep(pause);
+        }
+        loop {
+            thread::park();
+        }
+    }
+
+    /// Returns how the process has ended, or `None` if it is being stopped.
+    fn run(&self, words: &[String]) -> io::Result<Option<String>> {
+        let mut command = own_program(&Vec::from_iter(words.iter().map(String::as_str)))?;
+        command.stdin(Stdio::null()).stdout(Stdio::null());
+        let mut state = self.state();
+        if !state.is_stopped {
+            raise_oom_score(state.process.insert(command.spawn()?).id());
+        }
+        while !state.is_stopped
+            && let Some(process) = &mut state.process
+        {
+            if let Some(status) = process.try_wait()? {
+                state.process = None;
+                return Ok(Some(status.to_string()));
+            }
+            drop(state);
+            thread::sleep(LOOK);
+            state = self.state();
+        }
+        Ok(None)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Asks all to stop, and waits for them. None starts again.
+    pub(super) fn stop_all(children: &[Self]) {
+        let mut states = Vec::from_iter(children.iter().map(Self::state));
+        let mut processes: Vec<process::Child> = Vec::new();
+        for state in &mut states {
+            state.is_stopped = true;
+            processes.extend(state.process.take());
+        }
+        for process in &processes {
+            // It may have ended by itself.
+            let _ = kill_process(Pid::from_child(process), Signal::TERM);
+        }
+        let deadline = Deadline::after(STOP_TIME);
+        for mut process in processes {
+            while matches!(process.try_wait(), Ok(None)) && deadline.pause(LOOK / 10) {}
+            let _ = process.kill();
+        }
+    }
+}
+
+/// Any process may raise a score. If the kernel refuses it, the child keeps that of the node.
+fn raise_oom_score(process: u32) {
+    let path = format!("/proc/{process}/oom_score_adj");
+    if let Ok(Ok(score)) = fs::read_to_string(&path).map(|it| it.trim().parse::<i32>()) {
+        let _ = fs::write(
+            path,
+            (score + OOM_SCORE_ABOVE).min(OOM_SCORE_MAX).to_string(),
+        );
+    }
+}

@@ -1,0 +1,212 @@
+//! The command line of a door or a gateway that a node runs: its options, and what comes from the node.
+
+use crate::local::door::{Admission, PROCESS_BYTES};
+use crate::terminal::{Globals, file_failure};
+use crate::verbs::gateway::Gateway;
+use clap::{Args, Parser};
+use margay_doors::Budget;
+use margay_engine::codes::{Code, Failure};
+use margay_node::config::{DoorConfig, HttpTls, SecurityConfig, SecurityMode};
+use margay_tls::{Credentials, Usage};
+use std::fmt::Display;
+
+/// The node gives these.
+const RESERVED: [&str; 6] = [
+    "--listen",
+    "--endpoints",
+    "-e",
+    "--cluster",
+    "--node",
+    "--no-create",
+];
+
+/// The words of a verb, as its process will read them.
+#[derive(Parser)]
+struct Typed<V: Args> {
+    #[command(flatten)]
+    globals: Globals,
+    #[command(flatten)]
+    verb: V,
+}
+
+/// A child process of a node, but for the words that only a member knows.
+pub(super) struct DoorLine {
+    /// It begins with the verb.
+    words: Vec<String>,
+    /// What its process may use.
+    pub(super) memory_bytes: u64,
+    /// The keyspace and the URL of a door. A gateway has neither.
+    pub(super) etcd: Option<(String, String)>,
+}
+
+impl DoorLine {
+    /// `setting` is that of its addresses. It gets `share_bytes` of memory, unless its options say otherwise.
+    ///
+    /// # Errors
+    /// Its process would refuse to start, or would give the rights of the node to its callers.
+    pub(super) fn new(
+        (setting, door): (&str, &DoorConfig),
+        security: Option<&SecurityConfig>,
+        share_bytes: u64,
+    ) -> Result<Self, Failure> {
+        let verb = setting.trim_end_matches(".listen");
+        let mut line = Self {
+            words: [&[verb.to_owned()], &door.options[..]].concat(),
+            memory_bytes: 0,
+            etcd: None,
+        };
+        if let Some(flag) = RESERVED.iter().find(|it| line.has(it)) {
+            return Err(line.refused(format!("`{flag}` comes from the other settings")));
+        }
+        line.add(
+            "--listen",
+            Vec::from_iter(door.listen.iter().map(ToString::to_string)).join(","),
+        );
+        let has_node_key = security.is_some() && !line.has("--tls-cert");
+        match security {
+            Some(security) => line.add_tls(security),
+            None => line.add("--tls", "off"),
+        }
+        let admission = line.read(door)?;
+        for address in &door.listen {
+            let allowed = admission.allow(*address);
+            allowed.map_err(|it| it.remedy(format!("these options go into `{verb}.options`")))?;
+        }
+        let is_gateway = line.etcd.is_none();
+        if trusts_cluster(&admission, security)? || (is_gateway && has_node_key) {
+            if !line.has("--trusted-ca-file") {
+                let reason = "callers would get all rights of the node: add --trusted-ca-file, or another --tls-cert";
+                return Err(line.refused(reason));
+            }
+            line.add_switch("--caller-roles");
+        }
+        let usual = share_bytes
+            .saturating_sub(PROCESS_BYTES)
+            .clamp(Budget::BYTES_MIN, Budget::DEFAULT_BYTES);
+        line.add("--memory-budget", usual);
+        line.memory_bytes = admission
+            .memory_budget
+            .unwrap_or(usual)
+            .saturating_add(PROCESS_BYTES);
+        Ok(line)
+    }
+
+    pub(super) fn verb(&self) -> &str {
+        &self.words[0]
+    }
+
+    /// All words, for the node that has this number and this address in this cluster.
+    pub(super) fn words(&self, node: impl Display, address: &str, cluster: &str) -> Vec<String> {
+        let mut words = self.words.clone();
+        words.extend([
+            format!("--endpoints={address}"),
+            format!("--cluster={cluster}"),
+        ]);
+        if self.etcd.is_some() {
+            words.extend(["--no-create".to_owned(), format!("--node={node}")]);
+        }
+        words
+    }
+
+    fn add_tls(&mut self, security: &SecurityConfig) {
+        let [certificate, key, authorities] = security.paths().map(|(_, it)| it.display());
+        self.add(
+            "--tls",
+            if security.mode == SecurityMode::Mixed {
+                "prefer"
+            } else {
+                "require"
+            },
+        );
+        self.add("--tls-ca", &authorities);
+        if !self.has("--tls-cert") {
+            self.add("--tls-cert", &certificate);
+            self.add("--tls-key", &key);
+        }
+        if !self.has("--cert-file") && !self.has("--insecure") {
+            self.add("--cert-file", &certificate);
+            self.add("--key-file", &key);
+            self.add("--trusted-ca-file", &authorities);
+        }
+        if self.has("--cert-file") && security.http == HttpTls::OpenProbes {
+            self.add_switch("--open-probes");
+        }
+    }
+
+    /// Parses the words so far.
+    fn read(&mut self, door: &DoorConfig) -> Result<Admission, Failure> {
+        if self.verb() == "gateway" {
+            return Ok(self.parse::<Gateway>()?.into_admission());
+        }
+        #[cfg(feature = "etcd")]
+        {
+            let options = self.parse::<crate::verbs::etcd::options::DoorOptions>()?;
+            options.retention()?;
+            let scheme = if self.has("--cert-file") {
+                "https"
+            } else {
+                "http"
+            };
+            let mut open = door.listen.iter().filter(|it| !it.ip().is_loopback());
+            let url = match (options.advertise.first(), open.next()) {
+                (Some(url), _) => url.clone(),
+                (None, Some(open)) => format!("{scheme}://:{}", open.port()),
+                (None, None) => format!("{scheme}://{}", door.listen[0]),
+            };
+            self.etcd = Some((options.keyspace().to_owned(), url));
+            Ok(options.admission)
+        }
+        #[cfg(not(feature = "etcd"))]
+        Err(self.refused(format!("this binary has no door for {:?}", door.listen)))
+    }
+
+    fn parse<V: Args>(&self) -> Result<V, Failure> {
+        let typed = Typed::<V>::try_parse_from(&self.words).map_err(|error| {
+            let text = error.to_string();
+            let reason = text.split("\n\n").next().unwrap_or_default();
+            self.refused(reason.trim_start_matches("error: "))
+        })?;
+        Ok(typed.verb)
+    }
+
+    fn has(&self, flag: &str) -> bool {
+        (self.words.iter()).any(|it| it.split('=').next() == Some(flag))
+    }
+
+    /// What the operator has given wins.
+    fn add(&mut self, flag: &str, value: impl Display) {
+        if !self.has(flag) {
+            self.words.push(format!("{flag}={value}"));
+        }
+    }
+
+    fn add_switch(&mut self, flag: &str) {
+        if !self.has(flag) {
+            self.words.push(flag.to_owned());
+        }
+    }
+
+    fn refused(&self, reason: impl Display) -> Failure {
+        let verb = self.verb();
+        Failure::new(Code::ValueRefused)
+            .with("setting", format!("{verb}.options"))
+            .with("reason", reason)
+            .remedy(format!("margay {verb} --help   lists the options"))
+    }
+}
+
+/// Do the certificates of the cluster open this door?
+fn trusts_cluster(
+    admission: &Admission,
+    security: Option<&SecurityConfig>,
+) -> Result<bool, Failure> {
+    let Some((callers, security)) = admission.certificates()?.zip(security) else {
+        return Ok(false);
+    };
+    let node = Credentials::read(&security.files(), Usage::Node).map_err(|it| file_failure(&it))?;
+    let callers = callers.current();
+    Ok(node
+        .authorities()
+        .iter()
+        .any(|it| callers.authorities().contains(it)))
+}

@@ -1,0 +1,184 @@
+//! The settings by which a node founds its cluster, and runs a door and a gateway.
+
+use super::endpoint::Endpoint;
+use super::layers::Layers;
+use super::problem::Problem;
+use super::security::missing;
+use super::setting::{self, NONE, Setting};
+use super::value;
+use core::net::SocketAddr;
+use std::time::UNIX_EPOCH;
+
+/// `cluster.*` of a node that has a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FoundingConfig {
+    /// `cluster.name`.
+    pub name: String,
+    /// `cluster.nodes`, each as `host:port`.
+    pub nodes: Vec<String>,
+    /// `cluster.found_until`, in seconds since 1970.
+    pub until_seconds: Option<u64>,
+}
+
+/// `etcd.*` or `gateway.*`, unless its `listen` is `off`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DoorConfig {
+    /// Its addresses.
+    pub listen: Vec<SocketAddr>,
+    /// The words of its further options.
+    pub options: Vec<String>,
+}
+
+/// What a node does besides running its replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServicesConfig {
+    /// `cluster.*`.
+    pub founding: Option<FoundingConfig>,
+    /// `etcd.listen` and `etcd.options`.
+    pub etcd: Option<DoorConfig>,
+    /// `etcd.create`.
+    pub creates_store: bool,
+    /// `gateway.*`.
+    pub gateway: Option<DoorConfig>,
+}
+
+impl ServicesConfig {
+    /// Leaves out what it adds to `problems`.
+    pub(super) fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Self {
+        let mut door = |listen: &Setting, options: &Setting| {
+            let listen = layers.value(listen, addresses, problems);
+            let options = layers.value(options, words, problems);
+            Some(DoorConfig {
+                listen: listen.filter(|it| !it.is_empty())?,
+                options: options?,
+            })
+        };
+        Self {
+            etcd: door(&setting::ETCD_LISTEN, &setting::ETCD_OPTIONS),
+            gateway: door(&setting::GATEWAY_LISTEN, &setting::GATEWAY_OPTIONS),
+            creates_store: layers.value(&setting::ETCD_CREATE, value::truth, problems)
+                == Some(true),
+            founding: FoundingConfig::read(layers, problems),
+        }
+    }
+
+    /// The door and the gateway, each with its setting of addresses.
+    pub fn doors(&self) -> impl Iterator<Item = (&'static str, &DoorConfig)> {
+        let both = [
+            (setting::ETCD_LISTEN.key, &self.etcd),
+            (setting::GATEWAY_LISTEN.key, &self.gateway),
+        ];
+        both.into_iter()
+            .filter_map(|(key, door)| Some((key, door.as_ref()?)))
+    }
+}
+
+impl FoundingConfig {
+    fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Option<Self> {
+        let name = layers.value(&setting::CLUSTER_NAME, name, problems);
+        let nodes = layers.value(&setting::CLUSTER_NODES, nodes, problems);
+        let until_seconds = layers.value(&setting::FOUND_UNTIL, moment, problems);
+        let (name, nodes, until_seconds) = (name?, nodes?, until_seconds?);
+        if nodes.is_empty() {
+            let reason = "`cluster.found_until` is set";
+            problems.extend(until_seconds.map(|_| missing(&setting::CLUSTER_NODES, reason)));
+            return None;
+        }
+        if name.is_none() {
+            problems.push(missing(&setting::CLUSTER_NAME, "`cluster.nodes` is set"));
+        }
+        Some(Self {
+            name: name?,
+            nodes,
+            until_seconds,
+        })
+    }
+}
+
+/// A template leaves a variable empty that its user has not set.
+fn given(text: &str) -> Option<&str> {
+    Some(text.trim()).filter(|it| !it.is_empty() && *it != NONE)
+}
+
+fn name(_: &Setting, text: &str) -> Result<Option<String>, String> {
+    Ok(given(text).map(str::to_owned))
+}
+
+fn nodes(_: &Setting, text: &str) -> Result<Vec<String>, String> {
+    let names = given(text).into_iter().flat_map(|it| it.split(','));
+    names
+        .map(|it| it.parse().map(|it: Endpoint| it.to_string()))
+        .collect()
+}
+
+fn moment(_: &Setting, text: &str) -> Result<Option<u64>, String> {
+    let read = |text: &str| {
+        let time = humantime::parse_rfc3339(text).ok()?;
+        Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs())
+    };
+    let form = "it must be a time in UTC, such as 2027-01-05T12:00:00Z; `date -u -d '1 hour' +%FT%TZ` prints one";
+    given(text)
+        .map(|it| read(it).ok_or_else(|| form.to_owned()))
+        .transpose()
+}
+
+fn addresses(_: &Setting, text: &str) -> Result<Vec<SocketAddr>, String> {
+    if text.trim() == "off" {
+        return Ok(Vec::new());
+    }
+    let read = |text: &str| {
+        text.trim()
+            .parse()
+            .ok()
+            .filter(|it: &SocketAddr| it.port() != 0)
+    };
+    let all: Option<Vec<SocketAddr>> = text.split(',').map(read).collect();
+    all.ok_or_else(|| {
+        "it must be off, or an IP address with a port and without http://, such as [::]:2379"
+            .to_owned()
+    })
+}
+
+fn words(_: &Setting, text: &str) -> Result<Vec<String>, String> {
+    shlex::split(given(text).unwrap_or_default()).ok_or_else(|| "a quote is not closed".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(assignments: &[&str]) -> (ServicesConfig, usize) {
+        let (mut layers, mut problems) = (Layers::new(), Vec::new());
+        assignments.iter().for_each(|it| layers.add_set(it));
+        (ServicesConfig::read(&layers, &mut problems), problems.len())
+    }
+
+    #[test]
+    fn a_list_is_the_same_however_it_is_spelt() {
+        let until = "cluster.found_until=1970-01-01T00:01:00Z";
+        let [one, other] = ["cluster.nodes=a, b:7400", "cluster.nodes=a:7400,b"].map(|nodes| {
+            read(&["cluster.name=prod", nodes, until])
+                .0
+                .founding
+                .unwrap()
+        });
+        assert_eq!((&one, one.until_seconds), (&other, Some(60)));
+    }
+
+    #[test]
+    fn what_is_incomplete_or_malformed_is_refused() {
+        assert_eq!(read(&["cluster.found_until="]).1, 0);
+        for wrong in [
+            "cluster.nodes=a",
+            "cluster.found_until=2027-01-05T12:00:00Z",
+            "cluster.found_until=2027-01-05 12:00",
+            "etcd.listen=http://127.0.0.1:2379",
+            "etcd.options=--cert-file 'a",
+        ] {
+            assert_eq!(read(&[wrong]).1, 1, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Doors that their nodes run.
+
+use super::door::{base64, number};
+use crate::harness::{Cluster, Http, Node, demand_logged, eventually, text};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+
+const HEALTHY: &str = r#""health":"true""#;
+
+/// Nodes that do not run yet, each with the port of its door.
+fn founders(count: usize) -> (Cluster, Vec<Http>) {
+    let mut cluster = Cluster::founders(count);
+    let doors = cluster.nodes.iter_mut().map(|node| {
+        let door = Http::draw();
+        node.add_setting(&format!("etcd.listen={}", door.address));
+        door
+    });
+    let doors = doors.collect();
+    (cluster, doors)
+}
+
+fn post(door: &Http, path: &str, request: &Value) -> Result<Value, String> {
+    let body = request.to_string();
+    let head = format!("POST /v3/{path} HTTP/1.0\r\nContent-Length: {}", body.len());
+    let answer = door
+        .send(&format!("{head}\r\n\r\n{body}"))
+        .map_err(|it| it.to_string())?;
+    match answer.split_once("\r\n\r\n") {
+        Some((head, body)) if head.contains(" 200 ") => {
+            Ok(serde_json::from_str(body).expect("it is JSON"))
+        }
+        _ => Err(answer),
+    }
+}
+
+fn call(door: &Http, path: &str, request: &Value) -> Value {
+    eventually(path, || post(door, path, request))
+}
+
+fn members(door: &Http) -> Vec<Value> {
+    let list = call(door, "cluster/member/list", &json!({}));
+    list["members"].as_array().expect("it has members").clone()
+}
+
+/// The process of the node's door.
+fn child_of(node: &Node) -> String {
+    let parent = format!("--parent\0{}\0etcd\0", node.process().id());
+    eventually("a child", || {
+        let mut all = fs::read_dir("/proc").expect("it is mounted").flatten();
+        let found = all.find(|it| {
+            fs::read_to_string(it.path().join("cmdline")).is_ok_and(|it| it.contains(&parent))
+        });
+        found
+            .and_then(|it| it.file_name().into_string().ok())
+            .ok_or(())
+    })
+}
+
+#[test]
+fn the_members_are_the_nodes_and_each_is_as_healthy_as_its_replica() {
+    let (mut cluster, doors) = founders(3);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    doors
+        .iter()
+        .for_each(|it| drop(it.says("/health", 200, HEALTHY)));
+    let (all, status) = (members(&doors[0]), |at: usize| {
+        call(&doors[at], "maintenance/status", &json!({}))
+    });
+    for (at, door) in doors.iter().enumerate() {
+        assert_eq!(
+            all[at]["clientURLs"],
+            json!([format!("http://{}", door.address)])
+        );
+        assert_eq!(
+            (&all[at]["ID"], &all[at]["isLearner"]),
+            (&status(at)["header"]["member_id"], &Value::Null)
+        );
+    }
+    let follower = (0..3)
+        .find(|at| all[*at]["ID"] != status(0)["leader"])
+        .unwrap();
+    call(
+        &doors[0],
+        "maintenance/transfer-leadership",
+        &json!({"targetID": all[follower]["ID"]}),
+    );
+    doors[follower].measures("etcd_server_is_leader", |it| it > 0.0);
+    let refused = post(
+        &doors[0],
+        "maintenance/transfer-leadership",
+        &json!({"targetID": 7}),
+    );
+    assert!(refused.unwrap_err().contains("bad leader transferee"));
+
+    // The door of a node that hangs still serves, but the cluster cannot spare another node.
+    cluster.nodes[2].pause();
+    doors[2].says("/readyz", 503, "its node does not answer");
+    call(&doors[2], "kv/put", &json!({"key": base64("a")}));
+    let read = post(&doors[2], "kv/range", &json!({"key": base64("health")}));
+    assert!(read.unwrap_err().contains("not healthy"));
+    doors[2].says("/health?serializable=true", 200, HEALTHY);
+    cluster.nodes[2].resume();
+    doors[2].says("/health", 200, HEALTHY);
+
+    // A dead node stays a member, also for a door that has never seen it.
+    cluster.nodes[2].kill();
+    eventually("the end of its door", || {
+        doors[2].get("/livez").err().ok_or(())
+    });
+    assert!(cluster.nodes[0].stop().success());
+    cluster.nodes[0].start();
+    doors[0].says("/health", 200, HEALTHY);
+    assert_eq!([0, 1].map(|at| members(&doors[at]).len()), [3, 3]);
+}
+
+#[test]
+fn a_door_waits_for_its_port_and_its_import_and_comes_back_while_its_node_goes_on() {
+    let (mut cluster, doors) = founders(1);
+    let (door, second, metrics) = (&doors[0], Http::draw(), Http::draw());
+    let taken = TcpListener::bind(&second.address).unwrap();
+    let node = &mut cluster.nodes[0];
+    node.add_setting(&format!("etcd.listen={},{}", door.address, second.address));
+    node.add_setting(&format!(
+        "etcd.options=--listen-metrics {} --auto-compaction-retention 1s",
+        metrics.address
+    ));
+    node.add_setting("etcd.create=false");
+    node.start();
+    demand_logged(node, "margay restore --from");
+    assert!(door.get("/livez").is_err());
+    let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd/snapshots/3.7.db");
+    cluster.succeeds(&["restore", "--from", text(&snapshot)]);
+    demand_logged(&cluster.nodes[0], "M261");
+    drop(taken);
+    [door, &second, &metrics]
+        .iter()
+        .for_each(|it| drop(it.says("/health", 200, HEALTHY)));
+    assert!(post(&metrics, "maintenance/status", &json!({})).is_err());
+    metrics.measures("etcd_network_client_grpc_sent_bytes_total", |it| it > 0.0);
+
+    let child = child_of(&cluster.nodes[0]);
+    let files = fs::read_dir(format!("/proc/{child}/fd")).unwrap().flatten();
+    let mut files = files.filter_map(|it| fs::read_link(it.path()).ok());
+    assert!(!files.any(|it| it.starts_with(cluster.nodes[0].data())));
+    kill_process(Pid::from_raw(child.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+    demand_logged(&cluster.nodes[0], "has ended (signal: 9");
+    door.says("/health", 200, HEALTHY);
+
+    // The door ends before its node is asked to.
+    assert!(cluster.nodes[0].stop().success());
+    let log = cluster.nodes[0].log();
+    assert!(
+        log.find("INFO stopped").unwrap() < log.find("asked to stop").unwrap(),
+        "{log}"
+    );
+}
+
+#[test]
+fn a_store_is_compacted_by_age_and_never_created_a_second_time() {
+    let (mut cluster, doors) = founders(1);
+    cluster.nodes[0].add_setting("etcd.options=--auto-compaction-retention=1s");
+    cluster.nodes[0].start();
+    let put = call(&doors[0], "kv/put", &json!({"key": base64("a")}));
+    assert_eq!(number(&put["header"]["revision"]), 2);
+    doors[0].measures("margay_etcd_compacted_revision", |it| it > 1.0);
+    cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    demand_logged(&cluster.nodes[0], "margay restore --from");
+    assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
+}

@@ -1,0 +1,137 @@
+//! `generate config`, also from the settings of etcd, and the steps of a setup that can be repeated.
+
+use super::{Run, margay, text};
+use std::fs;
+use std::path::Path;
+
+fn save(folder: &Path, name: &str, content: &str) -> String {
+    fs::write(folder.join(name), content).expect("the folder is ours");
+    text(&folder.join(name)).to_owned()
+}
+
+fn from_etcd(folder: &Path, settings: &str, more: &[&str]) -> Run {
+    let file = save(folder, "etcd.conf", settings);
+    margay(
+        &[
+            &[
+                "generate",
+                "config",
+                "--cluster",
+                "prod",
+                "--from-etcd",
+                &file,
+            ],
+            more,
+        ]
+        .concat(),
+    )
+}
+
+fn timeless(run: &Run) -> Vec<&str> {
+    let lines = run.succeeds().lines();
+    lines
+        .filter(|it| !it.starts_with("cluster.found_until"))
+        .collect()
+}
+
+#[test]
+fn the_file_passes_the_check_and_an_open_door_needs_the_word_of_its_operator() {
+    let folder = tempfile::tempdir().unwrap();
+    margay(&["generate", "config", "--nodes", "a"]).fails_with(2, &["--cluster"]);
+    let words = "generate config --cluster prod --nodes a,b,c --etcd --gateway --insecure";
+    let made = margay(&Vec::from_iter(words.split(' ')));
+    let file = save(folder.path(), "margay.toml", made.succeeds());
+    margay(&["check", "config", "-c", &file]).succeeds();
+    for (setting, words) in [
+        ("etcd.options=none", "add --insecure"),
+        ("etcd.options=--insecure --threds 2", "--threds"),
+        (
+            "etcd.options=--insecure --listen 127.0.0.1:1",
+            "comes from the other settings",
+        ),
+        ("gateway.listen=[::]:2379", "`etcd.listen` has this port"),
+        ("cluster.nodes=a,a", "named twice"),
+        ("memory.limit=400MiB", "leave the node"),
+    ] {
+        let checked = margay(&["check", "config", "-c", &file, "--set", setting]);
+        assert!(
+            checked.exit == 10 && checked.stdout.contains(words),
+            "{setting}: {checked:?}"
+        );
+    }
+}
+
+#[test]
+fn variables_and_yaml_give_the_same_file_which_waits_for_the_import() {
+    let folder = tempfile::tempdir().unwrap();
+    let variables = "# etcd\r\nexport ETCD_INITIAL_CLUSTER='b=https://10.0.0.2:2380,a=https://10.0.0.1:2380'\r\n\
+        ETCD_LISTEN_CLIENT_URLS=\"https://10.0.0.1:2379,https://localhost:2379,http://127.0.0.1:4001\" # all\r\n\
+        ETCD_CERT_FILE=/a.crt\r\nETCD_KEY_FILE=\"/a b.key\"\r\nETCD_TRUSTED_CA_FILE=/ca.crt\r\n\
+        ETCD_CLIENT_CERT_AUTH=true\r\nETCD_AUTO_COMPACTION_RETENTION=8\r\nETCD_SNAPSHOT_COUNT=10\r\n";
+    let yaml = "initial-cluster: a=https://10.0.0.1:2380,b=https://10.0.0.2:2380\n\
+        listen-client-urls: https://10.0.0.1:2379,https://localhost:2379,http://127.0.0.1:4001\n\
+        auto-compaction-retention: '8'\nsnapshot-count: 10\nenable-v2: false\n\
+        client-transport-security: {cert-file: /a.crt, key-file: /a b.key, trusted-ca-file: /ca.crt,\n  \
+        client-cert-auth: true}\n";
+    let [one, other] = [variables, yaml].map(|it| from_etcd(folder.path(), it, &[]));
+    assert_eq!(timeless(&one), timeless(&other));
+    for words in [
+        "cluster.nodes = \"10.0.0.1:7400,10.0.0.2:7400\"",
+        "etcd.listen = \"10.0.0.1:2379,127.0.0.1:2379\"",
+        "etcd.create = false",
+        "'--key-file=/a b.key' --trusted-ca-file=/ca.crt --tls-min-version=TLS1.2 --client-cert-auth",
+        "# snapshot-count has no equal",
+        "no equal for http://127.0.0.1:4001",
+    ] {
+        assert!(one.stdout.contains(words), "{words}: {one:?}");
+    }
+    from_etcd(
+        folder.path(),
+        "ETCD_LISTEN_CLIENT_URLS=http://${IP}:2379",
+        &[],
+    )
+    .fails_with(3, &["${IP}"]);
+}
+
+#[test]
+fn a_store_or_a_certificate_that_would_not_fit_is_named_before_the_move() {
+    let folder = tempfile::tempdir().unwrap();
+    let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd/snapshots/3.7.db");
+    let check = |settings| {
+        from_etcd(
+            folder.path(),
+            settings,
+            &["--nodes", "a", "--etcd-data", text(&snapshot)],
+        )
+    };
+    assert!(check("ETCD_NAME=a").succeeds().contains("the store has"));
+    check("ETCD_QUOTA_BACKEND_BYTES=1000").fails_with(10, &["quota-backend-bytes"]);
+    check("ETCD_LISTEN_CLIENT_URLS=https://127.0.0.1:2379\nETCD_CERT_FILE=/none.crt\nETCD_KEY_FILE=/none.key")
+        .fails_with(10, &["/none."]);
+}
+
+#[test]
+fn a_step_that_is_repeated_if_missing_changes_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, certs) = (folder.path().join("data"), folder.path().join("certs"));
+    for (words, file) in [
+        (
+            vec!["format", "--data", text(&data)],
+            data.join("manifest.a"),
+        ),
+        (
+            vec!["certs", "init", text(&certs), "--cluster", "prod"],
+            certs.join("ca.key"),
+        ),
+        (
+            vec!["certs", "node", text(&certs), "n1", "--hosts", "n1"],
+            certs.join("n1.key"),
+        ),
+    ] {
+        let [first, second] = [(); 2].map(|()| {
+            margay(&[&words[..], &["--if-missing"]].concat()).succeeds();
+            fs::read(&file).unwrap()
+        });
+        assert_eq!(first, second);
+    }
+}

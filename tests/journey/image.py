@@ -4,18 +4,27 @@
 import argparse
 import contextlib
 import json
+import re
 import socket
 import sys
 import tempfile
 import threading
+import time
 from pathlib import Path
 from typing import Any
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 from harness import Process, demand
-from nspawn import ADDRESSES, HOSTS_FILE, NODES, make_hosts, run
+from nspawn import ADDRESSES, HOSTS_FILE, NODES, make_hosts, retry, run
 
 RESOLVER = "10.0.0.254"
+COMPOSE = Path(__file__).resolve().parents[2] / "src/package/compose.yaml"
+
+
+def composed(until: str) -> list[str]:
+    """The variables that the compose file gives a node."""
+    text = COMPOSE.read_text().replace("${FOUND_UNTIL:-none}", until)
+    return [f"{name}={value}" for name, value in re.findall(r'^    (MARGAY_\w+): "?(.*?)"?$', text, re.MULTILINE)]
 
 
 class Image:
@@ -35,16 +44,17 @@ class Image:
         demand(run("sha256sum", path).split()[0] == path.name, f"{path} has another hash")
         return path
 
-    def words(self, host: str, line: str = "", profile: Any = None) -> list[str]:
+    def words(self, host: str, line: str = "", profile: Any = None, until: str = "none") -> list[str]:
         """The command that runs a container on this host. `line` takes the place of the image's command."""
         self.count += 1
         bundle, user = self.work / f"{self.work.name}-{self.count}", int(self.config["User"].split(":")[0])
         arguments = line.split() if line else self.config["Entrypoint"] + self.config["Cmd"]
+        variables = self.config["Env"] + ([] if line else composed(until))
         spaces: list[dict[str, str]] = [{"type": kind} for kind in ("pid", "mount", "ipc", "uts")]
         bundle.mkdir()
         (bundle / "config.json").write_text(json.dumps({
             "ociVersion": "1.0.2", "hostname": host, "root": {"path": str(self.work / "root"), "readonly": True},
-            "process": {"args": arguments, "env": self.config["Env"], "cwd": "/", "user": {"uid": user, "gid": user},
+            "process": {"args": arguments, "env": variables, "cwd": "/", "user": {"uid": user, "gid": user},
                         "noNewPrivileges": True, "capabilities": {}},
             "mounts": [{"destination": "/proc", "type": "proc"}, {"destination": "/dev", "type": "tmpfs"},
                        {"destination": "/sys", "type": "sysfs", "options": ["ro"]},
@@ -81,6 +91,22 @@ def try_archive(packages: Path, root: Path) -> None:
     print("archive: both programs run in an empty root, and resolve names by DNS")
 
 
+def start_nodes(image: Image, stack: contextlib.ExitStack, until: str) -> None:
+    usual = [it for it in image.profile["syscalls"][0]["names"] if not it.startswith("io_uring")]
+    without = {**image.profile, "syscalls": [{"action": "SCMP_ACT_ALLOW", "names": usual},
+                                             {"action": "SCMP_ACT_ERRNO", "names": ["io_uring_setup"]}]}
+    for host in reversed(NODES):
+        words = image.words(host, profile=without if host == "n1" else None, until=until)
+        node = Process(words, image.work / f"{host}.log")
+        stack.callback(node.wait, 30)
+        stack.callback(node.terminate)
+
+
+def await_doors() -> None:
+    for host in NODES:
+        retry(lambda: run("ip", "netns", "exec", host, "curl", "--noproxy", "*", "-f", "127.0.0.1:2379/health"))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("packages", type=Path, help="the folder that src/package/build has filled")
@@ -88,16 +114,13 @@ def main() -> None:
     make_hosts()
     with tempfile.TemporaryDirectory(dir=packages.parent) as folder, contextlib.ExitStack() as stack:
         image = Image(packages, Path(folder))
-        for host in NODES:
-            run(*image.words(host, "margay format"))
-        usual = [it for it in image.profile["syscalls"][0]["names"] if not it.startswith("io_uring")]
-        without = {**image.profile, "syscalls": [{"action": "SCMP_ACT_ALLOW", "names": usual},
-                                                 {"action": "SCMP_ACT_ERRNO", "names": ["io_uring_setup"]}]}
-        for host in NODES:
-            node = Process(image.words(host, profile=without if host == "n1" else None), Path(folder, f"{host}.log"))
-            stack.callback(node.wait, 30)
-            stack.callback(node.terminate)
-        run(*image.words("ops", "margay bootstrap --name prod --nodes n1,n2,n3 --timeout 60s"))
+        hosts = Path(folder, "hosts")
+        demand("M111" in run(*image.words("n1"), codes=(3,)), "an empty volume is taken without a time for founding")
+        hosts.write_text("")
+        start_nodes(image, stack, time.strftime("%FT%TZ", time.gmtime(time.time() + 3600)))
+        retry(lambda: demand("M199" in Path(folder, "n1.log").read_text(), "it does not say that it waits"))
+        hosts.write_text(HOSTS_FILE)
+        await_doors()
         for line in ["keyspace create users --machine map", "kv put users ada lovelace", "health --wait",
                      "backup create --to /data/backups --keyspace users", "debug bundle --to /data/bundle"]:
             run(*image.words("ops", f"margay -e n1,n2,n3 {line}"))
@@ -105,8 +128,17 @@ def main() -> None:
         demand(json.loads(Path(folder, "ops/load/run.json").read_text())["check"]["applied_exactly_once"], "the load")
         logs = "".join(Path(folder, f"{host}.log").read_text() for host in NODES)
         demand("os error 38" not in logs, f"the profile lacks a call: {logs}")
-        print("image: three containers without privileges form a cluster, and take a load")
+        print("image: three containers without privileges found a cluster, and take a load")
         try_archive(packages, Path(folder, "empty"))
+        stack.close()
+        for host in NODES:
+            run("ip", "-n", host, "address", "flush", "dev", "eth0")
+            run("ip", "-n", host, "address", "add", f"{ADDRESSES[host]}0/24", "dev", "eth0")
+        hosts.write_text(re.sub(r" (n\d)", r"0 \1", HOSTS_FILE))
+        start_nodes(image, stack, "none")
+        await_doors()
+        demand("lovelace" in run(*image.words("ops", "margay -e n1,n2,n3 kv get users ada")), "the key is lost")
+        print("image: they come back at new addresses")
 
 
 if __name__ == "__main__":

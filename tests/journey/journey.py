@@ -20,12 +20,12 @@ from harness import Process, Wrong, demand
 from nspawn import ADDRESSES, NODES, Container, containers, make_hosts, retry, run
 
 TOP = Path(__file__).resolve().parent.parent.parent
-PACKAGES = "systemd,systemd-sysv,dbus,curl,procps,e2fsprogs,openssh-server,openssh-client,prometheus,zstd"
+PACKAGES = "systemd,systemd-sysv,dbus,curl,procps,e2fsprogs,openssh-server,openssh-client,prometheus,zstd,etcd-client"
 
 
 def fetch_root(base: Path, mirror: str) -> None:
     """Debian with Prometheus, which does not start yet, and with a key by which root reaches every copy."""
-    if (base / "root/.ssh/config").exists():
+    if (base / "root/.ssh/config").exists() and (base / "usr/bin/etcdctl").exists():
         return
     shutil.rmtree(base, ignore_errors=True)
     run("debootstrap", "--variant=minbase", f"--include={PACKAGES}", "bookworm", base, mirror)
@@ -98,6 +98,35 @@ class Journey:
                 said += "".join(node.sh(block) for node in self.nodes)
         demand(said.count("lovelace") == 2 and "will not start" not in said, said)
 
+    def the_manual_again(self) -> None:
+        before = [node.sh("systemctl show -P MainPID margay; cat /etc/fstab /etc/margay/*") for node in self.nodes]
+        self.the_manual()
+        after = [node.sh("systemctl show -P MainPID margay; cat /etc/fstab /etc/margay/*") for node in self.nodes]
+        demand(before == after, "the second time has changed a node")
+
+    def restarts_that_trust_etcdctl(self) -> None:
+        etcdctl = "etcdctl --endpoints https://n1:2379,https://n2:2379,https://n3:2379 --cacert certs/ca.crt " \
+                  "--cert certs/root.crt --key certs/root.key"
+        for node in self.nodes:
+            node.sh("systemctl stop margay; test -z \"$(pgrep -x margay)\"")
+            self.ops(f"{etcdctl} endpoint health --cluster", codes=(1,))
+            self.ops(f"for n in $(seq 40); do head -c 1000000 /dev/zero | {etcdctl} put large/$n; done")
+            node.sh("systemctl start margay")
+            retry(lambda: self.ops(f"{etcdctl} endpoint health --cluster"))
+            group = json.loads(self.ops("margay group list --keyspace etcd -o json"))["groups"][0]
+            self.ops(f"{etcdctl} del --prefix large/; margay group transfer {group['group']} --to {node.name}")
+        first = self.ops(f"{etcdctl} member list").split(" n1,")[0].splitlines()[-1].split(",")[0]
+        self.ops(f"{etcdctl} move-leader {first}")
+        self.well()
+
+    def a_door_that_keeps_dying(self) -> None:
+        node = self.nodes[0]
+        process = node.sh("systemctl show -P MainPID margay").strip()
+        for _ in range(3):
+            retry(lambda: node.sh(f"pkill -KILL -P {process} -f ' etcd '"))
+        retry(lambda: self.ops("curl -f n1:2379/readyz"))
+        node.sh(f"test $(systemctl show -P MainPID margay) = {process}; journalctl -u margay -p err | grep M264")
+
     def monitoring(self) -> None:
         def query(text: str, wanted: str) -> None:
             answer = json.loads(self.ops(f"curl -sS localhost:9090/api/v1/query --data-urlencode 'query={text}'"))
@@ -106,7 +135,8 @@ class Journey:
         retry(lambda: query("sum(up)", "3"))
         taken = 'margay_keyspace_backup_timestamp_seconds{keyspace="users"}'
         retry(lambda: query(f"count(time() - {taken} < 900)", "3"))
-        retry(lambda: query('count(ALERTS{alertname="MargayBackupMissing",keyspace="etcd"})', "1"))
+        self.ops("margay keyspace create later --machine map")
+        retry(lambda: query('count(ALERTS{alertname="MargayBackupMissing",keyspace="later"})', "1"))
         self.ops("curl -f n1:7480/readyz; curl -f n1:2379/readyz; curl -f n1:7580/health")
         self.ops("curl -f n1:7480/metrics", codes=(22,))
         self.nodes[0].sh("""systemctl enable --now margay-tune || journalctl -u margay-tune | grep -q 'Read-only'
@@ -117,19 +147,20 @@ class Journey:
         second.sh("systemctl stop margay; umount /var/lib/margay; rmdir /var/lib/margay")
         for node, mend in [(second, "mkdir /var/lib/margay"), (first, "true")]:
             node.reboot()
-            retry(lambda: self.ops(f"curl -f {node.name}:2379/readyz; curl -f {node.name}:7580/health"))
+            retry(lambda: self.ops("curl -f n3:2379/readyz; curl -f n3:7580/health"))
             retry(lambda: node.sh("journalctl -b -u margay -p warning | grep M136"))
+            # The time for founding has not passed yet.
+            node.sh("test ! -e /var/lib/margay/manifest.a")
             node.sh(f"{mend}; sleep 3; mount /var/lib/margay")
             self.well()
 
     def unreadable_key(self) -> None:
         node = self.nodes[2]
-        node.sh("chown root /etc/margay/node.key /etc/margay/edge.key")
+        node.sh("chown root /etc/margay/node.key")
         node.sh("margay generate systemd -c /etc/margay/margay.toml 2>&1 | grep 'cannot read /etc/margay/node.key'")
-        for unit, key in [("margay", "node.key"), ("margay-gateway", "edge.key")]:
-            node.sh(f"systemctl restart {unit}", codes=(1,))
-            retry(lambda: node.sh(f"journalctl -u {unit} -n 20 | grep -A3 M270 | grep {key}"))
-        node.sh("chown margay /etc/margay/node.key; chown margay-edge /etc/margay/edge.key; systemctl start margay")
+        node.sh("systemctl restart margay", codes=(1,))
+        retry(lambda: node.sh("journalctl -u margay -n 20 | grep -A3 M270 | grep node.key"))
+        node.sh("chown margay /etc/margay/node.key; systemctl start margay")
         retry(lambda: self.ops("curl -f n3:7580/health"))
         self.well()
 
@@ -140,24 +171,24 @@ class Journey:
             for host in n1 n2 n3; do
                 ssh $host "test ! -e /etc/margay/$name || cat > /etc/margay/$name" < certs/${{name/node/$host}}
             done; done
-            for host in n1 n2 n3; do ssh -n $host systemctl reload margay margay-etcd margay-gateway; done""")
+            for host in n1 n2 n3; do ssh -n $host systemctl reload margay; done
+            # Doors and gateways notice the files within two seconds.
+            sleep 3""")
 
     def certificates(self) -> None:
         certs = self.hosts["ops"].root / "root/certs"
         self.ops("margay keyspace create locks --machine lock; margay access grant app write locks; sleep 2")
         old = WebSocket(certs, "app", "locks")
         old.acquire("old")
-        self.ops("""for host in n1 n2 n3; do margay certs node certs $host --hosts $host --renew; done
-            margay certs client certs edge --hosts n1,n2,n3 --renew""")
-        self.spread("node.crt node.key edge.crt edge.key")
+        self.ops("for host in n1 n2 n3; do margay certs node certs $host --hosts $host --renew; done")
+        self.spread("node.crt node.key")
         old.acquire("renewed")
         self.ops("cp -r certs former; margay certs init new --cluster prod; cat new/ca.crt >> certs/ca.crt")
         self.spread("ca.crt")
         self.ops("""for host in n1 n2 n3; do margay certs node new $host --hosts $host; done
             for name in root app backup prometheus; do margay certs client new $name; done
-            margay certs client new edge --hosts n1,n2,n3
             for file in $(ls new | grep -v '^ca'); do cp new/$file certs/; done""")
-        self.spread(" ".join(f"{it}.crt {it}.key" for it in ("node", "edge", "backup", "prometheus")))
+        self.spread(" ".join(f"{it}.crt {it}.key" for it in ("node", "backup", "prometheus")))
         holder = WebSocket(certs, "app", "locks")
         holder.acquire("held")
         self.ops("cp new/ca.* certs/")
@@ -182,7 +213,7 @@ class Journey:
                 said = self.ops(f"scp next.deb {node.name}:; ssh -n {node.name} apt-get install -y ./next.deb")
                 demand("keep the old version" in said and node.sh("systemctl show -P MainPID margay") == process, said)
                 self.ops(f"margay node stop-check {node.name}")
-                node.sh("systemctl restart margay margay-etcd margay-gateway")
+                node.sh("systemctl restart margay")
                 self.well()
             demand(running.poll() is None, "the load has ended before the upgrade")
             said = running.communicate()[0]
@@ -229,8 +260,10 @@ def main() -> None:
     run("ip", "address", "add", "10.0.0.254/24", "dev", "br0")
     with tempfile.TemporaryDirectory(dir=base.parent) as work, containers(base, Path(work)) as hosts:
         journey = Journey(hosts, package)
-        for scene in (journey.the_manual, journey.monitoring, journey.reboot_with_a_late_disk, journey.unreadable_key,
-                      journey.certificates, journey.upgrade_under_load, journey.timer, journey.bundle, journey.removal):
+        for scene in (journey.the_manual, journey.the_manual_again, journey.monitoring,
+                      journey.restarts_that_trust_etcdctl, journey.a_door_that_keeps_dying,
+                      journey.reboot_with_a_late_disk, journey.unreadable_key, journey.certificates,
+                      journey.upgrade_under_load, journey.timer, journey.bundle, journey.removal):
             began = time.monotonic()
             try:
                 scene()

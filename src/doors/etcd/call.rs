@@ -5,7 +5,7 @@ use super::election::{self, Candidate};
 use super::failure::{
     Code, Failure, GONE, NO_LEADER, REPLACED, Result, STOPPED, TIMED_OUT, TOO_MANY, WRONG_PASSWORD,
 };
-use super::lease::{self, Renewer};
+use super::lease::Renewer;
 use super::limits::{SMALL_BYTES_MAX, STALL, UNREAD_SHARE};
 use super::maintenance::{self, SERVICE_UNKNOWN, SERVING};
 use super::metrics::Method;
@@ -222,9 +222,15 @@ impl Call {
     }
 
     async fn open(mut self, method: Method, kind: Streamed) -> Result<Response<Body>> {
-        if self.dialect == Dialect::Grpc && matches!(kind, Streamed::Watch | Streamed::KeepAlive) {
-            let brake = matches!(kind, Streamed::Watch).then(|| self.connection.brake.clone());
-            self.inlet.read_ahead(&self.routes.backlogs, brake);
+        match kind {
+            _ if self.dialect == Dialect::Json => {}
+            Streamed::Watch => {
+                let brake = self.connection.brake.clone();
+                self.inlet
+                    .read_ahead(&self.routes.watch_backlogs, Some(brake));
+            }
+            Streamed::KeepAlive => self.inlet.read_ahead(&self.routes.lease_backlogs, None),
+            Streamed::Range | Streamed::Observe | Streamed::Health | Streamed::Snapshot => {}
         }
         self.admit(method)?;
         let routes = Arc::clone(&self.routes);
@@ -281,10 +287,9 @@ impl Call {
         else {
             return Ok(None);
         };
-        let answer = Renewer(&self.routes.renewals, &self.connection.credential)
-            .begin(id)
-            .await?;
-        answer.await.unwrap_or(Err(GONE)).map(Some)
+        let (routes, credential) = (&self.routes, &self.connection.credential);
+        let renewer = Renewer::new(&routes.store, &routes.renewals, credential);
+        renewer.once(id).await.map(Some)
     }
 
     async fn serve(
@@ -309,12 +314,8 @@ impl Call {
                 if let Some(first) = first {
                     outlet.send(first).await?;
                 }
-                lease::keep_alive(
-                    Renewer(&routes.renewals, &credential),
-                    &mut self.inlet,
-                    outlet,
-                )
-                .await
+                let renewer = Renewer::new(store, &routes.renewals, &credential);
+                renewer.keep_alive(&mut self.inlet, outlet).await
             }
             Streamed::Watch => watch::serve(acting, hub, &mut self.inlet, outlet).await,
             Streamed::Observe => {

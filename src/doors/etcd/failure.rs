@@ -83,7 +83,7 @@ known! {
     NO_LEADER: Unavailable, "no leader";
     TIMED_OUT: Unavailable, "request timed out";
     REPLACED: Unavailable, "the keyspace was replaced";
-    TOO_FAR_AHEAD: Unavailable, "too many requests of this stream wait";
+    TOO_FAR_AHEAD: Unavailable, "no room for the requests of this stream";
     GONE: Canceled, "request canceled";
     STOPPED: Unavailable, "server stopped";
     EMPTY_USER: InvalidArgument, "user name is empty";

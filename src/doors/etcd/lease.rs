@@ -2,7 +2,7 @@
 
 use super::acting::{Acting, Credential, Source};
 use super::failure::{Failure, GONE, Result};
-use super::limits::{RENEWAL_COMMANDS_MAX, WIDE_RENEWERS_MAX};
+use super::limits::RENEWAL_COMMANDS_MAX;
 use super::protocol::messages::{
     Empty, HeaderResponse, LeaseGrantRequest, LeaseId, LeaseLeasesResponse, LeaseResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -11,7 +11,6 @@ use super::protocol::{Inlet, Outlet};
 use super::store::Store;
 use crate::room::Share;
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::join_all;
 use margay_client::QueryLevel;
 use margay_resources::kv::Refused;
@@ -19,40 +18,107 @@ use margay_resources::kv::{
     As, Attached, Authorize, Grant, GrantWithGrace, Leases, RENEWALS_MAX, Remaining, Renew,
     RenewAs, Revoke,
 };
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::mpsc;
 
-/// Renewals that are sent together. As many more may wait.
+/// Renewals that are sent together. As many more may wait, and a stream may have as many without an answer.
 pub(super) const UNDER_WAY_MAX: usize = RENEWAL_COMMANDS_MAX * RENEWALS_MAX;
-
-/// The streams of this process that may have that many under way.
-static WIDE: Semaphore = Semaphore::const_new(WIDE_RENEWERS_MAX);
 
 /// A renewal that waits for its command.
 pub(super) struct Renewal {
     id: i64,
     credential: Credential,
-    answer: oneshot::Sender<Result<LeaseResponse>>,
+    answers: mpsc::UnboundedSender<Answer>,
 }
 
-/// Where renewals wait, and for whom.
-#[derive(Clone, Copy)]
-pub(super) struct Renewer<'a>(
-    pub(super) &'a mpsc::Sender<Renewal>,
-    pub(super) &'a Credential,
-);
+/// What became of a renewal. It is small, because a client that does not read leaves thousands.
+type Answer = std::result::Result<Renewed, Box<Failure>>;
 
-impl Renewer<'_> {
-    pub(super) async fn begin(self, id: i64) -> Result<oneshot::Receiver<Result<LeaseResponse>>> {
-        let ((answer, answered), credential) = (oneshot::channel(), self.1.clone());
-        self.0
+struct Renewed {
+    id: i64,
+    ttl_seconds: u64,
+    revision: u64,
+}
+
+/// The renewals of one stream, which are answered in their order.
+pub(super) struct Renewer<'a> {
+    store: &'a Store,
+    renewals: &'a mpsc::Sender<Renewal>,
+    credential: &'a Credential,
+    sender: mpsc::UnboundedSender<Answer>,
+    answers: mpsc::UnboundedReceiver<Answer>,
+    /// Bounds that channel.
+    under_way: usize,
+}
+
+impl<'a> Renewer<'a> {
+    pub(super) fn new(
+        store: &'a Store,
+        renewals: &'a mpsc::Sender<Renewal>,
+        credential: &'a Credential,
+    ) -> Self {
+        let (sender, answers) = mpsc::unbounded_channel();
+        Self {
+            store,
+            renewals,
+            credential,
+            sender,
+            answers,
+            under_way: 0,
+        }
+    }
+
+    /// Renews one lease.
+    pub(super) async fn once(mut self, id: i64) -> Result<LeaseResponse> {
+        self.begin(id).await?;
+        let answer = self.answers.recv().await.ok_or(GONE)?;
+        self.response(answer)
+    }
+
+    /// Serves the stream. A client renews all its leases at once, and need not wait for one answer before the next.
+    pub(super) async fn keep_alive(mut self, inlet: &mut Inlet, outlet: &mut Outlet) -> Result<()> {
+        let mut is_open = true;
+        while is_open || self.under_way > 0 {
+            let has_room = is_open && self.under_way < UNDER_WAY_MAX;
+            tokio::select! {
+                biased;
+                mut next = self.answers.recv() => {
+                    while let Some(answer) = next {
+                        outlet.queue(self.response(answer)?).await?;
+                        next = self.answers.try_recv().ok();
+                    }
+                    outlet.flush().await?;
+                }
+                request = inlet.next::<LeaseId>(), if has_room => match request? {
+                    None => is_open = false,
+                    Some(LeaseId { id }) => self.begin(id).await?,
+                },
+            }
+        }
+        Ok(())
+    }
+
+    async fn begin(&mut self, id: i64) -> Result<()> {
+        let (credential, answers) = (self.credential.clone(), self.sender.clone());
+        self.under_way += 1;
+        let sent = self
+            .renewals
             .send(Renewal {
                 id,
                 credential,
-                answer,
+                answers,
             })
-            .await
-            .map_err(|_| GONE)?;
-        Ok(answered)
+            .await;
+        sent.map_err(|_| GONE)
+    }
+
+    fn response(&mut self, answer: Answer) -> Result<LeaseResponse> {
+        self.under_way -= 1;
+        let renewed = answer.map_err(|it| *it)?;
+        Ok(LeaseResponse {
+            header: self.store.header(renewed.revision),
+            id: renewed.id,
+            ttl: renewed.ttl_seconds.cast_signed(),
+        })
     }
 }
 
@@ -173,81 +239,25 @@ pub(super) async fn all(
     Ok(leases)
 }
 
-/// Serves one stream of renewals.
-pub(super) async fn keep_alive(
-    renewer: Renewer<'_>,
-    inlet: &mut Inlet,
-    outlet: &mut Outlet,
-) -> Result<()> {
-    let (mut answers, mut is_open) = (std::collections::VecDeque::new(), true);
-    let mut wide = None;
-    // A client renews all its leases at once, and need not wait for one answer before the next.
-    while is_open || !answers.is_empty() {
-        if answers.len() >= RENEWALS_MAX {
-            wide = wide.or_else(|| WIDE.try_acquire().ok());
-        } else if answers.is_empty() && wide.take().is_some() {
-            answers.shrink_to_fit();
-        }
-        let has_room =
-            is_open && answers.len() < wide.as_ref().map_or(RENEWALS_MAX, |_| UNDER_WAY_MAX);
-        let first = async {
-            let answer: &mut oneshot::Receiver<Result<LeaseResponse>> = answers.front_mut()?;
-            Some(answer.await)
-        };
-        tokio::select! {
-            biased;
-            Some(answer) = first => {
-                let mut next = Some(answer);
-                while let Some(Ok(Ok(response))) = next {
-                    outlet.queue(response).await?;
-                    answers.pop_front();
-                    next = answers.front_mut().and_then(FutureExt::now_or_never);
-                }
-                outlet.flush().await?;
-                next.map(|it| it.unwrap_or(Err(GONE))).transpose()?;
-            }
-            request = inlet.next::<LeaseId>(), if has_room => match request? {
-                None => is_open = false,
-                Some(LeaseId { id }) => answers.push_back(renewer.begin(id).await?),
-            },
-        }
-    }
-    Ok(())
-}
-
 /// Sends all renewals that wait at once, in as few commands as hold them, for as long as any can come.
 pub(super) async fn renew(store: &Store, mut renewals: mpsc::Receiver<Renewal>) {
     let mut batch = Vec::new();
     while renewals.recv_many(&mut batch, UNDER_WAY_MAX).await > 0 {
         // A lease whose client has gone must not be prolonged after an outage.
-        batch.retain(|it: &Renewal| !it.answer.is_closed());
-        let renewed = join_all(batch.chunks(RENEWALS_MAX).map(|it| renew_all(store, it))).await;
-        for (
-            at,
-            Renewal {
-                id,
-                credential,
-                answer,
-            },
-        ) in batch.drain(..).enumerate()
-        {
-            let response = renewed[at / RENEWALS_MAX]
-                .as_ref()
-                .map_err(Failure::clone)
-                .and_then(|(revision, ttls)| {
-                    let ttl = ttls
-                        .get(at % RENEWALS_MAX)
-                        .copied()
-                        .unwrap_or(Ok(0))?
-                        .cast_signed();
-                    store.used_tokens.note(credential.caller());
-                    Ok(LeaseResponse {
-                        header: store.header(*revision),
-                        id,
-                        ttl,
-                    })
-                });
-            let _ = answer.send(response);
+        batch.retain(|it: &Renewal| !it.answers.is_closed());
+        let commands = join_all(batch.chunks(RENEWALS_MAX).map(|it| renew_all(store, it))).await;
+        for (at, renewal) in batch.drain(..).enumerate() {
+            let command = commands[at / RENEWALS_MAX].as_ref().map_err(Failure::clone);
+            let answer = command.and_then(|(revision, ttls)| {
+                let ttl_seconds = ttls.get(at % RENEWALS_MAX).copied().unwrap_or(Ok(0))?;
+                store.used_tokens.note(renewal.credential.caller());
+                Ok(Renewed {
+                    id: renewal.id,
+                    ttl_seconds,
+                    revision: *revision,
+                })
+            });
+            let _ = renewal.answers.send(answer.map_err(Box::new));
         }
     }
 }

@@ -49,8 +49,8 @@ pub(super) const BACKLOG_UNPACED_BYTES: usize = 4 << 20;
 pub(super) const BACKLOG_BYTE_TIME: Duration = Duration::from_micros(1);
 /// A stream of watches or renewals that gets this far ahead ends, and its client opens another.
 pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
-/// All backlogs have this part of the budget to themselves, and room for two full ones at least.
-pub(super) const BACKLOG_SHARE: usize = 32;
+/// The backlogs of each kind have this part of the budget to themselves, and room for two full ones at least.
+pub(super) const BACKLOG_SHARE: usize = 64;
 /// After this many frames of open streams, a connection lets its calls take them.
 pub(super) const FRAMES_PER_TURN: usize = 256;
 /// One read of HTTP/2. With the frames of a turn, that stays below the 2,000 at which the library ends a connection.
@@ -105,8 +105,6 @@ pub(super) const JOINED_PUTS_GRACE: Duration = Duration::from_millis(50);
 
 /// Commands of renewals under way at once. After an outage, all leases are due together.
 pub(super) const RENEWAL_COMMANDS_MAX: usize = 8;
-/// Streams that may fill all those commands. Any other has one command's worth under way.
-pub(super) const WIDE_RENEWERS_MAX: usize = 8;
 
 /// Streams of one HTTP/2 connection. Its client waits before it opens more.
 pub(super) const CONNECTION_STREAMS_MAX: u32 = 8_192;

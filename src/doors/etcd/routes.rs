@@ -32,8 +32,9 @@ pub(super) struct Routes {
     pub(super) decoder: Decoder,
     pub(super) places: Arc<Places>,
     pub(super) unread: Unread,
-    /// Pays for the requests that wait in streams. Large requests cannot take it from renewals.
-    pub(super) backlogs: Room,
+    /// These pay for the requests that wait in streams. Nothing else can take the room of renewals.
+    pub(super) watch_backlogs: Room,
+    pub(super) lease_backlogs: Room,
     calls_max: usize,
     /// Becomes true when the door stops.
     pub(super) stopping: watch::Sender<bool>,
@@ -94,6 +95,7 @@ impl Routes {
         let places =
             Places::new(budget.connections(CONNECTIONS_MAX, store.threads.handles().count()));
         let calls = || Arc::new(Semaphore::new(calls_max));
+        let backlogs = || Room::new((budget.bytes() / BACKLOG_SHARE).max(2 * BACKLOG_BYTES_MAX));
         Self {
             store,
             decoder,
@@ -101,7 +103,8 @@ impl Routes {
             places,
             hub: Hub::new(budget),
             unread: Unread::default(),
-            backlogs: Room::new((budget.bytes() / BACKLOG_SHARE).max(2 * BACKLOG_BYTES_MAX)),
+            watch_backlogs: backlogs(),
+            lease_backlogs: backlogs(),
             stopping: watch::Sender::new(false),
             renewals,
             metrics: Metrics::new(),
@@ -177,7 +180,12 @@ impl Routes {
 
     fn metrics_text(&self) -> String {
         let used = |calls: &Semaphore| self.calls_max - calls.available_permits();
-        let rooms = [&self.store.room, &self.hub.room, &self.backlogs];
+        let rooms = [
+            &self.store.room,
+            &self.hub.room,
+            &self.watch_backlogs,
+            &self.lease_backlogs,
+        ];
         let buffered = rooms.map(Room::used_bytes).iter().sum::<usize>() + self.unread.all_bytes();
         let counts = [
             (

@@ -2,10 +2,13 @@
 
 use super::door::{Door, cluster};
 use super::grpc::{Grpc, Message};
+use crate::harness::{eventually, pass};
 use serde_json::json;
 use std::io::Write;
 use std::net::TcpStream;
 use std::time::Duration;
+
+const UNAVAILABLE: u8 = 14;
 
 #[test]
 fn bursts_of_renewals_and_of_watch_requests_are_answered_in_order() {
@@ -43,7 +46,6 @@ fn bursts_of_renewals_and_of_watch_requests_are_answered_in_order() {
 /// the answers would come late, too.
 #[test]
 fn renewals_that_pile_up_end_their_stream_and_hold_up_no_other() {
-    const UNAVAILABLE: u8 = 14;
     let cluster = cluster(1);
     let door = Door::start_with(
         &cluster,
@@ -61,7 +63,7 @@ fn renewals_that_pile_up_end_their_stream_and_hold_up_no_other() {
 
     // Streams that nobody reads give their room back when another lacks it.
     let mut stalled = [7 << 20, 7 << 20].map(flooded);
-    std::thread::sleep(Duration::from_secs(2));
+    pass(Duration::from_secs(2));
     assert_eq!(flooded(7 << 20).status().0, UNAVAILABLE);
     assert_eq!(stalled[0].status().0, UNAVAILABLE);
     let mut fresh = flooded(7 << 20);
@@ -69,6 +71,31 @@ fn renewals_that_pile_up_end_their_stream_and_hold_up_no_other() {
         assert!(fresh.receive().unwrap().number(3) > 0);
     }
     assert!(!door.process.printed().contains("a connection is ended"));
+}
+
+#[test]
+fn a_stream_whose_request_lacks_room_ends_so_that_its_client_resumes() {
+    let cluster = cluster(1);
+    let door = Door::start_with(
+        &cluster,
+        &cluster.endpoints(),
+        &["--memory-budget", "64MiB"],
+    );
+    let grpc = Grpc::connect(&door);
+    // Unfinished puts take the room, each size what the larger ones have left.
+    let mut puts = Vec::new();
+    for bytes in [vec![1 << 20; 12], vec![64 << 10; 40]].concat() {
+        let mut put = grpc.open("KV/Put");
+        put.send(&Message::of(vec![1; bytes]));
+        puts.push(put);
+        grpc.put("small", "moves the connection");
+    }
+    let code = eventually("a full room", || {
+        let mut watch = grpc.open("Watch/Watch");
+        watch.send(&Message::of(Message::of(vec![1; 100_000])));
+        watch.receive().err().map(|it| it.0).ok_or(())
+    });
+    assert_eq!(code, UNAVAILABLE);
 }
 
 #[test]

@@ -5,9 +5,9 @@ use super::messages::TxnRequest;
 use super::pacing::Brake;
 use super::{Dialect, Message, PREFIX_BYTES, transaction};
 use crate::decoding::Decoder;
-use crate::etcd::failure::{Code, Failure, GONE, Result, TOO_MANY_OPERATIONS};
+use crate::etcd::failure::{Code, Failure, GONE, Result, TOO_FAR_AHEAD, TOO_MANY_OPERATIONS};
 use crate::etcd::limits::{ITEM_BYTES, ITEMS_HERE_MAX, RequestLimits, SMALL_BYTES_MAX};
-use crate::room::{Room, Share};
+use crate::room::{Lack, Room, Share};
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -98,10 +98,15 @@ impl Inlet {
         let Some(body) = &mut self.body else {
             return Ok(());
         };
+        let is_stream = matches!(body, Source::Queued(_));
         match body.next().await? {
             None => self.body = None,
             Some(data) => {
-                self.share.grow(data.len())?;
+                match self.share.grow(data.len()) {
+                    // Only after this failure does a client resume the other watchers of its stream.
+                    Err(Lack::Taken) if is_stream => return Err(TOO_FAR_AHEAD),
+                    grown => grown?,
+                }
                 self.buffer.extend_from_slice(&data);
             }
         }

@@ -1,11 +1,11 @@
 # Three nodes on one host, each with a door for the clients of etcd. They have no TLS: whoever reaches their network
 # can do everything.
 #
-#   FOUND_UNTIL=$(date -u -d '1 hour' +%FT%TZ) docker compose up -d     # the first time
-#   docker compose up -d                                                # ever after
+#   echo FOUND_UNTIL=$(date -u -d '1 hour' +%FT%TZ) > .env     # once
+#   docker compose up -d
 #   etcdctl put greeting hello
 #
-# Without FOUND_UNTIL, a node refuses an empty volume. So lost volumes never turn into an empty store.
+# After that time, a node refuses an empty volume. So lost volumes never turn into an empty store.
 name: margay
 
 x-node: &node

@@ -73,10 +73,6 @@ fn nothing_is_founded_until_each_listed_node_consents() {
             "has passed".to_owned(),
         ),
         (
-            vec![found_until("2 days")],
-            "more than a day ahead".to_owned(),
-        ),
-        (
             vec![found_until("1 hour"), "cluster.name=test".to_owned()],
             "\"test\"".to_owned(),
         ),
@@ -123,6 +119,20 @@ fn a_founding_that_has_begun_is_finished_after_its_time() {
     .unwrap();
     await_members(&cluster.nodes);
     cluster.succeeds(&["health", "--wait"]);
+}
+
+#[test]
+fn a_time_far_ahead_stops_a_blank_node_and_no_member() {
+    let mut cluster = Cluster::founders(1);
+    let node = &mut cluster.nodes[0];
+    node.start();
+    await_members(std::slice::from_ref(node));
+    node.kill();
+    node.add_setting(&found_until("2 days"));
+    node.start();
+    demand_logged(node, "more than a day ahead");
+    node.wipe();
+    assert_eq!(node.command().output().unwrap().status.code(), Some(3));
 }
 
 #[test]

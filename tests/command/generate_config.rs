@@ -50,6 +50,10 @@ fn the_file_passes_the_check_and_an_open_door_needs_the_word_of_its_operator() {
             "comes from the other settings",
         ),
         ("gateway.listen=[::]:2379", "`etcd.listen` has this port"),
+        (
+            "cluster.found_until=9999-01-01T00:00:00Z",
+            "more than a day ahead",
+        ),
         ("cluster.nodes=a,a", "named twice"),
         ("memory.limit=400MiB", "leave the node"),
     ] {
@@ -80,17 +84,18 @@ fn variables_and_yaml_give_the_same_file_which_waits_for_the_import() {
         "etcd.listen = \"10.0.0.1:2379,127.0.0.1:2379\"",
         "etcd.create = false",
         "'--key-file=/a b.key' --trusted-ca-file=/ca.crt --tls-min-version=TLS1.2 --client-cert-auth",
-        "# snapshot-count has no equal",
-        "no equal for http://127.0.0.1:4001",
+        "# snapshot-count has no equivalent",
+        "no equivalent for http://127.0.0.1:4001",
     ] {
         assert!(one.stdout.contains(words), "{words}: {one:?}");
     }
-    from_etcd(
-        folder.path(),
-        "ETCD_LISTEN_CLIENT_URLS=http://${IP}:2379",
-        &[],
-    )
-    .fails_with(3, &["${IP}"]);
+    for (settings, words) in [
+        ("ETCD_LISTEN_CLIENT_URLS=http://${IP}:2379", "${IP}"),
+        ("ETCD_CONFIG_FILE=/etcd.yml", "/etcd.yml"),
+        ("DAEMON_ARGS='--cert-file /a.crt'", "DAEMON_ARGS"),
+    ] {
+        from_etcd(folder.path(), settings, &[]).fails_with(3, &[words]);
+    }
 }
 
 #[test]
@@ -104,7 +109,11 @@ fn a_store_or_a_certificate_that_would_not_fit_is_named_before_the_move() {
             &["--nodes", "a", "--etcd-data", text(&snapshot)],
         )
     };
-    assert!(check("ETCD_NAME=a").succeeds().contains("the store has"));
+    assert!(
+        check("ETCD_NAME=a")
+            .succeeds()
+            .contains("the store will take")
+    );
     check("ETCD_QUOTA_BACKEND_BYTES=1000").fails_with(10, &["quota-backend-bytes"]);
     check("ETCD_LISTEN_CLIENT_URLS=https://127.0.0.1:2379\nETCD_CERT_FILE=/none.crt\nETCD_KEY_FILE=/none.key")
         .fails_with(10, &["/none."]);
@@ -134,4 +143,14 @@ fn a_step_that_is_repeated_if_missing_changes_nothing() {
         });
         assert_eq!(first, second);
     }
+    let other_host = [
+        "certs",
+        "node",
+        text(&certs),
+        "n1",
+        "--hosts",
+        "n1,n9",
+        "--if-missing",
+    ];
+    margay(&other_host).fails_with(3, &["not for n9"]);
 }

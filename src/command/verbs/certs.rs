@@ -5,7 +5,7 @@ use crate::terminal::shell_word::quoted;
 use crate::terminal::{Console, Globals, Outcome, file_failure};
 use clap::{Args, Subcommand, value_parser};
 use margay_engine::codes::{Code, Exit, Failure, program};
-use margay_tls::issue::Issued;
+use margay_tls::issue::{Authority, Issued};
 use margay_tls::{Credentials, Files, Usage, client_fault};
 use serde::Serialize;
 use std::net::IpAddr;
@@ -107,9 +107,9 @@ impl Certs {
                 folder,
                 if_missing: true,
                 ..
-            } if keeps(console, folder, AUTHORITY) => Ok(Exit::Done),
+            } if keeps(console, (folder, AUTHORITY), cluster, &[])? => Ok(Exit::Done),
             Action::Node(it) | Action::Client(it)
-                if it.if_missing && keeps(console, &it.folder, &it.name) =>
+                if it.if_missing && keeps(console, (&it.folder, &it.name), cluster, &it.hosts)? =>
             {
                 Ok(Exit::Done)
             }
@@ -124,15 +124,40 @@ impl Certs {
     }
 }
 
-/// Says so if both files of this name exist.
-fn keeps(console: &Console, folder: &Path, name: &str) -> bool {
-    let [cert, key] = CertificateFolder(folder.into()).files(name);
-    let exists = cert.is_file() && key.is_file();
-    if exists {
-        let report = serde_json::json!({"changed": false, "cert": cert.to_string_lossy()});
-        console.result(&report, |_| format!("{} exists already", cert.display()));
+/// Says so if a certificate of this name exists. It must be for this cluster and these hosts.
+fn keeps(
+    console: &Console,
+    (folder, name): (&Path, &str),
+    cluster: Option<&str>,
+    hosts: &[String],
+) -> Result<bool, Failure> {
+    let folder = CertificateFolder(folder.into());
+    let ([cert, key], [ca, ca_key]) = (folder.files(name), folder.files(AUTHORITY));
+    if folder.taken(name).is_none() {
+        return Ok(false);
     }
-    exists
+    let authority = Authority::read(&ca, &ca_key).map_err(|it| file_failure(&it))?;
+    let mut unlike = cluster
+        .zip(authority.cluster())
+        .filter(|it| it.0 != it.1)
+        .map(|it| it.0);
+    if name != AUTHORITY {
+        let own = Credentials::read(&Files::new(Some(ca), cert.clone(), key), Usage::Client);
+        let own = own.map_err(|it| file_failure(&it))?;
+        let mut lacking = hosts
+            .iter()
+            .filter(|it| !own.certificate().hosts().contains(it));
+        unlike = unlike.or(lacking.next().map(String::as_str));
+    }
+    if let Some(wanted) = unlike {
+        return Err(Failure::new(Code::CertificateNotMade)
+            .with("file", cert.display())
+            .with("reason", format!("it exists, and is not for {wanted}"))
+            .remedy("--renew gives it other hosts; another cluster needs another folder"));
+    }
+    let report = serde_json::json!({"changed": false, "cert": cert.to_string_lossy()});
+    console.result(&report, |_| format!("{} exists already", cert.display()));
+    Ok(true)
 }
 
 /// What was checked, for programs.

@@ -55,7 +55,7 @@ pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
         }
         "v3" => (
             StatusCode::METHOD_NOT_ALLOWED,
-            json!({"code": 12, "message": "use POST; WebSocket is not offered"}),
+            json!({"code": 12, "message": "use POST, at an address for clients; WebSocket is not offered"}),
         ),
         _ => (
             StatusCode::NOT_FOUND,

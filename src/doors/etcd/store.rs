@@ -165,10 +165,11 @@ impl Store {
         self.members.as_ref()?.trouble()
     }
 
-    /// Fails with that reason.
+    /// The check of `etcdctl endpoint health`, by which scripts decide whether to stop another node.
     pub(super) fn demand_health(&self) -> Result<()> {
-        self.trouble().map_or(Ok(()), |why| {
-            let text = format!("this member is not healthy: {why}");
+        let trouble = self.members.as_ref().and_then(|it| it.any_trouble());
+        trouble.map_or(Ok(()), |why| {
+            let text = format!("not healthy: {why}");
             Err(Failure::new(Code::Unavailable, text))
         })
     }

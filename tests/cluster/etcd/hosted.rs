@@ -117,6 +117,24 @@ fn the_members_are_the_nodes_and_each_is_as_healthy_as_its_replica() {
 }
 
 #[test]
+fn the_check_of_etcdctl_fails_for_a_dead_voter_without_a_door() {
+    let (mut cluster, doors) = founders(3);
+    cluster.nodes[2].add_setting("etcd.listen=off");
+    cluster.nodes.iter_mut().for_each(Node::start);
+    let health = json!({"key": base64("health")});
+    call(&doors[0], "kv/range", &health);
+    assert_eq!(members(&doors[0]).len(), 2);
+    cluster.nodes[2].kill();
+    eventually("a failed check", || {
+        let read = post(&doors[0], "kv/range", &health);
+        read.err().filter(|it| it.contains("node 3")).ok_or(())
+    });
+    doors[0].says("/readyz", 200, "ok");
+    cluster.nodes[2].start();
+    call(&doors[0], "kv/range", &health);
+}
+
+#[test]
 fn a_door_waits_for_its_port_and_its_import_and_comes_back_while_its_node_goes_on() {
     let (mut cluster, doors) = founders(1);
     let (door, second, metrics) = (&doors[0], Http::draw(), Http::draw());
@@ -127,7 +145,7 @@ fn a_door_waits_for_its_port_and_its_import_and_comes_back_while_its_node_goes_o
         "etcd.options=--listen-metrics {} --auto-compaction-retention 1s",
         metrics.address
     ));
-    node.add_setting("etcd.create=false");
+    // The port may be that of an etcd, so no empty store is made for its clients.
     node.start();
     demand_logged(node, "margay restore --from");
     assert!(door.get("/livez").is_err());

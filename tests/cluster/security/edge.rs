@@ -411,7 +411,10 @@ fn a_door_and_a_gateway_with_the_key_of_their_node_give_callers_only_their_own_r
     );
 
     cluster.nodes[0].kill();
-    cluster.nodes[0].add_setting("gateway.options=--insecure");
+    let [_, cert, key] = certs.files("node");
+    cluster.nodes[0].add_setting(&format!(
+        "gateway.options=--insecure --tls-cert {cert} --tls-key {key}"
+    ));
     let refused = cluster.nodes[0].command().output().unwrap();
     assert!(
         super::printed(&refused).contains("all rights of the node"),

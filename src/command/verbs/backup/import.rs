@@ -32,9 +32,16 @@ pub(super) struct Summary {
     bytes_max: u64,
     #[serde(skip)]
     keeps_revision: bool,
+    #[serde(skip)]
+    voters: usize,
 }
 
 impl Summary {
+    /// The members of that etcd that have voted.
+    pub(super) const fn voters(&self) -> usize {
+        self.voters
+    }
+
     fn contents(&self) -> String {
         let count =
             |number: u64, noun| counted(usize::try_from(number).unwrap_or(usize::MAX), noun);
@@ -88,11 +95,11 @@ pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The size that a store would have here. Its etcd may run, which can disturb the reading but nothing else.
+/// What an import would make of a file. Its etcd may run, which can disturb the reading but nothing else.
 ///
 /// # Errors
 /// The file cannot be imported.
-pub(in crate::verbs) fn size_of_import(console: &Console, path: &Path) -> Result<u64, Failure> {
+pub(in crate::verbs) fn try_import(console: &Console, path: &Path) -> Result<Imported, Failure> {
     let path = &file_of(path).unwrap_or_else(|| path.to_owned());
     let read = || {
         let file = SnapshotFile::open(File::open(path)?)?;
@@ -102,7 +109,7 @@ pub(in crate::verbs) fn size_of_import(console: &Console, path: &Path) -> Result
         if log.is_some_and(|it| it.has_v2_keys) {
             console.warn(V2_KEYS);
         }
-        Ok(file.import(true)?.bytes)
+        file.import(true)
     };
     read().map_err(|error: SnapshotError| {
         failure(path, &error)
@@ -180,6 +187,7 @@ fn import(
         bytes: it.bytes,
         bytes_max: it.bytes_max,
         keeps_revision,
+        voters: it.voters,
     };
     Ok((it, summary))
 }

@@ -10,6 +10,10 @@ use std::path::{Path, PathBuf};
 pub(super) enum Summary {}
 
 impl Summary {
+    pub(super) const fn voters(&self) -> usize {
+        0
+    }
+
     pub(super) fn outcome(&self) -> String {
         match *self {}
     }

@@ -44,7 +44,7 @@ mod target;
 mod verify;
 
 #[cfg(feature = "etcd")]
-pub(super) use import::size_of_import;
+pub(super) use import::try_import;
 
 use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};

@@ -71,12 +71,12 @@ pub(super) fn find(
 
 impl Found {
     /// A keyspace of one group, whose state is in no backup.
-    pub(super) fn imported(name: &str, cluster: String) -> Self {
+    pub(super) fn imported(name: &str, cluster: String, replicas: usize) -> Self {
         let keyspace = SavedKeyspace {
             name: name.to_owned(),
             machine: String::new(),
             created: 0,
-            replicas: 0,
+            replicas,
             keys: Some(Keys::FirstGroup),
             all_groups: Vec::new(),
             groups: Vec::new(),

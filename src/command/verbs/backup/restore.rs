@@ -249,7 +249,7 @@ impl Restore {
             let nodes = Nodes::find(globals)?;
             let (source, summary) = import::read(console, &file, self.keep_revision)?;
             let name = self.keyspace.first().map_or("etcd", String::as_str);
-            let found = Found::imported(name, nodes.map.cluster.to_string());
+            let found = Found::imported(name, nodes.map.cluster.to_string(), summary.voters());
             let job = self.prepare(found, vec![Some(source)], &nodes)?;
             return Ok((nodes, vec![job], Some(summary)));
         }

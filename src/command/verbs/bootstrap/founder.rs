@@ -17,6 +17,7 @@ use std::time::Duration;
 
 /// A later time would be a permission that never ends.
 const AHEAD_SECONDS_MAX: u64 = 24 * 60 * 60;
+pub(in crate::verbs) const FAR_AHEAD: &str = "`cluster.found_until` is more than a day ahead";
 const ATTEMPT_TIME: Duration = Duration::from_secs(5);
 const LOOK_TIME: Duration = Duration::from_secs(1);
 
@@ -26,11 +27,16 @@ const LOOK_TIME: Duration = Duration::from_secs(1);
 /// Why it does not.
 pub(in crate::verbs) fn demand_open(until_seconds: Option<u64>) -> Result<(), &'static str> {
     let until_seconds = until_seconds.ok_or("`cluster.found_until` is not set")?;
-    match until_seconds.saturating_sub(margay_tls::unix_seconds()) {
-        0 => Err("`cluster.found_until` has passed"),
-        1..=AHEAD_SECONDS_MAX => Ok(()),
-        _ => Err("`cluster.found_until` is more than a day ahead, so it permits nothing yet"),
+    match until_seconds > margay_tls::unix_seconds() {
+        _ if is_far_ahead(until_seconds) => Err(FAR_AHEAD),
+        true => Ok(()),
+        false => Err("`cluster.found_until` has passed"),
     }
+}
+
+/// Such a time permits nothing now, but would on its last day.
+pub(in crate::verbs) fn is_far_ahead(until_seconds: u64) -> bool {
+    until_seconds > margay_tls::unix_seconds() + AHEAD_SECONDS_MAX
 }
 
 /// The founding of one cluster, as one of its nodes sees it.
@@ -74,7 +80,8 @@ impl Founder {
             );
         }
         let genesis = bootstrap.genesis(&candidates)?;
-        demand_blank_or_same(&candidates, &genesis)?;
+        let other = "if this node never was a member, and that cluster is yours: margay node join";
+        demand_blank_or_same(&candidates, &genesis).map_err(|it| it.remedy(other))?;
         if candidates
             .iter()
             .all(|it| it.info.formation == Formation::Blank)

@@ -54,17 +54,24 @@ pub(in crate::verbs) fn provide_for_node(
             false => Ok(()),
         };
     }
-    if !may_create || !has_all_keyspaces(map, globals.deadline()) {
-        return Err(missing("it is missing").remedy(format!(
-            "margay restore --from PATH, or for an empty store: margay keyspace create {name} --machine {MACHINE}"
-        )));
-    }
     // Who runs five members of etcd wants to survive the loss of two.
     let replicas = if map.nodes.len() >= usize::from(REPLICAS_MAX) {
         REPLICAS_MAX
     } else {
         0
     };
+    if !may_create || !has_all_keyspaces(map, globals.deadline()) {
+        let option = if replicas > 0 {
+            format!(" --replicas {replicas}")
+        } else {
+            String::new()
+        };
+        let reason = "it is missing, and is created only with `etcd.create`, at a founding, and if the port was free";
+        return Err(missing(reason).remedy(format!(
+            "margay restore --from PATH, or for an empty store: \
+             margay keyspace create {name} --machine {MACHINE}{option}"
+        )));
+    }
     if create(globals, map, name, replicas)? {
         tracing::info!(keyspace = name, machine = MACHINE, "created the keyspace");
     }

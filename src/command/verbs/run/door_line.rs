@@ -7,7 +7,7 @@ use clap::{Args, Parser};
 use margay_doors::Budget;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::{DoorConfig, HttpTls, SecurityConfig, SecurityMode};
-use margay_tls::{Credentials, Usage};
+use margay_tls::{Credentials, Files, Usage};
 use std::fmt::Display;
 
 /// The node gives these.
@@ -62,12 +62,12 @@ impl DoorLine {
             "--listen",
             Vec::from_iter(door.listen.iter().map(ToString::to_string)).join(","),
         );
-        let has_node_key = security.is_some() && !line.has("--tls-cert");
         match security {
             Some(security) => line.add_tls(security),
             None => line.add("--tls", "off"),
         }
-        let admission = line.read(door)?;
+        let (globals, admission) = line.read(door)?;
+        let has_node_key = is_of_node(&globals)?;
         for address in &door.listen {
             let allowed = admission.allow(*address);
             allowed.map_err(|it| it.remedy(format!("these options go into `{verb}.options`")))?;
@@ -75,7 +75,7 @@ impl DoorLine {
         let is_gateway = line.etcd.is_none();
         if trusts_cluster(&admission, security)? || (is_gateway && has_node_key) {
             if !line.has("--trusted-ca-file") {
-                let reason = "callers would get all rights of the node: add --trusted-ca-file, or another --tls-cert";
+                let reason = "callers would get all rights of the node: add --trusted-ca-file or a client's --tls-cert";
                 return Err(line.refused(reason));
             }
             line.add_switch("--caller-roles");
@@ -134,13 +134,21 @@ impl DoorLine {
     }
 
     /// Parses the words so far.
-    fn read(&mut self, door: &DoorConfig) -> Result<Admission, Failure> {
+    fn read(&mut self, door: &DoorConfig) -> Result<(Globals, Admission), Failure> {
         if self.verb() == "gateway" {
-            return Ok(self.parse::<Gateway>()?.into_admission());
+            if door.listen.len() > 1 {
+                let failure = Failure::new(Code::ValueRefused).with("setting", "gateway.listen");
+                return Err(failure.with("reason", "a gateway listens on one address"));
+            }
+            let Typed { globals, verb } = self.parse::<Gateway>()?;
+            return Ok((globals, verb.into_admission()));
         }
         #[cfg(feature = "etcd")]
         {
-            let options = self.parse::<crate::verbs::etcd::options::DoorOptions>()?;
+            let Typed {
+                globals,
+                verb: options,
+            } = self.parse::<crate::verbs::etcd::options::DoorOptions>()?;
             options.retention()?;
             let scheme = if self.has("--cert-file") {
                 "https"
@@ -154,19 +162,18 @@ impl DoorLine {
                 (None, None) => format!("{scheme}://{}", door.listen[0]),
             };
             self.etcd = Some((options.keyspace().to_owned(), url));
-            Ok(options.admission)
+            Ok((globals, options.admission))
         }
         #[cfg(not(feature = "etcd"))]
         Err(self.refused(format!("this binary has no door for {:?}", door.listen)))
     }
 
-    fn parse<V: Args>(&self) -> Result<V, Failure> {
-        let typed = Typed::<V>::try_parse_from(&self.words).map_err(|error| {
+    fn parse<V: Args>(&self) -> Result<Typed<V>, Failure> {
+        Typed::<V>::try_parse_from(&self.words).map_err(|error| {
             let text = error.to_string();
             let reason = text.split("\n\n").next().unwrap_or_default();
             self.refused(reason.trim_start_matches("error: "))
-        })?;
-        Ok(typed.verb)
+        })
     }
 
     fn has(&self, flag: &str) -> bool {
@@ -193,6 +200,21 @@ impl DoorLine {
             .with("reason", reason)
             .remedy(format!("margay {verb} --help   lists the options"))
     }
+}
+
+/// Is its certificate towards the cluster that of any node, which may do everything?
+fn is_of_node(globals: &Globals) -> Result<bool, Failure> {
+    let typed = globals.tls.typed();
+    let Some(certificate) = typed.certificate else {
+        return Ok(false);
+    };
+    let files = Files::new(
+        typed.authorities,
+        certificate,
+        typed.key.unwrap_or_default(),
+    );
+    let own = Credentials::read(&files, Usage::Client).map_err(|it| file_failure(&it))?;
+    Ok(own.certificate().cluster().is_some())
 }
 
 /// Do the certificates of the cluster open this door?

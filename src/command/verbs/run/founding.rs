@@ -4,7 +4,7 @@ use super::waiting::Waiting;
 use crate::local::data_directory::{demand_formatted, failed};
 use crate::local::identity;
 use crate::terminal::{Console, Globals};
-use crate::verbs::bootstrap::founder::{Founder, demand_open};
+use crate::verbs::bootstrap::founder::{FAR_AHEAD, Founder, demand_open, is_far_ahead};
 use crate::verbs::format;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::Config;
@@ -29,6 +29,16 @@ impl Founding {
         let Some(founding) = &config.services.founding else {
             return Ok(None);
         };
+        if founding.until_seconds.is_some_and(is_far_ahead) {
+            let remedy = "correct that time or the clock, or blank nodes may found a cluster on its last day";
+            // A member whose clock has been reset must still start.
+            if !identity::read(&config.data).is_ok_and(|it| !it.cluster.is_zero()) {
+                let failure =
+                    Failure::new(Code::ValueRefused).with("setting", "cluster.found_until");
+                return Err(failure.with("reason", FAR_AHEAD).remedy(remedy));
+            }
+            tracing::warn!(code = %Code::DoubtfulValue, "{FAR_AHEAD}: {remedy}");
+        }
         Ok(Some(Self {
             founder: Founder::new(founding)?,
             until_seconds: founding.until_seconds,
@@ -63,6 +73,7 @@ impl Founding {
     pub(super) fn found(&self, data: &Path, globals: &Globals) {
         let console = Console::new(globals);
         let mut waiting = Waiting::new(Code::FoundingWaits, "this node stays blank".to_owned());
+        waiting.begin();
         loop {
             let attempt = match identity::read(data) {
                 Ok(node) if !node.cluster.is_zero() => return,

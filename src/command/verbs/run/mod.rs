@@ -188,10 +188,12 @@ impl Start {
     /// The first line of output. It says which node starts, and to which cluster it belongs.
     fn greeting(&self) -> String {
         let node = &self.node;
+        let founding = self.config.services.founding.as_ref();
+        let awaited = founding.map_or("a bootstrap", |_| "the nodes of `cluster.nodes`");
         let role = if node.logs.is_empty() {
-            "blank: creates its logs, then waits for a bootstrap".to_owned()
+            format!("blank: creates its logs, then waits for {awaited}")
         } else if node.cluster.is_zero() {
-            "blank: waits for a bootstrap".to_owned()
+            format!("blank: waits for {awaited}")
         } else {
             let (number, name) = (node.node, &node.cluster_name);
             format!("node {number} of cluster {name} {}", node.cluster)

@@ -78,7 +78,7 @@ impl Services {
                 .map(|_| left_bytes)
                 .or(config.memory_limit_bytes),
             #[cfg(feature = "etcd")]
-            creates_store: config.services.creates_store,
+            creates_store: config.services.creates_store && !is_port_taken(config),
             lines,
         })
     }
@@ -163,6 +163,16 @@ impl Services {
         Ok((map.cluster == node.cluster)
             .then(|| line.words(node.node, &address, &node.cluster_name)))
     }
+}
+
+/// An etcd may be serving there. Its clients must not find an empty store when it stops.
+#[cfg(feature = "etcd")]
+fn is_port_taken(config: &Config) -> bool {
+    let mut addresses = config.services.etcd.iter().flat_map(|it| &it.listen);
+    addresses.any(|it| {
+        margay_node::runtime::listen(*it)
+            .is_err_and(|it| it.kind() == std::io::ErrorKind::AddrInUse)
+    })
 }
 
 /// Starts a thread off the cores of the shards. Its child processes stay off them, too.

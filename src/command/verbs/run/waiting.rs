@@ -25,20 +25,29 @@ impl Waiting {
         }
     }
 
+    /// The wait begins now, unless it has begun. Returns whether it is still too short to tell of.
+    pub(super) fn begin(&mut self) -> bool {
+        let silence = self.silence.get_or_insert(Deadline::after(SILENT_TIME));
+        silence.left().is_some()
+    }
+
     pub(super) fn tell(&mut self, failure: &Failure) {
-        if self
-            .silence
-            .get_or_insert(Deadline::after(SILENT_TIME))
-            .left()
-            .is_some()
-        {
+        if self.begin() {
             return;
         }
-        let advice = Vec::from_iter(failure.remedies()).join(" ");
-        let text = format!("{}: {}; {advice}", failure.code().title(), failure.known());
+        // These two titles are for an operator who has asked one node or a cluster.
+        let title = match failure.code() {
+            code if code == Code::Refused => String::new(),
+            code if code == Code::NodeNotBlank => "a listed node is a member already: ".to_owned(),
+            code => format!("{}: ", code.title()),
+        };
+        let remedies = failure
+            .remedies()
+            .map(|it| format!("; {}", it.trim_end_matches([',', ';'])));
+        let text = title + &failure.known() + &String::from_iter(remedies);
         let is_old = |(told, until): &(String, Deadline)| *told == text && until.left().is_some();
         if !self.told.as_ref().is_some_and(is_old) {
-            tracing::warn!(code = %self.code, "{}: {}", self.what, text.trim_end_matches("; "));
+            tracing::warn!(code = %self.code, "{}: {}", self.what, text);
             self.told = Some((text, Deadline::after(REPEAT_AFTER)));
         }
     }

@@ -84,6 +84,15 @@ impl List {
         })
     }
 
+    /// The members of a group that are not among [`Self::doors`].
+    pub(super) fn unlisted(&self, own: NodeId, group: GroupId) -> Vec<Place> {
+        let members = self.map.group(group).into_iter().flat_map(|it| &it.members);
+        let unlisted = members.filter(|node| !self.doors(own).any(|it| it.0 == **node));
+        unlisted
+            .filter_map(|it| self.place_of(*it, group))
+            .collect()
+    }
+
     /// Each node with a door that a client of this one can reach, with its name and that URL.
     pub(super) fn doors(&self, own: NodeId) -> impl Iterator<Item = (NodeId, &str, String)> {
         let model = self.map.node(own).zip(self.told.get(&own));

@@ -14,6 +14,7 @@ use margay_client::operator::{Deadline, OperatorError, ask_leader};
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{GroupTransfer, Intent, MemberType, Transferred};
 use replica::{Replica, ReplicaView};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -30,6 +31,8 @@ pub(super) struct Members {
 struct Known {
     list: List,
     replica: ReplicaView,
+    /// What is wrong with a replica on a node that is not listed.
+    unlisted_trouble: Option<String>,
     /// The group of the store, and an index that its leader has lately applied.
     store: (GroupId, Option<Index>),
 }
@@ -47,6 +50,7 @@ impl Members {
             known: Mutex::new(Known {
                 list: list.clone(),
                 replica: ReplicaView::default(),
+                unlisted_trouble: Some("the replicas were not asked yet".to_owned()),
                 store: (group, None),
             }),
         });
@@ -57,6 +61,24 @@ impl Members {
             drop(known);
             let view = replica.look(place, store);
             it.known().replica = view;
+        })?;
+        let mut unlisted: BTreeMap<NodeId, Replica> = BTreeMap::new();
+        members.repeat("unlisted", REPLICA_PAUSE, move |it| {
+            let known = it.known();
+            let (places, store) = (known.list.unlisted(own, known.store.0), known.store);
+            drop(known);
+            let trouble = places.into_iter().find_map(|place| {
+                let node = place.node;
+                let why = unlisted
+                    .entry(node)
+                    .or_default()
+                    .look(Some(place), store)
+                    .trouble?;
+                Some(format!(
+                    "the replica on node {node} is no listed member, and not healthy: {why}"
+                ))
+            });
+            it.known().unlisted_trouble = trouble;
         })?;
         members.repeat("members", LIST_PAUSE, move |it| {
             list.refresh(own, &endpoints);
@@ -93,6 +115,12 @@ impl Members {
     /// Why the cluster cannot count on this node for the store, if it cannot.
     pub(super) fn trouble(&self) -> Option<String> {
         self.known().replica.trouble.clone()
+    }
+
+    /// The same, or why it cannot count on a replica that no member stands for. A check of all members would miss it.
+    pub(super) fn any_trouble(&self) -> Option<String> {
+        self.trouble()
+            .or_else(|| self.known().unlisted_trouble.clone())
     }
 
     pub(super) fn replica(&self) -> ReplicaView {

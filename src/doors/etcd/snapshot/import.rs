@@ -3,8 +3,8 @@
 use super::member_log::Applied;
 use super::reader::{Reader, Result, SnapshotError, damaged};
 use super::{
-    ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
-    USERS, read_key,
+    ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, MEMBERS,
+    META, ROLES, USERS, read_key,
 };
 use crate::etcd::protocol::accounts::{StoredLease, StoredRole, StoredUser};
 use crate::etcd::protocol::messages::{AlarmMember, KeyValue};
@@ -54,6 +54,8 @@ pub struct Imported {
     pub users: u64,
     /// The number of roles.
     pub roles: u64,
+    /// The number of members of its cluster that vote. The snapshot of a door has none.
+    pub voters: usize,
     /// Whether callers must log in.
     pub is_auth_enabled: bool,
     /// The size of the store, as it counts towards its limit.
@@ -213,7 +215,16 @@ impl<F: Read + Seek> SnapshotFile<F> {
             .freeze()
             .expect("it has not stopped");
         let (bytes_max, has_hash) = (limits.bytes_max, self.has_hash);
+        let is_learner = |member: &[u8]| {
+            serde_json::from_slice(member)
+                .is_ok_and(|it: serde_json::Value| it["isLearner"] == true)
+        };
         Ok(Imported {
+            voters: self
+                .small(MEMBERS)?
+                .values()
+                .filter(|it| !is_learner(it))
+                .count(),
             state,
             revision,
             compacted,

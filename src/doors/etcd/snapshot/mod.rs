@@ -10,6 +10,7 @@
 //! | `key` | revision, `_`, number of the change, and `t` for a deletion | the pair |
 //! | `meta` | `finishedCompactRev`, `scheduledCompactRev` | a revision, written like a key of `key` |
 //! | `lease` | id | id, time to live, what was left of it |
+//! | `members` | id | the member, as JSON |
 //! | `auth` | `authEnabled`, `authRevision` | a byte, a number |
 //! | `authUsers`, `authRoles` | name | the user, the role |
 //!
@@ -38,6 +39,7 @@ const LEASES: &str = "lease";
 const AUTH: &str = "auth";
 const USERS: &str = "authUsers";
 const ROLES: &str = "authRoles";
+const MEMBERS: &str = "members";
 const ALARMS: &str = "alarm";
 
 /// The keys of `meta` that have a compacted revision. A compaction that is only scheduled counts, too.

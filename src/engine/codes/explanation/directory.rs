@@ -18,7 +18,8 @@ pub(super) const DIRECTORY_LOCKED: Explanation = Explanation {
 };
 
 pub(super) const NOT_FORMATTED: Explanation = Explanation {
-    meaning: "The data directory does not exist or has no manifest, so there is no node in it.",
+    meaning: "The data directory does not exist or has no manifest, so there is no node in it. `run` formats it only \
+              before `cluster.found_until`, and never under systemd.",
     danger: "If there used to be a node here, its disk is probably not mounted. Formatting would create a different \
              node, which has none of the old one's data.",
     done: "Changed nothing.",

@@ -47,7 +47,7 @@ pub(super) const DOOR_DOWN: Explanation = Explanation {
     danger: "Its clients must use another host. The replicas of the node go on.",
     done: "Tries again and again, with pauses of up to 8 seconds.",
     remedy: "Free a port that is taken. Restore or create a keyspace that is missing: the door then starts by itself. \
-             If the kernel has killed the process, raise `--memory-budget` in its options or the limit of the node.",
+             If the kernel has killed the process, lower `--memory-budget` in its options, or add memory.",
     avoid: "Do not create an empty keyspace in the place of one that you mean to restore.",
     concerns: &[
         "etcd.listen",

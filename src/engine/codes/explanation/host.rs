@@ -140,13 +140,15 @@ pub(super) const FEWER_SHARDS: Explanation = Explanation {
 
 pub(super) const FOUNDING_WAITS: Explanation = Explanation {
     meaning: "This node is blank, and has `cluster.nodes`. A cluster is founded when all these nodes run, are blank, \
-              have the same name and list, and `cluster.found_until` has passed on none. The line says what lacks.",
+              have the same name and list, and `cluster.found_until` has not passed on any. The log line \
+              says what is missing.",
     danger: "None. A blank node has no data and no vote.",
     done: "Asks the nodes again and again. It never takes the place of a member by itself.",
     remedy: "For a new cluster, start all nodes with the same settings, or run `margay bootstrap`. If the cluster \
              exists, mount the disk of this node; if that is lost, run `margay node replace`. A node that is not in \
-             the list needs `margay node join`. If a disk was lost while the cluster was being founded, format all.",
-    avoid: "Do not move `cluster.found_until` on while disks are missing: blank nodes would found an empty cluster.",
+             the list needs `margay node join`. If a disk was lost before the cluster ever held data, empty the \
+             directories of all nodes, and begin again.",
+    avoid: "Do not extend `cluster.found_until` while disks are missing: blank nodes would found an empty cluster.",
     concerns: &[
         "cluster.name",
         "cluster.nodes",

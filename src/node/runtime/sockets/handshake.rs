@@ -150,6 +150,9 @@ fn whose_directory(code: Code, hello: &Hello, me: &Identity) -> String {
         (true, false) => {
             format!("the cluster does not know node incarnation {other}, or has replaced it")
         }
+        (false, false) if !wanted.is_zero() && wanted != own && me.cluster.is_zero() => {
+            format!("it expects node incarnation {wanted} here, but this is {own}, a blank node")
+        }
         (false, false) if !wanted.is_zero() && wanted != own => {
             format!("it expects node incarnation {wanted} here, but this is {own}; {REMEDY}")
         }

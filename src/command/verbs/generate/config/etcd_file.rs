@@ -23,7 +23,9 @@ pub(super) fn read(bytes: &[u8]) -> Result<Flags, String> {
         .replace('\r', "\n");
     let text = text.trim_start_matches('\u{feff}');
     let has_variables = text.lines().filter_map(assignment).any(|(name, value)| {
-        name.starts_with(PREFIX) || (name == "Environment" && value.contains(PREFIX))
+        name.starts_with(PREFIX)
+            || value.contains("--")
+            || (name == "Environment" && value.contains(PREFIX))
     });
     let mut flags = if has_variables {
         variables(text)?
@@ -31,7 +33,8 @@ pub(super) fn read(bytes: &[u8]) -> Result<Flags, String> {
         yaml(text)?
     };
     flags.retain(|_, value| !value.is_empty());
-    match flags.is_empty() {
+    // Debian's file has only comments, and stands for the defaults.
+    match flags.is_empty() && !text.contains(PREFIX) {
         true => Err(
             "it has no settings: neither ETCD_* variables nor the YAML of --config-file".to_owned(),
         ),
@@ -57,7 +60,7 @@ fn variables(text: &str) -> Result<Flags, String> {
                 value.trim().to_owned(),
             )
         }
-        // Such as DAEMON_ARGS: it is listed, so that its flags are not lost in silence.
+        // Such as DAEMON_ARGS: it is kept, so that its flags are not lost in silence.
         None if value.contains("--") => _ = flags.insert(name.to_owned(), value.to_owned()),
         None => {}
     };
@@ -134,6 +137,7 @@ mod tests {
         ] {
             assert_eq!(read(saved.as_bytes()).as_ref(), Ok(&clean), "{saved}");
         }
+        assert_eq!(read(b"# ETCD_NAME=a\n"), Ok(Flags::new()));
         for wrong in [
             "",
             "# only\n",

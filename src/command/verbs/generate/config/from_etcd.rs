@@ -4,7 +4,7 @@ use super::draft::Draft;
 use super::etcd_file;
 use super::translation::Translation;
 use crate::terminal::{Console, file_failure, rough_size};
-use crate::verbs::backup::size_of_import;
+use crate::verbs::backup::try_import;
 use crate::verbs::etcd::options::DoorOptions;
 use clap::{Args, Parser};
 use margay_engine::codes::{Code, Failure};
@@ -20,7 +20,7 @@ const MEMORY_PER_BYTE: u64 = 3;
 #[command(next_help_heading = "Options for a move from etcd")]
 pub(super) struct FromEtcd {
     /// The ETCD_* variables or the YAML of the member on this host
-    #[arg(long, value_name = "FILE", conflicts_with = "etcd")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["etcd", "no_create"])]
     from_etcd: Option<PathBuf>,
 
     /// A snapshot or the member's directory: check store and certificates
@@ -78,11 +78,9 @@ impl FromEtcd {
         ]);
         draft.notes.clone_from(&etcd.notes);
         if let Some(data) = &self.etcd_data {
-            check_store(
-                draft,
-                size_of_import(console, data)?,
-                door.quota_backend_bytes,
-            );
+            let imported = try_import(console, data)?;
+            draft.etcd_voters = imported.voters;
+            check_store(draft, imported.bytes, door.quota_backend_bytes);
             check_own_certificate(draft, &door);
         }
         for client in &self.etcd_clients {
@@ -96,7 +94,7 @@ impl FromEtcd {
 fn check_store(draft: &mut Draft, bytes: u64, quota_bytes: Option<u64>) {
     let (size, needed) = (rough_size(bytes), MEMORY_PER_BYTE * bytes);
     draft.notes.push(format!(
-        "the store has {size} here, where each version of a key counts 240 bytes more"
+        "the store will take {size} in Margay, with 240 bytes for each version of a key"
     ));
     if let Some(quota) = quota_bytes.filter(|it| bytes > it / 2) {
         let quota = rough_size(quota);

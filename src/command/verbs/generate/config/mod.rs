@@ -20,7 +20,7 @@ use std::fmt::Write;
 const PACKAGED: &str = include_str!("../../../../package/margay.toml");
 const FOUNDING_SECONDS: u64 = 60 * 60;
 
-/// Print settings with which nodes found the cluster of --cluster within the next hour
+/// Print settings from which the nodes form a new cluster within an hour
 #[derive(Args, Debug)]
 #[command(after_help = program::short_commands("\
 Exit code: 0, or 10 if the store or a certificate of etcd does not fit.
@@ -87,6 +87,7 @@ impl ConfigFile {
         if !self.nodes.is_empty() {
             draft.nodes = self.nodes.iter().map(ToString::to_string).collect();
         }
+        draft.review_nodes();
         let report = Report {
             text: self.text(&draft)?,
             notes: draft.notes,
@@ -125,7 +126,7 @@ impl ConfigFile {
             .lines()
             .filter(|it| !(self.insecure && is_for_tls(it)));
         let mut text = Vec::from_iter(lines).join("\n").trim_end().to_owned();
-        text += "\n\n# Until this time, blank nodes found the cluster. Never move it on while disks are missing.\n";
+        text += "\n\n# Until this time, blank nodes found the cluster. Never extend it while disks are missing.\n";
         for (key, value) in founding.iter().chain(&draft.settings) {
             writeln!(text, "{key} = {value}").expect("a string takes any text");
         }

@@ -1,4 +1,4 @@
-//! What each setting of etcd becomes here, or why it has no equal.
+//! What each setting of etcd becomes here, or why it has no equivalent.
 
 use super::etcd_file::Flags;
 use crate::terminal::argument_value;
@@ -24,6 +24,10 @@ const ADVICE: [(&str, &str); 12] = [
         "`data` is a directory of its own; import this one with `margay restore --from`",
     ),
     ("wal-dir", "before the import, link it to member/wal"),
+    (
+        "initial-cluster-state",
+        "if etcd has grown, initial-cluster is out of date: give all hosts the same --nodes",
+    ),
     ("initial-", "the settings cluster.* found the cluster"),
     ("listen-peer-urls", "nodes use the port of `listen`"),
     (
@@ -44,10 +48,6 @@ const ADVICE: [(&str, &str); 12] = [
         "REVOKED CERTIFICATES GET IN AGAIN, unless users or another authority keep them out",
     ),
     ("auto-tls", "a door needs --cert-file and --key-file"),
-    (
-        "config-file",
-        "etcd reads that file instead of all variables, so give that one to --from-etcd",
-    ),
 ];
 
 /// The settings of one member of etcd, in Margay's words.
@@ -67,6 +67,17 @@ impl Translation {
     /// A value that cannot be read.
     pub(super) fn of(mut flags: Flags) -> Result<Self, String> {
         flags.retain(|_, value| !matches!(value.to_lowercase().as_str(), "false" | "0"));
+        // The file would seem to say that etcd has no TLS.
+        if let Some(path) = flags.get("config-file") {
+            return Err(format!(
+                "etcd reads {path} instead of these variables, so name that file"
+            ));
+        }
+        if let Some(name) = flags.keys().find(|it| it.starts_with(char::is_uppercase)) {
+            return Err(format!(
+                "{name} has flags, which are not read: write them as ETCD_* variables in a copy"
+            ));
+        }
         let mut it = Self {
             rest: flags,
             name: None,
@@ -92,13 +103,9 @@ impl Translation {
             }
         }
         for name in std::mem::take(&mut it.rest).into_keys() {
-            let advice = match ADVICE.iter().find(|(start, _)| name.starts_with(start)) {
-                _ if name.starts_with(char::is_uppercase) => {
-                    "; flags are not read, so write them as variables".into()
-                }
-                advice => advice.map(|it| format!("; {}", it.1)).unwrap_or_default(),
-            };
-            it.notes.push(format!("{name} has no equal{advice}"));
+            let advice = ADVICE.iter().find(|(start, _)| name.starts_with(start));
+            let advice = advice.map(|it| format!("; {}", it.1)).unwrap_or_default();
+            it.notes.push(format!("{name} has no equivalent{advice}"));
         }
         Ok(it)
     }
@@ -207,7 +214,7 @@ impl Translation {
                 Some(address) if addresses.contains(&address) => {}
                 Some(address) => addresses.push(address),
                 None => self.notes.push(format!(
-                    "{name} has no equal for {url}; here it takes only IP addresses, and all {} TLS",
+                    "{name} has no equivalent for {url}; here it takes only IP addresses, and all {} TLS",
                     if has_tls { "with" } else { "without" }
                 )),
             }
@@ -240,7 +247,7 @@ impl Translation {
         if !has_authorities {
             self.options.push("--insecure".to_owned());
             self.notes
-                .push("the door asks its clients for no certificate, as this etcd".to_owned());
+                .push("the door asks its clients for no certificate, like this etcd".to_owned());
         }
         Ok(())
     }

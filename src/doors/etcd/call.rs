@@ -251,19 +251,20 @@ impl Call {
         let place = Arc::clone(calls)
             .try_acquire_owned()
             .map_err(|_| TOO_MANY)?;
-        let first = match (kind, self.dialect) {
-            (Streamed::KeepAlive, Dialect::Json) => self.renew_first().await?,
-            _ => None,
-        };
         let (mut outlet, response) =
             protocol::stream(self.dialect, room, Arc::clone(&self.connection.hang_up));
+        if let (Streamed::KeepAlive, Dialect::Json) = (kind, self.dialect)
+            && let Some(first) = self.renew_first().await?
+        {
+            outlet.send(first).await?;
+        }
         thread.spawn(async move {
             let (closed, needs_leader, late) =
                 (outlet.closed(), self.needs_leader, deadline(self.patience));
             let result: Result<()> = tokio::select! {
                 biased;
                 why = interruption(&routes) => Err(why),
-                result = Box::pin(self.serve(kind, first, &mut outlet)) => result,
+                result = Box::pin(self.serve(kind, &mut outlet)) => result,
                 () = closed => return routes.metrics.note_handled(method, Some(Code::Canceled)),
                 () = routes.store.leader_lost(), if needs_leader => Err(NO_LEADER),
                 late = late => Err(late),
@@ -279,7 +280,7 @@ impl Call {
     }
 
     /// Clients of JSON take the status 200 without a time to live for the end of their lease. So the head of the
-    /// response waits for the first renewal.
+    /// response waits for the first renewal, and nothing may end the stream before that answer.
     async fn renew_first(&mut self) -> Result<Option<LeaseResponse>> {
         let Some(LeaseId { id }) = timeout(STALL, self.inlet.next())
             .await
@@ -292,12 +293,7 @@ impl Call {
         renewer.once(id).await.map(Some)
     }
 
-    async fn serve(
-        &mut self,
-        kind: Streamed,
-        first: Option<LeaseResponse>,
-        outlet: &mut Outlet,
-    ) -> Result<()> {
+    async fn serve(&mut self, kind: Streamed, outlet: &mut Outlet) -> Result<()> {
         let (routes, credential) = (Arc::clone(&self.routes), self.connection.credential.clone());
         let (store, hub) = (&routes.store, &routes.hub);
         let acting = Acting {
@@ -311,9 +307,6 @@ impl Call {
                 Ok(())
             }
             Streamed::KeepAlive => {
-                if let Some(first) = first {
-                    outlet.send(first).await?;
-                }
                 let renewer = Renewer::new(store, &routes.renewals, &credential);
                 renewer.keep_alive(&mut self.inlet, outlet).await
             }

@@ -49,3 +49,24 @@ fn a_lease_of_two_seconds_outlasts_a_killed_and_a_paused_door_once_for_each_rene
     assert_eq!(renew(&door), "2");
     demand_end(&cluster, "alive");
 }
+
+/// Patroni takes an answer without a time to live for the end of its lease.
+#[test]
+fn a_door_that_stops_tells_of_a_renewal_that_was_under_way() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    door.call("lease/grant", &json!({"ID": 1, "TTL": 600}));
+    let mut watch = door.watch(&json!({"key": base64("a")}));
+    cluster.nodes[0].pause();
+    let renewal = door.send("lease/keepalive", "", r#"{"ID": 1}"#);
+    door.http.says("/metrics", 200, "lease_streams 1");
+    door.process.signal(Signal::TERM);
+    assert_eq!(watch.message()["error"]["code"], 14);
+    cluster.nodes[0].resume();
+    let said = std::io::read_to_string(renewal).unwrap();
+    // On a slow host the door ends first, and the client knows that it has no answer.
+    assert!(
+        said.contains(r#""TTL":"600""#) || !said.contains(" 200 "),
+        "{said}"
+    );
+}

@@ -6,7 +6,7 @@ import secrets
 import ssl
 import threading
 import time
-from typing import Any
+from typing import Any, Self
 
 from harness import Wrong, eventually, new_address, output
 from stores import TOOLS, Store
@@ -65,6 +65,16 @@ class Traffic:
         self.writer.start()
         threading.Thread(target=self.watch, args=[stream], daemon=True).start()
 
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.finish.set()
+        self.writer.join()
+
+    def __str__(self) -> str:
+        return f"{len(self.written)} writes, the slowest {self.longest_seconds:.1f} s"
+
     def create(self, name: str) -> None:
         statuses: list[int] = []
 
@@ -115,8 +125,7 @@ class Traffic:
 
 
 def judge(store: Store) -> str:
-    traffic = Traffic(Api(store))
-    try:
+    with Traffic(Api(store)) as traffic:
         traffic.goes_on("at the start")
         leader = store.leader()
         leader.kill()
@@ -132,7 +141,4 @@ def judge(store: Store) -> str:
             traffic.goes_on(f"with {door.log.stem} back")
         store.join()
         traffic.goes_on("with a new node")
-    finally:
-        traffic.finish.set()
-        traffic.writer.join()
-    return f"{len(traffic.written)} writes, the slowest {traffic.longest_seconds:.1f} s"
+    return str(traffic)

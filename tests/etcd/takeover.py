@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Any
 
 from apiserver import MAPS, Api
-from client import PASSWORD, Client, same
+from client import PASSWORD, Client, encoded, same
 from harness import Wrong, eventually, new_address, output
-from stores import TOOLS, Etcd, Margay, Restored, Server, ask
+from stores import TOOLS, Etcd, Margay, Restored, Server, Store, ask
 
 SECRETS = "/api/v1/namespaces/default/secrets"
 EVENTS = "/api/v1/namespaces/default/events"
@@ -163,13 +163,13 @@ def watchers(address: str) -> int:
 
 
 @contextlib.contextmanager
-def patroni_member(etcd: Etcd, name: str) -> Iterator[Server]:
+def patroni_member(etcd: Store, name: str) -> Iterator[Server]:
     """As root it runs as the user postgres, like that of the recipe."""
     with tempfile.TemporaryDirectory(prefix="margay-patroni-") as home:
         api, database, settings = new_address(), new_address(), Path(home) / "patroni.yml"
         settings.write_text(json.dumps({
             "scope": "judge", "name": name, "watchdog": {"mode": "off"},
-            "etcd3": {"hosts": [etcd.doors[0].address], "username": "patroni", "password": PASSWORD},
+            "etcd3": {"hosts": [door.address for door in etcd.doors], "username": "patroni", "password": PASSWORD},
             "restapi": {"listen": api, "connect_address": api},
             "bootstrap": {"dcs": {"ttl": TTL_SECONDS, "loop_wait": 2, "retry_timeout": 14}, "initdb": ["no-sync"]},
             "postgresql": {
@@ -192,6 +192,13 @@ def patroni_member(etcd: Etcd, name: str) -> Iterator[Server]:
             etcd.retire(member)
 
 
+def reign(leader: Server, door: str, login: str = "") -> dict[str, Any]:
+    """A demotion would start PostgreSQL again, and an election would write the key."""
+    status = json.loads(ask(leader.address, "/primary"))
+    return {"key": Client(door, login).call("kv/range", key=encoded("/service/judge/leader"))["kvs"],
+            **{name: status[name] for name in ("timeline", "postmaster_start_time")}}
+
+
 def patroni(options: argparse.Namespace, directory: Path) -> str:
     with contextlib.ExitStack() as stack:
         etcd = stack.enter_context(Etcd(directory / "etcd", 1))
@@ -204,12 +211,6 @@ def patroni(options: argparse.Namespace, directory: Path) -> str:
         eventually("a replica", lambda: ask(replica.address, "/replica"))
         moves = Moves(etcd, margay, [leader, replica], "root")
 
-        def reign() -> dict[str, Any]:
-            """A demotion would start PostgreSQL again, and an election would write the key."""
-            status = json.loads(ask(leader.address, "/primary"))
-            return {"key": Client(moves.address, "root").pairs().get(b"/service/judge/leader"),
-                    **{name: status[name] for name in ("timeline", "postmaster_start_time")}}
-
         def goes_on(when: str) -> None:
             # The replica learns of a setting through the store. A lease that is not renewed ends in this time.
             end = time.monotonic() + TTL_SECONDS + 2
@@ -219,9 +220,9 @@ def patroni(options: argparse.Namespace, directory: Path) -> str:
                        lambda: json.loads(ask(replica.address, "/config")).get("mark") == when)
             time.sleep(max(0, end - time.monotonic()))
             ask(replica.address, "/replica")
-            same(f"the leader {when}", first, reign())
+            same(f"the leader {when}", first, reign(leader, moves.address, "root"))
 
-        first = reign()
+        first = reign(leader, moves.address, "root")
         moves.there()
         goes_on("in Margay")
         with moves.back(), members:

@@ -1,5 +1,6 @@
 """The commands that make a cluster."""
 
+import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -22,6 +23,13 @@ def format_node(verb: Verb, data: Path) -> None:
 def node_words(data: Path, address: str, settings: Iterable[str] = (), profile: str = "", shards: int = 1) -> Words:
     words = ["run", "--data", data, "--cores", f"anywhere:{shards}", *(["--profile", profile] if profile else [])]
     return words + [word for setting in (f"listen={address}", *settings) for word in ("--set", setting)]
+
+
+def founding_settings(host: str, hosts: list[str]) -> list[str]:
+    """For a node that founds its cluster within an hour, and brings a door."""
+    until = time.strftime("%FT%TZ", time.gmtime(time.time() + 3600))
+    return ["cluster.name=prod", f"cluster.nodes={','.join(hosts)}", f"cluster.found_until={until}",
+            f"etcd.listen={host}:2379"]
 
 
 def bootstrap(verb: Verb, name: str, nodes: str) -> str:

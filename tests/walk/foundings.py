@@ -12,7 +12,9 @@ import time
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
-from harness import Process, Wrong, demand, eventually, exchange, isolate, node_words, output, tied, verbs_of
+from harness import (
+    Process, Wrong, demand, eventually, exchange, founding_settings, isolate, node_words, output, tied, verbs_of,
+)
 
 # A founding takes about so long once all nodes run, and each fault falls into that time.
 FOUNDING_SECONDS = 0.25
@@ -20,11 +22,8 @@ FOUNDING_SECONDS = 0.25
 
 class Node:
     def __init__(self, margay: Path, folder: Path, host: str, hosts: list[str]) -> None:
-        until = time.strftime("%FT%TZ", time.gmtime(time.time() + 3600))
-        settings = ["cluster.name=prod", f"cluster.nodes={','.join(hosts)}", f"cluster.found_until={until}",
-                    f"etcd.listen={host}:2379"]
         self.host, self.log = host, folder / f"{host}.log"
-        self.words = tied(margay, node_words(folder / host, f"{host}:7400", settings, "laptop"))
+        self.words = tied(margay, node_words(folder / host, f"{host}:7400", founding_settings(host, hosts), "laptop"))
         self.process = Process(self.words, self.log)
 
     def restart(self) -> None:

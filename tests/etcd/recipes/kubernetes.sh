@@ -13,6 +13,7 @@ serve() {
 }
 serve; echo "ready after $SECONDS s"
 k create namespace judge
+k -n judge apply --validate=strict -f "$(dirname "$0")/../../../src/package/statefulset.yaml"
 version=$(k get --raw /api/v1/namespaces/judge/configmaps | jq -r .metadata.resourceVersion)
 start watch curl -sNk -H "Authorization: Bearer $token" "https://127.0.0.1:$PORT/api/v1/namespaces/judge/configmaps?watch=1&resourceVersion=$version"
 jq -n '{apiVersion:"v1",kind:"List",items:[range(30)|{apiVersion:"v1",kind:"ConfigMap",metadata:{name:"c\(.)"},data:{a:"1"}}]}' | k -n judge create -f - >/dev/null

@@ -37,8 +37,8 @@ impl Waiting {
         }
         // These two titles are for an operator who has asked one node or a cluster.
         let title = match failure.code() {
-            code if code == Code::Refused => String::new(),
-            code if code == Code::NodeNotBlank => "a listed node is a member already: ".to_owned(),
+            Code::Refused => String::new(),
+            Code::NodeNotBlank => "a listed node is a member already: ".to_owned(),
             code => format!("{}: ", code.title()),
         };
         let remedies = failure

@@ -215,16 +215,8 @@ impl<F: Read + Seek> SnapshotFile<F> {
             .freeze()
             .expect("it has not stopped");
         let (bytes_max, has_hash) = (limits.bytes_max, self.has_hash);
-        let is_learner = |member: &[u8]| {
-            serde_json::from_slice(member)
-                .is_ok_and(|it: serde_json::Value| it["isLearner"] == true)
-        };
         Ok(Imported {
-            voters: self
-                .small(MEMBERS)?
-                .values()
-                .filter(|it| !is_learner(it))
-                .count(),
+            voters: self.voters()?,
             state,
             revision,
             compacted,
@@ -238,6 +230,15 @@ impl<F: Read + Seek> SnapshotFile<F> {
             has_hash,
             was_corrupt,
         })
+    }
+
+    fn voters(&mut self) -> Result<usize> {
+        let is_learner = |member: &[u8]| {
+            serde_json::from_slice(member)
+                .is_ok_and(|it: serde_json::Value| it["isLearner"] == true)
+        };
+        let members = self.small(MEMBERS)?;
+        Ok(members.values().filter(|it| !is_learner(it)).count())
     }
 
     /// The compacted revision, if the layout is one that is known.

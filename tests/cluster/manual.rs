@@ -262,20 +262,21 @@ fn commands_of_step(heading: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn a_cluster_is_formed_saved_and_restored_as_the_manual_says() {
+fn a_cluster_is_filled_saved_and_restored_as_the_manual_says() {
     let cluster = Cluster::blank(3);
     let nodes = cluster.endpoints().join(",");
     let backup = cluster.directory().join("backup");
     let backup = backup.to_str().expect("temporary paths are text");
     let run = |line: &str| {
         let words = line.split(' ').map(|word| match word {
-            "n1,n2,n3" => nodes.as_str(),
             "$newest" => backup,
             other => other,
         });
         cluster.succeeds(&words.collect::<Vec<&str>>())
     };
-    for line in commands_of_step("### 4. Form the cluster") {
+    // The founding needs the manual's hosts, which `tests/journey` has.
+    run(&format!("bootstrap --name prod --nodes {nodes}"));
+    for line in commands_of_step("### 4. Let programs in") {
         run(line);
     }
     // The manual leaves this one to a timer.

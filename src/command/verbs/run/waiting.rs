@@ -36,10 +36,13 @@ impl Waiting {
             return;
         }
         // These two titles are for an operator who has asked one node or a cluster.
-        let title = match failure.code() {
-            Code::Refused => String::new(),
-            Code::NodeNotBlank => "a listed node is a member already: ".to_owned(),
-            code => format!("{}: ", code.title()),
+        let code = failure.code();
+        let title = if code == Code::Refused {
+            String::new()
+        } else if code == Code::NodeNotBlank {
+            "a listed node is a member already: ".to_owned()
+        } else {
+            format!("{}: ", code.title())
         };
         let remedies = failure
             .remedies()

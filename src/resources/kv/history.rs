@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 /// The least time between a compaction and the loss of its history.
 pub(super) const GRACE: Duration = Duration::from_secs(10);
-/// The same when the nodes are full. It is enough for watchers that are current, and ends before the leader's next
-/// cleanup would begin it anew.
+/// The same when the nodes are full, or history is about to fill the store. It is enough for watchers that are current,
+/// and ends before the leader's next cleanup would begin it anew.
 pub(super) const SHORT_GRACE: Duration = Duration::from_millis(1_500);
 
 /// The three revisions of the picture.
@@ -99,12 +99,14 @@ impl History {
         self.next_floor.is_some()
     }
 
-    /// Gives up the older half of the history, unless an earlier compaction has yet to take effect.
-    pub(super) fn compact_half(&mut self, oldest_change: u64) {
-        if self.floor >= self.compacted {
+    /// Gives up the older half of the history, unless an earlier compaction has yet to take effect. Returns how many
+    /// revisions it has kept.
+    pub(super) fn compact_half(&mut self, oldest_change: u64) -> Option<u64> {
+        (self.floor >= self.compacted).then(|| {
             let oldest = oldest_change.max(self.compacted);
             self.compacted = oldest + (self.revision - oldest).div_ceil(2);
-        }
+            self.revision - self.compacted
+        })
     }
 
     /// Begins a grace if one is needed and none runs. Returns whether it did.

@@ -189,14 +189,24 @@ impl Kv {
             1 => usual,
             _ => room::history_bytes_max(usual, self.bytes(), self.limits.bytes_max),
         };
+        let room_bytes = self.limits.bytes_max.saturating_sub(self.bytes());
         let State {
             history, versions, ..
         } = &mut self.state;
+        let mut grace = GRACE;
         if versions.past_bytes() > history_bytes_max
             && !versions.has_changes_before(history.floor())
             && let Some((oldest, _)) = versions.changes(Position::default()).next()
         {
-            history.compact_half(oldest.revision);
+            if let Some(kept_revisions) = history.compact_half(oldest.revision)
+                && context.version() >= 4
+                && kept_revisions / 2 >= room::SPARED_REVISIONS
+                && room::is_outrun(versions.past_bytes(), history_bytes_max, room_bytes)
+            {
+                // Halved once more, it leaves room for the next whole grace.
+                let _ = history.compact(history.revision() - kept_revisions / 2);
+                grace = SHORT_GRACE;
+            }
         }
         // A floor that has passed a revision is at the next one before that is made.
         let is_floor_heavy = context.version() >= 2
@@ -204,7 +214,7 @@ impl Kv {
             && history.compacted() == history.revision()
             && versions.history_bytes() > FLOOR_BYTES_MAX;
         if context.has_events() && history.begin_grace(is_floor_heavy) {
-            set_timer(context, GRACE_END, GRACE);
+            set_timer(context, GRACE_END, grace);
         }
     }
 
@@ -245,7 +255,7 @@ impl Machine for Kv {
     const NAME: Option<&'static str> = Some("kv");
     /// Version 2 compacts when the store or its nodes are nearly full, and frees a large deletion without a later
     /// revision. Version 3 has users and roles, and transactions without limits. Version 4 has leases that wait for
-    /// doors, tokens of any lifetime, and several puts in one command.
+    /// doors, tokens of any lifetime, several puts in one command, and a short grace for history that grows too fast.
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
 

@@ -14,6 +14,9 @@ pub(super) const TIGHT_VERSIONS_MAX: usize = 4_096;
 /// A compaction keeps the changes of its own revision for watchers, unless they hold more than this. After the deletion
 /// of everything, no later revision may come while the nodes are full.
 pub(super) const FLOOR_BYTES_MAX: u64 = 4 << 20;
+/// So many of the newest revisions keep their whole grace when writers outrun the compaction. One of them may be a
+/// huge deletion, whose caller still reads the old values.
+pub(super) const SPARED_REVISIONS: u64 = 128;
 
 /// About what the history adds to the memory of a key that is deleted.
 pub(super) const DELETION_BYTES: usize = 256;
@@ -38,6 +41,12 @@ pub(super) fn history_bytes_max(usual: u64, used_bytes: u64, bytes_max: u64) -> 
         true => usual.min(room.max(bytes_max / SLIVER_SHARE)),
         false => usual,
     }
+}
+
+/// Might history fill the store during another whole grace? With slow writers it is halved right at its limit. So a
+/// history well above the limit has grown faster than the last compaction has freed it.
+pub(super) const fn is_outrun(history_bytes: u64, history_bytes_max: u64, room_bytes: u64) -> bool {
+    history_bytes - history_bytes / 8 > history_bytes_max && history_bytes > room_bytes
 }
 
 pub(super) const fn is_nearly_full(used_bytes: u64, bytes_max: u64) -> bool {

@@ -127,3 +127,36 @@ fn each_cleanup_frees_a_deletion_whatever_the_size_of_the_one_before() {
         assert!(!has_cleanup(&store), "after {first} keys");
     }
 }
+
+/// Overwrites keys that take a quarter of the store, for two minutes. Returns the shortest grace of a compaction.
+fn overwrite(puts_per_tick: u32) -> Duration {
+    const TICK: Duration = Duration::from_millis(250);
+    let mut store = Store::limited(1 << 20, 0);
+    let mut keys = (0..1_000_u32).cycle();
+    let (mut floor, mut grace, mut shortest) = (0, Duration::ZERO, Duration::MAX);
+    for _ in 0..480 {
+        for key in keys.by_ref().take(puts_per_tick as usize) {
+            store.put(&key.to_be_bytes(), b"value");
+        }
+        if store.host.machine().state.history.is_in_grace() {
+            grace += TICK;
+        }
+        store.host.pass(TICK);
+        let now = store.host.machine().state.history.floor();
+        if core::mem::replace(&mut floor, now) != now {
+            shortest = shortest.min(core::mem::take(&mut grace));
+        }
+    }
+    shortest
+}
+
+/// At the default limit, this pace is that of 150,000 puts of 256 bytes a second.
+#[test]
+fn history_that_grows_faster_than_its_grace_allows_refuses_no_put() {
+    assert!(overwrite(40) < 2 * SECOND);
+}
+
+#[test]
+fn history_that_leaves_room_keeps_its_whole_grace() {
+    assert!((9 * SECOND..11 * SECOND).contains(&overwrite(10)));
+}

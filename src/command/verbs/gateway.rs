@@ -2,7 +2,7 @@
 
 use crate::cluster::{caller_roles, choose, client_failure};
 use crate::local::door::{self, Admission};
-use crate::local::logging;
+use crate::local::{heartbeat, logging};
 use crate::terminal::{Console, Globals, Outcome, argument_value, version};
 use clap::Args;
 use margay_client::protocol::IdempotencyKey;
@@ -155,7 +155,7 @@ impl Gateway {
         tracing::info!(%address, version = %version(), "serving machines as JSON");
         service_manager::tell_ready(&format!("serving at {address}"));
         gateway
-            .serve(listener, should_stop)
+            .serve(listener, heartbeat::beating(globals.parent, should_stop))
             .map_err(serve_failure)?;
         tracing::info!("stopped");
         Ok(Exit::Done)

@@ -59,6 +59,35 @@ fn child_of(node: &Node) -> String {
     })
 }
 
+/// Waits until `margay health` fails, and gives this as the reason why a door or a gateway is down.
+fn await_outage(cluster: &Cluster, reason: &str) {
+    eventually(reason, || {
+        let output = cluster.operator(&["health"]);
+        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let is_told = output.status.code() == Some(10) && said.contains("M264");
+        (is_told && said.contains(reason)).then_some(()).ok_or(said)
+    });
+}
+
+#[test]
+fn health_knows_of_a_gateway_that_keeps_dying_and_of_a_door_that_hangs() {
+    let (mut cluster, doors) = founders(1);
+    let gateway = Http::draw();
+    let taken = TcpListener::bind(&gateway.address).unwrap();
+    cluster.nodes[0].add_setting(&format!("gateway.listen={}", gateway.address));
+    cluster.nodes[0].start();
+    await_outage(&cluster, "`margay gateway` has ended");
+    drop(taken);
+    cluster.succeeds(&["health", "--wait"]);
+    assert!(doors[0].get("/livez").is_ok() && gateway.get("/livez").is_ok());
+
+    let door = Pid::from_raw(child_of(&cluster.nodes[0]).parse().unwrap()).unwrap();
+    kill_process(door, Signal::STOP).unwrap();
+    await_outage(&cluster, "`margay etcd` hangs");
+    kill_process(door, Signal::CONT).unwrap();
+    cluster.succeeds(&["health", "--wait"]);
+}
+
 #[test]
 fn the_members_are_the_nodes_and_each_is_as_healthy_as_its_replica() {
     let (mut cluster, doors) = founders(3);
@@ -149,6 +178,7 @@ fn a_door_waits_for_its_port_and_its_import_and_comes_back_while_its_node_goes_o
     node.start();
     demand_logged(node, "margay restore --from");
     assert!(door.get("/livez").is_err());
+    await_outage(&cluster, "margay restore --from");
     let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd/snapshots/3.7.db");
     cluster.succeeds(&["restore", "--from", text(&snapshot)]);
     demand_logged(&cluster.nodes[0], "M261");

@@ -10,7 +10,7 @@ pub(super) mod options;
 pub(super) mod store;
 
 use crate::cluster::{caller_roles, choose, client_failure};
-use crate::local::{door, logging};
+use crate::local::{door, heartbeat, logging};
 use crate::terminal::{Console, Globals, Outcome, version};
 use crate::verbs::keyspace::alter_options;
 use clap::Args;
@@ -96,7 +96,8 @@ impl Etcd {
         }
         tracing::info!(%address, keyspace, version = %version(), "serving the API of etcd");
         service_manager::tell_ready(&format!("serving keyspace {keyspace} at {address}"));
-        door.serve(listener, should_stop).map_err(serve_failure)?;
+        door.serve(listener, heartbeat::beating(globals.parent, should_stop))
+            .map_err(serve_failure)?;
         tracing::info!("stopped");
         Ok(Exit::Done)
     }

@@ -1,9 +1,11 @@
 //! The process of a door or a gateway that a node runs. It is started again whenever it ends, and ends with the node.
 
-use super::waiting::Waiting;
+use super::waiting::{Waiting, in_one_line};
+use crate::local::heartbeat::Heartbeat;
 use crate::local::parent::own_program;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
+use margay_node::runtime::host::door_outages;
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::{self, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,6 +13,8 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 const LOOK: Duration = Duration::from_millis(100);
+/// A child hangs after five seconds without a beat. Counting looks leaves out a pause of the whole host.
+const SILENT_LOOKS_MAX: u32 = 50;
 /// The pause before a start doubles up to the longest, and begins anew after a life of that length.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
@@ -19,9 +23,12 @@ const STOP_TIME: Duration = Duration::from_secs(5);
 /// Out of memory, the kernel should take the child first. The unit of a node has -900.
 const OOM_SCORE_ABOVE: i32 = 900;
 const OOM_SCORE_MAX: i32 = 1_000;
+const STARTING: &str = "is starting";
 
-#[derive(Default)]
-pub(super) struct Child(Mutex<State>);
+pub(super) struct Child {
+    verb: String,
+    state: Mutex<State>,
+}
 
 #[derive(Default)]
 struct State {
@@ -30,23 +37,34 @@ struct State {
 }
 
 impl Child {
+    /// From now on, the node is healthy only while this child serves.
+    pub(super) fn new(verb: &str) -> Self {
+        door_outages::note(verb, Some(STARTING));
+        let (verb, state) = (verb.to_owned(), Mutex::default());
+        Self { verb, state }
+    }
+
     /// Runs for ever, because the process ends with this thread. `words` gives its command line when it can start.
-    pub(super) fn keep(
-        &self,
-        verb: &str,
-        words: impl Fn() -> Result<Option<Vec<String>>, Failure>,
-    ) {
+    pub(super) fn keep(&self, words: impl Fn() -> Result<Option<Vec<String>>, Failure>) {
+        let verb = &self.verb;
         let mut waiting = Waiting::new(Code::DoorDown, format!("`margay {verb}` waits"));
-        let mut pause = PAUSE_MIN;
+        let (mut pause, mut outage) = (PAUSE_MIN, STARTING.to_owned());
         while !self.state().is_stopped {
-            let Some(words) = words().inspect_err(|it| waiting.tell(it)).ok().flatten() else {
+            let words = words().inspect_err(|failure| {
+                waiting.tell(failure);
+                door_outages::note(verb, Some(&format!("waits: {}", in_one_line(failure))));
+            });
+            let Ok(Some(words)) = words else {
                 thread::sleep(PAUSE_MIN);
                 continue;
             };
+            door_outages::note(verb, Some(&outage));
             let short_life = Deadline::after(PAUSE_MAX);
             let Some(end) = self.run(&words).unwrap_or_else(|it| Some(it.to_string())) else {
                 break;
             };
+            outage = format!("has ended ({end}), and starts again: see the log of its node");
+            door_outages::note(verb, Some(&outage));
             pause = short_life
                 .left()
                 .map_or(PAUSE_MIN, |_| (2 * pause).min(PAUSE_MAX));
@@ -62,7 +80,8 @@ impl Child {
     /// Returns how the process has ended, or `None` if it is being stopped.
     fn run(&self, words: &[String]) -> io::Result<Option<String>> {
         let mut command = own_program(&Vec::from_iter(words.iter().map(String::as_str)))?;
-        command.stdin(Stdio::null()).stdout(Stdio::null());
+        let heartbeat = Heartbeat::of(command.stdout(Stdio::null()))?;
+        let mut silent_looks: Option<u32> = None;
         let mut state = self.state();
         if !state.is_stopped {
             raise_oom_score(state.process.insert(command.spawn()?).id());
@@ -75,19 +94,42 @@ impl Child {
                 return Ok(Some(status.to_string()));
             }
             drop(state);
+            silent_looks = self.listen(&heartbeat, silent_looks);
             thread::sleep(LOOK);
             state = self.state();
         }
         Ok(None)
     }
 
+    /// Takes and returns the looks since the last beat, which are `None` while the child does not serve.
+    fn listen(&self, heartbeat: &Heartbeat, silent_looks: Option<u32>) -> Option<u32> {
+        let verb = &self.verb;
+        match (heartbeat.has_come(), silent_looks) {
+            (true, None) => {
+                door_outages::note(verb, None);
+                Some(0)
+            }
+            (true, Some(_)) => Some(0),
+            (false, Some(SILENT_LOOKS_MAX)) => {
+                let outage = "hangs: kill its process, and the node starts another";
+                tracing::error!(code = %Code::DoorDown, "`margay {verb}` {outage}");
+                door_outages::note(verb, Some(outage));
+                None
+            }
+            (false, looks) => looks.map(|it| it + 1),
+        }
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Asks all to stop, and waits for them. None starts again.
     pub(super) fn stop_all(children: &[Self]) {
         let mut states = Vec::from_iter(children.iter().map(Self::state));
+        for child in children {
+            door_outages::note(&child.verb, Some("stops with its node"));
+        }
         let mut processes: Vec<process::Child> = Vec::new();
         for state in &mut states {
             state.is_stopped = true;

@@ -110,7 +110,7 @@ impl Services {
         shards: &[ShardPlacement],
         signals: Signals,
     ) -> Result<(Running, Signals), Failure> {
-        let children: Arc<[Child]> = self.lines.iter().map(|_| Child::default()).collect();
+        let children: Arc<[Child]> = self.lines.iter().map(|it| Child::new(it.verb())).collect();
         let (services, running) = (Arc::new(self), Running(Arc::clone(&children)));
         if services.founding.is_some() {
             let (services, globals) = (Arc::clone(&services), globals.clone());
@@ -129,7 +129,7 @@ impl Services {
             );
             spawn("child", shards, move || {
                 let line = &services.lines[at];
-                children[at].keep(line.verb(), || services.words_when_ready(line, &globals));
+                children[at].keep(|| services.words_when_ready(line, &globals));
             })?;
         }
         let signals = match children.is_empty() {

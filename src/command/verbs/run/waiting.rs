@@ -35,23 +35,28 @@ impl Waiting {
         if self.begin() {
             return;
         }
-        // These two titles are for an operator who has asked one node or a cluster.
-        let code = failure.code();
-        let title = if code == Code::Refused {
-            String::new()
-        } else if code == Code::NodeNotBlank {
-            "a listed node is a member already: ".to_owned()
-        } else {
-            format!("{}: ", code.title())
-        };
-        let remedies = failure
-            .remedies()
-            .map(|it| format!("; {}", it.trim_end_matches([',', ';'])));
-        let text = title + &failure.known() + &String::from_iter(remedies);
+        let text = in_one_line(failure);
         let is_old = |(told, until): &(String, Deadline)| *told == text && until.left().is_some();
         if !self.told.as_ref().is_some_and(is_old) {
             tracing::warn!(code = %self.code, "{}: {}", self.what, text);
             self.told = Some((text, Deadline::after(REPEAT_AFTER)));
         }
     }
+}
+
+/// The cause of a wait, with its remedies.
+pub(super) fn in_one_line(failure: &Failure) -> String {
+    // These two titles are for an operator who has asked one node or a cluster.
+    let code = failure.code();
+    let title = if code == Code::Refused {
+        String::new()
+    } else if code == Code::NodeNotBlank {
+        "a listed node is a member already: ".to_owned()
+    } else {
+        format!("{}: ", code.title())
+    };
+    let remedies = failure
+        .remedies()
+        .map(|it| format!("; {}", it.trim_end_matches([',', ';'])));
+    title + &failure.known() + &String::from_iter(remedies)
 }

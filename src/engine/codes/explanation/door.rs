@@ -43,9 +43,9 @@ pub(super) const DOOR_WITHOUT_STORE: Explanation = Explanation {
 
 pub(super) const DOOR_DOWN: Explanation = Explanation {
     meaning: "The node runs a door for `etcd.listen`, and a gateway for `gateway.listen`, each as a process of its \
-              own. One has ended, or waits for its cluster or its keyspace. This line or those before it say why.",
+              own. One has ended, hangs, or waits for its cluster or its keyspace. The log of the node says why.",
     danger: "Its clients must use another host. The replicas of the node go on.",
-    done: "Tries again and again, with pauses of up to 8 seconds.",
+    done: "Starts it again and again, with pauses of up to 8 seconds. A process that hangs is left running.",
     remedy: "Free a port that is taken. Restore or create a keyspace that is missing: the door then starts by itself. \
              If the kernel has killed the process, lower `--memory-budget` in its options, or add memory.",
     avoid: "Do not create an empty keyspace in the place of one that you mean to restore.",

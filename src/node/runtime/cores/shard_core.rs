@@ -33,6 +33,10 @@ impl margay_engine::shard::Seams for RingSeams {
     fn diagnosis() -> Vec<(String, String)> {
         crate::runtime::host::diagnosis::files()
     }
+
+    fn door_outages() -> Vec<String> {
+        crate::runtime::host::door_outages::all()
+    }
 }
 
 /// A server's shard.

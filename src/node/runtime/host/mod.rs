@@ -11,6 +11,7 @@ pub(crate) mod directory_lock;
 pub(crate) mod directory_watch;
 pub mod disk_limits;
 pub mod disk_probe;
+pub mod door_outages;
 pub mod huge_pages;
 pub(crate) mod lock_marker;
 pub mod memory;

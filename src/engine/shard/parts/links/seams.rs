@@ -19,4 +19,10 @@ pub trait Seams: 'static {
     fn diagnosis() -> Vec<(String, String)> {
         Vec::new()
     }
+
+    /// A sentence for each door or gateway of the node that does not serve.
+    #[must_use]
+    fn door_outages() -> Vec<String> {
+        Vec::new()
+    }
 }

@@ -161,6 +161,10 @@ impl<S: Seams> Shard<S> {
         for (code, text) in self.access.problems(!self.context.cluster.is_zero()) {
             reasons.push(reason(own, code, None, text));
         }
+        if own == ShardId::FIRST {
+            let outages = S::door_outages().into_iter();
+            reasons.extend(outages.map(|text| reason(own, Code::DoorDown, None, text)));
+        }
         for (id, group) in self.groups.iter_mut() {
             let text = group.as_leader().and_then(|it| it.replacement_in_words());
             reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));

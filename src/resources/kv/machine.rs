@@ -198,8 +198,8 @@ impl Kv {
             && !versions.has_changes_before(history.floor())
             && let Some((oldest, _)) = versions.changes(Position::default()).next()
         {
-            if let Some(kept_revisions) = history.compact_half(oldest.revision)
-                && context.version() >= 4
+            let kept_revisions = history.compact_half(oldest.revision).unwrap_or(0);
+            if context.version() >= 4
                 && kept_revisions / 2 >= room::SPARED_REVISIONS
                 && room::is_outrun(versions.past_bytes(), history_bytes_max, room_bytes)
             {

@@ -348,7 +348,7 @@ codes! {
     /// The budget of the disk, or the device, holds up the writes of a log.
     WritesDelayed = 263, Done, "writes are delayed";
     /// The door or the gateway that a node runs has ended, or cannot start.
-    DoorDown = 264, Done, "the door of the node is down";
+    DoorDown = 264, Done, "the node's door or gateway is down";
 
     /// A file of TLS cannot be read, or does not fit the others.
     CertificateUnfit = 270, Configuration, "a certificate or its key cannot be used";

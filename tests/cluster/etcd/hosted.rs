@@ -79,7 +79,7 @@ fn health_knows_of_a_gateway_that_keeps_dying_and_of_a_door_that_hangs() {
     await_outage(&cluster, "`margay gateway` has ended");
     drop(taken);
     cluster.succeeds(&["health", "--wait"]);
-    assert!(doors[0].get("/livez").is_ok() && gateway.get("/livez").is_ok());
+    assert!(doors[0].get("/livez").is_ok() && gateway.get("/health").is_ok());
 
     let door = Pid::from_raw(child_of(&cluster.nodes[0]).parse().unwrap()).unwrap();
     kill_process(door, Signal::STOP).unwrap();
@@ -207,6 +207,27 @@ fn a_door_waits_for_its_port_and_its_import_and_comes_back_while_its_node_goes_o
 }
 
 #[test]
+fn a_port_that_was_taken_on_one_node_keeps_all_from_creating_an_empty_store() {
+    let (mut cluster, doors) = founders(2);
+    let etcd = TcpListener::bind(&doors[0].address).unwrap();
+    cluster.nodes.iter_mut().for_each(Node::start);
+    demand_logged(&cluster.nodes[1], "margay restore --from");
+    drop(etcd);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    eventually("two doors that wait", || {
+        let report = cluster.operator(&["health", "-o", "json"]).stdout;
+        let report = String::from_utf8_lossy(&report).into_owned();
+        (report.matches("port of its door taken").count() == 2)
+            .then_some(())
+            .ok_or(report)
+    });
+    assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
+    cluster.succeeds(&["keyspace", "create", "etcd", "--machine", "kv"]);
+    cluster.succeeds(&["health", "--wait"]);
+}
+
+#[test]
 fn a_store_is_compacted_by_age_and_never_created_a_second_time() {
     let (mut cluster, doors) = founders(1);
     cluster.nodes[0].add_setting("etcd.options=--auto-compaction-retention=1s");
@@ -215,6 +236,7 @@ fn a_store_is_compacted_by_age_and_never_created_a_second_time() {
     assert_eq!(number(&put["header"]["revision"]), 2);
     doors[0].measures("margay_etcd_compacted_revision", |it| it > 1.0);
     cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
+    await_outage(&cluster, "has no keyspace");
     cluster.nodes[0].kill();
     cluster.nodes[0].start();
     demand_logged(&cluster.nodes[0], "margay restore --from");

@@ -60,14 +60,18 @@ pub(in crate::verbs) fn provide_for_node(
     } else {
         0
     };
-    if !may_create || !has_all_keyspaces(map, globals.deadline()) {
+    let consent = match may_create {
+        true => demand_consent(map, globals.deadline()),
+        false => Err("the cluster is not being founded".to_owned()),
+    };
+    if let Err(why) = consent {
         let option = if replicas > 0 {
             format!(" --replicas {replicas}")
         } else {
             String::new()
         };
-        let reason = "it is missing, and is created only with `etcd.create`, at a founding, and if the port was free";
-        return Err(missing(reason).remedy(format!(
+        let reason = format!("missing, and not created because {why}");
+        return Err(missing(&reason).remedy(format!(
             "margay restore --from PATH, or for an empty store: \
              margay keyspace create {name} --machine {MACHINE}{option}"
         )));
@@ -78,17 +82,29 @@ pub(in crate::verbs) fn provide_for_node(
     Ok(())
 }
 
-/// Does a majority know that none was ever deleted? This node alone may have been away.
-fn has_all_keyspaces(map: &Map, deadline: Deadline) -> bool {
-    let says_so = |node: &MapNode| {
-        ask(&node.address, &ServicesRequest::default(), deadline)
-            .is_ok_and(|it| it.has_all_keyspaces)
-    };
-    at_once(&map.nodes, says_so)
-        .iter()
-        .filter(|it| **it)
-        .count()
-        > map.nodes.len() / 2
+/// Asks all nodes whether an empty store may be created, because any of them may run beside an etcd.
+///
+/// # Errors
+/// Why it may not.
+fn demand_consent(map: &Map, deadline: Deadline) -> Result<(), String> {
+    let answers = at_once(&map.nodes, |node: &MapNode| {
+        ask(&node.address, &ServicesRequest::default(), deadline).ok()
+    });
+    let mut without_deletions = 0;
+    for (MapNode { node, .. }, answer) in map.nodes.iter().zip(answers) {
+        let services = answer.ok_or_else(|| format!("node {node} does not answer"))?;
+        if services.awaits_import {
+            return Err(format!(
+                "node {node} has `etcd.create = false`, or found the port of its door taken"
+            ));
+        }
+        without_deletions += usize::from(services.has_all_keyspaces);
+    }
+    // A minority may have been away during a deletion.
+    match without_deletions > map.nodes.len() / 2 {
+        true => Ok(()),
+        false => Err("a keyspace may have been deleted".to_owned()),
+    }
 }
 
 fn find(all: &[Keyspace], name: &str) -> Option<Result<(), Failure>> {

@@ -75,7 +75,8 @@ impl DoorLine {
         let is_gateway = line.etcd.is_none();
         if trusts_cluster(&admission, security)? || (is_gateway && has_node_key) {
             if !line.has("--trusted-ca-file") {
-                let reason = "callers would get all rights of the node: add --trusted-ca-file or a client's --tls-cert";
+                let reason = "callers would get all rights of the node: remove --insecure, \
+                              or add --trusted-ca-file or a client's --tls-cert";
                 return Err(line.refused(reason));
             }
             line.add_switch("--caller-roles");

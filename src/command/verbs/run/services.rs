@@ -4,6 +4,7 @@ use super::child::Child;
 use super::door_line::DoorLine;
 use super::founding::Founding;
 use crate::cluster::read_map;
+use crate::local::data_directory::AWAITS_IMPORT_FILE;
 use crate::local::{identity, runtime_failure};
 use crate::terminal::{Globals, rough_size};
 use margay_engine::codes::{Code, Failure};
@@ -11,6 +12,7 @@ use margay_node::config::Config;
 use margay_node::runtime::host::memory;
 use margay_node::runtime::{ShardPlacement, Signals, keep_off};
 use margay_wire::admin;
+use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
@@ -25,8 +27,6 @@ pub(in crate::verbs) struct Services {
     data: PathBuf,
     founding: Option<Founding>,
     lines: Vec<DoorLine>,
-    #[cfg(feature = "etcd")]
-    creates_store: bool,
     node_memory_bytes: Option<u64>,
 }
 
@@ -77,8 +77,6 @@ impl Services {
                 .first()
                 .map(|_| left_bytes)
                 .or(config.memory_limit_bytes),
-            #[cfg(feature = "etcd")]
-            creates_store: config.services.creates_store && !is_port_taken(config),
             lines,
         })
     }
@@ -92,14 +90,16 @@ impl Services {
         (self.founding.as_ref()).map_or(Ok(()), |it| it.format_if_new(&self.data))
     }
 
-    /// What the node tells others of them.
+    /// What the node tells others of them. Its directory must be locked.
     pub(super) fn report(&self, config: &Config) -> admin::Services {
         let mut report = admin::Services::default();
         if let Some(founding) = config.services.founding.clone() {
             (report.cluster_name, report.founders) = (founding.name, founding.nodes);
             report.found_until_seconds = founding.until_seconds;
+            report.awaits_import = !config.services.creates_store || was_port_taken(config);
         }
-        report.door_url = self.lines.iter().find_map(|it| Some(it.etcd.clone()?.1));
+        (report.door_keyspace, report.door_url) =
+            self.lines.iter().find_map(|it| it.etcd.clone()).unzip();
         report
     }
 
@@ -156,8 +156,7 @@ impl Services {
         let map = read_map(&globals)?;
         #[cfg(feature = "etcd")]
         if let Some((keyspace, _)) = &line.etcd {
-            let may_create =
-                self.creates_store && self.founding.as_ref().is_some_and(Founding::is_recent);
+            let may_create = self.founding.as_ref().is_some_and(Founding::is_recent);
             crate::verbs::etcd::store::provide_for_node(&globals, &map, keyspace, may_create)?;
         }
         Ok((map.cluster == node.cluster)
@@ -165,8 +164,20 @@ impl Services {
     }
 }
 
-/// An etcd may be serving there. Its clients must not find an empty store when it stops.
-#[cfg(feature = "etcd")]
+/// An etcd may be serving there. Its clients must not find an empty store when it stops, also if this node
+/// restarts then.
+fn was_port_taken(config: &Config) -> bool {
+    let marker = config.data.join(AWAITS_IMPORT_FILE);
+    if !is_port_taken(config) {
+        return marker.exists();
+    }
+    // A full disk must not keep the replicas from starting.
+    if let Err(error) = File::create(&marker).and_then(|_| File::open(&config.data)?.sync_all()) {
+        tracing::warn!(code = %Code::DirectoryFailed, %error, "cannot create {}", marker.display());
+    }
+    true
+}
+
 fn is_port_taken(config: &Config) -> bool {
     let mut addresses = config.services.etcd.iter().flat_map(|it| &it.listen);
     addresses.any(|it| {

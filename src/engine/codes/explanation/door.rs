@@ -47,7 +47,8 @@ pub(super) const DOOR_DOWN: Explanation = Explanation {
     danger: "Its clients must use another host. The replicas of the node go on.",
     done: "Starts it again and again, with pauses of up to 8 seconds. A process that hangs is left running.",
     remedy: "Free a port that is taken. Restore or create a keyspace that is missing: the door then starts by itself. \
-             If the kernel has killed the process, lower `--memory-budget` in its options, or add memory.",
+             If the kernel has killed the process, lower `--memory-budget` in its options, or add memory. \
+             Kill a process that hangs.",
     avoid: "Do not create an empty keyspace in the place of one that you mean to restore.",
     concerns: &[
         "etcd.listen",

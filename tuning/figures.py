@@ -1,10 +1,12 @@
 """The rows that the documents show of what `measure` has found, with their tables and targets."""
 
-from statistics import median
+from collections.abc import Iterator
+from statistics import geometric_mean, median
 from textwrap import fill
 
 import pages
 from pages import Head, Row
+from picture import Curves
 
 
 def summary(part, it):
@@ -69,6 +71,28 @@ def headline(it):
     yield row("alone", "p50 of the puts of one client", "p50_us")
     for name, size in ("watch", "256 bytes"), ("long_watch", "4 KiB"):
         yield row(name, f"p50 from the start of a put to its event, {size}", "p50_us", "0.9", ratio(name, "p50") <= 0.9)
+
+
+def mean_of_jobs(it: dict[str, list[float]]) -> float:
+    return geometric_mean(ours / theirs for ours, theirs in it.values())
+
+
+def jobs(it: dict[str, list[float]]) -> Iterator[Row]:
+    yield Head("jobs", "job", ["Margay, ms", "etcd, ms", "ratio"])
+    for job, (ours, theirs) in it.items():
+        yield Row("jobs", job, [f"{ours:,.0f}", f"{theirs:,.0f}", f"{ours / theirs:.2f}"])
+    others = {job: times for job, times in it.items() if not job.startswith("count")}
+    for what, mean, wanted in ((f"geometric mean of the {len(it)} jobs", mean_of_jobs(it), 0.45),
+                               ("the same without the count", mean_of_jobs(others), 0.5)):
+        yield Row("jobs", what, ["", "", f"{mean:.2f}"], str(wanted), [True, True, mean <= wanted])
+
+
+def curve(it: Curves) -> Iterator[Row]:
+    sides = [{point["rate"]: f"{point['p50_us'] / 1e3:.1f} / {point['p99_us'] / 1e3:.1f}" for point in side}
+             for side in it.values()]
+    yield Head("curve", "puts a second", [f"{name}: p50 / p99, ms" for name in it])
+    for rate in max(sides, key=len):
+        yield Row("curve", f"{rate:,}", [side.get(rate, "") for side in sides])
 
 
 def keys(it):
@@ -257,10 +281,12 @@ def benches(it):
 
 
 ROWS = {rows.__name__: rows
-        for rows in (headline, keys, speed, bandwidth, connections, groups, spread, tls, drivers, peers, idle,
-                     endurance, followers, overload, crowd, disk, growth, state, events, healing, shares, benches)}
+        for rows in (headline, jobs, curve, keys, speed, bandwidth, connections, groups, spread, tls, drivers, peers,
+                     idle, endurance, followers, overload, crowd, disk, growth, state, events, healing, shares,
+                     benches)}
 # The marks on the pages, beside those of the hosts and the targets.
-MARKS = "headline native same_api keys speed loads peers resources failures state shares benches".split()
+MARKS = ("headline everyday native same_api jobs curve keys speed loads peers resources failures state shares "
+         "benches").split()
 
 
 def machine(host):
@@ -275,8 +301,14 @@ def words_of_headline(it):
     delays = (f"{watch[side]['p50_us'] / 1e3:.1f} ms" for side in ("margay", "etcd"))
     return (f"**Through etcd's API, Margay handles {put['done/s'][0]:.1f} times as many puts as etcd {it['etcd']},** "
             f"{' a second against '.join(rates)}, and {get['done/s'][0]:.1f} times as many gets. A watcher has its "
-            f"event in {', against '.join(delays)}. One client asks both in turns, and servers and load "
+            f"event in {', against '.join(delays)}. The same client drives each in turn, and servers and load "
             "share one host.")
+
+
+def words_of_jobs(it: dict[str, list[float]]) -> str:
+    slower = sum(ours > theirs for ours, theirs in it.values())
+    return (f"**Over {len(it)} everyday jobs with etcd's own client, Margay needs {100 * mean_of_jobs(it):.0f} % of "
+            f"etcd's time,** as a geometric mean. It is [slower](tuning/figures.md#everyday-jobs) in {slower} of them.")
 
 
 def words_of_native(it):
@@ -286,7 +318,8 @@ def words_of_native(it):
 
 def readme(record):
     """Its paragraphs, by their marks. The last one says where and at which commits they were measured."""
-    parts = {"headline": ("headline", words_of_headline), "native": ("keys", words_of_native)}
+    parts = {"headline": ("headline", words_of_headline), "everyday": ("jobs", words_of_jobs),
+             "native": ("keys", words_of_native)}
     results = {mark: (record[part], words) for mark, (part, words) in parts.items() if part in record}
     texts = {mark: words(result["numbers"]) for mark, (result, words) in results.items()}
     sources = dict.fromkeys(f"at `{it['commit']}` on {it['host'].split(', ')[0]}" for it, _ in results.values())

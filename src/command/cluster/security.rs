@@ -9,6 +9,7 @@ use margay_doors::Roles;
 use margay_engine::codes::{Code, Failure};
 use margay_types::Rules;
 use margay_wire::Refusal;
+use margay_wire::admin::ServicesRequest;
 use margay_wire::admin::security::{PlainSpeaker, SecurityReport, SecurityRequest};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -21,6 +22,8 @@ pub(crate) struct SecurityOverview {
     pub(crate) node: u16,
     /// Whether other machines can reach its port.
     exposed: bool,
+    /// Whether it has TLS, and runs a door that has none.
+    plain_door: bool,
     #[serde(flatten)]
     pub(crate) report: SecurityReport,
 }
@@ -37,10 +40,17 @@ impl SecurityOverview {
                 report.mode = if is_older { "off" } else { "unknown" }.to_owned();
                 report
             });
+            let door_url = || {
+                ask(survey.reach(node), &ServicesRequest::default(), deadline)
+                    .ok()?
+                    .door_url
+            };
             let listen = status.address.parse::<SocketAddr>();
             Self {
                 node: node.node.number(),
                 exposed: listen.is_ok_and(|it| !it.ip().to_canonical().is_loopback()),
+                plain_door: report.expiry_seconds.is_some()
+                    && door_url().is_some_and(|it| it.starts_with("http://")),
                 report,
             }
         })
@@ -85,7 +95,13 @@ impl SecurityOverview {
         let plain = all
             .iter()
             .flat_map(|it| it.report.plain.iter().map(|who| plain_line(it.node, who)));
-        let plain: Vec<String> = plain.collect();
+        let doors = all
+            .iter()
+            .filter(|it| it.plain_door)
+            .map(|Self { node, .. }| {
+                format!("plain text at node {node}: its door; see `etcd.options`")
+            });
+        let plain: Vec<String> = plain.chain(doors).collect();
         if plain.is_empty() && modes.contains_key("mixed") && !modes.contains_key("off") {
             lines.push("nobody has spoken plain text lately".to_owned());
         }

@@ -410,6 +410,17 @@ fn a_door_and_a_gateway_with_the_key_of_their_node_give_callers_only_their_own_r
         403,
     );
 
+    assert!(!certs.administer(&cluster, "status").contains("plain text"));
+    cluster.nodes[0].kill();
+    cluster.nodes[0].add_setting("etcd.options=--insecure");
+    certs.start(&mut cluster.nodes[0], "required", "node");
+    door.http.says("/health", 200, "");
+    let status = certs.administer(&cluster, "status");
+    assert!(
+        status.contains("plain text at node 1: its door"),
+        "{status}"
+    );
+
     cluster.nodes[0].kill();
     let [_, cert, key] = certs.files("node");
     cluster.nodes[0].add_setting(&format!(

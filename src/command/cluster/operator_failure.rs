@@ -107,6 +107,7 @@ pub(super) fn refused(address: &str, refusal: &Refusal) -> Failure {
     if *refusal == Refusal::NotFormed {
         reason(Code::NotFormed)
             .remedy("if there is a cluster already, ask one of its nodes: margay health --endpoints NODE")
+            .remedy("if it has `cluster.nodes`, its log says what the founding waits for")
             .remedy("else form one: margay bootstrap --name NAME --nodes LIST")
     } else if *refusal == Refusal::DENIED {
         Failure::new(Code::AccessDenied)

@@ -7,7 +7,8 @@
 //!   <data>/lock                        locked by the process that uses the directory
 //!   <data>/lock.*                      says through which mount that process came
 //!   <data>/probe                       tests the disk when a server starts, and is deleted
-//!   <data>/awaits-import               another program had the port of the door, so no empty store is created
+//!   <data>/awaits-import               an etcd may have had the port of a door, so no empty store is created
+//!   <data>/door-may-open               the door no longer waits for the data of such an etcd
 //!   <data>/log-<id>/                   one log per shard
 //!   <data>/lost+found                  belongs to the file system, if the directory is a mount point
 //! ```
@@ -32,8 +33,10 @@ pub(crate) const UNFINISHED_FILE: &str = "manifest.new";
 /// The runtime uses this file to test the disk. It is left when a start is interrupted, and the next start overwrites
 /// it.
 const PROBE_FILE: &str = "probe";
-/// An empty file, by which a node remembers that it has run beside what may be an etcd.
+/// By this file a node remembers that the data of an etcd may be to come.
 pub(crate) const AWAITS_IMPORT_FILE: &str = "awaits-import";
+/// By this one it remembers that its door may serve whichever store the cluster has.
+pub(crate) const DOOR_MAY_OPEN_FILE: &str = "door-may-open";
 /// Belongs to the file system.
 pub(super) const LOST_AND_FOUND: &str = "lost+found";
 /// The extension of segments, which are in the folders of logs.
@@ -145,6 +148,7 @@ pub(super) fn is_ours(name: &str) -> bool {
         || name == LOCK_FILE
         || name == PROBE_FILE
         || name == AWAITS_IMPORT_FILE
+        || name == DOOR_MAY_OPEN_FILE
         || name == LOST_AND_FOUND
         || name.strip_prefix("log-").is_some_and(is_log)
 }

@@ -15,5 +15,10 @@ pub(crate) mod parent;
 pub(crate) mod placement;
 mod runtime_failure;
 pub(crate) mod settings;
+#[cfg_attr(
+    not(feature = "etcd"),
+    expect(dead_code, reason = "only a door waits for a store")
+)]
+pub(crate) mod takeover;
 
 pub(crate) use runtime_failure::runtime_failure;

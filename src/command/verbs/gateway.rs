@@ -155,7 +155,10 @@ impl Gateway {
         tracing::info!(%address, version = %version(), "serving machines as JSON");
         service_manager::tell_ready(&format!("serving at {address}"));
         gateway
-            .serve(listener, heartbeat::beating(globals.parent, should_stop))
+            .serve(
+                listener,
+                heartbeat::beating(globals.parent, || None, should_stop),
+            )
             .map_err(serve_failure)?;
         tracing::info!("stopped");
         Ok(Exit::Done)

@@ -74,6 +74,12 @@ impl Door {
         Some((standing.bytes, standing.bytes_max))
     }
 
+    /// A function that says, while the door runs, why it has no store to serve. It gives `None` if the door has one.
+    pub fn outage(&self) -> impl Fn() -> Option<String> + use<> {
+        let outage = self.store.outage();
+        move || outage.borrow().clone()
+    }
+
     /// Adds a further address for its clients.
     pub fn listen_also(&mut self, listener: std::net::TcpListener) {
         self.listeners.push((listener, Port::Calls));

@@ -40,6 +40,8 @@ pub(super) struct Store {
     sessions: watch::Sender<Arc<DoorSessions>>,
     /// The last answer; `None` while the store has no leader.
     situation: watch::Sender<Option<Situation>>,
+    /// Why no fit keyspace was found, since the last answer.
+    outage: watch::Sender<Option<String>>,
     /// Whether version 3 of the machine is known to be in force.
     takes_callers: AtomicBool,
     /// The same for version 4.
@@ -94,6 +96,7 @@ impl Store {
             threads,
             sessions: watch::Sender::new(Arc::new(sessions)),
             situation: watch::Sender::new(has_leader.then_some(first)),
+            outage: watch::Sender::new(None),
             has_version_4: AtomicBool::new(false),
             takes_callers: first.takes_callers.into(),
             seen: first.standing.revision.into(),
@@ -158,6 +161,10 @@ impl Store {
     /// How it stood a moment ago, unless it has no leader.
     pub(super) fn situation(&self) -> Option<Situation> {
         *self.situation.borrow()
+    }
+
+    pub(super) fn outage(&self) -> watch::Receiver<Option<String>> {
+        self.outage.subscribe()
     }
 
     /// Why the door is not healthy although the store may answer.
@@ -239,7 +246,7 @@ impl Store {
 
     /// Looks at the store for ever. It asks beside the renewals, so that a queue of reads is not taken for an outage.
     pub(super) async fn observe(&self) {
-        let (mut told, mut behind) = (None, None);
+        let mut behind = None;
         loop {
             let session = self.renewals().within(LEADERLESS);
             let now = match self.all_sessions().renewals.is_provisional() {
@@ -253,7 +260,7 @@ impl Store {
             match now {
                 Ok(now) => {
                     self.note_seen(now.standing.revision);
-                    told = None;
+                    self.outage.send_replace(None);
                     if !had_leader {
                         tracing::info!("the keyspace answers again");
                     }
@@ -264,7 +271,7 @@ impl Store {
                     }
                     if let Err(why) =
                         Box::pin(self.find_again(error.conclusion(), &mut behind)).await
-                        && told.replace(why.clone()).as_ref() != Some(&why)
+                        && self.outage.send_replace(Some(why.clone())).as_ref() != Some(&why)
                     {
                         tracing::warn!(why, "the door has no store to serve");
                     }

@@ -49,6 +49,6 @@ pub use host::signal::Signals;
 pub use host::{disk_probe, huge_pages, probe};
 pub use kernel::buffers::ReceiveBufferSizes;
 pub(crate) use kernel::listener::bind;
-pub use kernel::listener::listen;
+pub use kernel::listener::{is_taken, listen};
 pub use security::Security;
 pub use sockets::outbox::RingOutbox;

@@ -23,8 +23,6 @@ pub struct Services {
     pub door_url: Option<String>,
     /// Whether it knows that its cluster has never deleted a keyspace.
     pub has_all_keyspaces: bool,
-    /// The keyspace of its door.
-    pub door_keyspace: Option<String>,
     /// Whether the data of an etcd may be to come, so that no node may create an empty store.
     pub awaits_import: bool,
 }

@@ -228,6 +228,72 @@ fn a_port_that_was_taken_on_one_node_keeps_all_from_creating_an_empty_store() {
 }
 
 #[test]
+fn a_port_that_is_taken_after_the_start_is_remembered_beyond_the_disk_of_its_node() {
+    let (mut cluster, doors) = founders(3);
+    cluster.nodes[0].start();
+    let etcd = TcpListener::bind(&doors[0].address).unwrap();
+    demand_logged(&cluster.nodes[0], "perhaps an etcd");
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    for node in &cluster.nodes[1..] {
+        demand_logged(node, "port of its door taken");
+    }
+    drop(etcd);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    await_outage(&cluster, "port of its door taken");
+    assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
+}
+
+#[test]
+fn a_new_door_does_not_take_over_a_port_with_a_store_that_was_there_before() {
+    let (mut cluster, doors) = founders(2);
+    let etcd = TcpListener::bind(&doors[1].address).unwrap();
+    let trial = Http::draw();
+    cluster.nodes[1].add_setting(&format!("etcd.listen={}", trial.address));
+    cluster.nodes.iter_mut().for_each(Node::start);
+    trial.says("/health", 200, HEALTHY);
+    doors[0].says("/health", 200, HEALTHY);
+    cluster.nodes[1].kill();
+    cluster.nodes[1].add_setting(&format!("etcd.listen={}", doors[1].address));
+    cluster.nodes[1].start();
+    drop(etcd);
+    await_outage(&cluster, "may not have its data");
+    assert!(doors[1].get("/livez").is_err());
+    cluster.nodes[1].kill();
+    cluster.nodes[1].add_setting("etcd.create=false");
+    cluster.nodes[1].start();
+    cluster.succeeds(&["health", "--wait"]);
+
+    // A door that has served before only waits for its port.
+    cluster.nodes[0].kill();
+    let other = eventually("a free port", || TcpListener::bind(&doors[0].address));
+    cluster.nodes[0].start();
+    demand_logged(&cluster.nodes[0], "M261");
+    drop(other);
+    cluster.succeeds(&["health", "--wait"]);
+}
+
+#[test]
+fn health_knows_of_a_door_that_refuses_an_older_store() {
+    let (mut cluster, doors) = founders(1);
+    cluster.nodes[0].add_setting("etcd.create=false");
+    cluster.nodes[0].start();
+    await_outage(&cluster, "margay restore --from");
+    let create = ["keyspace", "create", "etcd", "--machine", "kv"];
+    cluster.succeeds(
+        &[
+            &create[..],
+            &["--options", "first_revision=1000000000000000"],
+        ]
+        .concat(),
+    );
+    call(&doors[0], "kv/put", &json!({"key": base64("a")}));
+    cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
+    cluster.succeeds(&create);
+    await_outage(&cluster, "its revision is below");
+}
+
+#[test]
 fn a_store_is_compacted_by_age_and_never_created_a_second_time() {
     let (mut cluster, doors) = founders(1);
     cluster.nodes[0].add_setting("etcd.options=--auto-compaction-retention=1s");
@@ -236,7 +302,7 @@ fn a_store_is_compacted_by_age_and_never_created_a_second_time() {
     assert_eq!(number(&put["header"]["revision"]), 2);
     doors[0].measures("margay_etcd_compacted_revision", |it| it > 1.0);
     cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
-    await_outage(&cluster, "has no keyspace");
+    await_outage(&cluster, "has no store");
     cluster.nodes[0].kill();
     cluster.nodes[0].start();
     demand_logged(&cluster.nodes[0], "margay restore --from");

@@ -96,8 +96,8 @@ impl Etcd {
         }
         tracing::info!(%address, keyspace, version = %version(), "serving the API of etcd");
         service_manager::tell_ready(&format!("serving keyspace {keyspace} at {address}"));
-        door.serve(listener, heartbeat::beating(globals.parent, should_stop))
-            .map_err(serve_failure)?;
+        let should_stop = heartbeat::beating(globals.parent, door.outage(), should_stop);
+        door.serve(listener, should_stop).map_err(serve_failure)?;
         tracing::info!("stopped");
         Ok(Exit::Done)
     }

@@ -1,6 +1,7 @@
 //! Finds the keyspace of a door, and creates it if it is missing.
 
 use crate::cluster::{MachineOffers, at_once, endpoint_failure, groups_being_restored, read_map};
+use crate::local::takeover::Takeover;
 use crate::terminal::{Globals, counted, refused};
 use margay_client::operator::{Deadline, ask, keyspace_create, keyspace_list};
 use margay_engine::codes::{Code, Failure};
@@ -42,6 +43,7 @@ pub(in crate::verbs) fn provide_for_node(
     map: &Map,
     name: &str,
     may_create: bool,
+    takeover: &Takeover,
 ) -> Result<(), Failure> {
     let missing = |reason: &str| {
         let failure = Failure::new(Code::DoorWithoutStore).with("keyspace", name);
@@ -49,10 +51,16 @@ pub(in crate::verbs) fn provide_for_node(
     };
     if let Some(keyspace) = map.keyspace(name) {
         demand_fit(keyspace)?;
-        return match groups_being_restored(globals).contains(&keyspace.groups[0]) {
-            true => Err(missing("it is being restored")),
-            false => Ok(()),
-        };
+        if groups_being_restored(globals).contains(&keyspace.groups[0]) {
+            takeover.note_no_store();
+            return Err(missing("it is being restored"));
+        }
+        return takeover.demand_allowed(name);
+    }
+    // The map of a node that has just started may be old.
+    let list = keyspace_list(&globals.addresses(), globals.timeout()).map_err(endpoint_failure)?;
+    if find(&list.keyspaces, name).is_some() {
+        return Err(missing("this node does not know of it yet"));
     }
     // Who runs five members of etcd wants to survive the loss of two.
     let replicas = if map.nodes.len() >= usize::from(REPLICAS_MAX) {
@@ -61,10 +69,11 @@ pub(in crate::verbs) fn provide_for_node(
         0
     };
     let consent = match may_create {
-        true => demand_consent(map, globals.deadline()),
+        true => demand_consent(map, globals.deadline(), takeover),
         false => Err("the cluster is not being founded".to_owned()),
     };
     if let Err(why) = consent {
+        takeover.note_no_store();
         let option = if replicas > 0 {
             format!(" --replicas {replicas}")
         } else {
@@ -79,25 +88,27 @@ pub(in crate::verbs) fn provide_for_node(
     if create(globals, map, name, replicas)? {
         tracing::info!(keyspace = name, machine = MACHINE, "created the keyspace");
     }
-    Ok(())
+    takeover.demand_allowed(name)
 }
 
 /// Asks all nodes whether an empty store may be created, because any of them may run beside an etcd.
 ///
 /// # Errors
 /// Why it may not.
-fn demand_consent(map: &Map, deadline: Deadline) -> Result<(), String> {
+fn demand_consent(map: &Map, deadline: Deadline, takeover: &Takeover) -> Result<(), String> {
     let answers = at_once(&map.nodes, |node: &MapNode| {
         ask(&node.address, &ServicesRequest::default(), deadline).ok()
     });
+    if answers.iter().flatten().any(|it| it.awaits_import) {
+        takeover.await_import();
+        return Err(
+            "a node has had `etcd.create = false`, or found the port of its door taken".to_owned(),
+        );
+    }
     let mut without_deletions = 0;
     for (MapNode { node, .. }, answer) in map.nodes.iter().zip(answers) {
-        let services = answer.ok_or_else(|| format!("node {node} does not answer"))?;
-        if services.awaits_import {
-            return Err(format!(
-                "node {node} has `etcd.create = false`, or found the port of its door taken"
-            ));
-        }
+        let services =
+            answer.ok_or_else(|| format!("node {node} does not answer: start it first"))?;
         without_deletions += usize::from(services.has_all_keyspaces);
     }
     // A minority may have been away during a deletion.
@@ -155,7 +166,8 @@ fn demand_fit(keyspace: &Keyspace) -> Result<(), Failure> {
     Err(Failure::new(Code::DoorWithoutStore)
         .with("keyspace", &keyspace.name)
         .with("reason", reason)
-        .remedy("margay etcd --keyspace NAME   with a new name creates one that fits"))
+        .remedy("margay etcd --keyspace NAME   with a new name creates one that fits")
+        .remedy("the door of a node takes --keyspace in `etcd.options`"))
 }
 
 fn not_offered(name: &str, is_known: bool) -> Failure {

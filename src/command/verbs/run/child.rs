@@ -93,30 +93,31 @@ impl Child {
                 state.process = None;
                 return Ok(Some(status.to_string()));
             }
+            let id = process.id();
             drop(state);
-            silent_looks = self.listen(&heartbeat, silent_looks);
+            silent_looks = self.listen(&heartbeat, id, silent_looks);
             thread::sleep(LOOK);
             state = self.state();
         }
         Ok(None)
     }
 
-    /// Takes and returns the looks since the last beat, which are `None` while the child does not serve.
-    fn listen(&self, heartbeat: &Heartbeat, silent_looks: Option<u32>) -> Option<u32> {
+    /// Takes and returns the looks since the last beat, which are `None` while the child starts or hangs.
+    fn listen(&self, heartbeat: &Heartbeat, id: u32, silent_looks: Option<u32>) -> Option<u32> {
         let verb = &self.verb;
-        match (heartbeat.has_come(), silent_looks) {
-            (true, None) => {
-                door_outages::note(verb, None);
+        match (heartbeat.last(), silent_looks) {
+            (Some(why), _) => {
+                let outage = (!why.is_empty()).then(|| format!("has no store to serve: {why}"));
+                door_outages::note(verb, outage.as_deref());
                 Some(0)
             }
-            (true, Some(_)) => Some(0),
-            (false, Some(SILENT_LOOKS_MAX)) => {
-                let outage = "hangs: kill its process, and the node starts another";
+            (None, Some(SILENT_LOOKS_MAX)) => {
+                let outage = format!("hangs: kill process {id}, and the node starts another");
                 tracing::error!(code = %Code::DoorDown, "`margay {verb}` {outage}");
-                door_outages::note(verb, Some(outage));
+                door_outages::note(verb, Some(&outage));
                 None
             }
-            (false, looks) => looks.map(|it| it + 1),
+            (None, looks) => looks.map(|it| it + 1),
         }
     }
 

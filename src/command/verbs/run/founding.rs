@@ -10,7 +10,6 @@ use margay_engine::codes::{Code, Failure};
 use margay_node::config::Config;
 use margay_node::runtime::host::service_manager;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
@@ -20,7 +19,6 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(super) struct Founding {
     founder: Founder,
     until_seconds: Option<u64>,
-    has_founded: AtomicBool,
 }
 
 impl Founding {
@@ -42,7 +40,6 @@ impl Founding {
         Ok(Some(Self {
             founder: Founder::new(founding)?,
             until_seconds: founding.until_seconds,
-            has_founded: AtomicBool::new(false),
         }))
     }
 
@@ -79,9 +76,8 @@ impl Founding {
                 Ok(node) if !node.cluster.is_zero() => return,
                 node => node.and_then(|it| self.founder.attempt(&console, it.incarnation)),
             };
-            match attempt {
-                Ok(()) => self.has_founded.store(true, Relaxed),
-                Err(failure) => waiting.tell(&failure),
+            if let Err(failure) = attempt {
+                waiting.tell(&failure);
             }
             thread::sleep(PAUSE);
         }
@@ -90,6 +86,6 @@ impl Founding {
     /// Whether the cluster is so young that it may get its first, empty store.
     #[cfg(feature = "etcd")]
     pub(super) fn is_recent(&self) -> bool {
-        self.has_founded.load(Relaxed) || demand_open(self.until_seconds).is_ok()
+        demand_open(self.until_seconds).is_ok()
     }
 }

@@ -119,7 +119,8 @@ impl Run {
             }
         }
         huge_pages::refuse();
-        let (_children, signals) = services.start(globals, &start.shards, start.signals)?;
+        let (_children, signals) =
+            services.start(globals, &start.config, &start.shards, start.signals)?;
         let data = start.config.data.clone();
         conclude(serve(Start { signals, ..start }), &data)
     }

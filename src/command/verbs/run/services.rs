@@ -4,7 +4,7 @@ use super::child::Child;
 use super::door_line::DoorLine;
 use super::founding::Founding;
 use crate::cluster::read_map;
-use crate::local::data_directory::AWAITS_IMPORT_FILE;
+use crate::local::takeover::Takeover;
 use crate::local::{identity, runtime_failure};
 use crate::terminal::{Globals, rough_size};
 use margay_engine::codes::{Code, Failure};
@@ -12,7 +12,6 @@ use margay_node::config::Config;
 use margay_node::runtime::host::memory;
 use margay_node::runtime::{ShardPlacement, Signals, keep_off};
 use margay_wire::admin;
-use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
@@ -90,16 +89,14 @@ impl Services {
         (self.founding.as_ref()).map_or(Ok(()), |it| it.format_if_new(&self.data))
     }
 
-    /// What the node tells others of them. Its directory must be locked.
+    /// What the node tells others of them.
     pub(super) fn report(&self, config: &Config) -> admin::Services {
         let mut report = admin::Services::default();
         if let Some(founding) = config.services.founding.clone() {
             (report.cluster_name, report.founders) = (founding.name, founding.nodes);
             report.found_until_seconds = founding.until_seconds;
-            report.awaits_import = !config.services.creates_store || was_port_taken(config);
         }
-        (report.door_keyspace, report.door_url) =
-            self.lines.iter().find_map(|it| it.etcd.clone()).unzip();
+        report.door_url = self.lines.iter().find_map(|it| Some(it.etcd.clone()?.1));
         report
     }
 
@@ -107,9 +104,11 @@ impl Services {
     pub(super) fn start(
         self,
         globals: &Globals,
+        config: &Config,
         shards: &[ShardPlacement],
         signals: Signals,
     ) -> Result<(Running, Signals), Failure> {
+        let takeover = Arc::new(Takeover::begin(config));
         let children: Arc<[Child]> = self.lines.iter().map(|it| Child::new(it.verb())).collect();
         let (services, running) = (Arc::new(self), Running(Arc::clone(&children)));
         if services.founding.is_some() {
@@ -127,9 +126,10 @@ impl Services {
                 Arc::clone(&children),
                 globals.clone(),
             );
+            let takeover = Arc::clone(&takeover);
             spawn("child", shards, move || {
                 let line = &services.lines[at];
-                children[at].keep(|| services.words_when_ready(line, &globals));
+                children[at].keep(|| services.words_when_ready(line, &takeover, &globals));
             })?;
         }
         let signals = match children.is_empty() {
@@ -145,8 +145,12 @@ impl Services {
     fn words_when_ready(
         &self,
         line: &DoorLine,
+        takeover: &Takeover,
         globals: &Globals,
     ) -> Result<Option<Vec<String>>, Failure> {
+        if line.etcd.is_some() {
+            takeover.look_at_ports();
+        }
         let node = identity::read(&self.data)?;
         let Some(address) = identity::known_address(&self.data).filter(|_| !node.cluster.is_zero())
         else {
@@ -157,33 +161,13 @@ impl Services {
         #[cfg(feature = "etcd")]
         if let Some((keyspace, _)) = &line.etcd {
             let may_create = self.founding.as_ref().is_some_and(Founding::is_recent);
-            crate::verbs::etcd::store::provide_for_node(&globals, &map, keyspace, may_create)?;
+            crate::verbs::etcd::store::provide_for_node(
+                &globals, &map, keyspace, may_create, takeover,
+            )?;
         }
         Ok((map.cluster == node.cluster)
             .then(|| line.words(node.node, &address, &node.cluster_name)))
     }
-}
-
-/// An etcd may be serving there. Its clients must not find an empty store when it stops, also if this node
-/// restarts then.
-fn was_port_taken(config: &Config) -> bool {
-    let marker = config.data.join(AWAITS_IMPORT_FILE);
-    if !is_port_taken(config) {
-        return marker.exists();
-    }
-    // A full disk must not keep the replicas from starting.
-    if let Err(error) = File::create(&marker).and_then(|_| File::open(&config.data)?.sync_all()) {
-        tracing::warn!(code = %Code::DirectoryFailed, %error, "cannot create {}", marker.display());
-    }
-    true
-}
-
-fn is_port_taken(config: &Config) -> bool {
-    let mut addresses = config.services.etcd.iter().flat_map(|it| &it.listen);
-    addresses.any(|it| {
-        margay_node::runtime::listen(*it)
-            .is_err_and(|it| it.kind() == std::io::ErrorKind::AddrInUse)
-    })
 }
 
 /// Starts a thread off the cores of the shards. Its child processes stay off them, too.

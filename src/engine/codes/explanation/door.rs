@@ -46,7 +46,8 @@ pub(super) const DOOR_DOWN: Explanation = Explanation {
               own. One has ended, hangs, or waits for its cluster or its keyspace. The log of the node says why.",
     danger: "Its clients must use another host. The replicas of the node go on.",
     done: "Starts it again and again, with pauses of up to 8 seconds. A process that hangs is left running.",
-    remedy: "Free a port that is taken. Restore or create a keyspace that is missing: the door then starts by itself. \
+    remedy: "Free a port that is taken; if an etcd has it, import its data. \
+             Restore or create a keyspace that is missing: the door then starts by itself. \
              If the kernel has killed the process, lower `--memory-budget` in its options, or add memory. \
              Kill a process that hangs.",
     avoid: "Do not create an empty keyspace in the place of one that you mean to restore.",

@@ -361,16 +361,6 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
         .unwrap_or_default()
 }
 
-/// Does the shard have group 0, and that no keyspace of this name?
-pub(crate) fn is_missing(groups: &Groups, name: &str) -> bool {
-    let system = groups.get(&GroupId::SYSTEM);
-    let list = system.and_then(|it| {
-        it.ask_as_system(&KeyspaceListAsked(KeyspaceListRequest))
-            .ok()
-    });
-    list.is_some_and(|it: KeyspaceList| it.keyspaces.iter().all(|it| it.name != name))
-}
-
 /// The first keyspace of a machine begins with the shape of this binary, so that is in force.
 fn propose_first_shape<S: Seams>(
     system: &mut SystemGroup<'_, S>,

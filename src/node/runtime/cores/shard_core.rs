@@ -34,6 +34,10 @@ impl margay_engine::shard::Seams for RingSeams {
         crate::runtime::host::diagnosis::files()
     }
 
+    fn awaits_import() -> bool {
+        crate::runtime::host::awaited_import::is_noted()
+    }
+
     fn door_outages() -> Vec<String> {
         crate::runtime::host::door_outages::all()
     }

@@ -2,6 +2,7 @@
 //! directory. Most of it is checked once, before anything depends on it.
 
 pub mod allocator;
+pub mod awaited_import;
 pub mod certificates;
 mod control_group;
 pub mod copy_on_write;

@@ -40,9 +40,21 @@ pub(crate) fn bind(address: SocketAddr) -> Result<OwnedFd, RuntimeError> {
 /// # Errors
 /// Those of the kernel.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = bound(address)?;
+    rustix::net::listen(&socket, BACKLOG)?;
+    Ok(socket.into())
+}
+
+/// Does another socket listen there? The probe itself does not listen, so it is in the way of no server that starts.
+#[must_use]
+pub fn is_taken(address: SocketAddr) -> bool {
+    bound(address).is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse)
+}
+
+fn bound(address: SocketAddr) -> io::Result<OwnedFd> {
     let takes_both = address.ip() == Ipv6Addr::UNSPECIFIED;
     let socket = match new_socket(address) {
-        Err(_) if takes_both => return listen((Ipv4Addr::UNSPECIFIED, address.port()).into()),
+        Err(_) if takes_both => return bound((Ipv4Addr::UNSPECIFIED, address.port()).into()),
         socket => socket?,
     };
     if takes_both {
@@ -50,8 +62,7 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     }
     sockopt::set_socket_reuseaddr(&socket, true)?;
     rustix::net::bind(&socket, &address)?;
-    rustix::net::listen(&socket, BACKLOG)?;
-    Ok(socket.into())
+    Ok(socket)
 }
 
 /// Does a connection wait to be accepted? It does not block.

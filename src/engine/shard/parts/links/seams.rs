@@ -20,6 +20,12 @@ pub trait Seams: 'static {
         Vec::new()
     }
 
+    /// Whether the data of an etcd may be to come, so that no node may create an empty store.
+    #[must_use]
+    fn awaits_import() -> bool {
+        false
+    }
+
     /// A sentence for each door or gateway of the node that does not serve.
     #[must_use]
     fn door_outages() -> Vec<String> {

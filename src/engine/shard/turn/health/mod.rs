@@ -22,7 +22,6 @@ mod write_delays;
 
 use crate::codes::Code;
 use crate::limits::FULL_RATIO;
-use crate::shard::control::keyspaces;
 use crate::shard::parts::reason::reason;
 use crate::shard::parts::{News, Seams};
 use crate::shard::repair::Repairs;
@@ -35,7 +34,7 @@ use crate::storage::{Disk, Log};
 use hung_disk::DiskWatch;
 use laggards::Laggards;
 use margay_types::{GroupId, ReplicaNumber, ShardId};
-use margay_wire::admin::{HealthReason, Services};
+use margay_wire::admin::HealthReason;
 use quorums::LinkWatch;
 use space_forecast::SpaceForecast;
 use surveys::Surveys;
@@ -163,7 +162,7 @@ impl<S: Seams> Shard<S> {
             reasons.push(reason(own, code, None, text));
         }
         if own == ShardId::FIRST {
-            let outages = door_outages::<S>(&self.groups, &self.context.facts.services).into_iter();
+            let outages = S::door_outages().into_iter();
             reasons.extend(outages.map(|text| reason(own, Code::DoorDown, None, text)));
         }
         for (id, group) in self.groups.iter_mut() {
@@ -183,20 +182,6 @@ impl<S: Seams> Shard<S> {
         let left = left.map(|(group, greatest)| (group, Some(greatest)));
         left.chain(here).collect()
     }
-}
-
-/// A door whose keyspace is deleted keeps running, to serve the one that is restored in its place.
-fn door_outages<S: Seams>(groups: &Groups, services: &Services) -> Vec<String> {
-    let mut outages = S::door_outages();
-    if let Some(name) = &services.door_keyspace
-        && outages.is_empty()
-        && keyspaces::is_missing(groups, name)
-    {
-        outages.push(format!(
-            "`margay etcd` has no keyspace: restore or create `{name}`"
-        ));
-    }
-    outages
 }
 
 /// That a machine is at its limit. Only the leader says so.

@@ -64,6 +64,7 @@ impl<S: Seams> Shard<S> {
             Asked::Services(asked) => answer(to, asked, |_| {
                 let mut services = context.facts.services.clone();
                 services.has_all_keyspaces = context.inventory.has_all_groups();
+                services.awaits_import = S::awaits_import();
                 Ok(services)
             }),
             Asked::Map(fields) => return self.route_map(to, fields),

@@ -1,10 +1,11 @@
-//! Keeps a new door from serving other data to the clients of an etcd that had its port.
+//! Keeps a door from serving other data to the clients of an etcd that had its port.
 //!
-//! Until the door first opens, the node looks at its ports. Once one was taken, no node creates an empty store, and the
-//! door opens only on a store that has come since. Two files keep this through restarts. They name the ports, because
-//! a door that was tried on other ports is new on those of the etcd.
+//! While the door is shut, the node looks at its ports. Once one was taken, no node creates an empty store, and the
+//! door opens only on a store that has come after the port was last taken. Two files keep this through restarts. They
+//! name the ports, because a door that was tried on other ports is new on those of the etcd.
 
 use super::data_directory::{AWAITS_IMPORT_FILE, DOOR_MAY_OPEN_FILE};
+use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::Config;
 use margay_node::runtime::host::awaited_import;
@@ -14,6 +15,11 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+/// The door of a killed node keeps its ports until the kernel has freed its memory.
+const RELEASE_TIME: Duration = Duration::from_secs(3);
+const LOOK: Duration = Duration::from_millis(50);
 
 pub(crate) struct Takeover {
     data: PathBuf,
@@ -44,31 +50,42 @@ impl Takeover {
             may_open: has(DOOR_MAY_OPEN_FILE).into(),
             ports,
         };
-        if is_provided {
+        if is_provided && takeover.taken_address().is_none() {
             takeover.allow();
         }
         takeover.look_at_ports();
         takeover
     }
 
+    fn taken_address(&self) -> Option<SocketAddr> {
+        self.addresses.iter().copied().find(|it| is_taken(*it))
+    }
+
     pub(crate) fn look_at_ports(&self) {
         if !self.may_open.load(Relaxed)
             && !self.was_taken.load(Relaxed)
-            && let Some(address) = self.addresses.iter().find(|it| is_taken(**it))
+            && let Some(address) = self.taken_address()
         {
-            self.was_taken.store(true, Relaxed);
-            awaited_import::note();
-            self.remember(AWAITS_IMPORT_FILE);
-            let code = Code::DoorDown;
-            tracing::warn!(%code, "another program has {address}, perhaps an etcd: the door waits for its data");
+            self.hold(address);
         }
+    }
+
+    fn hold(&self, address: SocketAddr) {
+        self.was_taken.store(true, Relaxed);
+        awaited_import::note();
+        self.remember(AWAITS_IMPORT_FILE, &self.ports);
+        if self.may_open.swap(false, Relaxed) {
+            self.remember(DOOR_MAY_OPEN_FILE, "");
+        }
+        let code = Code::DoorDown;
+        tracing::warn!(%code, "another program has {address}, perhaps an etcd: the door waits for its data");
     }
 
     /// Another node awaits an import. This one remembers it too, because the other may lose its disk.
     pub(crate) fn await_import(&self) {
         if !awaited_import::is_noted() {
             awaited_import::note();
-            self.remember(AWAITS_IMPORT_FILE);
+            self.remember(AWAITS_IMPORT_FILE, &self.ports);
         }
     }
 
@@ -82,16 +99,23 @@ impl Takeover {
     /// The store serves, and the door is about to open.
     ///
     /// # Errors
-    /// This store may have been there before the port was found taken.
+    /// This store may have been there while the port was taken.
     pub(crate) fn demand_allowed(&self, keyspace: &str) -> Result<(), Failure> {
+        let release = Deadline::after(RELEASE_TIME);
+        while self.may_open.load(Relaxed)
+            && let Some(address) = self.taken_address()
+        {
+            if !release.pause(LOOK) {
+                self.hold(address);
+            }
+        }
         if self.was_taken.load(Relaxed) && !self.may_open.load(Relaxed) {
             let reason = "the door's port was taken, perhaps by an etcd, and this store may not have its data";
             return Err(Failure::new(Code::DoorWithoutStore)
                 .with("keyspace", keyspace)
                 .with("reason", reason)
-                .remedy(
-                    "if the store is the right one, restart this node with `etcd.create = false`",
-                )
+                .remedy("first stop that program; if the store is the right one,")
+                .remedy("restart this node with `etcd.create = false`;")
                 .remedy("otherwise delete the keyspace, then: margay restore --from PATH"));
         }
         self.allow();
@@ -100,15 +124,15 @@ impl Takeover {
 
     fn allow(&self) {
         if !self.may_open.swap(true, Relaxed) {
-            self.remember(DOOR_MAY_OPEN_FILE);
+            self.remember(DOOR_MAY_OPEN_FILE, &self.ports);
         }
     }
 
     /// A full disk must not keep the replicas from starting.
-    fn remember(&self, name: &str) {
+    fn remember(&self, name: &str, ports: &str) {
         let file = self.data.join(name);
         let sync = |path: &PathBuf| File::open(path)?.sync_all();
-        let written = fs::write(&file, &self.ports);
+        let written = fs::write(&file, ports);
         if let Err(error) = written.and_then(|()| sync(&file).and(sync(&self.data))) {
             tracing::warn!(code = %Code::DirectoryFailed, %error, "cannot create {}", file.display());
         }

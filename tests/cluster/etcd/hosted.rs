@@ -180,9 +180,8 @@ fn a_door_waits_for_its_port_and_its_import_and_comes_back_while_its_node_goes_o
     assert!(door.get("/livez").is_err());
     await_outage(&cluster, "margay restore --from");
     let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd/snapshots/3.7.db");
-    cluster.succeeds(&["restore", "--from", text(&snapshot)]);
-    demand_logged(&cluster.nodes[0], "M261");
     drop(taken);
+    cluster.succeeds(&["restore", "--from", text(&snapshot)]);
     [door, &second, &metrics]
         .iter()
         .for_each(|it| drop(it.says("/health", 200, HEALTHY)));
@@ -263,13 +262,36 @@ fn a_new_door_does_not_take_over_a_port_with_a_store_that_was_there_before() {
     cluster.nodes[1].add_setting("etcd.create=false");
     cluster.nodes[1].start();
     cluster.succeeds(&["health", "--wait"]);
+}
 
-    // A door that has served before only waits for its port.
-    cluster.nodes[0].kill();
-    let other = eventually("a free port", || TcpListener::bind(&doors[0].address));
+#[test]
+fn a_door_does_not_take_its_port_back_from_an_etcd_that_came_after_its_store() {
+    let (mut cluster, doors) = founders(1);
+    cluster.nodes[0].add_setting("etcd.create=false");
     cluster.nodes[0].start();
-    demand_logged(&cluster.nodes[0], "M261");
-    drop(other);
+    await_outage(&cluster, "margay restore --from");
+    let create = ["keyspace", "create", "etcd", "--machine", "kv"];
+    cluster.succeeds(&create);
+    cluster.succeeds(&["health", "--wait"]);
+    let go_back_to_etcd = |cluster: &mut Cluster| {
+        cluster.nodes[0].kill();
+        let etcd = eventually("a free port", || TcpListener::bind(&doors[0].address));
+        cluster.nodes[0].start();
+        await_outage(cluster, "may not have its data");
+        drop(etcd);
+        let health = cluster.operator(&["health", "--wait", "--timeout", "2s"]);
+        assert!(!health.status.success() && doors[0].get("/livez").is_err());
+    };
+
+    go_back_to_etcd(&mut cluster);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    cluster.succeeds(&["health", "--wait"]);
+
+    go_back_to_etcd(&mut cluster);
+    cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
+    await_outage(&cluster, "missing");
+    cluster.succeeds(&create);
     cluster.succeeds(&["health", "--wait"]);
 }
 

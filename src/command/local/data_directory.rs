@@ -35,8 +35,8 @@ pub(crate) const UNFINISHED_FILE: &str = "manifest.new";
 const PROBE_FILE: &str = "probe";
 /// By this file a node remembers that the data of an etcd may be to come.
 pub(crate) const AWAITS_IMPORT_FILE: &str = "awaits-import";
-/// By this one it remembers that its door may serve whichever store the cluster has.
-pub(crate) const DOOR_MAY_OPEN_FILE: &str = "door-may-open";
+/// Followed by a port of the door that another program had.
+pub(crate) const PORT_TAKEN_PREFIX: &str = "port-taken-";
 /// Belongs to the file system.
 pub(super) const LOST_AND_FOUND: &str = "lost+found";
 /// The extension of segments, which are in the folders of logs.
@@ -148,7 +148,7 @@ pub(super) fn is_ours(name: &str) -> bool {
         || name == LOCK_FILE
         || name == PROBE_FILE
         || name == AWAITS_IMPORT_FILE
-        || name == DOOR_MAY_OPEN_FILE
+        || name.starts_with(PORT_TAKEN_PREFIX)
         || name == LOST_AND_FOUND
         || name.strip_prefix("log-").is_some_and(is_log)
 }

@@ -259,40 +259,35 @@ fn a_new_door_does_not_take_over_a_port_with_a_store_that_was_there_before() {
     await_outage(&cluster, "may not have its data");
     assert!(doors[1].get("/livez").is_err());
     cluster.nodes[1].kill();
-    cluster.nodes[1].add_setting("etcd.create=false");
+    let (_, port) = doors[1].address.rsplit_once(':').unwrap();
+    fs::remove_file(cluster.nodes[1].data().join(format!("port-taken-{port}"))).unwrap();
     cluster.nodes[1].start();
     cluster.succeeds(&["health", "--wait"]);
 }
 
 #[test]
 fn a_door_does_not_take_its_port_back_from_an_etcd_that_came_after_its_store() {
-    let (mut cluster, doors) = founders(1);
-    cluster.nodes[0].add_setting("etcd.create=false");
-    cluster.nodes[0].start();
-    await_outage(&cluster, "margay restore --from");
-    let create = ["keyspace", "create", "etcd", "--machine", "kv"];
-    cluster.succeeds(&create);
-    cluster.succeeds(&["health", "--wait"]);
-    let go_back_to_etcd = |cluster: &mut Cluster| {
-        cluster.nodes[0].kill();
-        let etcd = eventually("a free port", || TcpListener::bind(&doors[0].address));
-        cluster.nodes[0].start();
-        await_outage(cluster, "may not have its data");
-        drop(etcd);
-        let health = cluster.operator(&["health", "--wait", "--timeout", "2s"]);
-        assert!(!health.status.success() && doors[0].get("/livez").is_err());
-    };
+    let (mut cluster, doors) = founders(3);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    doors[2].says("/health", 200, HEALTHY);
+    cluster.nodes[2].kill();
+    let etcd = eventually("a free port", || TcpListener::bind(&doors[2].address));
+    // As after an import. The setting is no consent, and neither is a restart.
+    cluster.nodes[2].add_setting("etcd.create=false");
+    cluster.nodes[2].start();
+    drop(etcd);
+    await_outage(&cluster, "may not have its data");
+    cluster.nodes[2].kill();
+    cluster.nodes[2].start();
+    await_outage(&cluster, "may not have its data");
+    assert!(doors[2].get("/livez").is_err());
 
-    go_back_to_etcd(&mut cluster);
-    cluster.nodes[0].kill();
-    cluster.nodes[0].start();
-    cluster.succeeds(&["health", "--wait"]);
-
-    go_back_to_etcd(&mut cluster);
+    // The node need not see the store being replaced.
+    cluster.nodes[2].kill();
     cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
-    await_outage(&cluster, "missing");
-    cluster.succeeds(&create);
-    cluster.succeeds(&["health", "--wait"]);
+    cluster.succeeds(&["keyspace", "create", "etcd", "--machine", "kv"]);
+    cluster.nodes[2].start();
+    doors[2].says("/health", 200, HEALTHY);
 }
 
 #[test]

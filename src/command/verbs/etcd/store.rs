@@ -43,7 +43,7 @@ pub(in crate::verbs) fn provide_for_node(
     map: &Map,
     name: &str,
     may_create: bool,
-    takeover: &Takeover,
+    takeover: &mut Takeover,
 ) -> Result<(), Failure> {
     let missing = |reason: &str| {
         let failure = Failure::new(Code::DoorWithoutStore).with("keyspace", name);
@@ -55,7 +55,7 @@ pub(in crate::verbs) fn provide_for_node(
             takeover.note_no_store();
             return Err(missing("it is being restored"));
         }
-        return takeover.demand_allowed(name);
+        return takeover.demand_allowed(name, keyspace.groups[0]);
     }
     // The map of a node that has just started may be old.
     let list = keyspace_list(&globals.addresses(), globals.timeout()).map_err(endpoint_failure)?;
@@ -88,7 +88,7 @@ pub(in crate::verbs) fn provide_for_node(
     if create(globals, map, name, replicas)? {
         tracing::info!(keyspace = name, machine = MACHINE, "created the keyspace");
     }
-    takeover.demand_allowed(name)
+    Ok(())
 }
 
 /// Asks all nodes whether an empty store may be created, because any of them may run beside an etcd.

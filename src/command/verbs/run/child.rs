@@ -45,7 +45,7 @@ impl Child {
     }
 
     /// Runs for ever, because the process ends with this thread. `words` gives its command line when it can start.
-    pub(super) fn keep(&self, words: impl Fn() -> Result<Option<Vec<String>>, Failure>) {
+    pub(super) fn keep(&self, mut words: impl FnMut() -> Result<Option<Vec<String>>, Failure>) {
         let verb = &self.verb;
         let mut waiting = Waiting::new(Code::DoorDown, format!("`margay {verb}` waits"));
         let (mut pause, mut outage) = (PAUSE_MIN, STARTING.to_owned());

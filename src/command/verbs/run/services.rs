@@ -108,7 +108,7 @@ impl Services {
         shards: &[ShardPlacement],
         signals: Signals,
     ) -> Result<(Running, Signals), Failure> {
-        let takeover = Arc::new(Takeover::begin(config));
+        let takeover = Takeover::begin(config);
         let children: Arc<[Child]> = self.lines.iter().map(|it| Child::new(it.verb())).collect();
         let (services, running) = (Arc::new(self), Running(Arc::clone(&children)));
         if services.founding.is_some() {
@@ -126,10 +126,10 @@ impl Services {
                 Arc::clone(&children),
                 globals.clone(),
             );
-            let takeover = Arc::clone(&takeover);
+            let mut takeover = takeover.clone();
             spawn("child", shards, move || {
                 let line = &services.lines[at];
-                children[at].keep(|| services.words_when_ready(line, &takeover, &globals));
+                children[at].keep(|| services.words_when_ready(line, &mut takeover, &globals));
             })?;
         }
         let signals = match children.is_empty() {
@@ -145,7 +145,7 @@ impl Services {
     fn words_when_ready(
         &self,
         line: &DoorLine,
-        takeover: &Takeover,
+        takeover: &mut Takeover,
         globals: &Globals,
     ) -> Result<Option<Vec<String>>, Failure> {
         if line.etcd.is_some() {

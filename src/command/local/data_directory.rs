@@ -8,7 +8,7 @@
 //!   <data>/lock.*                      says through which mount that process came
 //!   <data>/probe                       tests the disk when a server starts, and is deleted
 //!   <data>/awaits-import               an etcd may have had the port of a door, so no empty store is created
-//!   <data>/door-may-open               the door no longer waits for the data of such an etcd
+//!   <data>/port-taken-<port>           the group of the store that the door must not serve in its place
 //!   <data>/log-<id>/                   one log per shard
 //!   <data>/lost+found                  belongs to the file system, if the directory is a mount point
 //! ```

@@ -101,9 +101,7 @@ impl Iterator for Round<'_, '_> {
                 return Some(greeted);
             }
         }
-        if !self.greeter.is_awaited.contains(&true) {
-            return None;
-        }
+        let place = self.greeter.is_awaited.iter().position(|it| *it)?;
         let left = self.greeter.deadline.left().unwrap_or_default();
         let patience = if self.is_somebody_there {
             left.min(PATIENCE)
@@ -111,8 +109,30 @@ impl Iterator for Round<'_, '_> {
             // The greeting itself reports that its deadline has passed, a moment later.
             left + PATIENCE
         };
-        let greeted = self.greeter.take(patience)?;
+        let greeted = self.greeter.take(patience);
+        if greeted.is_none() && !self.is_somebody_there {
+            // The kernel rounds long timeouts of sockets up, so that report may come too late.
+            self.greeter.is_awaited.fill(false);
+            let address = self.greeter.endpoints[place].clone();
+            return Some((place, Err(OperatorError::TimedOut { address })));
+        }
+        let greeted = greeted?;
         self.is_somebody_there |= greeted.1.is_ok();
         Some(greeted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_greeting_that_outlasts_the_deadline_has_timed_out() {
+        let endpoints = ["127.0.0.1:1".to_owned()];
+        let mut greeter = Greeter::new(&endpoints, Deadline::after(Duration::ZERO));
+        greeter.is_awaited[0] = true;
+        let errors = Vec::from_iter(greeter.round().map(|(_, it)| it.err()));
+        let address = endpoints[0].clone();
+        assert_eq!(errors, [Some(OperatorError::TimedOut { address })]);
     }
 }

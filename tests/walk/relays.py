@@ -27,21 +27,13 @@ class Network:
         self.is_flipping = False
         self.cuts: frozenset[frozenset[int]] = frozenset()
         self.draw = random.Random(seed)
-        self._nodes = nodes
+        self.nodes = nodes
 
     def cut(self, one: int, other: int) -> None:
         self.cuts |= {frozenset((one, other))}
 
     def mend(self) -> None:
         self.cuts = frozenset()
-
-    def dialer(self, port: int, relay_port: int) -> int:
-        """The node that has dialed a relay from this port, or 0 for a client.
-
-        All dial from one address, and TLS hides their hellos. So only the kernel can tell them apart.
-        """
-        name = f"socket:[{inode_of(port, relay_port)}]"
-        return next((node for node in self._nodes() if has_open(node, name)), 0)
 
 
 def inode_of(port: int, remote_port: int) -> int:
@@ -97,7 +89,7 @@ class Link:
 
     def __init__(self, relay: Relay, near: socket.socket, port: int) -> None:
         self.network, self.relay, self.near, self.port = relay.network, relay, near, port
-        self._dialer: int | None = None
+        self._dialed_by: dict[int, bool] = {}
 
     def serve(self) -> None:
         with self.near as near, socket.socket() as far:
@@ -126,13 +118,18 @@ class Link:
 
     def _outlast_cut(self) -> None:
         """A cut is silent: neither bytes nor the end of the connection get through."""
-        while self.network.cuts and frozenset((self._find_dialer(), self.relay.target)) in self.network.cuts:
+        target = self.relay.target
+        while any(self._is_dialed_by(node) for cut in self.network.cuts if target in cut for node in cut - {target}):
             time.sleep(0.05)
 
-    def _find_dialer(self) -> int:
-        if self._dialer is None:
-            self._dialer = self.network.dialer(self.port, self.relay.port)
-        return self._dialer
+    def _is_dialed_by(self, node: int) -> bool:
+        """All dial from one address, and TLS hides their hellos. So only the kernel can tell them apart.
+
+        Ask only for nodes that matter: on a busy host, asking for all stalls every link for seconds.
+        """
+        if node not in self._dialed_by:
+            self._dialed_by[node] = has_open(node, f"socket:[{inode_of(self.port, self.relay.port)}]")
+        return self._dialed_by[node]
 
     def _damage(self, piece: bytes) -> bytes:
         draw = self.network.draw
@@ -140,7 +137,8 @@ class Link:
             return piece
         damaged, at = bytearray(piece), draw.randrange(len(piece))
         damaged[at] ^= 1 << draw.randrange(8)
-        kind = "flips between nodes" if self._find_dialer() else "flips at clients"
+        dialer = next(filter(self._is_dialed_by, self.network.nodes()), 0)
+        kind = "flips between nodes" if dialer else "flips at clients"
         self.network.journal.count(kind)
-        self.network.journal.say(f"flip in byte {at} of {len(piece)}, from {self._dialer} at port {self.relay.port}")
+        self.network.journal.say(f"flip in byte {at} of {len(piece)}, from {dialer} at port {self.relay.port}")
         return bytes(damaged)

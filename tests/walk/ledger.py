@@ -35,6 +35,7 @@ class Write:
     fate: Fate = Fate.UNKNOWN
     acknowledged: float = math.inf
     version: int | None = None
+    recovered_version: int | None = None
 
     def acknowledge(self, version: int | None) -> None:
         self.acknowledged, self.version, self.fate = time.monotonic(), version, Fate.ACKNOWLEDGED
@@ -108,13 +109,21 @@ class Ledger:
                 raise Wrong(f"{where} has {it.key} twice")
             if write.fate in (Fate.REFUSED, Fate.TAKEN):
                 raise Wrong(f"{where} has {it.key}, which was {write.fate.value}")
-            if write.version not in (None, it.version):
-                raise Wrong(f"{where} has {it.key} at version {it.version}, but the answer was {write.version}")
+            self.demand_version(write, it.version, where)
             found[it.key] = write
         order = [it.key for it in found.values() if it.fate is Fate.ACKNOWLEDGED]
         if keyspace == QUEUE and order != sorted(order):
             raise Wrong(f"{where} has its items out of order")
         return list(found.values())
+
+    def demand_version(self, write: Write, version: int | None, where: str) -> None:
+        """A recovery may lose the attempt that was answered, and keep one that a leader took while it was cut off."""
+        if write.version is None or version in (write.version, write.recovered_version):
+            return
+        if write.recovered_version is not None or not self.excuses.cover(write):
+            raise Wrong(f"{where} has {write.key} at version {version}, but the answer was {write.version}")
+        write.recovered_version = version
+        self.hosts.journal.count("earlier attempts kept by recoveries")
 
     def check(self) -> list[Write]:
         """Compares the cluster with the ledger while nobody writes. Returns the items that this took."""

@@ -63,8 +63,8 @@ class Writers:
             self.ledger.missed.append(write)
         elif found["value"] != write.value:
             raise Wrong(f"a read of {write.key} gets {difference(write.value, str(found['value']))}")
-        elif int(found["version"]) != write.version:
-            raise Wrong(f"a read of {write.key} gets version {found['version']}, but the answer was {write.version}")
+        else:
+            self.ledger.demand_version(write, int(found["version"]), "a read")
 
     def demand_writes(self, when: str) -> None:
         """Each group takes a write."""

@@ -8,6 +8,7 @@ mod room;
 mod seeds;
 mod successions;
 mod trials;
+mod upgrade;
 
 use margay_simulation::users::history::Readings;
 use seeds::demand_kept;

@@ -6,7 +6,7 @@
 //!                              broken      must end     no writes
 //! ```
 //!
-//! A run with a `disaster` has other phases after the faults. `scale` and `cores` have no faults, and only count.
+//! A run with a `disaster` has other phases after the faults. `scale`, `cores` and `upgrade` have no faults.
 
 pub mod cores;
 pub mod course;
@@ -23,6 +23,7 @@ pub mod scale;
 pub(crate) mod settling;
 pub(crate) mod terminal;
 mod twin;
+pub mod upgrade;
 
 pub use crate::plan::options::RunOptions;
 pub use course::{Report, run, run_caught};

@@ -337,6 +337,7 @@ impl Finalize {
         };
         let request = UpgradeRequest { raise: Some(raise) };
         let mut has_begun = false;
+        let mut had_new_types = report.has_new_types();
         loop {
             let answer = ask_cluster(&endpoints, &request, deadline)
                 .map_err(|error| begun(endpoint_failure(error)))?;
@@ -347,10 +348,12 @@ impl Finalize {
             has_begun = true;
             let seen = Survey::of(&endpoints, &self.without, deadline).map_err(begun)?;
             let report = seen.report();
-            if report.is_current {
+            // A survey counts the groups before it asks for the types, so only the next count covers new types.
+            if report.is_current && !had_new_types {
                 console.result(&report, text);
                 return Ok(Exit::Done);
             }
+            had_new_types = report.has_new_types();
             if !deadline.pause(PAUSE) {
                 let raised = format!("rules {}", report.rules_in_force);
                 return Err(unfinished("raised so far", raised));

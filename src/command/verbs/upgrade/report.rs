@@ -56,6 +56,12 @@ pub(super) struct ReportMachine {
     pub(super) flaws: Vec<String>,
 }
 
+impl Report {
+    pub(super) fn has_new_types(&self) -> bool {
+        self.machines.iter().any(|it| it.has_new_types)
+    }
+}
+
 impl ReportMachine {
     /// The nodes without its newest version, or with other types; `None` if all have the same.
     pub(super) fn lack(&self) -> Option<String> {

@@ -9,6 +9,7 @@ use crate::shard::control::{SystemGroup, cluster_map, upgrade};
 use crate::shard::parts::links::crossing::Crossing;
 use crate::shard::parts::links::question::{Part, Question};
 use crate::shard::parts::reason::reason;
+use crate::shard::parts::versions::Versions;
 use crate::shard::parts::{Requester, Seams, SiblingMessage, Word};
 use crate::shard::replica::ShardContext;
 use crate::shard::turn::shard::Shard;
@@ -20,6 +21,7 @@ use margay_wire::admin::{
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 /// A question under way.
 #[derive(Debug)]
@@ -27,6 +29,8 @@ pub(super) struct Survey {
     to: Vec<Requester>,
     pub(super) question: Question,
     pub(super) parts: BTreeMap<ShardId, Part>,
+    /// The versions in force at the start. Each sibling learns them before it gets the question.
+    versions: Rc<Versions>,
     until_ticks: u64,
 }
 
@@ -99,6 +103,7 @@ impl<S: Seams> Shard<S> {
             to,
             question,
             parts: BTreeMap::new(),
+            versions: Rc::clone(&self.context.versions),
             until_ticks: self.context.alarms.tick() + SURVEY_TICKS,
         })?;
         for shard in self.context.siblings() {
@@ -190,6 +195,9 @@ impl<S: Seams> Shard<S> {
                 let behind = parts
                     .filter_map(Part::behind)
                     .fold(silent, u32::saturating_add);
+                // The answer names the versions of now, and a count from before a raise says nothing about those.
+                let is_outdated = survey.versions != self.context.versions;
+                let behind = behind.max(u32::from(is_outdated));
                 upgrade::answer(&mut self.context, to, behind, Vec::new())
             }
             Question::Logs => {
@@ -258,6 +266,7 @@ mod tests {
             }],
             question: Question::Leaders,
             parts: BTreeMap::new(),
+            versions: Rc::default(),
             until_ticks: 1,
         }
     }

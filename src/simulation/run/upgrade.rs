@@ -1,0 +1,55 @@
+//! An operator polls a node while its versions are raised, as `margay upgrade finalize` does.
+
+use crate::plan::options::RunOptions;
+use crate::plan::rulebook::Rulebook;
+use crate::run::making::make_world;
+use crate::run::terminal::{Terminal, play};
+use crate::trace::{Echo, Trace};
+use margay_types::Rules;
+use margay_wire::admin::UpgradeRequest;
+use std::cell::RefCell;
+
+/// The raise must be complete by this time.
+const END_NS: u64 = 20_000_000_000;
+
+/// The number of replicas that still have older rules when a node first reports that none is behind. `None` if the
+/// cluster of this seed has the newest rules, or a raise of its own.
+///
+/// # Errors
+/// If the run breaks a promise, or the raise does not end.
+pub fn behind_when_done(seed: u64) -> Result<Option<usize>, String> {
+    let options = RunOptions {
+        node_count: Some(1),
+        shard_count: Some(4),
+        has_faults: false,
+        ..RunOptions::of_seed(seed, 1_000)
+    };
+    if Rulebook::draw(&options) != Rulebook::Fixed(Rules::FIRST) {
+        return Ok(None);
+    }
+    let mut world = make_world(&options, Trace::new(Echo::Quiet));
+    while world.offered.is_empty() {
+        world.step(u64::MAX)?;
+    }
+    world.rulebook = Rulebook::Raised(world.now_ns);
+    world.rulebook.plan(&mut world.operator);
+
+    let world = RefCell::new(world);
+    let terminal = Terminal::new(&world, 0);
+    let polling = async {
+        while terminal.now_ns() < END_NS {
+            let answer = terminal.ask(&[0], &UpgradeRequest::default()).await?;
+            let is_raised = answer.machines.iter().any(|it| it.in_force.is_some());
+            if is_raised && answer.groups_behind == 0 {
+                let world = world.borrow();
+                let behind = world.nodes[0].replicas().filter(|replica| {
+                    world.offered.iter().any(|it| it.0 == replica.group)
+                        && replica.host.rules() < Rules::NEWEST
+                });
+                return Ok(Some(behind.count()));
+            }
+        }
+        Err("the raise does not end".to_owned())
+    };
+    play(&world, polling, |world| world.step(u64::MAX))
+}

@@ -416,7 +416,7 @@ fn a_damaged_entry_that_the_others_have_released_is_mended_by_their_state() {
 /// Every segment stays half alive, so only copying frees any.
 #[test]
 fn a_full_disk_is_emptied_by_releasing() {
-    for nodes in [1, 3] {
+    for (nodes, pause_steps) in [(1, 0), (3, 0), (3, 1), (3, 3)] {
         let mut shelves = Shelves::new(nodes, 1);
         let refused = (0..).find_map(|key| Some((key, shelves.try_put(key, LARGE_BYTES).err()?)));
         let (count, refusal) = refused.unwrap();
@@ -425,14 +425,24 @@ fn a_full_disk_is_emptied_by_releasing() {
             "{count}: {refusal:?}"
         );
         shelves.restart();
-        (0..count)
-            .step_by(2)
-            .for_each(|key| shelves.remove(key, key + 1));
+        for key in (0..count).step_by(2) {
+            shelves.world.steps(pause_steps);
+            match shelves.try_remove(key, key + 1) {
+                // A full leader hands over once the others have room.
+                Err(Refusal::NotReady { .. } | Refusal::NotLeader { .. }) => {
+                    shelves.leave();
+                    shelves.remove(key, key + 1);
+                }
+                answer => answer.unwrap(),
+            }
+        }
         let has_room = |world: &mut crate::world::World| {
             (0..nodes)
                 .all(|place| world.shard(place).room() == Room::Free)
                 .then_some(())
         };
+        // The last cleaning and hand-over may still be under way.
+        shelves.world.steps(100);
         shelves.world.until("there is room", has_room);
         shelves.leave();
         shelves.put(0, LARGE_BYTES);

@@ -237,8 +237,13 @@ impl Shelves {
     }
 
     pub(crate) fn remove(&mut self, first: u32, end: u32) {
-        self.call(2, &Remove(first, end)).unwrap();
+        self.try_remove(first, end).unwrap();
+    }
+
+    pub(crate) fn try_remove(&mut self, first: u32, end: u32) -> Result<(), Refusal> {
+        self.call(2, &Remove(first, end))?;
         self.expected.retain(|key, _| !(first..end).contains(key));
+        Ok(())
     }
 
     /// Writes about so many segments of garbage.

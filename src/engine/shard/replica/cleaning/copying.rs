@@ -109,6 +109,10 @@ pub(super) fn step_copying<S: Seams>(groups: &Groups, context: &mut ShardContext
             return Next::Soon;
         }
         context.cleaner.copier.goes_on = false;
+        if context.log.room() > Room::Free {
+            // Frees the last source now. Otherwise more copies would reach the hard mark, which refuses deletions.
+            context.log.tend();
+        }
         choose_source(groups, context);
     }
     let (log, now_ns) = (&context.log, context.now_ns);

@@ -26,6 +26,30 @@ fn an_idle_group_does_not_hold_the_oldest_segment_for_ever() {
     }
 }
 
+/// A busy group fills the logs of some followers of other groups, but not those of their leaders. Such a follower asks
+/// with each heartbeat until it has applied the entry of the checkpoint.
+#[test]
+fn a_follower_that_asks_for_room_causes_one_checkpoint() {
+    let mut world = formed(5, 5);
+    world.steps(500);
+    let leaders = [1, 2, 3, 4, 5].map(GroupId::new);
+    let leaders = leaders.map(|id| (id, leader_of(&mut world, id).unwrap()));
+    let is_apart = |(_, leader): &_| group(&mut world, *leader, GROUP).is_none();
+    let (quiet, leader) = leaders.into_iter().find(is_apart).unwrap();
+    let mut client = Client::connect(&mut world, leaders[0].1, 1);
+    let session = client.open(&mut world);
+    let mut checkpoints = Vec::new();
+    for sequence in 1..=16 {
+        client.count_large(&mut world, session, sequence, 200 << 10);
+        for _ in 0..30 {
+            world.step();
+            checkpoints.push(group(&mut world, leader, quiet).unwrap().checkpoint);
+        }
+    }
+    checkpoints.dedup();
+    assert_eq!(checkpoints.len(), 2, "{checkpoints:?}");
+}
+
 /// Look at the group with the timers: it holds the segments that the other one has filled.
 #[test]
 fn a_checkpoint_for_room_waits_a_while_for_a_backlog_of_timers() {
@@ -338,10 +362,14 @@ fn a_cluster_whose_majority_starts_on_full_disks_makes_room() {
     let mut stuck = Stuck::by_a_burst(2);
     let (leader, fulls) = (stuck.client.place, [stuck.full, stuck.away]);
     let world = &mut stuck.world;
-    (0..3).for_each(|place| world.crash(place));
     for full in fulls {
+        world.crash(full);
         world.nodes[full].disk.set_capacity_bytes(0);
     }
+    // An entry that only the leader has.
+    Client::connect(world, leader, 3).send_open(world, 60_000);
+    world.steps(3);
+    world.crash(leader);
     world.start(leader);
     world.start(stuck.full);
     let led = world.until("a leader", |world| leader_of(world, GROUP));

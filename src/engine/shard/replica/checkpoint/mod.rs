@@ -43,6 +43,7 @@ use crate::shard::replica::{Group, Leader, ShardContext, Task};
 use encoders::Encoders;
 use incoming::Incoming;
 use margay_machine::LiveSet;
+use margay_raft::Round;
 use margay_types::Index;
 use outgoing::{Latecomers, Outgoing};
 use writing::Writing;
@@ -127,6 +128,9 @@ pub(crate) struct Streams {
     latecomers: Latecomers,
     /// Does a member need a checkpoint: one to receive, or one that frees space in its log?
     is_checkpoint_wanted: bool,
+    /// The round that tells members to apply the entry of the last checkpoint. They answer before they apply, so
+    /// requests up to this round are already served.
+    served_round: Option<Round>,
 }
 
 /// The threads of a shard for large states.

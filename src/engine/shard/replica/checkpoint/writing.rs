@@ -28,7 +28,7 @@ use crate::storage::payload::{
 };
 use crate::storage::{Disk, Room, record};
 use margay_machine::{LiveSet, StopReason};
-use margay_raft::{EntryKind, MemberProgress, Position};
+use margay_raft::{EntryKind, MemberProgress, Position, Round};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -176,13 +176,22 @@ impl Group {
         }
     }
 
-    /// Starts a checkpoint of the current state, unless one is being written. Normally called when the entry that
-    /// requests it was applied.
-    pub(crate) fn begin_checkpoint<S: Seams>(
+    /// The entry of a checkpoint was applied. It serves all requests so far: a member that needs more asks again.
+    pub(crate) fn on_checkpoint_entry<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
     ) {
+        self.replica.set_wants_checkpoint(false);
+        if let Some(leader) = self.as_leader() {
+            leader.state.streams.is_checkpoint_wanted = false;
+            leader.state.streams.served_round = leader.replica.next_round();
+        }
+        self.begin_checkpoint(context, at);
+    }
+
+    /// Starts a checkpoint of the current state, unless one is being written.
+    fn begin_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>, at: Position) {
         if self.checkpoints.writing.is_some() || self.checkpoints.incoming.is_some() {
             return;
         }
@@ -473,8 +482,10 @@ impl Leader<'_> {
         &mut self,
         context: &mut ShardContext<S>,
         member: ReplicaNumber,
+        round: Round,
     ) {
         let newest = self.checkpoints.newest;
+        let is_served = Some(round) <= self.state.streams.served_round;
         let mut streams = self.state.streams.outgoing.iter();
         let awaits_offer = self.is_housekeeping()
             || self.checkpoints.writing.is_some()
@@ -482,7 +493,7 @@ impl Leader<'_> {
         let lacks_newest = |it: MemberProgress| {
             it.number == member
                 && if it.applies {
-                    it.match_index < newest
+                    it.match_index < newest || is_served
                 } else {
                     awaits_offer
                 }

@@ -311,7 +311,7 @@ impl Group {
         payload: &[u8],
     ) {
         match kind {
-            EntryKind::Checkpoint => self.begin_checkpoint(context, at),
+            EntryKind::Checkpoint => self.on_checkpoint_entry(context, at),
             EntryKind::Configuration => {
                 let configuration = Configuration::decode(payload);
                 let configuration = configuration.expect("the core took it into force");

@@ -137,8 +137,10 @@ impl Group {
         message: Message,
     ) {
         self.restart_round(&message, context.now_ns);
-        let wants_checkpoint =
-            matches!(&message, Message::HeartbeatResponse(answer) if answer.wants_checkpoint);
+        let checkpoint_request = match &message {
+            Message::HeartbeatResponse(answer) if answer.wants_checkpoint => Some(answer.round),
+            _ => None,
+        };
         let is_heard = matches!(&message, Message::HeartbeatResponse(_));
         let may_prove = matches!(&message, Message::Recollection(_));
         let was_whole = may_prove && self.replica.standing() == Standing::Whole;
@@ -151,8 +153,8 @@ impl Group {
         }
         if is_heard && let Some(mut leader) = self.as_leader() {
             leader.check_need_of_state(context, from);
-            if wants_checkpoint {
-                leader.on_checkpoint_wanted(context, from);
+            if let Some(round) = checkpoint_request {
+                leader.on_checkpoint_wanted(context, from, round);
             }
         }
     }

@@ -2,7 +2,7 @@
 //! and they refill a member that needs entries which the others have released.
 //!
 //! ```text
-//!   own      writing ─ encoding ──> chunks and a pointer in the log ──> release of the entries that it covers
+//!   own      requests ─ writing ─ encoding ──> chunks and a pointer in the log ──> release of the covered entries
 //!
 //!   stream   leader: sending, outgoing ── Offer ─────────────────────> member: receiving, incoming
 //!            (pins checkpoint and log)  <── Ask, some chunks at a time ──  (chunks go into its log)
@@ -30,6 +30,7 @@ mod reading;
 mod receiving;
 mod release;
 mod replay;
+mod requests;
 mod restoring;
 mod sending;
 mod writing;

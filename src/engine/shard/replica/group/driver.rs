@@ -137,11 +137,6 @@ impl Group {
         message: Message,
     ) {
         self.restart_round(&message, context.now_ns);
-        let checkpoint_request = match &message {
-            Message::HeartbeatResponse(answer) if answer.wants_checkpoint => Some(answer.round),
-            _ => None,
-        };
-        let is_heard = matches!(&message, Message::HeartbeatResponse(_));
         let may_prove = matches!(&message, Message::Recollection(_));
         let was_whole = may_prove && self.replica.standing() == Standing::Whole;
         if let Message::Heartbeat(heartbeat) = &message {
@@ -151,10 +146,12 @@ impl Group {
         if may_prove && self.replica.has_lost_promises() {
             context.older_disk.on_proof(was_whole);
         }
-        if is_heard && let Some(mut leader) = self.as_leader() {
+        if let Message::HeartbeatResponse(answer) = message
+            && let Some(mut leader) = self.as_leader()
+        {
             leader.check_need_of_state(context, from);
-            if let Some(round) = checkpoint_request {
-                leader.on_checkpoint_wanted(context, from, round);
+            if answer.wants_checkpoint {
+                leader.on_checkpoint_wanted(context, from, answer.round);
             }
         }
     }

@@ -34,6 +34,8 @@ const COMMANDS_MIN: u64 = 10;
 const UNLUCKY_RUNS: u32 = 3;
 /// The most runs in a calm world, where the last faults may still show.
 const CALM_RUNS_MAX: u32 = 10;
+/// How the command refuses a group that has only new replicas.
+const UNFILLED: &str = "no node that answers has a filled replica";
 
 /// What the survivors see of each other while they are recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +124,7 @@ impl<'a> Disaster<'a> {
             self.leave_one_behind().await;
         }
         self.strike();
+        let had_system_log = [0, 1].map(|number| self.has_system_log(self.side(number)));
         let [mut one, mut other] = [0, 1].map(|number| self.rescuer(number, has_faults));
         // Under heavy faults few runs get far, so in the second round only their own bad luck is left.
         for _ in 0..2 {
@@ -129,9 +132,15 @@ impl<'a> Disaster<'a> {
             self.terminal.world.borrow_mut().heal();
             self.stop(&self.lost);
         }
-        for rescuer in [&mut one, &mut other] {
+        for (rescuer, had_log) in [&mut one, &mut other].into_iter().zip(had_system_log) {
             (rescuer.keep, rescuer.is_unlucky) = (None, false);
-            finish(rescuer).await?;
+            let outcome = finish(rescuer).await;
+            // The loss may come while a survivor's replica of group 0 is being replaced. Then nothing can be kept.
+            let is_refused = outcome.as_ref().is_err_and(|why| why.contains(UNFILLED));
+            if is_refused && !had_log && !self.has_system_log(&rescuer.reached) {
+                return Ok(());
+            }
+            outcome?;
         }
         self.lower_walls();
         self.terminal.note("the survivors can see each other");
@@ -211,6 +220,13 @@ impl<'a> Disaster<'a> {
             (_, 0) => &self.survivors[..1],
             (_, _) => &self.survivors[1..],
         }
+    }
+
+    /// Does one of these nodes run a replica of group 0 that has entries or a state?
+    fn has_system_log(&self, places: &[Place]) -> bool {
+        let world = self.terminal.world.borrow();
+        let mut replicas = places.iter().flat_map(|it| world.nodes[*it].replicas());
+        replicas.any(|it| it.group == GroupId::SYSTEM && it.replica.last_index().number() > 0)
     }
 
     fn rescuer(&mut self, number: usize, is_unlucky: bool) -> Rescuer<'a> {

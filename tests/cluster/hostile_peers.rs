@@ -11,7 +11,7 @@ use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
 use margay_wire::peer::{ChainSays, ChainWord, Envelope, write_chains};
 use margay_wire::{Code, FrameKind, frame};
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -145,6 +145,43 @@ fn say_until_printed(node: &Node, hello: &Hello, words: &[&str]) {
         assert!(now() < end, "{words:?} is missing: {}", node.log());
         let (socket, _) = say(node, &hello.encode());
         demand_hangup(socket);
+    }
+}
+
+/// A shard that has just read its log does not know its peers yet. A listener plays that shard, because a real one does
+/// so only for a moment.
+#[test]
+fn a_peer_that_refuses_while_it_starts_gets_no_healthy_node_blamed() {
+    let mut cluster = Cluster::with_groups(1);
+    let own = dialing_hello(&cluster.nodes[2], &cluster.nodes[0]);
+    let healthy = info(&cluster.nodes[0]).incarnation;
+    cluster.nodes[2].kill();
+    // Until the others dial at their slowest.
+    std::thread::sleep(Duration::from_secs(2));
+    let port = TcpListener::bind(cluster.nodes[2].address()).expect("the port is free");
+    let take_call = || loop {
+        let (mut socket, _) = port.accept().expect("the others dial");
+        let mut said = [0; HELLO_BYTES];
+        if socket.read_exact(&mut said).is_ok()
+            && let Ok(hello) = Hello::decode(&said)
+            && hello.sender == healthy
+        {
+            return (socket, hello);
+        }
+    };
+    let refuse = |(mut socket, hello): (TcpStream, Hello)| {
+        let _ = socket.write_all(&hello.answer(own, Some(Code::UnknownPeer)).encode());
+    };
+    let is_blamed = || cluster.nodes[0].log().contains("stop this process");
+    refuse(take_call());
+    // The next call shows that the node has taken the refusal.
+    let next = take_call();
+    assert!(!is_blamed(), "{}", cluster.nodes[0].log());
+    refuse(next);
+    let end = now() + TIMEOUT;
+    while !is_blamed() {
+        assert!(now() < end, "{}", cluster.nodes[0].log());
+        refuse(take_call());
     }
 }
 

@@ -152,6 +152,10 @@ pub const REASONS_TOLD_MAX: usize = 8;
 /// Longest wait before a peer is dialed again.
 pub const REDIAL_MAX: Duration = Duration::from_secs(1);
 
+/// How long a peer must refuse this node before that is logged, if a peer that starts refuses in the same way.
+/// Test: `a_peer_that_refuses_while_it_starts_gets_no_healthy_node_blamed`.
+pub(crate) const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
+
 /// How long cold tasks may run between two turns.
 pub const SLICE: Duration = Duration::from_micros(200);
 

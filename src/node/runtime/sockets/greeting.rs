@@ -53,7 +53,7 @@ impl Network {
                 }
                 Some(code @ AnyCode::TwinConnected) => {
                     // After a restart, the link to the earlier life falls silent before long.
-                    if self.links.keeps_failing(peer) {
+                    if self.links.on_refused(peer, around.now_ns) {
                         let by = self.remote(key);
                         self.notices.tell_calmly(
                             Notice::HelloRefused,
@@ -287,7 +287,7 @@ impl Network {
                 let reason = handshake::describe(code, hello, &me);
                 let text = format!("{}: {reason}", wanted.address);
                 let may_be_starting = hello.cluster.is_zero() || code == Code::UnknownPeer;
-                if !may_be_starting || self.links.keeps_failing(peer) {
+                if !may_be_starting || self.links.on_refused(peer, around.now_ns) {
                     self.notices.tell_unless_said(
                         Notice::HelloRefused,
                         around.now_ns,

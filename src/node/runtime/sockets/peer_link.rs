@@ -21,7 +21,9 @@
 
 use super::probes::is_probe;
 use crate::runtime::clock::nanoseconds;
-use crate::runtime::limits::{FIRST_DIAL, PROBE_PAUSE, REASONS_TOLD_MAX, REDIAL_MAX, REDIAL_MIN};
+use crate::runtime::limits::{
+    FIRST_DIAL, PROBE_PAUSE, REASONS_TOLD_MAX, REDIAL_MAX, REDIAL_MIN, REFUSAL_PATIENCE,
+};
 use crate::runtime::slots::Key;
 use margay_engine::shard::{PeerAddress, PeerId};
 use margay_types::{NodeId, ShardId};
@@ -60,6 +62,10 @@ struct Link {
     is_new: bool,
     /// The reasons that were logged since it was last up.
     told: Vec<String>,
+    /// When the peer began to refuse every attempt.
+    refuses_since_ns: Option<u64>,
+    /// The peer has refused the current attempt.
+    is_refused: bool,
 }
 
 /// A peer to dial now.
@@ -256,10 +262,13 @@ impl PeerLinks {
         }
     }
 
-    /// Has it failed again and again? At a bootstrap the others dial a node that has not heard of its cluster yet.
-    pub(crate) fn keeps_failing(&self, peer: PeerId) -> bool {
-        let link = self.links.get(&peer);
-        link.is_some_and(|link| link.back_off_ns >= REDIAL_MAX_NS)
+    /// The peer has refused this attempt. Returns whether it keeps doing so: a node that starts may not know its
+    /// cluster or its peers yet. The time for which it was down does not count.
+    pub(crate) fn on_refused(&mut self, peer: PeerId, now_ns: u64) -> bool {
+        self.links.get_mut(&peer).is_some_and(|link| {
+            link.is_refused = true;
+            *link.refuses_since_ns.get_or_insert(now_ns) + nanoseconds(REFUSAL_PATIENCE) <= now_ns
+        })
     }
 
     /// The peer could not be looked up or reached, or refused us.
@@ -268,6 +277,9 @@ impl PeerLinks {
         let Some(link) = self.links.get_mut(&peer) else {
             return;
         };
+        if !std::mem::take(&mut link.is_refused) {
+            link.refuses_since_ns = None;
+        }
         let half = link.back_off_ns / 2;
         let wait_ns = half + self.jitter % (half + 1);
         link.state = State::Waiting {
@@ -282,6 +294,7 @@ impl PeerLinks {
         link.back_off_ns = REDIAL_MIN_NS;
         link.is_new = false;
         link.told.clear();
+        link.refuses_since_ns = None;
         link.found = None;
         if link.state == State::Dialing(key) {
             link.last = link.dialed;
@@ -315,6 +328,8 @@ impl Link {
             is_looked_up: false,
             is_new: true,
             told: Vec::new(),
+            refuses_since_ns: None,
+            is_refused: false,
         }
     }
 }

@@ -14,6 +14,7 @@ from stores import TOOLS, Store
 MAPS = "/api/v1/namespaces/default/configmaps"
 # Before the first fault, during each that lasts, and after each.
 WRITES_OF_A_STEP = 20
+TLS_OPTIONS = {"cacert": "--etcd-cafile", "cert": "--etcd-certfile", "key": "--etcd-keyfile"}
 
 
 class Api:
@@ -27,9 +28,11 @@ class Api:
         # It signs its own certificate.
         self.tls = ssl.create_default_context()
         self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
+        scheme = "https" if store.tls_files else "http"
         self.server = store.start("apiserver", self.address, [
             TOOLS / "k8s/bin/kube-apiserver", "--etcd-compaction-interval", compaction_interval,
-            "--etcd-servers", ",".join(f"http://{door.address}" for door in store.doors),
+            "--etcd-servers", ",".join(f"{scheme}://{address}" for address in store.endpoints()),
+            *(f"{TLS_OPTIONS[name]}={file}" for name, file in store.tls_files.items()),
             "--bind-address", "127.0.0.1", "--advertise-address", "127.0.0.1",
             "--secure-port", self.address.split(":")[1], "--endpoint-reconciler-type", "none",
             "--cert-dir", store.data / "certs", "--token-auth-file", tokens, "--authorization-mode", "RBAC",

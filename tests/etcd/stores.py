@@ -68,6 +68,11 @@ class Store:
         self.nodes: list[Server] = []
         # Those that speak etcd's API.
         self.doors: list[Server] = []
+        # If the doors have TLS: the files of a client, by the names of etcdctl's options `cacert`, `cert` and `key`.
+        self.tls_files: dict[str, str] = {}
+
+    def endpoints(self) -> list[str]:
+        return [door.address for door in self.doors]
 
     def __enter__(self) -> Self:
         self.data.mkdir(parents=True)

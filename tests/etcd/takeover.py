@@ -23,6 +23,7 @@ from stores import TOOLS, Etcd, Margay, Restored, Server, Store, ask
 SECRETS = "/api/v1/namespaces/default/secrets"
 EVENTS = "/api/v1/namespaces/default/events"
 SECRET_BYTES = 500_000
+LEADER_KEY = "/service/judge/leader"
 # Of Patroni's leader key.
 TTL_SECONDS = 30
 
@@ -167,9 +168,12 @@ def patroni_member(etcd: Store, name: str) -> Iterator[Server]:
     """As root it runs as the user postgres, like that of the recipe."""
     with tempfile.TemporaryDirectory(prefix="margay-patroni-") as home:
         api, database, settings = new_address(), new_address(), Path(home) / "patroni.yml"
+        # Copies, which that user can read.
+        files = {name: shutil.copyfile(file, f"{home}/{name}") for name, file in etcd.tls_files.items()}
+        access = {"protocol": "https", **files} if files else {"username": "patroni", "password": PASSWORD}
         settings.write_text(json.dumps({
             "scope": "judge", "name": name, "watchdog": {"mode": "off"},
-            "etcd3": {"hosts": [door.address for door in etcd.doors], "username": "patroni", "password": PASSWORD},
+            "etcd3": {"hosts": etcd.endpoints(), **access},
             "restapi": {"listen": api, "connect_address": api},
             "bootstrap": {"dcs": {"ttl": TTL_SECONDS, "loop_wait": 2, "retry_timeout": 14}, "initdb": ["no-sync"]},
             "postgresql": {
@@ -192,11 +196,10 @@ def patroni_member(etcd: Store, name: str) -> Iterator[Server]:
             etcd.retire(member)
 
 
-def reign(leader: Server, door: str, login: str = "") -> dict[str, Any]:
+def reign(leader: Server, leader_key: object) -> dict[str, Any]:
     """A demotion would start PostgreSQL again, and an election would write the key."""
     status = json.loads(ask(leader.address, "/primary"))
-    return {"key": Client(door, login).call("kv/range", key=encoded("/service/judge/leader"))["kvs"],
-            **{name: status[name] for name in ("timeline", "postmaster_start_time")}}
+    return {"key": leader_key, **{name: status[name] for name in ("timeline", "postmaster_start_time")}}
 
 
 def patroni(options: argparse.Namespace, directory: Path) -> str:
@@ -211,6 +214,9 @@ def patroni(options: argparse.Namespace, directory: Path) -> str:
         eventually("a replica", lambda: ask(replica.address, "/replica"))
         moves = Moves(etcd, margay, [leader, replica], "root")
 
+        def leader_key() -> object:
+            return Client(moves.address, "root").call("kv/range", key=encoded(LEADER_KEY))["kvs"]
+
         def goes_on(when: str) -> None:
             # The replica learns of a setting through the store. A lease that is not renewed ends in this time.
             end = time.monotonic() + TTL_SECONDS + 2
@@ -220,9 +226,9 @@ def patroni(options: argparse.Namespace, directory: Path) -> str:
                        lambda: json.loads(ask(replica.address, "/config")).get("mark") == when)
             time.sleep(max(0, end - time.monotonic()))
             ask(replica.address, "/replica")
-            same(f"the leader {when}", first, reign(leader, moves.address, "root"))
+            same(f"the leader {when}", first, reign(leader, leader_key()))
 
-        first = reign(leader, moves.address, "root")
+        first = reign(leader, leader_key())
         moves.there()
         goes_on("in Margay")
         with moves.back(), members:

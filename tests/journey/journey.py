@@ -2,6 +2,7 @@
 """Runs "Operating a cluster" from the Debian package, word for word, and then the days after. See README.md."""
 
 import argparse
+import contextlib
 import json
 import os
 import re
@@ -13,6 +14,7 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
@@ -20,6 +22,8 @@ from harness import Process, Wrong, demand
 from nspawn import ADDRESSES, NODES, Container, containers, make_hosts, retry, run
 
 TOP = Path(__file__).resolve().parent.parent.parent
+ROOT = TOP / "target/journey/root"
+MANUAL = TOP / "src/manual/operating.md"
 PACKAGES = "systemd,systemd-sysv,dbus,curl,procps,e2fsprogs,openssh-server,openssh-client,prometheus,zstd,etcd-client"
 
 
@@ -75,7 +79,7 @@ class WebSocket:
 class Journey:
     def __init__(self, hosts: dict[str, Container], package: Path) -> None:
         self.hosts, self.package, self.variables = hosts, package, ""
-        self.nodes = [hosts[name] for name in NODES]
+        self.nodes = [host for name, host in hosts.items() if name != "ops"]
 
     def ops(self, script: str, codes: tuple[int, ...] = (0,)) -> str:
         return self.hosts["ops"].sh(self.variables + script, codes)
@@ -84,9 +88,10 @@ class Journey:
         self.ops("margay health --wait --timeout 90s")
         demand(self.ops("margay kv get users ada").strip() == "lovelace", "the key is lost")
 
-    def the_manual(self) -> None:
+    def follow(self, chapter: str) -> str:
+        """Runs each block of commands, and returns what they have printed."""
         shutil.copy(self.package, self.hosts["ops"].root / "root")
-        chapter, said = (TOP / "src/manual/operating.md").read_text(), ""
+        said = ""
         blocks = re.findall(r"([Oo]n\s+`ops`|On\s+each\s+node):\n\n```sh\n(.*?)```", chapter, re.DOTALL)
         demand(len(blocks) == chapter.count("```sh"), "a block of the manual does not say where it runs")
         for place, block in blocks:
@@ -96,6 +101,10 @@ class Journey:
             else:
                 block = re.sub(r"(margay check .*)", r"\1 || test $? = 10", block)
                 said += "".join(node.sh(block) for node in self.nodes)
+        return said
+
+    def the_manual(self) -> None:
+        said = self.follow(MANUAL.read_text())
         demand(said.count("lovelace") == 2 and "will not start" not in said, said)
 
     def the_manual_again(self) -> None:
@@ -246,20 +255,36 @@ class Journey:
         self.well()
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+def prepare_hosts(about: str | None) -> Path:
+    """Reads the command line, and starts this program again beside the hosts. Returns the package."""
+    parser = argparse.ArgumentParser(description=about)
     parser.add_argument("packages", type=Path, help="the folder that src/package/build has filled")
     parser.add_argument("--mirror", default="http://deb.debian.org/debian", help="for the root of the containers")
     options = parser.parse_args()
-    package, base = max(options.packages.glob("*.deb"), key=os.path.getmtime, default=None), TOP / "target/journey/root"
+    package: Path | None = max(options.packages.glob("*.deb"), key=os.path.getmtime, default=None)
     if package is None:
         sys.exit(f"{options.packages} has no Debian package: run src/package/build")
     if os.geteuid() == 0:
-        fetch_root(base, options.mirror)
+        fetch_root(ROOT, options.mirror)
     make_hosts()
     run("ip", "address", "add", "10.0.0.254/24", "dev", "br0")
-    with tempfile.TemporaryDirectory(dir=base.parent) as work, containers(base, Path(work)) as hosts:
-        journey = Journey(hosts, package)
+    return package
+
+
+@contextlib.contextmanager
+def booted(package: Path, nodes: tuple[str, ...]) -> Iterator[Journey]:
+    """Bare hosts. A failure prints their logs."""
+    with tempfile.TemporaryDirectory(dir=ROOT.parent) as work, containers(ROOT, Path(work), (*nodes, "ops")) as hosts:
+        try:
+            yield Journey(hosts, package)
+        except Wrong:
+            for host in hosts.values():
+                print(host.sh("journalctl -u 'margay*' -n 25 --no-pager || true"))
+            raise
+
+
+def main() -> None:
+    with booted(prepare_hosts(__doc__), NODES) as journey:
         for scene in (journey.the_manual, journey.the_manual_again, journey.monitoring,
                       journey.restarts_that_trust_etcdctl, journey.a_door_that_keeps_dying,
                       journey.reboot_with_a_late_disk, journey.unreadable_key, journey.certificates,
@@ -268,9 +293,7 @@ def main() -> None:
             try:
                 scene()
             except Wrong as failure:
-                for host in hosts.values():
-                    print(host.sh("journalctl -u 'margay*' -n 25 --no-pager || true"))
-                sys.exit(f"{scene.__name__} has failed: {failure}")
+                raise Wrong(f"{scene.__name__} has failed: {failure}") from None
             print(f"{scene.__name__}: passed in {time.monotonic() - began:.0f} s", flush=True)
 
 

@@ -10,7 +10,8 @@ from pathlib import Path
 
 from harness import Process, Wrong, eventually, isolate
 
-ADDRESSES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3", "ops": "10.0.0.4"}
+ADDRESSES = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3", "ops": "10.0.0.4",
+             "n4": "10.0.0.5", "n5": "10.0.0.6"}
 NODES = ("n1", "n2", "n3")
 HOSTS_FILE = "127.0.0.1 localhost\n" + "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
 
@@ -104,16 +105,17 @@ class Container:
 
 
 @contextlib.contextmanager
-def containers(base: Path, work: Path) -> Iterator[dict[str, Container]]:
+def containers(base: Path, work: Path, names: tuple[str, ...]) -> Iterator[dict[str, Container]]:
     # Each systemd needs a tree of control groups of its own, below that of this script.
     run("mount", "-t", "cgroup2", "none", "/sys/fs/cgroup")
     own = next(line[3:] for line in Path("/proc/self/cgroup").read_text().splitlines() if line.startswith("0::"))
     group = Path(f"/sys/fs/cgroup{own}", work.name)
     with contextlib.ExitStack() as stack:
+        stack.callback(run, "umount", "--lazy", "/sys/fs/cgroup")
         group.mkdir()
         stack.callback(group.rmdir)
         hosts = {}
-        for name in ADDRESSES:
+        for name in names:
             hosts[name] = Container(name, base, work, group)
             stack.callback(run, "umount", "--lazy", hosts[name].root)
             stack.callback(hosts[name].end)

@@ -281,13 +281,21 @@ pub(super) fn of_system(system: &Placement, layout: &Layout, busy: &BTreeSet<Nod
         return wanted.clone();
     }
     Members::new(
-        surviving_any_zone(layout, &voters, &actual).unwrap_or(voters),
+        surviving_any_zone(layout, &voters, wanted, &actual).unwrap_or(voters),
         all,
     )
 }
 
 /// As many of these voters as survive the loss of any zone. `None` if no choice of them does.
-fn surviving_any_zone(layout: &Layout, voters: &[NodeId], actual: &Members) -> Option<Vec<NodeId>> {
+///
+/// Within a zone, a wanted voter is kept rather than an actual one. The actual voters lag, so a choice by them would
+/// undo the step that is under way.
+fn surviving_any_zone(
+    layout: &Layout,
+    voters: &[NodeId],
+    wanted: &Members,
+    actual: &Members,
+) -> Option<Vec<NodeId>> {
     let mut voters = voters.to_vec();
     loop {
         let in_zone = |node: NodeId| layout.neighbour_count(node, &voters) + 1;
@@ -295,6 +303,9 @@ fn surviving_any_zone(layout: &Layout, voters: &[NodeId], actual: &Members) -> O
             (
                 in_zone(*node),
                 !layout.answers(*node),
+                // A full node cannot become a voter.
+                layout.liveness(*node) == Liveness::Full && !actual.voters.contains(node),
+                !wanted.voters.contains(node),
                 !actual.voters.contains(node),
                 *node,
             )

@@ -1,5 +1,5 @@
 use super::super::listing::changes;
-use super::super::samples::{Sample, members, nodes};
+use super::super::samples::{Sample, members, nodes, numbered};
 use super::*;
 use margay_types::Index;
 use margay_wire::admin::{NodeEnd, Obstacle};
@@ -177,6 +177,62 @@ fn the_voters_of_group_0_spread_over_the_zones_and_then_stay() {
     assert_eq!((sample.plan(), sample.plan()), (1, 0));
     // With five, the first zone would have three.
     assert_eq!(*sample.wanted(0), members(&[1, 6, 7], &[2, 3, 4, 5]));
+}
+
+/// The reported voters lag behind the wanted ones. A choice that followed the report would undo each step, for ever.
+#[test]
+fn the_choice_of_voters_for_group_0_comes_to_rest_whichever_voters_are_reported() {
+    let all = [1, 2, 3, 4, 5];
+    let subset = |bits: u16| all.into_iter().filter(move |it| bits >> (it - 1) & 1 == 1);
+    let choices: Vec<_> = (1..32)
+        .map(|bits| members(&subset(bits).collect::<Vec<_>>(), &all))
+        .collect();
+    for (zoning, down) in (0..81).flat_map(|it| [(it, None), (it, Some(4))]) {
+        let mut sample = Sample::new(5, 1);
+        for (row, digit) in sample.rows.iter_mut().zip(0..) {
+            row.zone = (zoning / 3_u32.pow(digit) % 3).to_string();
+        }
+        if let Some(node) = down {
+            sample.hear(node, Liveness::Down);
+        }
+        let (layout, mut system) = (sample.seen().1, sample.placements[0].clone());
+        let mut next = |wanted: &Members, reported: &Members| {
+            system.wanted.members = wanted.clone();
+            system.actual.voters = numbered(&reported.voters);
+            system.actual.passive = numbered(&reported.passive);
+            of_system(&system, &layout, &BTreeSet::new())
+        };
+        let mut resting = Vec::new();
+        for first in &choices {
+            let last = (0..3).fold(first.clone(), |it, _| next(&it, &it));
+            if !resting.contains(&last) {
+                resting.push(last);
+            }
+        }
+        for wanted in &resting {
+            for reported in &choices {
+                let after = next(wanted, reported);
+                assert_eq!(after, *wanted, "zoning {zoning}, {down:?}, {reported:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn group_0_does_not_wait_for_a_full_node_to_relieve_a_voter_of_its_zone() {
+    let mut sample = Sample::new(4, 1);
+    sample.zone(3);
+    sample.plan();
+    sample.settle();
+    for (node, liveness, voters) in [
+        (1, Liveness::Down, [2, 3, 4]),
+        (1, Liveness::Live, [2, 3, 4]),
+        (4, Liveness::Full, [1, 2, 3]),
+    ] {
+        sample.hear(node, liveness);
+        sample.plan();
+        assert_eq!(sample.wanted(0).voters, nodes(&voters));
+    }
 }
 
 #[test]

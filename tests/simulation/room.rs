@@ -39,3 +39,9 @@ fn an_idle_group_that_is_led_elsewhere_lets_go_of_the_log_of_a_hot_one() {
 fn a_log_at_rest_gives_back_the_room_that_a_checkpoint_took() {
     crate::seeds::demand_kept(&[], 5_000, [3_102_258]);
 }
+
+/// In this seed, nine unused segments wait behind the checkpoints of backups that nobody finished.
+#[test]
+fn a_log_at_rest_gives_back_the_room_that_abandoned_backups_took() {
+    crate::seeds::demand_kept(&[], 20_000, [2_383_376_298]);
+}

@@ -9,6 +9,7 @@ use crate::run::{disaster, holding};
 use crate::trace::Trace;
 use crate::users::history::Readings;
 use crate::world::world::World;
+use margay_engine::limits::BACKUP_PATIENCE_NS;
 use margay_engine::shard::Shard;
 use margay_raft::EntryKind;
 use std::any::Any;
@@ -98,6 +99,10 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     world.limp(options.seed)?;
     world.settle()?;
     if options.trials.has(Trial::Rest) {
+        if options.trials.has(Trial::Holds) {
+            // A backup whose operator has died keeps its checkpoints, and so their segments, for this long.
+            world.pass(BACKUP_PATIENCE_NS)?;
+        }
         world.rest()?;
     }
     Ok(report_of(&world, fences, moments))

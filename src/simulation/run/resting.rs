@@ -115,7 +115,7 @@ impl World {
         charts.map(|chart| u64::from(chart.ballast_kib) << 10).sum()
     }
 
-    fn pass(&mut self, time_ns: u64) -> Result<(), String> {
+    pub(super) fn pass(&mut self, time_ns: u64) -> Result<(), String> {
         let end_ns = self.now_ns + time_ns;
         while self.now_ns < end_ns {
             self.step(end_ns)?;

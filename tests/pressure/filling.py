@@ -1,6 +1,7 @@
 """Nodes whose memory is filled in every way."""
 
 import itertools
+import json
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -11,6 +12,7 @@ from rig import MIB, Rig, b64
 CAP_BYTES = 512 * MIB
 VALUE = "x" * 200_000
 WRITERS = 8
+LITTLE_MEMORY = 254
 
 Write = Callable[[int], bool]
 
@@ -82,8 +84,18 @@ def expiring(rig: Rig) -> None:
         status, found = rig.door("kv/range", {"key": b64(b"e"), "range_end": b64(b"f"), "limit": 1})
         return status == 200 and not found.get("kvs")
 
+    def reasons() -> set[int]:
+        return {it["code"] for it in json.loads(rig.verb("health", "-o", "json").out)["reasons"]}
+
     count = fill(rig, put_many)
     seconds = within(240, "all keys have expired", are_all_gone)
+    within(60, "writes go on, with at most a warning", lambda: put_many(0) and reasons() <= {LITTLE_MEMORY})
+    # History is given up only at 90 %, so that of the last keys may leave a node above 80 %.
+    remedy = rig.ask("explain", f"M{LITTLE_MEMORY}")["remedy"]
+    demand("kv compact" in remedy, f"no key is left, but the advice is: {remedy}")
+    if reasons():
+        print("the history keeps memory short, and is compacted as advised")
+        rig.must("kv", "compact", "etcd")
     within(60, "all is well", lambda: put_many(0) and rig.run("health")[0] == 0)
     peaks = [rig.peak_mib(it) for it in rig.nodes]
     print(f"kv: full with {count * 128} leased keys; all gone after {seconds:.0f} s; peaks {peaks} MiB")

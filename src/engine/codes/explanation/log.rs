@@ -129,7 +129,7 @@ pub(super) const LITTLE_HEADROOM: Explanation = Explanation {
              be deleted, or the disk must grow. With `log.reserve_checkpoints`, growth is refused before that.",
     done: "The node takes checkpoints early, while they fit.",
     remedy: "Delete data, move groups to other nodes, or enlarge the disk, to five times the states if you can. Set \
-             `log.reserve_checkpoints = true`.",
+             `log.reserve_checkpoints = true`. After deleting from a `kv`, run `margay kv compact`.",
     avoid: "Do not wait for M212: deleting frees space only while a checkpoint of the rest fits.",
     concerns: &[
         "margay status",

@@ -10,9 +10,10 @@ pub(super) const LITTLE_MEMORY: Explanation = Explanation {
              get there together.",
     done: "If much of it is holes that deletions have left, the node repacks its states.",
     remedy: "`margay status` shows the largest keyspaces. Delete what is not needed, move groups to other nodes, or \
-             restart the nodes one by one with more memory.",
+             restart the nodes one by one with more memory. A `kv` keeps deleted and expired keys in its history: \
+             `margay kv compact` frees them.",
     avoid: "Do not add swap: a node that swaps misses its heartbeats.",
-    concerns: &["margay status", "margay group move"],
+    concerns: &["margay status", "margay kv compact", "margay group move"],
 };
 
 pub(super) const MEMORY_FULL: Explanation = Explanation {

@@ -3,8 +3,8 @@
 use crate::stranger::Stranger;
 use margay_engine::admin::system::System;
 use margay_machine::{
-    Answer, Apply, Cleanup, Commit, Context, Decode, DecodeError, Encode, Limits, Machine,
-    Registry, Residual, TimerKey, View, operations,
+    Answer, Apply, Cleanup, Commit, Context, Decode, DecodeError, Encode, Fullness, Limits,
+    Machine, Registry, Residual, TimerKey, View, operations,
 };
 use margay_wire::admin::system;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,8 @@ thread_local! {
     pub(crate) static LENGTHY: Cell<u64> = const { Cell::new(0) };
 /// A machine has a cleanup, which counts, until it has counted this far.
 pub(crate) static CLEANS_UP_TO: Cell<u64> = const { Cell::new(0) };
+    /// The memory that each machine wants kept free for its timers.
+    pub(crate) static RESERVE_BYTES: Cell<Option<u64>> = const { Cell::new(None) };
     /// How many bytes of outputs a group may keep. Applies to groups that are created after it is set.
     pub(crate) static CACHES: Cell<Option<u64>> = const { Cell::new(None) };
 }
@@ -200,6 +202,12 @@ impl Machine for Counter {
 
     fn on_timer(&mut self, (_, count): TimerKey, context: &mut Context<Self>) {
         (0..count).for_each(|_| context.publish_all(&self.counted).unwrap());
+    }
+
+    fn fullness(&self) -> Option<Fullness> {
+        RESERVE_BYTES
+            .get()
+            .map(|it| Fullness::new(10 << 20).reserving(it))
     }
 
     fn cleanup(&self) -> Option<Cleanup<Self>> {

@@ -23,8 +23,9 @@ pub(crate) fn next_mark(before: MemoryMark, usage: MemoryUse, reserve_bytes: u64
 }
 
 /// The most bytes that the commands under way in one group may have.
-pub(crate) fn under_way_bytes_max(usage: MemoryUse) -> usize {
-    usize::try_from(usage.room_bytes(MEMORY_EXHAUSTED_PERCENT) / UNDER_WAY_SHARE)
+pub(crate) fn under_way_bytes_max(usage: MemoryUse, reserve_bytes: u64) -> usize {
+    let room_bytes = usage.room_bytes(MEMORY_EXHAUSTED_PERCENT);
+    usize::try_from(room_bytes.saturating_sub(reserve_bytes) / UNDER_WAY_SHARE)
         .unwrap_or(usize::MAX)
         .clamp(2 * COMMAND_BYTES_MAX, PROPOSAL_BYTES_MAX)
 }

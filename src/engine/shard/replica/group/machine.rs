@@ -129,6 +129,7 @@ impl Group {
         self.skips.announce(&mut self.machine.host);
         self.replica.set_applies(Applies::Yes);
         self.on_new_machine(context);
+        context.memory.on_new_machine(self);
         self.time_pause(context);
         context.drop_apart(before.host, bytes_before);
     }

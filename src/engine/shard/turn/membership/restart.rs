@@ -91,6 +91,7 @@ impl<S: Seams> Shard<S> {
             group.touch(&mut self.context);
         }
         group.arrange_upkeep(&mut self.context);
+        self.context.memory.on_new_machine(&group);
         self.membership.started.push(group.id());
         self.groups.insert(group.id(), Box::new(group));
     }

@@ -119,6 +119,11 @@ impl Memory {
             .is_none_or(|it| it.room_bytes(MEMORY_FULL_PERCENT) >= bytes)
     }
 
+    /// A group has started, or has replaced its machine.
+    pub(crate) fn on_new_machine(&mut self, group: &Group) {
+        self.reserve.on_new_machine(group);
+    }
+
     /// A group has frozen its state.
     pub(crate) fn on_checkpoint(&mut self, group: GroupId, state_bytes: u64) {
         if let Some(usage) = self
@@ -234,7 +239,7 @@ impl Memory {
             .heavy
             .map(|(bytes, ticks)| (bytes, ticks + 1))
             .filter(|(_, ticks)| *ticks < GROWTH_REMEMBERED_TICKS);
-        self.under_way_bytes_max = marks::under_way_bytes_max(usage);
+        self.under_way_bytes_max = marks::under_way_bytes_max(usage, self.reserve.bytes());
         self.usage = Some(usage);
         std::mem::replace(&mut self.mark, mark) != mark
     }

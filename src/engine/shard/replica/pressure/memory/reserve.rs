@@ -10,6 +10,7 @@ use crate::limits::{MemoryMark, RESERVE_TICKS, SHRINK_TICKS};
 use crate::shard::replica::{Group, Groups};
 use crate::storage::{Disk, Log};
 use margay_types::GroupId;
+use std::collections::BTreeSet;
 
 /// More than any host has, and little enough for the sum of all shards.
 const SHARD_BYTES_MAX: u64 = 1 << 48;
@@ -17,7 +18,7 @@ const SHARD_BYTES_MAX: u64 = 1 << 48;
 #[derive(Debug, Default)]
 pub(super) struct Reserve {
     /// The groups whose machines ask for one. Only they are looked at often.
-    groups: Vec<GroupId>,
+    groups: BTreeSet<GroupId>,
     /// While the cache is kept small: the memory that the log had before.
     log_bytes: Option<u64>,
     shard_bytes: u64,
@@ -28,6 +29,13 @@ impl Reserve {
     /// What all shards of the node keep free.
     pub(super) const fn bytes(&self) -> u64 {
         self.node_bytes
+    }
+
+    /// A fast writer could fill the node before the next look at all groups.
+    pub(super) fn on_new_machine(&mut self, group: &Group) {
+        if asked_bytes(group).is_some() {
+            self.groups.insert(group.id());
+        }
     }
 
     pub(super) fn on_tick(

@@ -1,5 +1,7 @@
 //! Nodes at the marks of their memory.
 
+mod reserve;
+
 use crate::backups::try_ask;
 use crate::client::{Client, GROUP, Session, Told, formed, group, leader_of};
 use crate::deletions::delete;

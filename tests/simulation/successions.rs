@@ -1,4 +1,4 @@
-//! Leaders follow each other so that an entry of a later term gives way to one of an earlier term.
+//! Leaders follow each other, and what an earlier one did meets what a later one does.
 
 use margay_simulation::making::make_world;
 use margay_simulation::run::RunOptions;
@@ -6,7 +6,8 @@ use margay_simulation::trace::{Echo, Trace};
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// A follower that starts again behind such an entry goes on with the others, and nothing that was answered is lost.
+/// An entry of a later term gives way to one of an earlier term. A follower that starts again behind such an entry goes
+/// on with the others, and nothing that was answered is lost.
 #[test]
 fn a_follower_goes_on_behind_an_entry_whose_term_is_lower_than_the_one_before_it() {
     let has_two_falls = |seed: &u64| {
@@ -26,4 +27,10 @@ fn a_follower_goes_on_behind_an_entry_whose_term_is_lower_than_the_one_before_it
     };
     // In most worlds such moments come within a minute.
     assert_eq!((1..=24).filter(has_two_falls).take(4).count(), 4);
+}
+
+/// In this seed, a paused leader wakes and hears a client that cannot reach the new leader for longer than its timeout.
+#[test]
+fn a_session_that_only_a_deposed_leader_hears_may_expire() {
+    crate::seeds::demand_kept(&[], 20_000, [37_034_178]);
 }

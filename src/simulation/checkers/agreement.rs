@@ -40,7 +40,7 @@ pub struct Agreed {
     pub entries: BTreeMap<(Index, Term), KnownEntry>,
     /// The term of each committed entry.
     pub committed: BTreeMap<Index, Term>,
-    /// How long no leader had heard a session when its end was proposed, in nanoseconds.
+    /// How long a leader had not heard a session when it proposed its end, in nanoseconds.
     pub silences: BTreeMap<(Index, Term, SessionId), u64>,
     /// When each entry that ends sessions was first seen: virtual time, plus all jumps of the nodes' clocks by then.
     pub proposed_ns: BTreeMap<(Index, Term), u64>,
@@ -268,7 +268,7 @@ impl Agreement {
             .map_err(|what| format!("group {group} on node {place}: {what}"))
     }
 
-    /// Notes when an end was proposed, and how long no leader had heard the session then.
+    /// Notes when an end was proposed, and how long its leader had not heard the session then.
     pub fn note_end(&mut self, end: End, at_ns: u64, silence_ns: Option<u64>) {
         if let Some(agreed) = self.groups.get_mut(&end.group) {
             let (index, term) = end.entry;

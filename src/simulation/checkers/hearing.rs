@@ -4,10 +4,13 @@
 //! Opening, attaching, querying, commands and keep-alives all count. When the end of a session is proposed, the
 //! checker notes how long the session was silent. Whether that end takes effect, and what the timeout was, is known
 //! only from the log (`replay`).
+//!
+//! Only the leader that proposes the end counts. One that wakes from a pause may answer keep-alives long after its
+//! successor was elected, and can tell nobody of them.
 
 use crate::network::ConnectionNumber;
 use crate::node::input::WholeFrame;
-use margay_types::{GroupId, SessionId};
+use margay_types::{GroupId, SessionId, Term};
 use margay_wire::client::{
     Answer, Attachment, attach, attached, command, detached, keep_alive, open, query, response,
 };
@@ -28,12 +31,12 @@ enum Word {
     Keep(Vec<Attachment>),
 }
 
-/// When a leader last heard from each session.
+/// When the leader of each term last heard from each session.
 #[derive(Debug, Default)]
 pub struct Hearing {
     words: BTreeMap<(ConnectionNumber, u64), (u64, Word)>,
     bound: BTreeMap<(ConnectionNumber, Attachment), Named>,
-    heard: BTreeMap<Named, u64>,
+    heard: BTreeMap<(Named, Term), u64>,
 }
 
 impl Hearing {
@@ -60,12 +63,12 @@ impl Hearing {
         }
     }
 
-    /// Notes the answers that a node sends to a client. `leads` says which groups the node leads.
+    /// Notes the answers that a node sends to a client. `led_term` gives the term in which the node leads a group.
     pub fn on_sent(
         &mut self,
         connection: ConnectionNumber,
         bytes: &[u8],
-        leads: impl Fn(GroupId) -> bool,
+        led_term: impl Fn(GroupId) -> Option<Term>,
     ) {
         let mut splitter = Splitter::default();
         for frame in splitter.split_any(bytes).flatten() {
@@ -92,17 +95,17 @@ impl Hearing {
             };
             for attachment in spoke {
                 let named = self.bound.get(&(connection, attachment)).copied();
-                if let Some(named) = named.filter(|(group, _)| leads(*group)) {
-                    let heard_ns = self.heard.entry(named).or_default();
+                if let Some(key) = named.and_then(|it| Some((it, led_term(it.0)?))) {
+                    let heard_ns = self.heard.entry(key).or_default();
                     *heard_ns = at_ns.max(*heard_ns);
                 }
             }
         }
     }
 
-    /// How long no leader has heard from a session, in nanoseconds. `None` if no leader ever did.
+    /// How long the leader of a term has not heard from a session, in nanoseconds. `None` if it never did.
     #[must_use]
-    pub fn silence_ns(&self, now_ns: u64, named: Named) -> Option<u64> {
-        self.heard.get(&named).map(|heard_ns| now_ns - heard_ns)
+    pub fn silence_ns(&self, now_ns: u64, named: Named, term: Term) -> Option<u64> {
+        Some(now_ns - self.heard.get(&(named, term))?)
     }
 }

@@ -124,11 +124,12 @@ impl World {
         for (connection, mut bytes) in outgoing.clients {
             Checksums::default().add(&mut bytes);
             if self.trials.has(Trial::Heard) {
-                let leads = |group| {
+                let led_term = |group| {
                     let mut replicas = self.nodes[place].replicas();
-                    replicas.any(|view| view.group == group && view.replica.is_leader())
+                    let led = replicas.find(|view| view.group == group && view.replica.is_leader());
+                    led.map(|view| view.replica.term())
                 };
-                self.hearing.on_sent(connection.number, &bytes, leads);
+                self.hearing.on_sent(connection.number, &bytes, led_term);
             }
             self.network.send(now_ns, connection.number, place, &bytes);
         }

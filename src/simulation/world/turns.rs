@@ -108,9 +108,8 @@ impl World {
             return Err(what);
         }
         for end in std::mem::take(&mut self.agreement.ends) {
-            let silence_ns = self
-                .hearing
-                .silence_ns(self.now_ns, (end.group, end.session));
+            let (named, (_, term)) = ((end.group, end.session), end.entry);
+            let silence_ns = self.hearing.silence_ns(self.now_ns, named, term);
             let at_ns = self.now_ns + self.jumped_ns();
             self.agreement.note_end(end, at_ns, silence_ns);
         }

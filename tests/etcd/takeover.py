@@ -202,6 +202,18 @@ def reign(leader: Server, leader_key: object) -> dict[str, Any]:
     return {"key": leader_key, **{name: status[name] for name in ("timeline", "postmaster_start_time")}}
 
 
+def set_pause(members: list[Server], is_paused: bool) -> None:
+    """As `patronictl pause --wait` and `resume --wait`. The first member is told, and the others read it in the store.
+
+    A primary that is not paused may demote itself at once when the store stops: after its watch has failed to reach any
+    endpoint, Patroni does not retry the renewal of its lease.
+    """
+    eventually(f"pause is set to {is_paused}", lambda: output([
+        "curl", "-sf", "-X", "PATCH", "-d", json.dumps({"pause": is_paused}), f"http://{members[0].address}/config"]))
+    eventually(f"each member has pause {is_paused}", lambda: all(
+        json.loads(ask(member.address, "/patroni")).get("pause", False) == is_paused for member in members))
+
+
 def patroni(options: argparse.Namespace, directory: Path) -> str:
     with contextlib.ExitStack() as stack:
         etcd = stack.enter_context(Etcd(directory / "etcd", 1))
@@ -218,19 +230,18 @@ def patroni(options: argparse.Namespace, directory: Path) -> str:
             return Client(moves.address, "root").call("kv/range", key=encoded(LEADER_KEY))["kvs"]
 
         def goes_on(when: str) -> None:
-            # The replica learns of a setting through the store. A lease that is not renewed ends in this time.
+            # A lease that is not renewed ends in this time.
             end = time.monotonic() + TTL_SECONDS + 2
-            eventually(f"a new setting {when}", lambda: output([
-                "curl", "-sf", "-X", "PATCH", "-d", json.dumps({"mark": when}), f"http://{leader.address}/config"]))
-            eventually(f"the replica has the setting {when}",
-                       lambda: json.loads(ask(replica.address, "/config")).get("mark") == when)
+            set_pause([leader, replica], False)
             time.sleep(max(0, end - time.monotonic()))
             ask(replica.address, "/replica")
             same(f"the leader {when}", first, reign(leader, leader_key()))
 
         first = reign(leader, leader_key())
+        set_pause([leader, replica], True)
         moves.there()
         goes_on("in Margay")
+        set_pause([leader, replica], True)
         with moves.back(), members:
             goes_on("back in etcd")
     return str(moves)

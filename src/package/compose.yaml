@@ -9,7 +9,7 @@
 name: margay
 
 x-node: &node
-  image: localhost/margay:0.1.2
+  image: localhost/margay:0.1.3
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]

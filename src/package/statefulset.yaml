@@ -65,7 +65,7 @@ spec:
                 matchLabels: {app: margay}
       containers:
         - name: margay
-          image: localhost/margay:0.1.2
+          image: localhost/margay:0.1.3
           env:
             - name: NAMESPACE
               valueFrom:

@@ -218,7 +218,8 @@ pub const GROUPS_PER_NODE_MAX: usize = 16_384;
 /// Most groups of one keyspace, because one answer lists them all. More are refused: `BadGroupCount`.
 /// Test: `a_keyspace_takes_so_many_groups_and_all_together_as_many_as_a_node_may_have`.
 pub const GROUPS_PER_KEYSPACE_MAX: u32 = 2_048;
-/// Replicas of each group if the creator of the keyspace does not name a number.
+/// Replicas of each group if the creator of the keyspace does not name a number. In a smaller cluster the groups begin
+/// with fewer, and grow as nodes join.
 pub const REPLICAS_DEFAULT: u16 = 3;
 
 // Time.

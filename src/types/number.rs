@@ -104,8 +104,11 @@ impl Rules {
     pub const TRUST: Self = Self::new(11);
     /// Version 4 of the machine `kv`, with a grace for leases, version 2 of `lock`, and digests of commands.
     pub const GRACE: Self = Self::new(12);
+    /// The first rules by which a default number of replicas grows with the cluster, and group 0 can name the
+    /// preferred leader of a group.
+    pub const GROWTH: Self = Self::new(13);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::GRACE;
+    pub const NEWEST: Self = Self::GROWTH;
 }
 
 number! {

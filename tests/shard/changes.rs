@@ -42,7 +42,7 @@ pub(crate) fn ask<R: Request>(world: &mut World, asked: &R) -> R::Answer {
     panic!("nobody answers");
 }
 
-fn order(world: &mut World, order: Order) -> Result<Vec<Move>, ChangeRefusal> {
+pub(crate) fn order(world: &mut World, order: Order) -> Result<Vec<Move>, ChangeRefusal> {
     ask(world, &ChangeRequest::new(order, Intent::Begin))
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn begin_move(world: &mut World, group: GroupId, from: usize, to: usi
     );
 }
 
-fn alter(replicas: u16, passive: u16) -> Order {
+pub(crate) fn alter(replicas: u16, passive: u16) -> Order {
     Order::Alter {
         keyspace: keyspace(1).name,
         replicas: Some(replicas),

@@ -1,12 +1,14 @@
-//! Nodes join and leave.
+//! Nodes join and leave, and a default number of replicas grows with the cluster.
 
-use crate::client::{Client, GROUP, formed, group, leader_of};
+use crate::changes::{alter, ask, demand_on, finish, mapped, order};
+use crate::client::{Client, GROUP, formed, formed_by, group, keyspace, leader_of};
 use crate::nodes::{change, demand_served, known};
+use crate::upgrades::finalize;
 use crate::world::World;
 use margay_engine::shard::ShardError;
-use margay_types::GroupId;
+use margay_types::{GroupId, Rules};
 use margay_wire::admin::{
-    ChangeRefusal, NodeChange, NodeEnd, NodeRefusal, NodeReplace, NodeReplaced, NodeState,
+    ChangeRefusal, NodeChange, NodeEnd, NodeRefusal, NodeReplace, NodeReplaced, NodeState, Order,
 };
 
 fn state_of(world: &mut World, place: usize) -> NodeState {
@@ -99,4 +101,60 @@ fn a_leaving_node_is_not_gone_before_it_has_ended_its_replicas_itself() {
     assert_ne!(known(&mut world, 0).held_count, Some(0));
     world.cuts.clear();
     await_exit(&mut world, 0);
+}
+
+/// Adds nodes one by one. Returns how many replicas the first group has after each.
+fn replicas_after_joins<const JOINS: usize>(world: &mut World) -> [usize; JOINS] {
+    std::array::from_fn(|_| {
+        join(world);
+        finish(world);
+        mapped(world, GROUP).len()
+    })
+}
+
+#[test]
+fn a_default_number_of_replicas_grows_to_three_and_survives_the_founder() {
+    let mut world = formed(1, 2);
+    world.crash(0);
+    world.start(0);
+    assert_eq!(replicas_after_joins(&mut world), [1, 3, 3]);
+    demand_on(&mut world, GroupId::new(2), &[0, 1, 2]);
+    world.crash(0);
+    demand_served(&mut world);
+}
+
+#[test]
+fn a_keyspace_of_two_founders_gets_its_third_replica() {
+    assert_eq!(replicas_after_joins(&mut formed(2, 1)), [3]);
+}
+
+#[test]
+fn a_number_of_replicas_that_was_named_stays() {
+    let (mut created, mut asked) = (formed(1, 0), keyspace(1));
+    asked.replicas = 1;
+    ask(&mut created, &asked);
+    assert_eq!(replicas_after_joins(&mut created), [1, 1]);
+    let mut altered = formed(1, 1);
+    finish(&mut altered);
+    assert_eq!(order(&mut altered, alter(1, 0)), Ok(Vec::new()));
+    assert_eq!(replicas_after_joins(&mut altered), [1, 1]);
+}
+
+#[test]
+fn a_keyspace_that_was_altered_to_fewer_replicas_does_not_grow_back() {
+    let mut world = formed(3, 1);
+    assert_eq!(order(&mut world, alter(1, 0)), Ok(Vec::new()));
+    finish(&mut world);
+    assert_eq!(replicas_after_joins(&mut world), [1]);
+}
+
+/// Older rules did not record whether a number was named, and an upgrade must not begin to copy data.
+#[test]
+fn a_keyspace_from_before_rules_13_keeps_its_replicas() {
+    let mut world = formed_by(Rules::GRACE, 1, 1);
+    let (keyspace, replicas) = (keyspace(1).name, 5);
+    let grow = Order::Grow { keyspace, replicas };
+    assert_eq!(order(&mut world, grow), Err(ChangeRefusal::RulesNeeded));
+    finalize(&mut world, &[]);
+    assert_eq!(replicas_after_joins(&mut world), [1, 1]);
 }

@@ -1,10 +1,13 @@
-//! The leaders of many groups are spread evenly over the nodes: from the first election on, and again after a node
-//! returns.
+//! The leaders of many groups are spread evenly over the nodes: from the first election on, after a node
+//! returns, and after a rebalancing.
 
-use crate::client::{formed, group, leader_of};
+use crate::changes::{finish, order};
+use crate::client::{formed, formed_by, group, leader_of};
+use crate::growing::join;
 use crate::world::World;
 use margay_engine::limits::{HOMING_PAUSE_TICKS, HOMING_TICKS};
-use margay_types::GroupId;
+use margay_types::{GroupId, Rules};
+use margay_wire::admin::Order;
 
 /// Together with group 0, this is a multiple of the number of nodes.
 const GROUPS: u32 = 11;
@@ -82,4 +85,44 @@ fn a_node_that_stops_sends_no_group_home() {
     world.steps(49);
     let led = leads(&mut world).unwrap();
     assert_eq!(led[1], 11, "what a stopping node led is led elsewhere");
+}
+
+/// Returns a cluster that has grown from three nodes to six, and was rebalanced.
+fn rebalanced(rules: Rules) -> World {
+    let mut world = formed_by(rules, 3, GROUPS);
+    for _ in 0..3 {
+        join(&mut world);
+    }
+    finish(&mut world);
+    assert_eq!(order(&mut world, Order::Rebalance), Ok(Vec::new()));
+    finish(&mut world);
+    world
+}
+
+fn await_handovers(world: &mut World) {
+    let ticks = 2 * HOMING_TICKS + u64::from(GROUPS) * HOMING_PAUSE_TICKS;
+    world.steps(usize::try_from(ticks).unwrap());
+}
+
+#[test]
+fn a_rebalancing_evens_out_the_leaders_and_that_outlasts_a_restart() {
+    let mut world = rebalanced(Rules::NEWEST);
+    await_handovers(&mut world);
+    let even = leads(&mut world).unwrap();
+    assert_eq!(
+        even,
+        [1, 2, 2, 2, 2, 2],
+        "the first node also leads group 0"
+    );
+    (0..6).for_each(|place| world.crash(place));
+    (0..6).for_each(|place| world.start(place));
+    await_handovers(&mut world);
+    assert_eq!(leads(&mut world), Some(even));
+}
+
+/// Binaries of these rules could not decode the choice of a leader.
+#[test]
+fn a_rebalancing_under_older_rules_ends_without_choosing_leaders() {
+    let mut world = rebalanced(Rules::GRACE);
+    assert_eq!(order(&mut world, Order::Rebalance), Ok(Vec::new()));
 }

@@ -9,6 +9,7 @@ use super::eras::Eras;
 use super::keyspace_creation::Founded;
 use super::nodes::Table;
 use super::placements::Placements;
+use super::policies::StoredPolicies;
 use super::system::{Founding, System};
 use margay_machine::{Decode, DecodeError, Encode, Machine, Residual, Sink, shared};
 use margay_types::Stamp;
@@ -16,9 +17,16 @@ use margay_wire::admin::system::{Creation, Placed};
 use margay_wire::admin::{Keyspace, Slots};
 use serde::{Deserialize, Serialize};
 
-/// The format of versions 11 and 12, the newest.
+/// The format of version 13, the newest.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct FrozenSystem {
+    first: FrozenSystem11,
+    policies: StoredPolicies,
+}
+
+/// The format of versions 11 and 12.
+#[derive(Clone, Serialize, Deserialize)]
+struct FrozenSystem11 {
     first: FrozenSystem10,
     backup_times: BackupTimes,
 }
@@ -84,7 +92,7 @@ struct FrozenSystem1 {
 impl Residual for System {
     type Frozen = FrozenSystem;
 
-    const FROZEN_SINCE: u32 = 11;
+    const FROZEN_SINCE: u32 = 13;
 
     fn freeze(&self) -> FrozenSystem {
         let first = FrozenSystem6 {
@@ -98,22 +106,29 @@ impl Residual for System {
             grants: self.grants.clone(),
             audit: self.audit.clone(),
         };
+        let backup_times = self.backup_times.clone();
         FrozenSystem {
-            first,
-            backup_times: self.backup_times.clone(),
+            first: FrozenSystem11 {
+                first,
+                backup_times,
+            },
+            policies: self.policies.clone(),
         }
     }
 
     fn restore(options: Founding, frozen: FrozenSystem) -> Self {
         Self {
-            backup_times: frozen.backup_times,
-            ..Self::restore_10(options, frozen.first)
+            policies: frozen.policies,
+            ..Self::restore_11(options, frozen.first)
         }
     }
 
     fn restore_old(version: u32, options: Founding, bytes: &[u8]) -> Result<Self, DecodeError> {
-        if version > 10 {
+        if version > 12 {
             return Ok(Self::restore(options, FrozenSystem::decode(bytes)?));
+        }
+        if version > 10 {
+            return Ok(Self::restore_11(options, FrozenSystem11::decode(bytes)?));
         }
         if version > 9 {
             return Ok(Self::restore_10(options, FrozenSystem10::decode(bytes)?));
@@ -155,6 +170,10 @@ impl Residual for System {
     }
 
     fn write_old(version: u32, frozen: &FrozenSystem, sink: &mut dyn Sink) {
+        if version > 12 {
+            return frozen.encode_to(sink);
+        }
+        let frozen = &frozen.first;
         if version > 10 {
             return frozen.encode_to(sink);
         }
@@ -212,6 +231,13 @@ impl System {
             stamps: self.stamps.clone(),
             deletions: self.deletions.clone(),
             places: self.places.clone(),
+        }
+    }
+
+    fn restore_11(options: Founding, frozen: FrozenSystem11) -> Self {
+        Self {
+            backup_times: frozen.backup_times,
+            ..Self::restore_10(options, frozen.first)
         }
     }
 
@@ -293,6 +319,25 @@ mod tests {
         let mut without = Vec::new();
         System::write_old(6, &system.freeze(), &mut without);
         assert!(System::restore_old(8, Founding::default(), &without).is_ok());
+    }
+
+    /// Until version 13 is in force, the nodes may go back to a binary that has no policies.
+    #[test]
+    fn only_checkpoints_of_version_13_have_policies() {
+        let written = |system: &System, version| {
+            let mut bytes = Vec::new();
+            System::write_old(version, &system.freeze(), &mut bytes);
+            bytes
+        };
+        let mut growing = system();
+        growing
+            .policies
+            .set_replica_target(GroupId::new(1), Some(5), Index::new(3));
+        assert_eq!(written(&growing, 12), written(&system(), 12));
+        let bytes = written(&growing, 13);
+        assert_ne!(bytes, written(&system(), 13));
+        let read = System::restore_old(13, Founding::default(), &bytes).unwrap();
+        assert_eq!(written(&read, 13), bytes);
     }
 
     /// As long as version 2 is in force, the nodes may go back to a binary that does not support slots.

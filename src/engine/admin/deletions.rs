@@ -120,6 +120,7 @@ impl Apply<KeyspaceDelete> for System {
         for group in &keyspace.groups {
             self.groups.remove(&group.number());
             self.placements.forget(*group);
+            self.policies.forget(*group, commit.index);
         }
         self.keyspaces.remove(&name);
         self.founded.remove(&name);

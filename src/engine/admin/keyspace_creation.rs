@@ -1,5 +1,6 @@
 //! Creates keyspaces. Since version 6 the leader chooses the first members of their groups. Before, apply does.
 
+use super::policies;
 use super::system::{NAMES_BYTES_MAX, SETTINGS_BYTES_MAX, System};
 use crate::limits::{GROUPS_PER_KEYSPACE_MAX, GROUPS_PER_NODE_MAX, REPLICAS_DEFAULT};
 use margay_machine::{Apply, Commit, Context, Settings};
@@ -225,11 +226,16 @@ impl System {
         time: LogTime,
         place: KeyspacePlace,
         keys: Keys,
+        version: u32,
     ) -> KeyspaceCreated {
+        let is_default = place.found.asked.replicas == 0;
         let created = self.found(index, place.found, keys, Some(&place.members));
         self.stamp(&created, time, 6);
         if let KeyspaceCreated::Created(keyspace) = &created {
             self.confirm(keyspace, place.replicas, place.ballot);
+            if is_default && version >= policies::VERSION {
+                self.policies.set_default_targets(keyspace, index);
+            }
         }
         created
     }
@@ -352,12 +358,17 @@ impl Apply<KeyspacePlace> for System {
     const OUTPUT_BYTES_MAX: usize = 16 << 10;
     const SINCE: u32 = 6;
 
-    fn apply(&mut self, commit: Commit<KeyspacePlace>, _: &mut Context<Self>) -> KeyspaceCreated {
+    fn apply(
+        &mut self,
+        commit: Commit<KeyspacePlace>,
+        context: &mut Context<Self>,
+    ) -> KeyspaceCreated {
         self.place(
             commit.index,
             commit.time,
             commit.command,
             Keys::InFirstGroup,
+            context.version(),
         )
     }
 }
@@ -370,9 +381,10 @@ impl Apply<KeyspacePlaceSpread> for System {
     fn apply(
         &mut self,
         commit: Commit<KeyspacePlaceSpread>,
-        _: &mut Context<Self>,
+        context: &mut Context<Self>,
     ) -> SpreadCreated {
         let KeyspacePlaceSpread(place) = commit.command;
-        SpreadCreated::Answered(self.place(commit.index, commit.time, place, Keys::Spread))
+        let version = context.version();
+        SpreadCreated::Answered(self.place(commit.index, commit.time, place, Keys::Spread, version))
     }
 }

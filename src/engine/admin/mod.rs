@@ -11,6 +11,7 @@ mod keyspace_creation;
 mod nodes;
 mod placements;
 mod places;
+mod policies;
 #[doc(hidden)]
 pub mod recovery;
 mod restoring;

@@ -4,6 +4,7 @@
 //! both, and are marked as unconfirmed. So raising the machine converts nothing.
 
 use super::nodes::Table;
+use super::policies;
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, View, shared};
 use margay_types::{Ballot, GroupId, Index, NodeId, Rules};
@@ -155,7 +156,8 @@ impl Apply<PlacementsEdit> for System {
     type Output = ();
     const SINCE: u32 = 6;
 
-    fn apply(&mut self, commit: Commit<PlacementsEdit>, _: &mut Context<Self>) {
+    fn apply(&mut self, commit: Commit<PlacementsEdit>, context: &mut Context<Self>) {
+        let has_policies = context.version() >= policies::VERSION;
         for (group, edit) in commit.command.0 {
             let Some((mut wanted, mut actual)) = self.record_of(group) else {
                 continue;
@@ -170,6 +172,14 @@ impl Apply<PlacementsEdit> for System {
                 Edit::Close(at) if at == wanted.at => {
                     (wanted.is_open, wanted.undo) = (false, None);
                     wanted.renew.clear();
+                }
+                Edit::ReplicaTarget(target) if has_policies => {
+                    self.policies
+                        .set_replica_target(group, target, commit.index);
+                }
+                Edit::PreferredLeader(node) if has_policies => {
+                    self.policies
+                        .set_preferred_leader(group, node, commit.index);
                 }
                 Edit::Want(_) | Edit::Note(_) | Edit::Close(_) | _ => continue,
             }

@@ -94,7 +94,11 @@ impl Apply<RestorePlace> for System {
     const OUTPUT_BYTES_MAX: usize = 16 << 10;
     const SINCE: u32 = 9;
 
-    fn apply(&mut self, commit: Commit<RestorePlace>, _: &mut Context<Self>) -> KeyspaceRestored {
+    fn apply(
+        &mut self,
+        commit: Commit<RestorePlace>,
+        context: &mut Context<Self>,
+    ) -> KeyspaceRestored {
         let RestorePlace {
             mut place, restore, ..
         } = commit.command;
@@ -110,7 +114,8 @@ impl Apply<RestorePlace> for System {
             return KeyspaceRestored::NoEraLeft;
         }
         place.found.settings = settings.encode_in_era(era);
-        let created = self.place(commit.index, commit.time, place, keys_of(&restore));
+        let (keys, version) = (keys_of(&restore), context.version());
+        let created = self.place(commit.index, commit.time, place, keys, version);
         if let KeyspaceCreated::Created(keyspace) = &created {
             for (group, state) in keyspace.groups.iter().zip(restore.states) {
                 if let (Some(state), Some(mut creation)) =

@@ -12,7 +12,8 @@
 //! keys of a keyspace over its groups, by slots. Version 4 stamps groups and deletes keyspaces: see `deletions`.
 //! Version 6 lets nodes and the members of groups change: see `nodes` and `placements`. Version 9 restores
 //! keyspaces: see `restoring`. Version 10 has grants and an audit: see `access` and `audit`. Version 11 shares the
-//! audit among principals, and knows the last backups: see `backup_times`.
+//! audit among principals, and knows the last backups: see `backup_times`. Version 13 has replica targets
+//! and preferred leaders: see `policies`.
 //!
 //! Invariants:
 //! * Group ids are assigned in ascending order and never reused.
@@ -27,6 +28,7 @@ use super::eras::Eras;
 use super::keyspace_creation::Founded;
 use super::nodes::Table;
 use super::placements::Placements;
+use super::policies::StoredPolicies;
 use margay_machine::{Answer, Apply, Commit, Context, Machine, Never, View, operations, shared};
 use margay_types::Stamp;
 use margay_wire::admin::GroupsCountOn;
@@ -35,7 +37,8 @@ use margay_wire::admin::audit::{AuditAppend, AuditRequest, AuditStored};
 use margay_wire::admin::backup::{KeyspaceRestore, RestorePlace};
 use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest};
 use margay_wire::admin::placement::{
-    GroupsOn, KeyspacePlace, KeyspacePlaceSpread, PlacementsEdit, PlacementsRead, SettingPut,
+    GroupsOn, KeyspacePlace, KeyspacePlaceSpread, PlacementsEdit, PlacementsRead, PoliciesRead,
+    SettingPut,
 };
 use margay_wire::admin::system::{
     BirthSettings, Creation, CreationList, Creations, Directory, DirectoryAnswer, KeyspaceFound,
@@ -76,6 +79,7 @@ pub struct System {
     pub(super) grants: Grants,
     pub(super) audit: Audit,
     pub(super) backup_times: BackupTimes,
+    pub(super) policies: StoredPolicies,
 }
 
 operations! { System {
@@ -108,6 +112,7 @@ operations! { System {
     query 30 LastGroup;
     query 16 PlacementsRead;
     query 17 GroupsOn;
+    query 18 PoliciesRead;
     query 40 KeyspaceRestore;
     query 50 AccessRead;
     query 51 AuditRequest;
@@ -128,7 +133,7 @@ pub const NAMES_BYTES_MAX: usize = 256 << 10;
 impl Machine for System {
     type Options = Founding;
     type Event = Never;
-    const VERSION: u32 = 12;
+    const VERSION: u32 = 13;
     const VERSION_OLDEST: u32 = 1;
 
     fn new(options: Founding) -> Self {
@@ -149,6 +154,7 @@ impl Machine for System {
             grants: Grants::default(),
             audit: Audit::default(),
             backup_times: BackupTimes::default(),
+            policies: StoredPolicies::default(),
         }
     }
 }

@@ -130,10 +130,19 @@ pub enum Order {
         /// The number of passive members.
         passive: Option<u16>,
     },
-    /// Spreads replicas over zones, and evens them out over shards.
+    /// Spreads replicas over zones, and evens them out over shards. Since rules 13 it also evens out the preferred
+    /// leaders. A group that only gets another leader is reported as a [`Move`] between equal members.
     Rebalance,
     /// The groups that have not finished this change return to their earlier members.
     Cancel(Cause),
+    /// Raises the number of voters to which the groups of a keyspace grow as nodes join. It leaves a keyspace alone
+    /// whose number an operator has chosen. It needs rules 13.
+    Grow {
+        /// The name of the keyspace.
+        keyspace: String,
+        /// The number of voters.
+        replicas: u16,
+    },
 }
 
 /// Plans or begins a change. The answer lists the moves that are not wanted yet, so it is empty once that has begun.

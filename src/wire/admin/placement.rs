@@ -12,6 +12,7 @@ use margay_types::{
     Ballot, GroupId, History, Index, NodeId, OperationId, ReplicaNumber, Revision, Stamp,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The last ballot of a history. A descendant has a greater one than its prefixes.
 #[must_use]
@@ -156,6 +157,10 @@ pub enum Edit {
     Close(Index),
     /// The group has reported this from a fork of lower rank, and the known one has ended.
     Reset(Actual),
+    /// Sets or removes the group's entry in [`Policies::replica_targets`]. It needs rules 13.
+    ReplicaTarget(Option<u16>),
+    /// Sets the group's entry in [`Policies::preferred_leaders`]. It needs rules 13.
+    PreferredLeader(NodeId),
 }
 
 /// Changes placements, in this order. Edits of groups that do not exist are ignored.
@@ -229,4 +234,26 @@ pub struct GroupsOn(pub NodeId);
 impl SystemQuery for GroupsOn {
     const OPERATION: OperationId = OperationId::new(17);
     type Output = Vec<(GroupId, Index)>;
+}
+
+/// The placement policies of groups, which group 0 stores since rules 13. They outlast changes of the members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Policies {
+    /// The index of the last entry that changed the policies.
+    pub changed: Index,
+    /// The number of voters to which a group grows as nodes join. A group has no entry if an operator chose its
+    /// number, or if it was created under older rules.
+    pub replica_targets: BTreeMap<GroupId, u16>,
+    /// The node that a rebalancing chose to lead a group. The entry counts only while that node has a voter.
+    pub preferred_leaders: BTreeMap<GroupId, NodeId>,
+}
+
+/// Asks for the [`Policies`], unless their [`Policies::changed`] is this index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PoliciesRead(pub Index);
+
+impl SystemQuery for PoliciesRead {
+    const OPERATION: OperationId = OperationId::new(18);
+    type Output = Option<Policies>;
 }

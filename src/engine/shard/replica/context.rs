@@ -34,11 +34,13 @@ use crate::storage::{Disk, Log, StorageError};
 use margay_machine::{Answers, Registry};
 use margay_raft::Effect;
 use margay_types::{ClusterId, GroupId, NodeId, Rules, ShardId};
+use margay_wire::admin::placement::Policies;
 use margay_wire::admin::{NodeState, Request, write_answer};
 use margay_wire::client::{Attached, Attachment as AttachmentNumber, ResponseHead};
 use margay_wire::peer::{Step, StepWord};
 use margay_wire::refusal::Refusal;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// Shared by all groups of a shard, and lent to one group at a time.
 pub(crate) struct ShardContext<S: Seams> {
@@ -94,6 +96,8 @@ pub(crate) struct ShardContext<S: Seams> {
     pub(crate) older_disk: OlderDisk,
     /// The versions that groups should have.
     pub(crate) versions: Rc<Versions>,
+    /// The placement policies, as far as this node has applied group 0. They name preferred leaders.
+    pub(crate) policies: Arc<Policies>,
     /// The log format that may be written.
     pub(crate) format: Format,
     /// The machines of this binary.
@@ -164,6 +168,7 @@ impl<S: Seams> ShardContext<S> {
             older_disk: OlderDisk::default(),
             registry,
             versions: Rc::default(),
+            policies: Arc::default(),
             format: Format::default(),
             pacer: Pacer::default(),
             effects: Vec::new(),

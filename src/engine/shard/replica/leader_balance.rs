@@ -1,6 +1,8 @@
 //! Every group has a preferred leader, so that the leaders of many groups spread evenly over nodes and shards.
 //!
-//! * It depends only on the group's id, its voters and their shards, so all members agree on it.
+//! * By default it depends only on the group's id, its voters and their shards, so all members agree on it.
+//! * That formula is even only for the first members of groups. After replicas have moved, `group rebalance` stores
+//!   other choices in group 0, of which every node has a replica. Such a choice counts while its node has a voter.
 //! * In the first election of a group, it campaigns first (`Replica::prefer`).
 //! * Any member can win later elections. Another leader hands over once the group has been stable for a while:
 //!
@@ -15,12 +17,14 @@
 //! A leader that an operator has chosen stays for its term.
 
 use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, NOT_READY_RETRY_MS};
-use crate::shard::parts::Seams;
+use crate::shard::parts::{Seams, Word};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::{Member, Way};
 use margay_types::{GroupId, ReplicaNumber, Rules};
+use margay_wire::admin::placement::PoliciesRead;
 use margay_wire::admin::{GroupTransfer, Intent, Transferred};
 use margay_wire::refusal::Refusal;
+use std::sync::Arc;
 
 /// Such members report twice in this time.
 const REPORTS_WAIT_TICKS: u64 = 100;
@@ -105,6 +109,18 @@ fn preferred_among(group: GroupId, voters: &[Member], shard_count: usize) -> Opt
     preferred.map(|member| member.number)
 }
 
+/// Called after group 0 has applied entries. If they changed the policies, gives the new ones to all shards.
+pub(crate) fn learn_policies<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+    let query = PoliciesRead(context.policies.changed);
+    if let Some(system) = groups.get(&GroupId::SYSTEM)
+        && let Ok(Some(policies)) = system.ask_as_system(&query)
+    {
+        let policies = Arc::new(policies);
+        context.tell_siblings(|| Word::Policies(Arc::clone(&policies)));
+        context.policies = policies;
+    }
+}
+
 impl Group {
     /// An operator wants a node to lead a group. Commands wait during a transfer, so it begins only when the node has
     /// nearly everything.
@@ -154,6 +170,10 @@ impl Group {
         context: &ShardContext<S>,
     ) -> Option<ReplicaNumber> {
         let voters = &self.replica.configuration().voters;
+        let chosen = context.policies.preferred_leaders.get(&self.id());
+        if let Some(voter) = voters.iter().find(|it| Some(&it.node) == chosen) {
+            return Some(voter.number);
+        }
         let shards_of = |it: &Member| match it.node == context.node {
             true => usize::from(context.facts.shard_count),
             false => usize::from(context.peers.shard_count(it.node)),

@@ -25,7 +25,7 @@ use crate::shard::parts::requests::askers::Operators;
 use crate::shard::parts::{News, Seams, Word};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{OtherHistories, TakeOvers};
-use crate::shard::replica::leader_balance::Balancer;
+use crate::shard::replica::leader_balance::{self, Balancer};
 use crate::shard::replica::pressure::repacking::Repacking;
 use crate::shard::replica::pressure::space::Space;
 use crate::shard::replica::{
@@ -308,6 +308,7 @@ impl<S: Seams> Shard<S> {
             let (groups, context) = (&mut self.groups, &mut self.context);
             upgrade::learn(groups, context, &self.space, &self.repairs);
             self.access.learn(groups, context);
+            leader_balance::learn_policies(groups, context);
             self.follow_system();
         }
         self.answer_maps();

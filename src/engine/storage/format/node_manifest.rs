@@ -28,8 +28,8 @@ use margay_types::{
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The newest format: the logs may contain records of rules 12. [`format_of`] has the older ones.
-pub const FORMAT: u16 = 10;
+/// The newest format: the logs may contain records of rules 13. [`format_of`] has the older ones.
+pub const FORMAT: u16 = 11;
 
 /// The format that a manifest must have before records of these rules are written.
 #[must_use]
@@ -44,6 +44,7 @@ pub const fn format_of(rules: Rules) -> u16 {
         9 => 7,
         10 => 8,
         11 => 9,
+        12 => 10,
         _ => FORMAT,
     }
 }

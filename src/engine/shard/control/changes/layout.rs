@@ -7,6 +7,7 @@ use super::mirror::Mirror;
 use crate::limits::GROUPS_PER_NODE_MAX;
 use crate::shard::replica::leader_balance::{common_shard_count, preferred_position};
 use margay_types::{GroupId, NodeId, Rules};
+use margay_wire::admin::placement::Placement;
 use margay_wire::admin::{Members, NodeRow, NodeState};
 use std::collections::BTreeMap;
 
@@ -111,11 +112,13 @@ impl Layout {
             lacks: BTreeMap::new(),
         };
         for placement in mirror.all() {
-            let (group, voters) = (placement.group, &placement.actual.voters);
-            layout.shift(group, &Members::default(), &placement.wanted.members);
-            let nodes: Vec<NodeId> = voters.iter().map(|it| it.1).collect();
-            if let Some(leader) = nodes.get(layout.preferred(group, &nodes)) {
-                layout.count_leader(group, *leader);
+            layout.shift(
+                placement.group,
+                &Members::default(),
+                &placement.wanted.members,
+            );
+            if let Some(leader) = layout.leader_of(mirror, placement) {
+                layout.count_leader(placement.group, leader, 1);
             }
         }
         layout
@@ -279,7 +282,7 @@ impl Layout {
         let members = Members::new(nodes.to_vec(), Vec::new());
         self.shift(group, &Members::default(), &members);
         if let Some(leader) = nodes.get(self.preferred(group, nodes)) {
-            self.count_leader(group, *leader);
+            self.count_leader(group, *leader, 1);
         }
     }
 
@@ -291,10 +294,43 @@ impl Layout {
         preferred_position(group, voters.len(), common_shard_count(self.rules, counts))
     }
 
-    fn count_leader(&mut self, group: GroupId, node: NodeId) {
+    /// Returns the node that this layout counts as the preferred leader of a group.
+    pub(super) fn leader_of(&self, mirror: &Mirror, placement: &Placement) -> Option<NodeId> {
+        let chosen = mirror.preferred_leader(placement.group);
+        chosen
+            .filter(|it| placement.wanted.members.voters.contains(it))
+            .or_else(|| {
+                let nodes: Vec<NodeId> = placement.actual.voters.iter().map(|it| it.1).collect();
+                nodes.get(self.preferred(placement.group, &nodes)).copied()
+            })
+    }
+
+    /// Returns whether the leader of a group would hand over to this node now.
+    pub(super) fn can_lead(&self, node: NodeId, group: GroupId) -> bool {
+        self.host(node).is_some_and(is_ready) && self.lack(group, node).is_none()
+    }
+
+    /// Returns how many groups a node should lead if it got `added` more: first on the shard of this group, and then
+    /// on the whole node, weighted by its number of shards.
+    pub(super) fn leader_load(&self, node: NodeId, group: GroupId, added: usize) -> (usize, usize) {
+        self.host(node).map_or((0, 0), |host| {
+            let on_node: usize = host.shards.iter().map(|(_, leads)| leads).sum();
+            let weight = host.weight((2 * (on_node + added)).saturating_sub(1));
+            (host.shards[host.shard_of(group)].1 + added, weight)
+        })
+    }
+
+    /// Counts the preferred leader of a group on another node from now on.
+    pub(super) fn shift_leader(&mut self, group: GroupId, from: NodeId, to: NodeId) {
+        self.count_leader(group, from, -1);
+        self.count_leader(group, to, 1);
+    }
+
+    fn count_leader(&mut self, group: GroupId, node: NodeId, by: isize) {
         if let Some(at) = self.position(node) {
             let shard = self.hosts[at].shard_of(group);
-            self.hosts[at].shards[shard].1 += 1;
+            let leads = &mut self.hosts[at].shards[shard].1;
+            *leads = leads.saturating_add_signed(by);
         }
     }
 

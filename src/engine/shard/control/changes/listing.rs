@@ -1,5 +1,6 @@
 //! The changes that are under way. They follow from the rows and the placements, so none needs a record of its own.
 
+use super::growth;
 use super::layout::{Lack, Layout, Liveness};
 use super::mirror::Mirror;
 use super::needs::{busy_nodes, differs, of_group, of_system};
@@ -102,8 +103,8 @@ fn is_short(members: &Members, counts: (u16, u16)) -> bool {
     members.voters.len() < counts.0.into() || members.passive.len() < counts.1.into()
 }
 
-/// Has a group fewer voters on nodes that are not gone than it should have? More that an operator has only just asked
-/// for do not count.
+/// Has a group fewer voters on nodes that are not gone than it should have? Voters that an alteration or a growth
+/// is only just adding do not count.
 pub(super) fn lacks_voter(mirror: &Mirror, placement: &Placement) -> bool {
     let wanted = &placement.wanted;
     let before = wanted.undo.as_ref().map_or(u16::MAX, |(.., it)| it.0);
@@ -139,6 +140,7 @@ fn causes(mirror: &Mirror, layout: &Layout, placement: &Placement) -> Vec<Cause>
     if !mirror.is_confirmed(placement) {
         causes.push(Cause::Survey);
     } else if is_short(&wanted.members, wanted.counts)
+        || growth::next_voters(mirror, layout, placement).is_some()
         || (causes.is_empty() && (wanted.is_open || differs(placement)))
     {
         causes.push(Cause::Refill);

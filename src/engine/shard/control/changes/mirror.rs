@@ -11,7 +11,7 @@ use crate::shard::replica::Group;
 use margay_raft::Member;
 use margay_types::{Ballot, GroupId, History, Index, NodeId, Revision};
 use margay_wire::admin::placement::{
-    Actual, Placement, PlacementList, PlacementsRead, last_ballot,
+    Actual, Placement, PlacementList, PlacementsRead, Policies, PoliciesRead, last_ballot,
 };
 use margay_wire::admin::{ClusterSetting, NodeRow, NodeState};
 use margay_wire::refusal::Refusal;
@@ -25,6 +25,7 @@ pub(super) struct Mirror {
     /// Without its placements.
     list: PlacementList,
     placements: BTreeMap<GroupId, Placement>,
+    policies: Policies,
     /// The groups that entries up to `written` edit.
     edited: BTreeSet<GroupId>,
     written: Index,
@@ -51,6 +52,20 @@ impl Mirror {
 
     pub(super) fn get(&self, group: GroupId) -> Option<&Placement> {
         self.placements.get(&group)
+    }
+
+    /// Returns the number of voters to which a group grows, or `None` if its number stays.
+    pub(super) fn replica_target(&self, group: GroupId) -> Option<u16> {
+        self.policies.replica_targets.get(&group).copied()
+    }
+
+    /// Returns the node that a rebalancing last chose to lead a group. That node may have lost its voter since.
+    pub(super) fn preferred_leader(&self, group: GroupId) -> Option<NodeId> {
+        self.policies.preferred_leaders.get(&group).copied()
+    }
+
+    pub(super) fn take_policies(&mut self, policies: Policies) {
+        (self.policies, self.is_changed) = (policies, true);
     }
 
     /// All groups, with group 0.
@@ -179,6 +194,9 @@ impl Driver {
             return Ok(());
         }
         let (read, actual) = (group.applied_revision(), actual_of(group));
+        if let Some(policies) = system.ask(&PoliciesRead(mirror.policies.changed))? {
+            mirror.take_policies(policies);
+        }
         let groups = mirror.edited.iter().copied().chain([GroupId::SYSTEM]);
         let mut query = PlacementsRead::of(groups.collect());
         query.reshaped = Some(mirror.read.as_ref().map(|_| mirror.list.reshaped));

@@ -7,12 +7,14 @@
 //!                                   actual members <── reports <─────────────┘
 //! ```
 //!
-//! `layout`, `needs`, `orders` and `listing` are pure. All that lasts is in group 0, so the next leader goes on from
-//! there. While wanted equals actual, the driver only watches which nodes answer.
+//! `layout`, `needs`, `growth`, `orders`, `leaders` and `listing` are pure. All that lasts is in group 0, so the next
+//! leader goes on from there. While wanted equals actual, the driver only watches which nodes answer.
 
 mod first_members;
+mod growth;
 mod lacks;
 mod layout;
+mod leaders;
 mod listing;
 mod mirror;
 mod needs;
@@ -186,7 +188,11 @@ impl Driver {
         let short = self.mirror.ordinary();
         let short = short.filter(|it| listing::lacks_voter(&self.mirror, it));
         self.short = short.map(|it| it.group).collect();
-        let needs = needs::of_all(&self.mirror, &mut layout, &self.steps);
+        let mut needs = needs::of_all(&self.mirror, &mut layout, &self.steps);
+        // Lost replicas get the free nodes first. Writing their edits causes the next plan.
+        if needs.is_empty() {
+            needs = growth::plan(&self.mirror, &mut layout);
+        }
         // A report that is not written yet outdates the plan for its group. Writing it causes the next plan.
         let edits = needs
             .into_iter()

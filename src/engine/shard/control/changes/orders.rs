@@ -1,5 +1,6 @@
 //! The changes that operators order: what each would do, or why it is refused.
 
+use super::growth::is_growing;
 use super::layout::{Lack, Layout, Liveness};
 use super::mirror::Mirror;
 use super::needs::{exchanged, filled, must_go, of_group, of_system, undone, wanting};
@@ -105,10 +106,13 @@ pub(super) fn alter(
     for placement in groups.iter().filter_map(|group| mirror.get(*group)) {
         let known = placement.wanted.counts;
         let counts = (replicas.unwrap_or(known.0), passive.unwrap_or(known.1));
-        if counts == known && mirror.is_confirmed(placement) {
+        // The alteration takes over a growth. So the operator can wait for its new replicas, or call them off.
+        let is_growing = is_growing(placement);
+        if counts == known && mirror.is_confirmed(placement) && !is_growing {
             continue;
         }
-        demand_free(mirror, placement, Some(&cause))?;
+        let own = if is_growing { &Cause::Refill } else { &cause };
+        demand_free(mirror, placement, Some(own))?;
         let after = resized(placement, layout, counts);
         if (after.voters.len(), after.passive.len()) != (counts.0.into(), counts.1.into()) {
             return Err(ChangeRefusal::NoNode(placement.group));
@@ -117,6 +121,10 @@ pub(super) fn alter(
         layout.shift(placement.group, &placement.wanted.members, &after);
         let mut wanted = wanting(placement, after, Some(cause.clone()));
         wanted.counts = counts;
+        wanted
+            .undo
+            .iter_mut()
+            .for_each(|undo| undo.0 = cause.clone());
         plan.push((placement.group, wanted));
     }
     Ok(plan)
@@ -152,14 +160,19 @@ fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Member
     filled(placement, layout, members, counts)
 }
 
+/// Returns whether a rebalancing may change a group: its members are not changing, and all of them answer.
+pub(super) fn is_calm(mirror: &Mirror, layout: &Layout, placement: &Placement) -> bool {
+    let mut nodes = placement.wanted.members.nodes();
+    mirror.is_confirmed(placement)
+        && !placement.wanted.is_open
+        && nodes.all(|node| layout.answers(node))
+}
+
 /// Moves replicas as long as that spreads them over more zones, or evens out the shards. Groups that change, or lack a
 /// member, are left alone.
 pub(super) fn rebalance(mirror: &Mirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
-    let is_calm = |it: &&Placement| {
-        let mut nodes = it.wanted.members.nodes();
-        mirror.is_confirmed(it) && !it.wanted.is_open && nodes.all(|node| layout.answers(node))
-    };
-    let calm: Vec<&Placement> = mirror.ordinary().filter(is_calm).collect();
+    let calm = mirror.ordinary().filter(|it| is_calm(mirror, layout, it));
+    let calm: Vec<&Placement> = calm.collect();
     let mut moved: BTreeMap<GroupId, Members> = BTreeMap::new();
     for _ in 0..PASSES_MAX {
         let mut is_even = true;

@@ -1,9 +1,8 @@
 //! Answers what operators and other subjects ask the driver.
 
 use super::mirror::Mirror;
-use super::orders::{self, Plan};
 use super::turn::Wish;
-use super::{Driver, Offers, demand_live_quorum, listing};
+use super::{Driver, Offers, demand_live_quorum, growth, leaders, listing, orders};
 use crate::codes::Code;
 use crate::shard::control::changes::Changes;
 use crate::shard::control::{NOT_READY, SystemGroup};
@@ -18,16 +17,36 @@ use margay_wire::admin::{
     Intent, Move, NodeChange, NodeState, Order, SettingsRequest,
 };
 use margay_wire::refusal::Refusal;
+use std::collections::BTreeMap;
 
 /// An answer of the driver. The outer error is for a node that cannot answer now.
 type Answer<T> = Result<Result<T, ChangeRefusal>, Refusal>;
 
-fn moves(mirror: &Mirror, plan: Vec<(GroupId, Wanted)>) -> Vec<Move> {
-    let moves = plan.into_iter().filter_map(|(group, wanted)| {
-        let before = mirror.get(group)?.wanted.members.clone();
-        Some(Move::new(group, before, wanted.members))
-    });
-    moves.collect()
+/// The edits that carry out an order.
+type Edits = Vec<(GroupId, Edit)>;
+
+fn wants(plan: Vec<(GroupId, Wanted)>) -> Edits {
+    plan.into_iter()
+        .map(|(id, it)| (id, Edit::Want(it)))
+        .collect()
+}
+
+/// Describes edits for an operator. A group that only gets another preferred leader moves between equal members.
+fn moves(mirror: &Mirror, edits: Edits) -> Vec<Move> {
+    let mut moves = BTreeMap::new();
+    for (group, edit) in edits {
+        let Some(before) = mirror.get(group).map(|it| &it.wanted.members) else {
+            continue;
+        };
+        if let Edit::Want(wanted) = edit {
+            moves.insert(group, Move::new(group, before.clone(), wanted.members));
+        } else if let Edit::PreferredLeader(_) = edit {
+            moves
+                .entry(group)
+                .or_insert_with(|| Move::new(group, before.clone(), before.clone()));
+        }
+    }
+    moves.into_values().collect()
 }
 
 impl Changes {
@@ -64,8 +83,7 @@ impl Changes {
         } else if plan.is_empty() {
             return Ok(Ok(Vec::new()));
         }
-        let edits = plan.into_iter().map(|(id, it)| (id, Edit::Want(it)));
-        driver.write_edits(system, edits.collect())?;
+        driver.write_edits(system, plan)?;
         driver.on_ordered(system, wish)
     }
 
@@ -85,7 +103,7 @@ impl Changes {
         }
         let mut layout = driver.layout_with_lacks(system.context, &self.offers);
         let plan = orders::leave(&driver.mirror, &mut layout, node);
-        Ok(plan.map(|plan| moves(&driver.mirror, plan)))
+        Ok(plan.map(|plan| moves(&driver.mirror, wants(plan))))
     }
 
     /// Does no group have or want a replica on this node, but for a passive one of group 0? Only the leader of group 0
@@ -229,34 +247,47 @@ impl Driver {
         system: &mut SystemGroup<'_, S>,
         offers: &Offers,
         order: &Order,
-    ) -> Result<Plan, Refusal> {
+    ) -> Answer<Edits> {
         let (mirror, mut layout) = (&self.mirror, self.layout_with_lacks(system.context, offers));
+        let has_policies = system
+            .replica()
+            .is_some_and(|it| it.machine.host.rules() >= Rules::GROWTH);
         Ok(match order {
             Order::Move { group, from, to } => {
-                orders::move_replica(mirror, &layout, *group, *from, *to)
+                orders::move_replica(mirror, &layout, *group, *from, *to).map(wants)
             }
             Order::Alter {
                 keyspace,
                 replicas,
                 passive,
-            } => {
-                let all = system.ask(&Directory)?.keyspaces;
-                let Some(known) = all.iter().find(|it| it.name == *keyspace) else {
-                    return Ok(Err(ChangeRefusal::NoSuchKeyspace(keyspace.clone())));
-                };
-
-                orders::alter(
-                    mirror,
-                    &mut layout,
-                    keyspace,
-                    &known.groups,
-                    *replicas,
-                    *passive,
-                )
+            } => groups_of(system, keyspace)?.and_then(|groups| {
+                let plan =
+                    orders::alter(mirror, &mut layout, keyspace, &groups, *replicas, *passive)?;
+                // The targets go first. Otherwise the groups would grow again if only some entries were committed.
+                let mut edits =
+                    replicas.map_or_else(Vec::new, |_| growth::remove_targets(mirror, &groups));
+                edits.extend(wants(plan));
+                Ok(edits)
+            }),
+            Order::Grow { .. } if !has_policies => Err(ChangeRefusal::RulesNeeded),
+            Order::Grow { keyspace, replicas } => groups_of(system, keyspace)?
+                .and_then(|groups| growth::raise_targets(mirror, &groups, *replicas)),
+            Order::Rebalance => {
+                let plan = orders::rebalance(mirror, &mut layout);
+                let leaders = has_policies.then(|| leaders::even_out(mirror, &mut layout, &plan));
+                let leaders = leaders.into_iter().flatten();
+                let mut edits = wants(plan);
+                edits.extend(leaders.map(|(id, node)| (id, Edit::PreferredLeader(node))));
+                Ok(edits)
             }
-            Order::Rebalance => Ok(orders::rebalance(mirror, &mut layout)),
-            Order::Cancel(cause) => orders::cancel(mirror, cause),
+            Order::Cancel(cause) => orders::cancel(mirror, cause).map(wants),
             _ => return Err(Refusal::BadRequest),
         })
     }
+}
+
+fn groups_of<S: Seams>(system: &mut SystemGroup<'_, S>, keyspace: &str) -> Answer<Vec<GroupId>> {
+    let mut all = system.ask(&Directory)?.keyspaces.into_iter();
+    let known = all.find(|it| it.name == keyspace).map(|it| it.groups);
+    Ok(known.ok_or_else(|| ChangeRefusal::NoSuchKeyspace(keyspace.to_owned())))
 }

@@ -6,7 +6,7 @@ use super::mirror::Mirror;
 use super::needs;
 use super::step_queue::StepQueue;
 use margay_types::{GroupId, History, Incarnation, Index, NodeId, ReplicaNumber, Revision};
-use margay_wire::admin::placement::{Actual, Placement, PlacementList, Wanted};
+use margay_wire::admin::placement::{Actual, Placement, PlacementList, Policies, Wanted};
 use margay_wire::admin::{KeyspaceRefusal, MapNode, Members, NodeRow, NodeState};
 use std::collections::BTreeMap;
 
@@ -23,6 +23,7 @@ pub(super) struct Sample {
     pub(super) rows: Vec<NodeRow>,
     /// By group.
     pub(super) placements: Vec<Placement>,
+    pub(super) policies: Policies,
     pub(super) silent: BTreeMap<NodeId, Liveness>,
     pub(super) history: History,
     pub(super) shard_groups_max: usize,
@@ -43,6 +44,7 @@ impl Sample {
         let mut sample = Self {
             rows: (1..=count).map(row).collect(),
             placements: Vec::new(),
+            policies: Policies::default(),
             silent: BTreeMap::new(),
             history: History::FIRST,
             shard_groups_max: 16_384,
@@ -97,6 +99,7 @@ impl Sample {
         (list.rows, list.placements) = (self.rows.clone(), self.placements.clone());
         let read = Revision::new(self.history.clone(), Index::new(9));
         mirror.take(read, list, self.placements[0].actual.clone());
+        mirror.take_policies(self.policies.clone());
         let liveness = |node| self.silent.get(&node).copied().unwrap_or(Liveness::Live);
         let layout = Layout::new(
             &mirror,

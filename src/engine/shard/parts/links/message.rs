@@ -13,6 +13,7 @@ use crate::storage::node_manifest::NodeManifest;
 use margay_types::{GroupId, Index, NodeId, Revision};
 use margay_wire::admin::access::AccessTable;
 use margay_wire::admin::audit::AuditRecord;
+use margay_wire::admin::placement::Policies;
 use margay_wire::admin::{Census, ClusterMap};
 use margay_wire::peer::StepWord;
 use std::sync::Arc;
@@ -76,6 +77,8 @@ pub(crate) enum Word {
     CreationsDoubted(Index),
     /// From shard 0: the versions that groups should have.
     Versions(Versions),
+    /// From shard 0: the placement policies of all groups.
+    Policies(Arc<Policies>),
     /// From shard 0: the grants of the cluster.
     Access(Arc<AccessTable>),
     /// To shard 0: a command of an operator.

@@ -76,6 +76,7 @@ impl<S: Seams> Shard<S> {
                 self.repairs.damaged(),
                 versions,
             ),
+            Word::Policies(policies) => context.policies = policies,
             Word::LargestStates(largest) => context.memory.on_largest_states(from, largest),
             Word::OlderDisk => context.older_disk.on_proof_of_sibling(),
             Word::CreationsDoubted(up_to) => context.older_disk.doubt_up_to(up_to),

@@ -1,0 +1,75 @@
+//! Stores the placement policies of groups: how many voters a group grows to, and which node should lead it.
+//!
+//! The wanted members alone do not say whether a group has one replica because an operator asked for one, or because
+//! the cluster had one node. Only the second kind may grow, so version 13 records the difference when a keyspace is
+//! created. The leader of group 0 acts on the policies: see `shard::control::changes`.
+
+use super::system::System;
+use crate::limits::REPLICAS_DEFAULT;
+use margay_machine::{Answer, View, shared};
+use margay_types::{GroupId, Index, NodeId};
+use margay_wire::admin::Keyspace;
+use margay_wire::admin::placement::{Policies, PoliciesRead};
+use serde::{Deserialize, Serialize};
+
+/// The first version of the machine that has policies.
+pub(super) const VERSION: u32 = 13;
+
+/// The part of group 0's state from which [`Policies`] are read. Each map has at most one entry per group.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct StoredPolicies {
+    changed: Index,
+    replica_targets: shared::Map<u32, u16>,
+    preferred_leaders: shared::Map<u32, NodeId>,
+}
+
+impl StoredPolicies {
+    /// Called when the entry at `index` has created a keyspace without a number of replicas.
+    pub(super) fn set_default_targets(&mut self, keyspace: &Keyspace, index: Index) {
+        for group in &keyspace.groups {
+            self.set_replica_target(*group, Some(REPLICAS_DEFAULT), index);
+        }
+    }
+
+    pub(super) fn set_replica_target(&mut self, group: GroupId, target: Option<u16>, index: Index) {
+        self.replica_targets.remove(&group.number());
+        if let Some(target) = target {
+            self.replica_targets.insert(group.number(), target);
+        }
+        self.changed = index;
+    }
+
+    pub(super) fn set_preferred_leader(&mut self, group: GroupId, node: NodeId, index: Index) {
+        self.preferred_leaders.insert(group.number(), node);
+        self.changed = index;
+    }
+
+    /// Called when the entry at `index` deletes a group.
+    pub(super) fn forget(&mut self, group: GroupId, index: Index) {
+        let number = group.number();
+        // Older versions have no policies, and their checkpoints could not store `changed`.
+        if self.replica_targets.contains_key(&number)
+            || self.preferred_leaders.contains_key(&number)
+        {
+            self.preferred_leaders.remove(&number);
+            self.set_replica_target(group, None, index);
+        }
+    }
+}
+
+impl Answer<PoliciesRead> for System {
+    type Output<'a> = Option<Policies>;
+
+    fn answer(&self, PoliciesRead(known): PoliciesRead, _: &View) -> Option<Policies> {
+        let stored = &self.policies;
+        (stored.changed != known).then(|| {
+            let mut policies = Policies::default();
+            policies.changed = stored.changed;
+            let targets = stored.replica_targets.iter();
+            policies.replica_targets = targets.map(|(id, it)| (GroupId::new(*id), *it)).collect();
+            let leaders = stored.preferred_leaders.iter();
+            policies.preferred_leaders = leaders.map(|(id, it)| (GroupId::new(*id), *it)).collect();
+            policies
+        })
+    }
+}

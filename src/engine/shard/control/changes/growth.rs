@@ -1,0 +1,182 @@
+//! Adds voters to groups whose number of replicas is a default, as nodes join.
+//!
+//! A keyspace that is created in a cluster of one node gets one replica. Without this module it would keep that single
+//! copy in a cluster of any size. Group 0 stores a replica target for such groups, and they grow towards it.
+//!
+//! A group grows only to an odd number of voters, or to its target. An even number survives no more failures than the
+//! odd number below it, and a count never falls by itself. So a second node adds no replica, and a cluster of one node
+//! can still move to another host by a join and a leave.
+//!
+//! The change has the cause [`Cause::Refill`] and remembers the earlier counts. Therefore `health` does not report the
+//! new replicas as lost ones while they catch up.
+
+use super::layout::Layout;
+use super::mirror::Mirror;
+use super::needs::{filled, wanting};
+use margay_raft::configuration::VOTERS_MAX;
+use margay_types::GroupId;
+use margay_wire::admin::placement::{Edit, Placement, Wanted};
+use margay_wire::admin::{Cause, ChangeRefusal, Members};
+
+/// Returns the groups that can grow now. The layout counts their new replicas.
+pub(super) fn plan(mirror: &Mirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
+    let mut plan = Vec::new();
+    for placement in mirror.ordinary() {
+        if let Some((count, members)) = next_voters(mirror, layout, placement) {
+            layout.shift(placement.group, &placement.wanted.members, &members);
+            let mut wanted = wanting(placement, members, Some(Cause::Refill));
+            wanted.counts.0 = count;
+            plan.push((placement.group, wanted));
+        }
+    }
+    plan
+}
+
+/// Returns the largest number of voters that a group can grow to now, and its members then.
+pub(super) fn next_voters(
+    mirror: &Mirror,
+    layout: &Layout,
+    placement: &Placement,
+) -> Option<(u16, Members)> {
+    let (wanted, target) = (&placement.wanted, mirror.replica_target(placement.group)?);
+    if target <= wanted.counts.0
+        || !mirror.is_confirmed(placement)
+        || !layout.has_quorum(&placement.actual.members().voters)
+    {
+        return None;
+    }
+    let counts = (wanted.counts.0 + 1..=target).rev();
+    let mut counts = counts.filter(|count| *count == target || count % 2 == 1);
+    counts.find_map(|count| {
+        let members = filled(placement, layout, wanted.members.clone(), (count, 0));
+        (members.voters.len() == usize::from(count)).then_some((count, members))
+    })
+}
+
+/// Returns whether a group is still filling the replicas that [`plan`] gave it.
+pub(super) fn is_growing(placement: &Placement) -> bool {
+    matches!(placement.wanted.undo, Some((Cause::Refill, ..)))
+}
+
+/// Returns the edits that raise the targets of these groups. A group without a target keeps its number.
+pub(super) fn raise_targets(
+    mirror: &Mirror,
+    groups: &[GroupId],
+    replicas: u16,
+) -> Result<Vec<(GroupId, Edit)>, ChangeRefusal> {
+    if usize::from(replicas) > VOTERS_MAX {
+        let text = format!("a group has at most {VOTERS_MAX} replicas that vote");
+        return Err(ChangeRefusal::Invalid(text));
+    }
+    let is_lower = |group: &&GroupId| {
+        mirror
+            .replica_target(**group)
+            .is_some_and(|it| it < replicas)
+    };
+    let lower = groups.iter().filter(is_lower);
+    Ok(lower
+        .map(|group| (*group, Edit::ReplicaTarget(Some(replicas))))
+        .collect())
+}
+
+/// Returns the edits that end the growth of these groups, because an operator has chosen their number of replicas.
+pub(super) fn remove_targets(mirror: &Mirror, groups: &[GroupId]) -> Vec<(GroupId, Edit)> {
+    let growing = groups
+        .iter()
+        .filter(|it| mirror.replica_target(**it).is_some());
+    growing
+        .map(|group| (*group, Edit::ReplicaTarget(None)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::layout::Liveness;
+    use super::super::listing::{changes, lacks_voter};
+    use super::super::orders::alter;
+    use super::super::samples::{Sample, members, nodes};
+    use super::super::step_queue::StepQueue;
+    use super::*;
+    use margay_wire::admin::NodeState;
+
+    const GROUP: GroupId = GroupId::new(1);
+
+    /// Returns a cluster of this many nodes, with one group that has one replica and this target.
+    fn with_target(node_count: u16, target: u16) -> Sample {
+        let mut sample = Sample::new(node_count, 1);
+        sample.add(&nodes(&[1]));
+        sample.policies.replica_targets.insert(GROUP, target);
+        sample
+    }
+
+    fn grow(sample: &mut Sample) -> usize {
+        let (mirror, mut layout) = sample.seen();
+        sample.want(plan(&mirror, &mut layout));
+        sample.wanted(1).voters.len()
+    }
+
+    #[test]
+    fn a_group_grows_to_an_odd_number_or_to_its_target() {
+        for (target, expected) in [
+            (3, [1, 1, 3, 3, 3, 3]),
+            (4, [1, 1, 3, 4, 4, 4]),
+            (5, [1, 1, 3, 3, 5, 5]),
+        ] {
+            let counts = [1, 2, 3, 4, 5, 6].map(|count| grow(&mut with_target(count, target)));
+            assert_eq!(counts, expected, "target {target}");
+        }
+    }
+
+    /// A count that rose for such a node would report a lost replica after the node is removed again.
+    #[test]
+    fn a_node_that_cannot_take_a_replica_does_not_count() {
+        for state in [NodeState::Joining, NodeState::Draining, NodeState::Leaving] {
+            let mut sample = with_target(3, 3);
+            sample.put(3, state);
+            assert_eq!(grow(&mut sample), 1, "{state:?}");
+        }
+        let mut sample = with_target(3, 3);
+        sample.hear(3, Liveness::Down);
+        assert_eq!(grow(&mut sample), 1);
+        sample.hear(3, Liveness::Live);
+        assert_eq!(grow(&mut sample), 3);
+    }
+
+    #[test]
+    fn growth_is_listed_before_it_is_planned_and_is_no_lost_replica() {
+        let mut sample = with_target(3, 3);
+        for _ in 0..2 {
+            let (mirror, layout) = sample.seen();
+            let listed = changes(&mirror, &layout, &StepQueue::default());
+            assert_eq!((listed.len(), &listed[0].cause), (1, &Cause::Refill));
+            assert!(!lacks_voter(&mirror, &sample.placements[1]));
+            grow(&mut sample);
+        }
+    }
+
+    /// The verb waits for its own change, and an operator must be able to end a growth that is stuck.
+    #[test]
+    fn an_alteration_takes_over_a_growth_that_is_under_way() {
+        for (replicas, voters) in [(3, &[1, 2, 3][..]), (1, &[1])] {
+            let mut sample = with_target(3, 3);
+            grow(&mut sample);
+            let (mirror, mut layout) = sample.seen();
+            sample
+                .want(alter(&mirror, &mut layout, "jobs", &[GROUP], Some(replicas), None).unwrap());
+            assert_eq!(*sample.wanted(1), members(voters, &[]));
+            let undo = sample.placements[1].wanted.undo.as_ref();
+            assert_eq!(undo.unwrap().0, Cause::Alter("jobs".to_owned()));
+        }
+    }
+
+    #[test]
+    fn a_target_is_only_raised_and_never_given_to_a_chosen_number() {
+        let mut sample = with_target(3, 5);
+        sample.add(&nodes(&[1]));
+        let (mirror, groups) = (sample.seen().0, [GROUP, GroupId::new(2)]);
+        assert_eq!(raise_targets(&mirror, &groups, 4), Ok(Vec::new()));
+        let raised = vec![(GROUP, Edit::ReplicaTarget(Some(7)))];
+        assert_eq!(raise_targets(&mirror, &groups, 7), Ok(raised));
+        assert!(raise_targets(&mirror, &groups, 8).is_err());
+    }
+}

@@ -1,0 +1,154 @@
+//! Evens out the preferred leaders of groups, as the last part of a rebalancing.
+//!
+//! By default the preferred leader is a position among the voters, ordered by replica number. Only the first placement
+//! arranges that order. A moved replica gets the highest number, so after moves some nodes would lead several times as
+//! many groups as others. This module chooses leaders by name instead. Group 0 stores the choices, and
+//! `replica::leader_balance` transfers the leadership. No data is copied for that.
+
+use super::layout::Layout;
+use super::mirror::Mirror;
+use super::orders::is_calm;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::placement::Wanted;
+use std::collections::BTreeMap;
+
+/// Most passes over all groups in one request. The operator repeats the request until it finds nothing to do.
+const PASSES_MAX: usize = 6;
+
+/// One group whose preferred leader may change.
+struct Choice<'a> {
+    group: GroupId,
+    /// The voters after the planned moves.
+    voters: &'a [NodeId],
+    leader: NodeId,
+    /// The node that would be preferred after the moves without a new entry in group 0, if that is known.
+    implied: Option<NodeId>,
+}
+
+/// Returns the groups that need another preferred leader once these moves are done, each with its node.
+pub(super) fn even_out(
+    mirror: &Mirror,
+    layout: &mut Layout,
+    moves: &[(GroupId, Wanted)],
+) -> Vec<(GroupId, NodeId)> {
+    let moves: BTreeMap<GroupId, &Wanted> = moves.iter().map(|(id, it)| (*id, it)).collect();
+    let mut choices = Vec::new();
+    for placement in mirror.ordinary() {
+        let (group, moved) = (placement.group, moves.get(&placement.group).copied());
+        let Some(leader) = layout.leader_of(mirror, placement) else {
+            continue;
+        };
+        if is_calm(mirror, layout, placement) {
+            choices.push(Choice {
+                group,
+                voters: &moved.unwrap_or(&placement.wanted).members.voters,
+                leader,
+                // A move changes the order of the voters, so the default position may then name another node.
+                implied: moved.map_or(Some(leader), |_| mirror.preferred_leader(group)),
+            });
+        }
+    }
+    for _ in 0..PASSES_MAX {
+        let mut is_even = true;
+        for choice in &mut choices {
+            if let Some(node) = choice.better_leader(layout) {
+                layout.shift_leader(choice.group, choice.leader, node);
+                (choice.leader, is_even) = (node, false);
+            }
+        }
+        if is_even {
+            break;
+        }
+    }
+    choices.retain(|it| it.implied != Some(it.leader));
+    choices.iter().map(|it| (it.group, it.leader)).collect()
+}
+
+impl Choice<'_> {
+    /// Returns the voter with the lowest load, if the present leader loses its vote or has a higher load. Each such
+    /// step makes the cluster more even, so the steps come to an end.
+    fn better_leader(&self, layout: &Layout) -> Option<NodeId> {
+        let loads = self.voters.iter().map(|node| {
+            let is_unfit = !layout.can_lead(*node, self.group);
+            (is_unfit, layout.leader_load(*node, self.group, 1), *node)
+        });
+        let (is_unfit, load, node) = loads.min()?;
+        let is_better = !is_unfit && load < layout.leader_load(self.leader, self.group, 0);
+        (is_better || !self.voters.contains(&self.leader)).then_some(node)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::orders::rebalance;
+    use super::super::samples::Sample;
+    use super::*;
+    use margay_wire::admin::NodeState;
+
+    /// Rebalances as often as an operator's repeated request would. Returns the number of rounds that changed anything.
+    fn rebalance_fully(sample: &mut Sample) -> usize {
+        for round in 0..10 {
+            let (mirror, mut layout) = sample.seen();
+            let moves = rebalance(&mirror, &mut layout);
+            let leaders = even_out(&mirror, &mut layout, &moves);
+            if moves.is_empty() && leaders.is_empty() {
+                return round;
+            }
+            sample.policies.preferred_leaders.extend(leaders);
+            sample.want(moves);
+            sample.settle();
+        }
+        panic!("the rebalancing does not end");
+    }
+
+    /// Returns a cluster whose groups were created before all but three of its nodes joined.
+    fn grown(node_count: u16, shards: u16, groups: u32) -> Sample {
+        let mut sample = Sample::new(node_count, shards);
+        (4..=node_count).for_each(|number| sample.put(number, NodeState::Joining));
+        sample.create(groups, 3).unwrap();
+        (4..=node_count).for_each(|number| sample.put(number, NodeState::Active));
+        sample
+    }
+
+    fn spread_of_leaders(sample: &Sample) -> usize {
+        let loads = sample.seen().1.loads();
+        let leads = || loads.iter().map(|(_, leads)| *leads);
+        leads().max().unwrap() - leads().min().unwrap()
+    }
+
+    #[test]
+    fn leaders_are_even_after_nodes_have_joined() {
+        for (node_count, shards, groups) in [(4, 1, 24), (6, 1, 24), (6, 4, 240), (9, 2, 1_000)] {
+            let mut sample = grown(node_count, shards, groups);
+            assert!(rebalance_fully(&mut sample) <= 2);
+            let spread = spread_of_leaders(&sample);
+            assert!(spread <= 2, "{node_count} nodes, {groups} groups: {spread}");
+        }
+    }
+
+    #[test]
+    fn leaders_are_evened_out_although_no_replica_can_move() {
+        let mut sample = grown(3, 4, 24);
+        let all_on_one = (1..=24).map(|id| (GroupId::new(id), NodeId::new(2)));
+        sample.policies.preferred_leaders.extend(all_on_one);
+        assert_eq!(rebalance_fully(&mut sample), 1);
+        assert!(spread_of_leaders(&sample) <= 1);
+    }
+
+    #[test]
+    fn an_even_cluster_keeps_its_leaders_and_a_draining_node_gets_none() {
+        assert_eq!(rebalance_fully(&mut grown(3, 1, 11)), 0);
+        let mut sample = grown(3, 1, 12);
+        let all_on_one = (1..=12).map(|id| (GroupId::new(id), NodeId::new(2)));
+        sample.policies.preferred_leaders.extend(all_on_one);
+        sample.put(3, NodeState::Draining);
+        rebalance_fully(&mut sample);
+        assert!(
+            sample
+                .policies
+                .preferred_leaders
+                .values()
+                .all(|it| it.number() != 3)
+        );
+    }
+}

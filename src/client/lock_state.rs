@@ -4,9 +4,11 @@
 //! which it sent the last renewal that the group has confirmed.
 
 use crate::calls::status::Known;
+use crate::clock::{nanoseconds, reliable_until_ns};
 use crate::error::ClientError;
 use margay_resources::lock::{NAME_BYTES_MAX, Refused};
 use margay_wire::Refusal;
+use std::time::Duration;
 use thiserror::Error;
 
 /// What a holder knows of its lock.
@@ -18,7 +20,7 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LockState {
-    /// Nobody else can have it for at least a fifth of the session timeout.
+    /// Nobody else can have it for at least a tenth of the session timeout.
     Held,
     /// Four fifths of the timeout have passed without a confirmation. It is still held: begin to stop.
     Doubtful,
@@ -30,7 +32,7 @@ pub enum LockState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LockLoss {
-    /// The group has confirmed nothing for nineteen twentieths of the session timeout.
+    /// The group has confirmed nothing for nine tenths of the session timeout.
     #[error("the cluster has not confirmed it in time")]
     Unconfirmed,
     /// Its session has ended for this reason: see [`crate::SessionState::Ended`].
@@ -71,10 +73,9 @@ fn refused(why: &Refused, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt
 
 /// The state of a lock that was granted to this session, and the time until which it lasts without news.
 pub(crate) fn judge(session: Known, now_ns: u64) -> (LockState, u64) {
-    let twentieth_ns = u64::from(session.timeout_ms) * 1_000_000 / 20;
-    let after = |twentieths| session.confirmed_ns + twentieths * twentieth_ns;
-    // The last twentieth allows for clocks that drift.
-    let (doubt_ns, loss_ns) = (after(16), after(19));
+    let timeout = Duration::from_millis(session.timeout_ms.into());
+    let doubt_ns = session.confirmed_ns + nanoseconds(timeout) / 5 * 4;
+    let loss_ns = reliable_until_ns(session.confirmed_ns, timeout);
     match session.end {
         Some(why) => (LockState::Lost(LockLoss::SessionEnded(why)), u64::MAX),
         None if now_ns < doubt_ns => (LockState::Held, doubt_ns),
@@ -100,10 +101,10 @@ mod tests {
             close_after_ns: u64::MAX,
         };
         assert_eq!(judge(session, 5_799 * MS), (LockState::Held, 5_800 * MS));
-        let doubtful = (LockState::Doubtful, 5_950 * MS);
+        let doubtful = (LockState::Doubtful, 5_900 * MS);
         assert_eq!(judge(session, 5_800 * MS), doubtful);
         let unconfirmed = LockState::Lost(LockLoss::Unconfirmed);
-        assert_eq!(judge(session, 5_950 * MS).0, unconfirmed);
+        assert_eq!(judge(session, 5_900 * MS).0, unconfirmed);
         session.end = Some(Refusal::SessionExpired);
         let ended = LockState::Lost(LockLoss::SessionEnded(Refusal::SessionExpired));
         assert_eq!(judge(session, 5_000 * MS).0, ended);

@@ -112,7 +112,8 @@ pub struct Release {
 }
 
 /// Returns whether the session holds the lock with this fence. If so, it does not expire for one timeout from the
-/// moment at which this command was submitted. A query could not promise that.
+/// moment at which this command was submitted. A query could not promise that. The leader's clock measures the timeout,
+/// so rely on nine tenths of it: through a gateway, on five seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Confirm {

@@ -8,7 +8,7 @@
 //! * `dev` — a cluster in the foreground, from one command.
 //! * `operators` — what operators are told while nodes come and go.
 //! * `failures` — nodes are killed and stopped under load.
-//! * `clocks` — clocks that tell another time after a restart.
+//! * `clocks`, `slewed_clocks` — clocks that tell another time after a restart, or run at another rate.
 //! * `half_open` — machines that vanish without a word.
 //! * `events` — thousands of sessions that listen, while nodes and connections fail.
 //! * `locks`, `lock_histories` — commands under `margay lock`, and histories that Porcupine judges.
@@ -130,6 +130,7 @@ mod sandbox;
 mod security;
 mod service;
 mod shards;
+mod slewed_clocks;
 mod space;
 mod starts;
 mod strangers;

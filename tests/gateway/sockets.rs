@@ -129,7 +129,7 @@ fn a_confirmed_lock_outlasts_a_broken_socket_and_a_stop_of_the_gateway() {
     let cluster = cluster(1, &["lock"]);
     let held = || cluster.margay(&["query", "lock", "Holder", r#"{"name": "a"}"#]);
     // The timeout of requests is shorter than the promise.
-    for signal in [None, Some(Signal::TERM)] {
+    for signal in [None, Some(Signal::TERM), Some(Signal::STOP)] {
         let gateway = Gateway::start(&cluster, &["--timeout", "2s"]);
         let mut socket = holder(&gateway);
         let fence: Value = held().parse().unwrap();
@@ -140,8 +140,9 @@ fn a_confirmed_lock_outlasts_a_broken_socket_and_a_stop_of_the_gateway() {
             None => drop(socket),
         }
         until("the lock is free", || held() == "null\n");
+        // A client whose clock is slow by a twelfth needs this long to count the promised five seconds.
         assert!(
-            margay_client::clock::now_ns() - sent_ns >= 5_000_000_000,
+            margay_client::clock::now_ns() - sent_ns >= 5_000_000_000 / 11 * 12,
             "{signal:?}"
         );
     }

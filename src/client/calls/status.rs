@@ -27,7 +27,7 @@ pub enum ClientState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionState {
-    /// The group has it, and cannot expire it within the next tenth of its timeout.
+    /// The group has confirmed the session within nine tenths of its timeout, so it cannot have expired it.
     Open,
     /// The group has not confirmed it for too long, and may expire it at any moment. Do not rely on its locks, or on
     /// hearing of changes. It stays so until the client reaches a leader.

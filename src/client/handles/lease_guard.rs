@@ -112,10 +112,11 @@ impl LeaseGuard {
         self.holding.loss().map_or(Ok(()), Err)
     }
 
-    /// The group cannot expire the lease before this time of [`crate::clock::now_ns`]. Each renewal moves it on.
+    /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the lease, even if a clock is
+    /// slewed. The lease counts as lost from then on. Each renewal moves this time on.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
-        self.holding.tenure.value().expiry_ns()
+        self.holding.tenure.value().loss_ns()
     }
 
     pub(super) async fn until_loss(&self, timeout: Duration) -> Option<LeaseLoss> {

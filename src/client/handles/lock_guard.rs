@@ -8,7 +8,7 @@ use super::own_session::OwnSession;
 use super::sending::Events;
 use super::session::Session;
 use super::waits::{self, awaitable, public_calls};
-use crate::clock::{left, nanoseconds, now_ns};
+use crate::clock::{left, nanoseconds, now_ns, reliable_until_ns};
 use crate::error::{ClientError, EventError};
 use crate::lock_state::{LockError, LockLoss, LockState, judge};
 use crate::strategy::{ReadAt, Renewal};
@@ -214,10 +214,11 @@ impl LockGuard {
         loss_of(self.state()).map_or(Ok(()), Err)
     }
 
-    /// The group cannot expire the lock before this time of [`crate::clock::now_ns`]. Each renewal moves it on.
+    /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the lock, even if a clock is
+    /// slewed. The lock counts as lost from then on. Each renewal moves this time on.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
-        self.session.confirmed_ns() + nanoseconds(self.session.timeout())
+        reliable_until_ns(self.session.confirmed_ns(), self.session.timeout())
     }
 
     /// Waits until the lock is in doubt or lost.
@@ -254,11 +255,12 @@ impl LockGuard {
     }
 
     /// The session may live on, because time stands still without a leader. Then it must not keep the lock from all
-    /// others until this guard is dropped. The holder keeps the time to stop that it was promised.
+    /// others until this guard is dropped. The session is closed only after its whole timeout, which leaves the
+    /// holder as much time to stop as an expiry would.
     fn give_up(&self, loss: LockLoss) -> LockLoss {
-        let expiry_ns = self.expiry_ns();
+        let timeout_end_ns = self.session.confirmed_ns() + nanoseconds(self.session.timeout());
         let status = &self.session.own.status;
-        status.change(|known| known.close_after_ns = expiry_ns);
+        status.change(|known| known.close_after_ns = timeout_end_ns);
         loss
     }
 }

@@ -75,7 +75,8 @@ impl<M: Machine> OwnSession<M> {
         self.own.status.value().state()
     }
 
-    /// The group cannot expire the session before [`Self::timeout`] after this time of [`crate::clock::now_ns`].
+    /// Returns when the last confirmed request was sent, as a time of [`crate::clock::now_ns`]. The group counts
+    /// [`Self::timeout`] from then with its own clock: see [`crate::clock::reliable_until_ns`].
     #[must_use]
     pub fn confirmed_ns(&self) -> u64 {
         self.own.status.value().confirmed_ns

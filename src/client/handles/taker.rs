@@ -6,7 +6,7 @@ use super::sending::Events;
 use super::session::Session;
 use super::waits::{awaitable, public_calls};
 use crate::calls::status::SessionState;
-use crate::clock::{nanoseconds, now_ns};
+use crate::clock::{now_ns, reliable_until_ns};
 use crate::error::{ClientError, EventError};
 use crate::operator::Deadline;
 use crate::queue_error::QueueError;
@@ -142,18 +142,19 @@ impl Taker {
         }
     }
 
-    /// The lease of the last take has not begun before this time of [`crate::clock::now_ns`].
+    /// The lease of the last take has not begun before this time of [`crate::clock::now_ns`]. The group measures the
+    /// lease with its own clock, so use [`crate::clock::reliable_until_ns`] to compute its end.
     #[must_use]
     pub const fn asked_ns(&self) -> u64 {
         self.asked_ns
     }
 
-    /// The group cannot expire its session before this time of [`crate::clock::now_ns`]. Each renewal moves it on.
-    /// Its leases end with the session, however long they are.
+    /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the taker's session, even if a
+    /// clock is slewed. Each renewal moves this time on. The taker's leases end with the session, however long they are.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         let session = self.session.as_ref();
-        session.map_or(0, |it| it.confirmed_ns() + nanoseconds(it.timeout()))
+        session.map_or(0, |it| reliable_until_ns(it.confirmed_ns(), it.timeout()))
     }
 
     fn attempt(&mut self) -> &mut Option<Attempt> {
@@ -184,7 +185,7 @@ impl Taker {
             answer,
             ..
         } = self.finish().await;
-        let is_leased = now_ns() < asked_ns.saturating_add(nanoseconds(lease));
+        let is_leased = now_ns() < reliable_until_ns(asked_ns, lease);
         match answer {
             Ok((taken, _)) => Ok(Some(taken).filter(|it| is_leased && !it.items.is_empty())),
             // Its deadline has passed while nobody waited.

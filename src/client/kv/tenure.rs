@@ -3,15 +3,17 @@
 //! A holder that is cut off is not told that its lease has ended. So it judges by its own clock, from the time at which
 //! it sent the last renewal that the group has confirmed.
 
+use crate::clock::{nanoseconds, reliable_until_ns};
 use crate::error::ClientError;
 use margay_resources::kv::Refused;
+use std::time::Duration;
 use thiserror::Error;
 
 /// Why a lease counts as lost. This is final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LeaseLoss {
-    /// The group has confirmed no renewal for nineteen twentieths of the time to live.
+    /// The group has confirmed no renewal for nine tenths of the time to live.
     #[error("the cluster has not confirmed it in time")]
     Unconfirmed,
     /// The store does not have it any more: it was revoked, or lost in a recovery, or its keyspace was deleted.
@@ -37,7 +39,7 @@ pub enum LeaseError {
 /// What a holder knows of its lease. Times are those of [`crate::clock::now_ns`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tenure {
-    ttl_ns: u64,
+    ttl: Duration,
     /// When the last request was sent that the group has confirmed.
     confirmed_ns: u64,
     has_ended: bool,
@@ -46,27 +48,23 @@ pub(crate) struct Tenure {
 impl Tenure {
     pub(crate) const fn new(ttl_seconds: u64, sent_ns: u64) -> Self {
         Self {
-            ttl_ns: ttl_seconds.saturating_mul(1_000_000_000),
+            ttl: Duration::from_secs(ttl_seconds),
             confirmed_ns: sent_ns,
             has_ended: false,
         }
     }
 
-    /// A renewal is due early, so that the lease outlives an outage of three quarters of its time.
-    pub(crate) const fn renewal_ns(self) -> u64 {
-        self.after(4)
+    /// A renewal is due early, so that the lease outlives an outage of seven tenths of its time.
+    pub(crate) fn renewal_ns(self) -> u64 {
+        self.confirmed_ns.saturating_add(nanoseconds(self.ttl) / 5)
     }
 
-    /// The last twentieth allows for clocks that drift.
-    pub(crate) const fn loss_ns(self) -> u64 {
-        self.after(19)
+    /// Returns the time from which the group may have expired the lease.
+    pub(crate) fn loss_ns(self) -> u64 {
+        reliable_until_ns(self.confirmed_ns, self.ttl)
     }
 
-    pub(crate) const fn expiry_ns(self) -> u64 {
-        self.after(20)
-    }
-
-    pub(crate) const fn loss(self, now_ns: u64) -> Option<LeaseLoss> {
+    pub(crate) fn loss(self, now_ns: u64) -> Option<LeaseLoss> {
         if self.has_ended {
             Some(LeaseLoss::Ended)
         } else if now_ns >= self.loss_ns() {
@@ -77,17 +75,12 @@ impl Tenure {
     }
 
     /// A late answer changes nothing: the holder may have been told of the loss.
-    pub(crate) const fn on_answer(&mut self, is_renewed: bool, sent_ns: u64, now_ns: u64) {
+    pub(crate) fn on_answer(&mut self, is_renewed: bool, sent_ns: u64, now_ns: u64) {
         match (self.loss(now_ns), is_renewed) {
             (None, true) => self.confirmed_ns = sent_ns,
             (None, false) => self.has_ended = true,
             (Some(_), _) => {}
         }
-    }
-
-    const fn after(self, twentieths: u64) -> u64 {
-        let time_ns = self.ttl_ns / 20 * twentieths;
-        self.confirmed_ns.saturating_add(time_ns)
     }
 }
 
@@ -99,10 +92,10 @@ mod tests {
     fn a_lease_counts_from_the_sending_and_a_late_answer_takes_no_loss_back() {
         const MS: u64 = 1_000_000;
         let mut tenure = Tenure::new(2, 0);
-        tenure.on_answer(true, 400 * MS, 1_899 * MS);
-        assert_eq!(tenure.expiry_ns(), 2_400 * MS);
-        assert_eq!(tenure.loss(2_299 * MS), None);
-        tenure.on_answer(true, 1_900 * MS, 2_300 * MS);
-        assert_eq!(tenure.loss(2_300 * MS), Some(LeaseLoss::Unconfirmed));
+        tenure.on_answer(true, 400 * MS, 1_799 * MS);
+        assert_eq!(tenure.loss_ns(), 2_200 * MS);
+        assert_eq!(tenure.loss(2_199 * MS), None);
+        tenure.on_answer(true, 1_800 * MS, 2_200 * MS);
+        assert_eq!(tenure.loss(2_200 * MS), Some(LeaseLoss::Unconfirmed));
     }
 }

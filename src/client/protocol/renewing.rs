@@ -19,8 +19,8 @@ use margay_wire::client::{self, Answer, Open, Renew, Response};
 use margay_wire::{Code, Refusal, WireError};
 
 impl Protocol {
-    /// The group cannot expire the session before one session timeout after this time. `None` unless the session is
-    /// open and has a [`Renewal`].
+    /// The group cannot expire the session before its own clock has counted one session timeout from this time. `None`
+    /// unless the session is open and has a [`Renewal`].
     #[must_use]
     pub fn confirmed_ns(&self, key: SessionKey) -> Option<u64> {
         let session = self.sessions.get(key)?;

@@ -46,3 +46,8 @@ pub(super) const UNANSWERED_BYTES_MAX: usize = 4 << 20;
 
 /// How long a closed WebSocket is still read. A reset would destroy the last messages before the client has them.
 pub(super) const LINGER: Duration = Duration::from_secs(1);
+
+/// The timeout of the gateway's sessions. The client of a WebSocket may rely on its locks for five seconds after a
+/// command, by its own clock. Those five seconds are nine tenths of this timeout, rounded down, so that the promise
+/// holds while a clock is slewed: see `margay_client::clock::reliable_until_ns`.
+pub(super) const SESSION_TIMEOUT_MS: u32 = 5_600;

@@ -2,7 +2,7 @@
 
 use super::allowance::Allowance;
 use super::caller::{Caller, distrusted};
-use super::limits::{IDLE, LINGER, SMALL_BYTES_MAX, STALL};
+use super::limits::{IDLE, LINGER, SESSION_TIMEOUT_MS, SMALL_BYTES_MAX, STALL};
 use super::routes::{Routes, Upgrade};
 use super::settings::Settings;
 use crate::listening::Activity;
@@ -54,7 +54,10 @@ impl Gateway {
             Allowance::new(settings.budget, &settings.addresses).map_err(failed)?,
         );
 
-        let options = Options::default();
+        let options = Options {
+            session_timeout_ms: SESSION_TIMEOUT_MS,
+            ..Options::default()
+        };
         let client = match &settings.cluster {
             Some(name) => runtime.block_on(Client::connect_to(name, addresses, options, limit)),
             None => runtime.block_on(Client::connect_with(addresses, options, limit)),
@@ -120,7 +123,7 @@ impl Gateway {
             accepting.abort();
             stop.send_replace(true);
             // A WebSocket may have promised a lock for the timeout of its session.
-            let promised = Duration::from_millis(Options::default().session_timeout_ms.into());
+            let promised = Duration::from_millis(SESSION_TIMEOUT_MS.into());
             let patience = routes.settings.timeout.max(promised) + 2 * LINGER;
             let _ = timeout(patience, places.drain()).await;
             // Sessions whose end is not confirmed end by their timeout.

@@ -1,20 +1,20 @@
 //! What the log has confirmed of a session's life, by the clock of the client.
 
+use crate::clock::reliable_until_ns;
 use crate::strategy::Renewal;
 use margay_types::mutant::{self, Mutant};
 use std::collections::VecDeque;
+use std::time::Duration;
 
 /// Requests whose time is remembered. An answer to an older one could not end a suspension anyway.
 const SENT_MAX: usize = 16;
 
-/// When a session that was confirmed at this time is suspended. The last tenth of the timeout allows for clocks that
-/// drift, and gives the program time to stop.
+/// Returns when a session that was confirmed at `confirmed_ns` is suspended, because its group may have expired it.
 pub(crate) fn suspension_ns(confirmed_ns: u64, timeout_ms: u32) -> u64 {
-    let timeout_ns = u64::from(timeout_ms) * 1_000_000;
     if mutant::is(Mutant::SuspendedLate) {
-        return confirmed_ns + 2 * timeout_ns;
+        return confirmed_ns + 2 * u64::from(timeout_ms) * 1_000_000;
     }
-    confirmed_ns + timeout_ns / 10 * 9
+    reliable_until_ns(confirmed_ns, Duration::from_millis(timeout_ms.into()))
 }
 
 /// The renewals of one session.

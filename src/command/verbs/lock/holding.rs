@@ -51,8 +51,6 @@ pub(super) struct Holding<'a> {
     console: &'a Console,
     lock: &'a LockGuard,
     job: Job,
-    /// The guard kills this long before the lock can expire, and after this process would have done it.
-    margin_ns: u64,
     /// The last signal that has asked for the end of the command.
     interruption: Option<Signal>,
     is_terminated: bool,
@@ -62,12 +60,11 @@ pub(super) struct Holding<'a> {
 }
 
 impl<'a> Holding<'a> {
-    pub(super) fn new(console: &'a Console, lock: &'a LockGuard, job: Job, ttl_ms: u32) -> Self {
+    pub(super) fn new(console: &'a Console, lock: &'a LockGuard, job: Job) -> Self {
         Self {
             console,
             lock,
             job,
-            margin_ns: u64::from(ttl_ms) * 1_000_000 / 25,
             interruption: None,
             is_terminated: false,
             grace: None,
@@ -143,7 +140,7 @@ impl<'a> Holding<'a> {
             return Some(self.lose(reason(loss)));
         }
         if state == LockState::Held || self.job.was_allowed() {
-            self.job.allow(self.lock.expiry_ns() - self.margin_ns);
+            self.job.allow(self.lock.expiry_ns());
         }
         let may_run = self.job.stage() != Stage::NotStarted;
         if state != LockState::Held && may_run && !self.is_terminated {

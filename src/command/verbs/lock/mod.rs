@@ -285,7 +285,7 @@ impl Run<'_> {
             ("MARGAY_FENCE", &lock.fence().to_string()),
         ];
         let (end, interruption) = match Job::prepare(&self.lock.command, &variables) {
-            Ok(job) => Holding::new(self.console, &lock, job, self.lock.ttl_ms).run(&self.signals),
+            Ok(job) => Holding::new(self.console, &lock, job).run(&self.signals),
             Err(error) => {
                 let why = format!("its guard cannot be started: {error}");
                 (End::NotRunnable(std::io::Error::other(why)), None)

@@ -1,17 +1,17 @@
 //! Keeps the lease of a worker alive, and knows how long it is sure to last.
 //!
 //! A worker that is cut off is not told that its item has returned. So it judges by its own clock, from the time at
-//! which it sent the last request that the group has confirmed. Log time is never faster.
+//! which it sent the last request that the group has confirmed.
 
-use margay_client::clock::now_ns;
+use margay_client::clock::{now_ns, reliable_until_ns};
 use margay_client::operator::{Deadline, PAUSE};
 use margay_client::sync::{Queue, Taker};
 use margay_client::{ClientError, Conclusion, Refusal};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// Allows for clocks that drift, and for the time that a kill takes.
-const MARGIN_NS: u64 = 200_000_000;
+/// The command is killed this long before its item can return, because a kill takes time.
+const KILL_MARGIN_NS: u64 = 100_000_000;
 
 /// The lease of the last take of a taker.
 pub(super) struct Lease<'a> {
@@ -42,8 +42,10 @@ impl<'a> Lease<'a> {
 
     /// Nobody else can get the item before this time.
     pub(super) fn sure_until_ns(&self) -> u64 {
-        let end_ns = self.after_confirmation_ns(self.time);
-        end_ns.min(self.taker.expiry_ns()).saturating_sub(MARGIN_NS)
+        let end_ns = reliable_until_ns(self.confirmed_ns, self.time);
+        end_ns
+            .min(self.taker.expiry_ns())
+            .saturating_sub(KILL_MARGIN_NS)
     }
 
     /// Extends it when that is due, without waiting. Returns `false` if the group has said that it has ended.

@@ -49,10 +49,10 @@ const ISOLATED_TRY: u32 = 3;
 #[command(after_help = "\
 The item is acknowledged if the command exits with 0, and given back otherwise. The command gets
 MARGAY_QUEUE, MARGAY_ITEM (the id), MARGAY_ITEM_KEY (which never repeats), MARGAY_TRIES and
-MARGAY_FENCE. It is killed before its item can return: if the cluster confirms nothing for --lease,
-or for ten seconds if that is shorter. SIGTERM and Ctrl-C end the work. By --on-stop, the signal
-goes to all that the command has started, to the command alone, or to nobody: the command then
-finishes its item, unless a second signal comes.
+MARGAY_FENCE. It is killed before its item can return: if the cluster confirms nothing for nine
+tenths of --lease, or for nine seconds if that is shorter. SIGTERM and Ctrl-C end the work. By
+--on-stop, the signal goes to all that the command has started, to the command alone, or to nobody:
+the command then finishes its item, unless a second signal comes.
 
 Exit codes: 0 when it is told to stop, or after --count or --wait; 126 or 127 if the command cannot
 be started.")]

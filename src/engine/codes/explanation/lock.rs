@@ -3,12 +3,12 @@
 use super::Explanation;
 
 pub(super) const LOCK_LOST: Explanation = Explanation {
-    meaning: "The cluster has not heard from `margay lock` for the time of --ttl, or could not answer: the process was \
+    meaning: "The cluster has not heard from `margay lock` for most of --ttl, or could not answer: the process was \
               stopped, the network was cut, or the group had no leader. Another session may have the lock by now. \
               Or its keyspace was deleted, or the process that guards the command was killed.",
     danger: "The command may have done a part of its work. If the message says that it could not be ended, \
              it runs on beside the next holder: end it now.",
-    done: "If the command was running: sent SIGTERM after four fifths of --ttl, and SIGKILL shortly before its end. \
+    done: "If the command was running: sent SIGTERM after four fifths of --ttl, and SIGKILL after nine tenths. \
            Sent SIGKILL at once if the cluster said that the lock is lost, or the guard was killed.",
     remedy: "Check its work, and run the command again. Choose a longer --ttl if such pauses are usual. Let what the \
              lock protects refuse a smaller MARGAY_FENCE than it has seen.",

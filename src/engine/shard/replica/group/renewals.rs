@@ -2,8 +2,8 @@
 //!
 //! The answer to a keep-alive proves nothing: a leader that was deposed meanwhile gives it, too. A renewal is answered
 //! only when an applied entry has refreshed the session, and that entry was stamped in a later turn than the one that
-//! took the request. Log time never runs faster than real time. So no leader can expire the session before one timeout
-//! after the client *sent* the request.
+//! took the request. Log time never runs faster than the leader's clock. So no leader can expire the session before its
+//! clock has counted one timeout since the client *sent* the request. The client allows for a different clock rate.
 
 use crate::limits::WAITING_RENEWALS_MAX;
 use crate::shard::parts::{Requester, Seams};

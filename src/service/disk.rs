@@ -10,9 +10,9 @@ use margay_wire::admin::IoReport;
 
 /// Probes the disk, and logs all that an operator should know about it.
 pub(super) fn prepare(config: &Config) -> Result<(DiskFacts, IoReport), RuntimeError> {
-    let disk = disk_probe::probe(&config.data, config.direct_io)?;
+    let disk = disk_probe::probe_each(&config.data, |it| disk_probe::probe(it, config.direct_io))?;
     if let Some(hazard) = disk.hazard {
-        hazard.warn(&config.data);
+        hazard.warn(&disk.directory);
     }
     let mut risks = Vec::new();
     risks.extend(copy_on_write::avoid(&config.data).map(|it| (Code::CopyOnWrite, it)));

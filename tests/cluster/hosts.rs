@@ -3,8 +3,8 @@
 
 use crate::directories::{as_nobody, give_away};
 use crate::harness::{
-    Cluster, Node, after, demand_printed, eventually, is_root, margay, name_spaces, node_on, skip,
-    text,
+    Cluster, Http, Node, after, demand_printed, eventually, is_root, margay, name_spaces, node_on,
+    skip, text,
 };
 use crate::refusals::behind_mount;
 use margay::runtime::allowed_cores;
@@ -181,6 +181,45 @@ fn data_in_memory_is_named_by_the_check_the_log_and_the_status() {
     node.start();
     demand_printed(&node, &["M137"]);
     demand_warning(&node, "M137");
+}
+
+#[test]
+fn a_log_in_memory_is_named_although_the_data_directory_is_on_a_disk() {
+    let cluster = Cluster::blank(0);
+    let mut node = node_on(&cluster.directory().join("n1"));
+    node.set_cores("anywhere:2");
+    node.format();
+    node.start();
+    assert!(node.stop().success());
+    let mount = r#"mkdir -p "$0.memory" && mount -t tmpfs none "$0.memory" &&
+        cp -a "$0/log-1/." "$0.memory" && mount --bind "$0.memory" "$0/log-1""#;
+    let check = ["check", "disk", "--data", text(node.data())];
+    let Some(checked) = behind_mount(mount, node.data(), &check) else {
+        return;
+    };
+    assert_eq!(checked.status.code(), Some(10), "{checked:?}");
+    for words in ["critical: persistent", "log-1 is on another file system"] {
+        assert!(printed(&checked).contains(words), "{checked:?}");
+    }
+    assert!(behind(&mut node, mount));
+    node.start();
+    demand_printed(&node, &["M137", "log-1"]);
+    demand_warning(&node, "M137");
+}
+
+#[test]
+fn reserved_huge_pages_do_not_count_in_the_memory_limit_of_a_node() {
+    let cluster = Cluster::blank(0);
+    let mut node = cluster.stranger("n1");
+    let http = Http::of(&mut node);
+    let meminfo = r#"printf 'MemTotal: 16777216 kB\nHugetlb: 16252928 kB\n' >"$0.meminfo" &&
+        mount --bind "$0.meminfo" /proc/meminfo"#;
+    node.kill();
+    if behind(&mut node, meminfo) {
+        node.start();
+        let is_rest = |bytes| (1.0..=f64::from(512 << 20)).contains(&bytes);
+        http.measures("margay_memory_limit_bytes", is_rest);
+    }
 }
 
 #[test]

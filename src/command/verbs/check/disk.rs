@@ -62,7 +62,14 @@ impl CheckDisk {
         let mut layers = self.settings.layers(globals);
         let config = settings::resolve(console, &layers)?;
         let mut host = this_host(&config, Some(&config.data))?;
-        let disk = host.probed.insert(probe(&config.data, config.direct_io)?);
+        let disk = disk_probe::probe_each(&config.data, |it| probe(it, config.direct_io))?;
+        if disk.directory != config.data {
+            console.note(&format!(
+                "{} is on another file system than the data directory; its results are the worst, so they are shown",
+                disk.directory.display()
+            ));
+        }
+        let disk = host.probed.insert(disk);
         let measured = self
             .measure
             .then(|| Limits::measure(&config.data, disk))

@@ -4,9 +4,8 @@
 //! write. btrfs does it unless a file is marked, and btrfs and XFS do it for blocks that a copy or a snapshot shares.
 //! A copy may also have holes where the original had reserved room.
 
-use super::devices::Mount;
+use super::devices::{Mount, file_systems, log_folders};
 use margay_engine::storage::manifest::{FILE_NAMES, NODES_FILE_NAMES};
-use margay_engine::storage::segment::log_directory;
 use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags, statvfs};
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 use std::fs::{self, File};
@@ -29,10 +28,10 @@ pub fn turn_off(folder: &Path) {
 
 /// Gives the files of a node blocks of their own. Returns why writes still need new room, if they do.
 pub fn avoid(data: &Path) -> Option<String> {
-    let kind = Mount::below(data)
-        .map(|it| it.file_system)
-        .unwrap_or_default();
-    if ["zfs", "bcachefs", "nilfs2"].contains(&kind.as_str()) {
+    let kind_of = |path: &Path| Mount::below(path).map(|it| it.file_system);
+    let kinds = Vec::from_iter(file_systems(data).iter().filter_map(|it| kind_of(it)));
+    let always_copies = |kind: &&String| ["zfs", "bcachefs", "nilfs2"].contains(&kind.as_str());
+    if let Some(kind) = kinds.iter().find(always_copies) {
         return Some(format!("{kind} always does"));
     }
     turn_off(data);
@@ -47,7 +46,10 @@ pub fn avoid(data: &Path) -> Option<String> {
         let Ok(file) = File::open(&path) else {
             continue;
         };
-        if kind == "btrfs" && ioctl_getflags(&file).is_ok_and(|it| !it.contains(IFlags::NOCOW)) {
+        if kinds.iter().any(|kind| kind == "btrfs")
+            && ioctl_getflags(&file).is_ok_and(|it| !it.contains(IFlags::NOCOW))
+            && kind_of(&path).is_some_and(|kind| kind == "btrfs")
+        {
             return Some(format!("{} lacks the attribute C", path.display()));
         }
         let hole_bytes = file
@@ -75,12 +77,6 @@ pub fn avoid(data: &Path) -> Option<String> {
     allocated
         .err()
         .map(|error| format!("{mib} MiB are holes, or shared with a copy: {error}"))
-}
-
-fn log_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
-    (0..)
-        .map(|id| log_directory(data, id))
-        .take_while(|it| it.is_dir())
 }
 
 /// The files of the first logs in a data directory.

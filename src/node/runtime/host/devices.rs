@@ -1,9 +1,10 @@
 //! Finds the devices that a node uses: the disks below its directory, and the network cards.
 
 use super::root::{Root, strange};
-use rustix::fs::{Mode, OFlags, open};
+use margay_engine::storage::segment::log_directory;
+use rustix::fs::{Mode, OFlags, open, stat};
 use std::os::fd::AsRawFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A mounted file system.
 pub(super) struct Mount {
@@ -77,17 +78,7 @@ impl Mount {
         if self.device.starts_with("0:") {
             return Err(format!("{} names no block device", self.file_system));
         }
-        let mut disks = Vec::new();
-        let mut links = vec![format!("/sys/dev/block/{}", self.device)];
-        while let Some(link) = links.pop() {
-            let disk = root.owner(&link, "queue")?;
-            let parts = root.names(&format!("{disk}/slaves"))?;
-            links.extend(parts.iter().map(|part| format!("{disk}/slaves/{part}")));
-            if parts.is_empty() && !disks.contains(&disk) {
-                disks.push(disk);
-            }
-        }
-        Ok(disks)
+        member_disks(root, &format!("/sys/dev/block/{}", self.device))
     }
 
     pub(super) fn has_option(&self, option: &str) -> bool {
@@ -148,6 +139,44 @@ impl Mount {
             options: kind.rsplit(' ').next()?.to_owned(),
         })
     }
+}
+
+/// Returns the folders of the disks at the bottom of the block device that `link` leads to. A plain disk is its own
+/// only member.
+pub(super) fn member_disks(root: &Root, link: &str) -> Result<Vec<String>, String> {
+    let mut disks = Vec::new();
+    let mut links = vec![link.to_owned()];
+    while let Some(link) = links.pop() {
+        let disk = root.owner(&link, "queue")?;
+        let parts = root.names(&format!("{disk}/slaves"))?;
+        links.extend(parts.iter().map(|part| format!("{disk}/slaves/{part}")));
+        if parts.is_empty() && !disks.contains(&disk) {
+            disks.push(disk);
+        }
+    }
+    Ok(disks)
+}
+
+/// Returns the folders of the logs that a data directory has.
+pub(super) fn log_folders(data: &Path) -> impl Iterator<Item = PathBuf> {
+    (0..)
+        .map(|id| log_directory(data, id))
+        .take_while(|it| it.is_dir())
+}
+
+/// Returns one folder on each file system that a node writes to, beginning with the data directory. The folder of a log
+/// can be a mount point, or a link to another drive.
+pub(super) fn file_systems(data: &Path) -> Vec<PathBuf> {
+    let device = |folder: &Path| stat(folder).ok().map(|it| it.st_dev);
+    let (mut folders, mut devices) = (vec![data.to_owned()], vec![device(data)]);
+    for log in log_folders(data) {
+        let device = device(&log);
+        if !devices.contains(&device) {
+            devices.push(device);
+            folders.push(log);
+        }
+    }
+    folders
 }
 
 fn mount_id(root: &Root, path: &Path) -> Option<String> {

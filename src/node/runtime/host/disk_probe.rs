@@ -6,8 +6,13 @@
 //! reports a write-through cache. In that case the kernel sends no flush that the probe could see, and anybody who may
 //! write to `/sys` can change what the device reports. A virtual device reports the same if its host never flushes, so
 //! that counts as unproven. So does whatever has a [`Hazard`]. The probe blocks, so it runs before the cores.
+//!
+//! Each disk of an array is judged separately, and each file system that holds a log is probed. The worst result
+//! counts, because a node that loses any of its logs has lost answered commands.
 
-use super::devices::Mount;
+pub(super) mod write_cache;
+
+use super::devices::{Mount, file_systems};
 use super::directory_lock;
 use super::root::Root;
 use crate::config::DirectIo;
@@ -26,6 +31,7 @@ use std::fs;
 use std::io::IoSlice;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use write_cache::{BlockDevice, WriteCache};
 
 /// Name of the file that is written and removed.
 const FILE_NAME: &str = "probe";
@@ -35,8 +41,8 @@ const TIMED_WRITES: usize = 21;
 /// Medians that prove nothing.
 const NOT_TIMED: (u64, u64) = (u64::MAX / 2, 0);
 
-/// Does a synchronous write reach the disk?
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Does a synchronous write reach the disk? The variants are ordered from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Durability {
     /// It was seen.
     Proven,
@@ -44,17 +50,6 @@ pub enum Durability {
     Told,
     /// Unknown.
     Unproven,
-}
-
-/// The write cache that the device reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriteCache {
-    /// Completed writes may be in volatile memory.
-    Back,
-    /// Completed writes are on the medium.
-    Through,
-    /// No such device: an overlay, or a file system on a network.
-    Unknown,
 }
 
 /// Why writes are not durable, whatever the device says and however long they take.
@@ -89,14 +84,14 @@ impl Hazard {
 /// Everything that was found out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskFacts {
+    /// The folder that these facts describe: the data directory, or a log on another file system.
+    pub directory: PathBuf,
     /// Offsets, sizes and memory addresses of writes must be multiples of this.
     pub write_unit_bytes: u64,
     /// Name of the block device below, such as `vda`; empty when there is none.
     pub device: String,
-    /// Its write cache.
-    pub write_cache: WriteCache,
-    /// Can it write past its cache?
-    pub has_forced_unit_access: bool,
+    /// The write cache of each disk that the device is made of.
+    caches: Vec<WriteCache>,
     /// Does the device, or the machine, say that it is virtual?
     pub is_virtual: bool,
     /// What is wrong with the file system.
@@ -109,6 +104,28 @@ pub struct DiskFacts {
     pub synchronous_write_ns: u64,
     /// Whether durable writes are known to be durable.
     pub durability: Durability,
+}
+
+/// Calls `probe_one` for a folder on each file system that holds the data directory or one of its logs, and returns the
+/// facts of the least durable one. All logs open their files in the same way, so they are buffered if any has to be.
+///
+/// # Errors
+/// The first error of `probe_one`.
+pub fn probe_each<E>(
+    data: &Path,
+    mut probe_one: impl FnMut(&Path) -> Result<DiskFacts, E>,
+) -> Result<DiskFacts, E> {
+    let mut all = Vec::new();
+    for directory in file_systems(data) {
+        let facts = probe_one(&directory)?;
+        all.push(DiskFacts { directory, ..facts });
+    }
+    let buffered_because = all.iter().find_map(|it| it.buffered_because.clone());
+    let worst = all.into_iter().max_by_key(DiskFacts::risk);
+    Ok(DiskFacts {
+        buffered_because,
+        ..worst.expect("the data directory is always probed")
+    })
 }
 
 /// Probes the disk under `directory`, and chooses between direct I/O and buffered files.
@@ -139,13 +156,14 @@ pub fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, RuntimeErr
         }
         Err(_) => time_writes(directory, FileAccess::Buffered).map_err(failed)?,
     };
-    let device = Device::below(directory);
+    let number = rustix::fs::stat(directory).map_err(failed)?.st_dev;
+    let device = BlockDevice::read(&root, &format!("{}:{}", major(number), minor(number)));
     let is_real = mount.as_ref().is_some_and(|it| it.is_on_real_disks(&root));
     let mut facts = DiskFacts {
+        directory: directory.to_owned(),
         write_unit_bytes: WRITE_UNIT_BYTES as u64,
         buffered_because: direct.err(),
-        write_cache: device.write_cache(),
-        has_forced_unit_access: device.says("queue/fua", "1"),
+        caches: device.caches,
         is_virtual: (!is_real && !device.name.is_empty()) || has_hypervisor() == Some(true),
         hazard: mount.and_then(|it| Hazard::of(&root, &it)),
         device: device.name,
@@ -205,23 +223,44 @@ impl DiskFacts {
 
     /// Is nothing known that loses writes with the power? A disk without a volatile cache needs no flushes.
     pub(crate) fn is_persistent(&self) -> bool {
+        let needs_no_flushes = self.caches.iter().all(|it| *it == WriteCache::Through);
         self.hazard
-            .is_none_or(|it| it == Hazard::NoFlushes && self.write_cache == WriteCache::Through)
+            .is_none_or(|it| it == Hazard::NoFlushes && needs_no_flushes)
     }
 
+    /// Returns a key that is greater for a worse file system. Of two equally durable ones, the slower is worse.
+    fn risk(&self) -> impl Ord + use<> {
+        (
+            self.hazard == Some(Hazard::InMemory),
+            !self.is_persistent(),
+            self.hazard.is_some(),
+            self.durability,
+            self.synchronous_write_ns,
+        )
+    }
+
+    /// Returns the durability of the worst disk.
     fn judge(&self) -> Durability {
         // A plain buffered write does not reach the device, so the difference would show more than the flush.
         let flush_is_seen = self.access() == FileAccess::Direct
             && self.synchronous_write_ns >= self.write_ns + self.write_ns / 2;
-        match self.write_cache {
+        // The flush of one member slows the whole array, which proves nothing about members that get no flush.
+        let is_single_disk = self.caches.len() == 1;
+        let of_disk = |cache: &WriteCache| match cache {
             _ if self.hazard.is_some() => Durability::Unproven,
-            WriteCache::Back if self.has_forced_unit_access => Durability::Proven,
-            WriteCache::Through | WriteCache::Back | WriteCache::Unknown if flush_is_seen => {
+            WriteCache::Bypassed => Durability::Proven,
+            WriteCache::Flushed if flush_is_seen => Durability::Proven,
+            WriteCache::Through | WriteCache::Unknown if flush_is_seen && is_single_disk => {
                 Durability::Proven
             }
             WriteCache::Through if !self.is_virtual => Durability::Told,
-            WriteCache::Through | WriteCache::Back | WriteCache::Unknown => Durability::Unproven,
-        }
+            WriteCache::Flushed
+            | WriteCache::NeverFlushed
+            | WriteCache::Through
+            | WriteCache::Unknown => Durability::Unproven,
+        };
+        let worst = self.caches.iter().map(of_disk).max();
+        worst.unwrap_or(Durability::Unproven)
     }
 }
 
@@ -300,55 +339,6 @@ impl ProbeFile {
     }
 }
 
-/// The whole block device below a directory, as sysfs knows it.
-struct Device {
-    name: String,
-    path: PathBuf,
-}
-
-impl Device {
-    fn below(directory: &Path) -> Self {
-        Self::find(directory).unwrap_or(Self {
-            name: String::new(),
-            path: PathBuf::new(),
-        })
-    }
-
-    fn find(directory: &Path) -> Option<Self> {
-        let found = rustix::fs::stat(directory).ok()?;
-        let (major, minor) = (major(found.st_dev), minor(found.st_dev));
-        let path = fs::canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()?;
-        // The folder of a partition is inside that of its disk, and only the disk has a queue.
-        let path = if path.join("queue").exists() {
-            path
-        } else {
-            path.parent()?.to_owned()
-        };
-        let name = path.file_name()?.to_str()?.to_owned();
-        Some(Self { name, path })
-    }
-
-    fn read(&self, file: &str) -> Option<String> {
-        if self.name.is_empty() {
-            return None;
-        }
-        let text = fs::read_to_string(self.path.join(file)).ok()?;
-        Some(text.trim().to_owned())
-    }
-
-    fn says(&self, file: &str, wanted: &str) -> bool {
-        self.read(file).as_deref() == Some(wanted)
-    }
-
-    fn write_cache(&self) -> WriteCache {
-        match self.read("queue/write_cache").as_deref() {
-            Some("write back") => WriteCache::Back,
-            Some("write through") => WriteCache::Through,
-            Some(_) | None => WriteCache::Unknown,
-        }
-    }
-}
-
 /// Does the processor say that a hypervisor runs below? `None` if it has no such flag: only x86 has.
 fn has_hypervisor() -> Option<bool> {
     let text = fs::read_to_string("/proc/cpuinfo").ok()?;
@@ -371,12 +361,14 @@ fn median(mut samples: Vec<u64>) -> u64 {
 mod tests {
     use super::*;
 
-    fn facts(write_cache: WriteCache, fua: bool, write_ns: u64, synchronous: u64) -> DiskFacts {
+    use WriteCache::{Bypassed, Flushed, NeverFlushed, Through, Unknown};
+
+    fn facts(caches: &[WriteCache], write_ns: u64, synchronous: u64) -> DiskFacts {
         DiskFacts {
+            directory: PathBuf::new(),
             write_unit_bytes: 4096,
             device: "vda".to_owned(),
-            write_cache,
-            has_forced_unit_access: fua,
+            caches: caches.to_vec(),
             is_virtual: true,
             hazard: None,
             buffered_because: None,
@@ -388,28 +380,16 @@ mod tests {
 
     #[test]
     fn a_flush_that_takes_time_is_proof_and_one_that_does_not_is_none() {
-        assert_eq!(
-            facts(WriteCache::Back, false, 40, 100).judge(),
-            Durability::Proven
-        );
-        assert_eq!(
-            facts(WriteCache::Back, false, 40, 50).judge(),
-            Durability::Unproven
-        );
-        assert_eq!(
-            facts(WriteCache::Unknown, false, 40, 41).judge(),
-            Durability::Unproven
-        );
+        assert_eq!(facts(&[Flushed], 40, 100).judge(), Durability::Proven);
+        assert_eq!(facts(&[Flushed], 40, 50).judge(), Durability::Unproven);
+        assert_eq!(facts(&[Unknown], 40, 41).judge(), Durability::Unproven);
         let (write_ns, synchronous) = NOT_TIMED;
         assert_eq!(
-            facts(WriteCache::Back, false, write_ns, synchronous).judge(),
+            facts(&[Flushed], write_ns, synchronous).judge(),
             Durability::Unproven
         );
-        assert_eq!(
-            facts(WriteCache::Back, true, 40, 41).judge(),
-            Durability::Proven
-        );
-        let virtual_one = facts(WriteCache::Through, false, 40, 41);
+        assert_eq!(facts(&[Bypassed], 40, 41).judge(), Durability::Proven);
+        let virtual_one = facts(&[Through], 40, 41);
         assert_eq!(virtual_one.judge(), Durability::Unproven);
         let real_one = DiskFacts {
             is_virtual: false,
@@ -421,18 +401,37 @@ mod tests {
     #[test]
     fn neither_the_device_nor_the_timing_proves_anything_against_the_file_system() {
         for hazard in [Hazard::InMemory, Hazard::NoFlushes] {
-            let mut facts = facts(WriteCache::Back, true, 40, 100);
+            let mut facts = facts(&[Bypassed], 40, 100);
             facts.hazard = Some(hazard);
             assert_eq!(facts.judge(), Durability::Unproven);
             assert!(!facts.is_persistent());
-            facts.write_cache = WriteCache::Through;
+            facts.caches = vec![Through];
             assert_eq!(facts.is_persistent(), hazard == Hazard::NoFlushes);
         }
     }
 
     #[test]
+    fn an_array_is_as_durable_as_its_worst_disk() {
+        for (caches, is_virtual, durability) in [
+            ([Bypassed, Flushed], true, Durability::Proven),
+            ([Flushed, Through], true, Durability::Unproven),
+            ([Bypassed, Through], false, Durability::Told),
+            ([Bypassed, Unknown], false, Durability::Unproven),
+            ([NeverFlushed, Through], false, Durability::Unproven),
+        ] {
+            let mut facts = facts(&caches, 40, 100);
+            facts.is_virtual = is_virtual;
+            assert_eq!(facts.judge(), durability, "{caches:?}");
+            facts.hazard = Some(Hazard::NoFlushes);
+            assert!(!facts.is_persistent(), "{caches:?}");
+            facts.caches = vec![Through, Through];
+            assert!(facts.is_persistent());
+        }
+    }
+
+    #[test]
     fn the_times_of_a_buffered_file_prove_no_flush() {
-        let mut facts = facts(WriteCache::Back, false, 1, 100);
+        let mut facts = facts(&[Flushed], 1, 100);
         facts.buffered_because = Some(String::new());
         assert_eq!(facts.judge(), Durability::Unproven);
     }

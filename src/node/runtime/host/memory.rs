@@ -4,8 +4,10 @@
 //! can use the gaps. So what counts is the allocator's own count, plus what else was resident when that was highest.
 //! Gaps may be of no use for what comes next, so no more than a small share of the limit is taken off for them.
 
+pub(super) mod usable;
+
+use super::allocator;
 use super::root::Root;
-use super::{allocator, control_group};
 use margay_engine::limits::MemoryUse;
 use rustix::process::{Resource, getrlimit};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -53,7 +55,7 @@ pub fn usage() -> Option<MemoryUse> {
     Some(usage.with_holes(HOLE_BYTES.load(Relaxed))).filter(|it| it.limit_bytes > 0)
 }
 
-/// The least of the memory of the host, the limits of the control groups, and what the resource limits leave.
+/// The least of the usable memory of the host, the limits of the control groups, and what the resource limits leave.
 #[must_use]
 pub fn limit_bytes() -> Option<u64> {
     let root = Root::real();
@@ -68,8 +70,7 @@ pub fn limit_bytes() -> Option<u64> {
             .map(|it| (it - it / ROUNDING_SHARE).max(1))
     };
     let limits = [
-        number("/proc/meminfo", "MemTotal:").map(|it| it << 10),
-        control_group::memory_bytes_max(&root),
+        usable::bytes(&root).ok(),
         left(Resource::Data, untouched),
         left(Resource::As, untouched + not_data),
     ];

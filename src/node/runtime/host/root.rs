@@ -2,8 +2,11 @@
 
 use crate::runtime::host::placement::parse_core_list;
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::path::PathBuf;
+
+/// How much of a file [`Root::beginning`] reads.
+const BEGINNING_BYTES: u64 = 128;
 
 /// The folder that has `proc` and `sys`: `/`, except in tests.
 #[derive(Debug)]
@@ -25,6 +28,15 @@ impl Root {
     pub(super) fn text(&self, path: &str) -> Result<String, String> {
         let bytes = fs::read(self.below(path)).map_err(|error| unread(path, &error))?;
         Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
+    }
+
+    /// Reads only the first bytes of a file that the kernel would need long to produce in full.
+    pub(super) fn beginning(&self, path: &str) -> Result<String, String> {
+        let mut bytes = Vec::new();
+        fs::File::open(self.below(path))
+            .and_then(|file| file.take(BEGINNING_BYTES).read_to_end(&mut bytes))
+            .map_err(|error| unread(path, &error))?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     pub(super) fn number(&self, path: &str) -> Result<u64, String> {

@@ -2,9 +2,9 @@
 
 use super::cores::{self, governor_file, idle_states, is_local, network_interrupts};
 use crate::config::Fact;
-use crate::runtime::host::control_group;
-use crate::runtime::host::devices::{Mount, network_cards, scheduler};
+use crate::runtime::host::devices::{Mount, file_systems, network_cards, scheduler};
 use crate::runtime::host::disk_probe::{DiskFacts, Durability};
+use crate::runtime::host::memory::usable;
 use crate::runtime::host::probe::{ProcessLimits, descriptor_shares_beside};
 use crate::runtime::host::root::{Reading, Root, strange};
 use std::path::PathBuf;
@@ -57,8 +57,8 @@ impl Host {
             Fact::OpenFiles => one(self.open_files()?.to_string()),
             Fact::ClientsPerShard => one(self.clients_per_shard()?.to_string()),
             Fact::PortFree => one(answer(self.is_port_free()?)),
-            Fact::Memory => one(format!("{}MiB", self.memory_bytes()? >> 20)),
-            Fact::Swap => one(answer(self.memory_kib("SwapTotal:")? > 0)),
+            Fact::Memory => one(format!("{}MiB", usable::bytes(root)? >> 20)),
+            Fact::Swap => one(answer(self.cell("/proc/meminfo", "SwapTotal:", 0)? > 0)),
             Fact::Virtual => {
                 let flags = root.row("/proc/cpuinfo", "flags")?;
                 one(answer(flags.iter().any(|flag| flag == "hypervisor")))
@@ -83,8 +83,8 @@ impl Host {
             }),
             Fact::NetworkInterrupts => one(network_interrupts(root, cores)?.len().to_string()),
             Fact::NetworkLocal => self.locality(&network_cards(root)?),
-            Fact::FileSystem => one(self.mount()?.file_system),
-            Fact::Lazytime => one(self.lazytime()?),
+            Fact::FileSystem => each(&self.mounts()?, |mount| Ok(mount.file_system.clone())),
+            Fact::Lazytime => each(&self.mounts()?, |mount| Ok(lazytime(mount))),
             Fact::Nvme => each(&self.disks()?, |disk| Ok(answer(disk.contains("/nvme")))),
             Fact::WriteCache => each(&self.disks()?, |disk| {
                 root.text(&format!("{disk}/queue/write_cache"))
@@ -116,15 +116,22 @@ impl Host {
     }
 
     pub(super) fn disks(&self) -> Result<Vec<String>, String> {
-        self.mount()?.disks(&self.root)
+        let mut disks = Vec::new();
+        for mount in self.mounts()? {
+            disks.extend(mount.disks(&self.root)?);
+        }
+        disks.sort_unstable();
+        disks.dedup();
+        Ok(disks)
     }
 
-    fn mount(&self) -> Result<Mount, String> {
+    /// Returns the file systems of the data directory and of its logs.
+    fn mounts(&self) -> Result<Vec<Mount>, String> {
         let directory = self.directory.as_ref();
-        Mount::of(
-            &self.root,
-            directory.ok_or("no data directory is set: give --data DIR")?,
-        )
+        let directory = directory.ok_or("no data directory is set: give --data DIR")?;
+        let mount =
+            |folder: PathBuf| Mount::of(&self.root, &folder.canonicalize().unwrap_or(folder));
+        file_systems(directory).into_iter().map(mount).collect()
     }
 
     fn locality(&self, devices: &[String]) -> Reading {
@@ -158,24 +165,6 @@ impl Host {
         Ok(shares.map_or(0, |shares| shares.clients_max))
     }
 
-    /// Only XFS hands a write to a worker of the kernel because the time of its file changes.
-    fn lazytime(&self) -> Result<String, String> {
-        let mount = self.mount()?;
-        Ok(match mount.has_option("lazytime") {
-            false if mount.file_system != "xfs" => "unneeded".to_owned(),
-            is_set => answer(is_set),
-        })
-    }
-
-    fn memory_bytes(&self) -> Result<u64, String> {
-        let total = self.memory_kib("MemTotal:")?.saturating_mul(1 << 10);
-        Ok(total.min(control_group::memory_bytes_max(&self.root).unwrap_or(u64::MAX)))
-    }
-
-    fn memory_kib(&self, title: &str) -> Result<u64, String> {
-        self.cell("/proc/meminfo", title, 0)
-    }
-
     fn cell(&self, path: &str, title: &str, column: usize) -> Result<u64, String> {
         match self.root.row(path, title)?.get(column).map(String::as_str) {
             Some("unlimited") => Ok(u64::MAX),
@@ -197,6 +186,14 @@ impl Host {
             let words: Vec<&str> = line.split_whitespace().collect();
             matches!(words[..], [_, local, _, LISTENING, ..] if local.ends_with(&port))
         }))
+    }
+}
+
+/// Only XFS hands a write to a worker of the kernel because the time of its file changes.
+fn lazytime(mount: &Mount) -> String {
+    match mount.has_option("lazytime") {
+        false if mount.file_system != "xfs" => "unneeded".to_owned(),
+        is_set => answer(is_set),
     }
 }
 

@@ -4,6 +4,7 @@ use super::{Fix, Host, Root};
 use crate::config::{Fact, Layers};
 use crate::runtime::host::devices::Mount;
 use crate::runtime::host::disk_probe::Hazard;
+use crate::runtime::host::disk_probe::write_cache::{BlockDevice, WriteCache};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -188,5 +189,54 @@ fn a_file_system_is_judged_by_its_options_and_by_the_disks_below_it() {
         assert_eq!(Hazard::of(&host.root, &mount), hazard, "{mounted} {disk}");
         assert_eq!(mount.is_on_real_disks(&host.root), is_real, "{disk}");
         assert_eq!(host.read(Fact::Lazytime).unwrap(), [lazytime], "{mounted}");
+    }
+}
+
+#[test]
+fn reserved_huge_pages_and_forbidden_numa_nodes_are_not_usable_memory() {
+    let machine = "proc/meminfo = MemTotal: 8388608 kB
+proc/meminfo = Hugetlb: 3145728 kB
+sys/devices/system/node/online = 0-1
+sys/devices/system/node/node0/meminfo = Node 0 MemTotal: 4194304 kB
+sys/devices/system/node/node0/hugepages/hugepages-2048kB/nr_hugepages = 512
+sys/devices/system/node/node0/hugepages/hugepages-1048576kB/nr_hugepages = 2
+sys/devices/system/node/node1/meminfo = Node 1 MemTotal: 4194304 kB";
+    let in_container = "proc/self/mountinfo = 1 0 0:9 / /proc/meminfo rw - fuse.lxcfs lxcfs rw";
+    for (restriction, memory) in [
+        ("proc/self/status = Mems_allowed_list: 0-1", "5120MiB"),
+        ("proc/self/status = Mems_allowed_list: 0", "1024MiB"),
+        ("proc/self/numa_maps = 55d0 bind:1 file=/m", "4096MiB"),
+        ("proc/self/numa_maps = 55d0 bind=static:0", "1024MiB"),
+        ("proc/self/numa_maps = 55d0 prefer:0 file=/m", "5120MiB"),
+        ("proc/self/numa_maps = 55d0 interleave:0", "5120MiB"),
+        (in_container, "8192MiB"),
+    ] {
+        let top = tempfile::tempdir().unwrap();
+        let host = host(top.path(), &format!("{machine}\n{restriction}"));
+        assert_eq!(host.read(Fact::Memory).unwrap(), [memory], "{restriction}");
+    }
+}
+
+#[test]
+fn the_caches_of_an_array_are_those_of_its_members() {
+    use WriteCache::{Bypassed, Flushed, NeverFlushed, Through};
+    let members = "sys/dev/block/9:0 -> sys/md0
+sys/md0/slaves/sda -> sys/sda
+sys/md0/slaves/sdb -> sys/sdb
+sys/sda/slaves
+sys/sda/queue/write_cache = write through
+sys/sdb/slaves
+sys/sdb/queue/write_cache = write back
+sys/sdb/queue/fua = 1";
+    for (cache, fua, caches) in [
+        ("write back", 1, [Bypassed, Through]),
+        ("write back", 0, [Flushed, Through]),
+        ("write through", 0, [NeverFlushed, Through]),
+    ] {
+        let top = tempfile::tempdir().unwrap();
+        let array = format!("sys/md0/queue/write_cache = {cache}\nsys/md0/queue/fua = {fua}");
+        let host = host(top.path(), &format!("{members}\n{array}"));
+        let device = BlockDevice::read(&host.root, "9:0");
+        assert_eq!((&*device.name, device.caches), ("md0", caches.to_vec()));
     }
 }

@@ -1,0 +1,70 @@
+//! Reads from sysfs how each disk below a directory caches writes.
+//!
+//! The top device of a RAID or a logical volume says little about durability. For example, md reports a write-back
+//! cache and forced unit access (FUA) for every array, and the kernel then drops flushes and FUA for each member that
+//! reports a write-through cache. So each member is described separately, as the top device lets requests reach it.
+
+use crate::runtime::host::devices::member_disks;
+use crate::runtime::host::root::Root;
+
+/// How a durable write gets past the cache of one disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WriteCache {
+    /// The disk has a volatile cache, and durable writes bypass it with FUA.
+    Bypassed,
+    /// The disk has a volatile cache, and the kernel sends a flush after each durable write.
+    Flushed,
+    /// The disk has a volatile cache, but the device above it reports none. The kernel therefore sends no flushes.
+    NeverFlushed,
+    /// The disk reports that completed writes are on the medium.
+    Through,
+    /// There is no block device, as with an overlay or a network file system, or the device does not say.
+    Unknown,
+}
+
+/// The block device below a file system.
+#[derive(Debug)]
+pub(crate) struct BlockDevice {
+    /// The name of the whole device, such as `vda` or `md0`. It is empty if there is no block device.
+    pub(crate) name: String,
+    /// The cache of each disk that holds a part of the data. There is at least one.
+    pub(crate) caches: Vec<WriteCache>,
+}
+
+impl BlockDevice {
+    /// Describes the device with this number, such as `259:1`.
+    pub(crate) fn read(root: &Root, number: &str) -> Self {
+        let link = format!("/sys/dev/block/{number}");
+        let Ok(top) = root.owner(&link, "queue") else {
+            let (name, caches) = (String::new(), vec![WriteCache::Unknown]);
+            return Self { name, caches };
+        };
+        let of_top = reported_cache(root, &top);
+        let of_member = |disk: &String| match (of_top, reported_cache(root, disk)) {
+            (WriteCache::Through, WriteCache::Bypassed | WriteCache::Flushed) => {
+                WriteCache::NeverFlushed
+            }
+            (WriteCache::Flushed | WriteCache::Unknown, WriteCache::Bypassed) => {
+                WriteCache::Flushed
+            }
+            (_, of_disk) => of_disk,
+        };
+        let members = member_disks(root, &link).ok().filter(|it| !it.is_empty());
+        Self {
+            name: top.rsplit('/').next().unwrap_or_default().to_owned(),
+            caches: members.map_or(vec![of_top], |it| it.iter().map(of_member).collect()),
+        }
+    }
+}
+
+/// Returns what the device with this sysfs folder says about itself.
+fn reported_cache(root: &Root, device: &str) -> WriteCache {
+    match root.text(&format!("{device}/queue/write_cache")).as_deref() {
+        Ok("write back") if root.number(&format!("{device}/queue/fua")) == Ok(1) => {
+            WriteCache::Bypassed
+        }
+        Ok("write back") => WriteCache::Flushed,
+        Ok("write through") => WriteCache::Through,
+        Ok(_) | Err(_) => WriteCache::Unknown,
+    }
+}

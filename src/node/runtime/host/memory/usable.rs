@@ -1,0 +1,99 @@
+//! Computes how much of the host's memory this process can get.
+//!
+//! `MemTotal` includes memory that the kernel never gives to a node: reserved huge pages, and the NUMA nodes that a
+//! cpuset or `numactl --membind` forbids. If that memory counted, the kernel would kill the node long before the node
+//! refused to grow. So both kinds are subtracted, and the limits of the control groups apply to the rest.
+
+use crate::runtime::host::control_group;
+use crate::runtime::host::devices::Mount;
+use crate::runtime::host::placement::parse_core_list;
+use crate::runtime::host::root::{Root, strange};
+use std::path::Path;
+
+const MEMINFO: &str = "/proc/meminfo";
+const NUMA_NODES: &str = "/sys/devices/system/node";
+
+/// Returns the least of the host's ordinary memory, that of the allowed NUMA nodes, and the control groups' limits.
+///
+/// # Errors
+/// None of the three can be read.
+pub(crate) fn bytes(root: &Root) -> Result<u64, String> {
+    let of_host = host_kib(root).map(|kib| kib.saturating_mul(1 << 10));
+    let limits = [
+        of_host.as_ref().ok().copied(),
+        allowed_numa_kib(root).map(|kib| kib.saturating_mul(1 << 10)),
+        control_group::memory_bytes_max(root),
+    ];
+    limits.into_iter().flatten().min().map_or(of_host, Ok)
+}
+
+/// Returns the memory of the host without its reserved huge pages, of all sizes.
+fn host_kib(root: &Root) -> Result<u64, String> {
+    let total_kib = first_number(root, MEMINFO, "MemTotal:")?;
+    let huge_kib = first_number(root, MEMINFO, "Hugetlb:").unwrap_or(0);
+    // In an LXC container, `MemTotal` is the container's limit, while `Hugetlb` still describes the whole host.
+    let is_of_container =
+        || Mount::of(root, Path::new(MEMINFO)).is_ok_and(|it| it.file_system == "fuse.lxcfs");
+    Ok(
+        match (1..total_kib).contains(&huge_kib) && !is_of_container() {
+            true => total_kib - huge_kib,
+            false => total_kib,
+        },
+    )
+}
+
+/// Returns the ordinary memory of the NUMA nodes that this process may use. Returns `None` if it may use all of them,
+/// or if the kernel does not say.
+fn allowed_numa_kib(root: &Root) -> Option<u64> {
+    let online = root.list(&format!("{NUMA_NODES}/online")).ok()?;
+    if online.len() < 2 {
+        return None;
+    }
+    let mut allowed = online.clone();
+    for nodes in [cpuset_nodes(root), bound_nodes(root)]
+        .into_iter()
+        .flatten()
+    {
+        allowed.retain(|node| nodes.contains(node));
+    }
+    if allowed == online {
+        return None;
+    }
+    let sum_kib: Option<u64> = allowed.iter().map(|node| numa_node_kib(root, *node)).sum();
+    sum_kib.filter(|kib| *kib > 0)
+}
+
+/// Returns the NUMA nodes that the cpuset of this process allows.
+fn cpuset_nodes(root: &Root) -> Option<Vec<usize>> {
+    let row = root.row("/proc/self/status", "Mems_allowed_list:").ok()?;
+    parse_core_list(row.first()?)
+}
+
+/// Returns the NUMA nodes of the memory policy `bind`. All other policies fall back to further nodes.
+fn bound_nodes(root: &Root) -> Option<Vec<usize>> {
+    // Each line has an address and a policy, such as `bind:0-1` or `bind=static:0`. The kernel walks the page tables of
+    // each mapping that it prints, so only the first line is read. That mapping has the policy of the process.
+    let line = root.beginning("/proc/self/numa_maps").ok()?;
+    let policy = line.split_whitespace().nth(1)?.strip_prefix("bind")?;
+    parse_core_list(policy.split_once(':')?.1)
+}
+
+/// Returns the memory of one NUMA node without its reserved huge pages.
+fn numa_node_kib(root: &Root, node: usize) -> Option<u64> {
+    let folder = format!("{NUMA_NODES}/node{node}");
+    let title = format!("Node {node} MemTotal:");
+    let total_kib = first_number(root, &format!("{folder}/meminfo"), &title).ok()?;
+    let pools = root.names(&format!("{folder}/hugepages"));
+    let huge_kib = pools.iter().flatten().filter_map(|pool| {
+        let page_kib = pool.strip_prefix("hugepages-")?.strip_suffix("kB")?;
+        let count = root.number(&format!("{folder}/hugepages/{pool}/nr_hugepages"));
+        Some(page_kib.parse::<u64>().ok()? * count.ok()?)
+    });
+    Some(total_kib.saturating_sub(huge_kib.sum()))
+}
+
+fn first_number(root: &Root, path: &str, title: &str) -> Result<u64, String> {
+    let row = root.row(path, title)?;
+    let number = row.first().and_then(|word| word.parse().ok());
+    number.ok_or_else(|| strange(path))
+}

@@ -150,7 +150,7 @@ impl Taker {
     }
 
     /// Returns the time of [`crate::clock::now_ns`] before which the group cannot expire the taker's session, even if a
-    /// clock is slewed. Each renewal moves this time on. The taker's leases end with the session, however long they are.
+    /// clock is slewed. Each renewal moves this time on. Leases end with the session, however long they are.
     #[must_use]
     pub fn expiry_ns(&self) -> u64 {
         let session = self.session.as_ref();

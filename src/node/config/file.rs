@@ -43,11 +43,8 @@ pub(super) fn entries(
         // The parser may report several errors for one mistake.
         if broken.last() != Some(&line) {
             let text = toml.lines().nth(line - 1).unwrap_or_default();
-            let reason = match text.split('#').take(1).any(|it| it.contains(CURLY_QUOTES)) {
-                true => "the line has curly quotes: write straight ones",
-                false => error.message(),
-            };
-            reader.refuse(line, reason.to_owned());
+            let reason = pasting_mistake(text).unwrap_or_else(|| error.message().to_owned());
+            reader.refuse(line, reason);
             broken.push(line);
         }
     }
@@ -56,6 +53,41 @@ pub(super) fn entries(
     let mut entries = reader.entries;
     entries.retain(|entry| !broken.contains(&entry.line));
     entries
+}
+
+/// Explains a line that was damaged when it was copied from a web page, a chat or a word processor. Such a line often
+/// looks correct, so a parser's own message does not help. Quoted text and comments may contain any character.
+#[must_use]
+pub fn pasting_mistake(line: &str) -> Option<String> {
+    if ["```", "~~~"].iter().any(|it| line.trim().starts_with(it)) {
+        return Some("the line is a Markdown code fence: remove it".to_owned());
+    }
+    let mut open_quote = None;
+    for (column, letter) in (1..).zip(line.trim_start_matches('\u{feff}').chars()) {
+        let name = match letter {
+            '#' if open_quote.is_none() => break,
+            '"' | '\'' if open_quote.is_none_or(|it| it == letter) => {
+                open_quote = open_quote.xor(Some(letter));
+                continue;
+            }
+            // A word processor may have changed only the closing quote.
+            _ if CURLY_QUOTES.contains(&letter) => {
+                return Some("the line has curly quotes: write straight ones".to_owned());
+            }
+            _ if open_quote.is_some() || letter.is_ascii() => continue,
+            '\u{a0}' | '\u{2007}' | '\u{202f}' => "a no-break space",
+            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
+                "an invisible character"
+            }
+            _ if letter.is_whitespace() => "a special space",
+            _ => continue,
+        };
+        let code = u32::from(letter);
+        return Some(format!(
+            "the line has {name} (U+{code:04X}) in column {column}: remove it, or type an ordinary space"
+        ));
+    }
+    None
 }
 
 /// A file that is being read.
@@ -161,6 +193,27 @@ mod tests {
             let place = problem.source.as_ref().and_then(Source::line);
             assert_eq!(place, Some(("m.toml", 2)));
         }
+    }
+
+    #[test]
+    fn a_refusal_names_what_pasting_has_left_in_the_line() {
+        for (toml, cause) in [
+            ("a =\u{a0}1", "no-break space (U+00A0) in column 4"),
+            ("\u{a0}\u{a0}a = 1", "no-break space"),
+            ("a = '#'\u{202f}", "no-break space"),
+            ("a\u{200b} = 1", "invisible character (U+200B)"),
+            ("```toml\na = 1\n```", "Markdown code fence"),
+            ("a = \u{201c}b\u{201d}", "curly quotes"),
+        ] {
+            let (_, problems) = read(toml);
+            let names_cause =
+                |it: &Problem| it.reason.as_ref().is_some_and(|it| it.contains(cause));
+            assert!(
+                !problems.is_empty() && problems.iter().all(names_cause),
+                "{problems:?}"
+            );
+        }
+        assert_eq!(pasting_mistake("a = 'b\u{a0}c' d #\u{a0}\u{201c}"), None);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use super::setting::{self, NONE, Setting};
 use super::value;
 use core::net::SocketAddr;
 use std::time::UNIX_EPOCH;
+use toml::value::{Datetime, Offset};
 
 /// `cluster.*` of a node that has a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,14 +116,25 @@ fn nodes(_: &Setting, text: &str) -> Result<Vec<String>, String> {
 }
 
 fn moment(_: &Setting, text: &str) -> Result<Option<u64>, String> {
-    let read = |text: &str| {
-        let time = humantime::parse_rfc3339(text).ok()?;
-        Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs())
-    };
-    let form = "it must be a time in UTC, such as 2027-01-05T12:00:00Z; `date -u -d '1 hour' +%FT%TZ` prints one";
+    let form = "it must be a time with Z or an offset like +01:00, such as 2027-01-05T12:00:00Z; \
+                `date -u -d '1 hour' +%FT%TZ` prints one";
     given(text)
-        .map(|it| read(it).ok_or_else(|| form.to_owned()))
+        .map(|it| unix_seconds(it).ok_or_else(|| form.to_owned()))
         .transpose()
+}
+
+/// Reads an offset date-time of TOML. A time without an offset is refused, because hosts may be in different zones.
+fn unix_seconds(text: &str) -> Option<u64> {
+    let parsed: Datetime = text.parse().ok()?;
+    let (date, time) = (parsed.date?, parsed.time?);
+    let offset_minutes = match parsed.offset? {
+        Offset::Z => 0,
+        Offset::Custom { minutes } => i64::from(minutes),
+    };
+    let (hour, minute, second) = (time.hour, time.minute, time.second.unwrap_or(0));
+    let local = humantime::parse_rfc3339(&format!("{date}T{hour:02}:{minute:02}:{second:02}Z"));
+    let local_seconds = local.ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs();
+    local_seconds.checked_add_signed(-60 * offset_minutes)
 }
 
 fn addresses(_: &Setting, text: &str) -> Result<Vec<SocketAddr>, String> {
@@ -166,6 +178,24 @@ mod tests {
                 .unwrap()
         });
         assert_eq!((&one, one.until_seconds), (&other, Some(60)));
+    }
+
+    #[test]
+    fn a_deadline_may_have_any_offset_in_any_spelling_of_toml() {
+        for spelling in [
+            "2027-01-05T12:00:00Z",
+            "2027-01-05 12:00:00Z",
+            "2027-01-05t12:00:00.999z",
+            "2027-01-05T12:00Z",
+            "2027-01-05T12:00:00-00:00",
+            "2027-01-05 17:30:00+05:30",
+            "2027-01-04T23:30:00-12:30",
+        ] {
+            assert_eq!(unix_seconds(spelling), Some(1_799_150_400), "{spelling}");
+        }
+        for local in ["2027-01-05T12:00:00", "2027-01-05", "12:00:00"] {
+            assert_eq!(unix_seconds(local), None, "{local}");
+        }
     }
 
     #[test]

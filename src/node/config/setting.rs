@@ -367,7 +367,7 @@ pub(super) const FOUND_UNTIL: Setting = Setting {
     key: "cluster.found_until",
     default: Some(NONE),
     range: None,
-    unit: "time in UTC, at most a day ahead",
+    unit: "time with Z or an offset, at most a day ahead",
     consequence: "until then, blank nodes found the cluster, and a node formats an empty directory unless systemd \
                   runs it; so until then, losing all disks makes a new, empty cluster",
     restart: Restart::Needed,

@@ -92,10 +92,118 @@ fn variables_and_yaml_give_the_same_file_which_waits_for_the_import() {
     for (settings, words) in [
         ("ETCD_LISTEN_CLIENT_URLS=http://${IP}:2379", "${IP}"),
         ("ETCD_CONFIG_FILE=/etcd.yml", "/etcd.yml"),
+        ("ETCD_ADVERTISE_CLIENT_URLS=http://%H:2379", "%H"),
         ("DAEMON_ARGS='--cert-file /a.crt'", "DAEMON_ARGS"),
     ] {
         from_etcd(folder.path(), settings, &[]).fails_with(3, &[words]);
     }
+}
+
+#[test]
+fn a_file_that_does_not_show_all_settings_of_etcd_is_refused_with_what_to_give_instead() {
+    let folder = tempfile::tempdir().unwrap();
+    for (settings, cause) in [
+        (
+            "services:\n  etcd:\n    environment:\n      - ETCD_NAME=a\n",
+            "Compose",
+        ),
+        (
+            "export ETCD_NAME=a\nexec etcd --listen-client-urls=https://10.0.0.1:2379\n",
+            "line 2",
+        ),
+        (
+            "[Service]\nEnvironment=ETCD_NAME=a\nEnvironmentFile=-/etc/default/etcd\n",
+            "/etc/default/etcd",
+        ),
+        (
+            "## Use environment to override, for example: ETCD_NAME=default\n",
+            "no key of etcd",
+        ),
+    ] {
+        let refused = from_etcd(folder.path(), settings, &["--nodes", "a,b,c"]);
+        refused.fails_with(3, &[cause, "ETCD_CERT_FILE=X"]);
+        assert_eq!(refused.stdout, "");
+    }
+}
+
+#[test]
+fn client_cert_auth_is_read_in_each_spelling_of_etcd_and_in_no_other() {
+    let folder = tempfile::tempdir().unwrap();
+    let translate = |value: &str| {
+        let settings = format!(
+            "export ETCD_LISTEN_CLIENT_URLS=https://10.0.0.1:2379 ETCD_CERT_FILE=/a ETCD_KEY_FILE=/b \
+             ETCD_TRUSTED_CA_FILE=/c ETCD_CLIENT_CERT_AUTH={value}"
+        );
+        from_etcd(folder.path(), &settings, &["--nodes", "a,b,c"])
+    };
+    for (value, is_on) in [("T", true), ("yes", true), ("f", false), ("no", false)] {
+        let has_option = translate(value).succeeds().contains("--client-cert-auth");
+        assert_eq!(has_option, is_on, "{value}");
+    }
+    translate("maybe").fails_with(3, &["true or false"]);
+}
+
+#[test]
+fn an_etcd_that_listens_everywhere_keeps_ipv6() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379,http://[::]:2379,http://[::1]:4001\n\
+        ETCD_LISTEN_METRICS_URLS=http://0.0.0.0:2381\nETCD_INITIAL_CLUSTER=a=http://[fd00::1]:2380\n";
+    let made = from_etcd(folder.path(), settings, &[]);
+    for words in [
+        "etcd.listen = \"[::]:2379,[::1]:4001\"",
+        "--listen-metrics=[::]:2381",
+        "cluster.nodes = \"[fd00::1]:7400\"",
+    ] {
+        assert!(made.succeeds().contains(words), "{words}: {made:?}");
+    }
+}
+
+#[test]
+fn the_weightiest_notes_come_first() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = "ETCD_BCRYPT_COST=4\nETCD_DATA_DIR=/d\nETCD_ENABLE_V2=true\nETCD_CLIENT_CRL_FILE=/crl\n\
+        ETCD_QUOTA_BACKEND_BYTES=2147483648\n";
+    let made = from_etcd(folder.path(), settings, &["--nodes", "a,b,c"]);
+    let weightiest_first = [
+        "REVOKED CERTIFICATES",
+        "etcd's default is assumed",
+        "API VERSION 2",
+        "data-dir has no equivalent",
+        "margay keyspace alter",
+        "bcrypt-cost has no equivalent",
+    ];
+    for printed in [made.succeeds(), &made.stderr] {
+        let places = weightiest_first.map(|it| printed.find(it).expect(it));
+        assert!(places.is_sorted(), "{printed}");
+    }
+}
+
+#[test]
+fn nodes_listen_on_the_listed_port_or_the_operator_is_told() {
+    let folder = tempfile::tempdir().unwrap();
+    let generate = |nodes| {
+        margay(&[
+            "generate",
+            "config",
+            "--cluster",
+            "prod",
+            "--insecure",
+            "--nodes",
+            nodes,
+        ])
+    };
+    let made = generate("a:7500,b:7500,c:7500");
+    assert!(
+        made.succeeds().contains("\nlisten = \"[::]:7500\"\n"),
+        "{made:?}"
+    );
+    assert_eq!(made.stderr, "");
+    let file = save(folder.path(), "margay.toml", made.succeeds());
+    let check = |more: &[&str]| margay(&[&["check", "config", "-c", &file], more].concat());
+    assert!(!check(&[]).stderr.contains("M197"));
+    check(&["--set", "listen=[::]:7400"]).fails_with(0, &["M197", "`listen` has port 7400"]);
+    generate("a:7500,b:7501,c").fails_with(0, &["different ports", "`listen`"]);
+    generate("db").fails_with(0, &["db:7400 is the only node", "a cluster of its own"]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Settings that are valid, but probably mistakes.
 
 use super::identity::{self, made_for};
-use margay_node::config::Layers;
+use margay_node::config::{Config, Layers};
 use std::path::Path;
 
 const PATHS: [&str; 4] = ["data", "security.ca", "security.cert", "security.key"];
@@ -37,5 +37,23 @@ pub(super) fn doubts(layers: &Layers) -> Vec<String> {
             ));
         }
     }
+    doubts.extend(unlisted_port(layers));
     doubts
+}
+
+/// Warns if the founders would look for this node at another port than its own, and so wait for ever. That can be
+/// intended, as with a published port of a container. After the deadline of the founding, the list has no effect.
+fn unlisted_port(layers: &Layers) -> Option<String> {
+    let config = Config::new(layers).ok()?;
+    let (founding, port) = (config.services.founding?, config.listen.port());
+    let is_listed = founding
+        .nodes
+        .iter()
+        .any(|it| it.ends_with(&format!(":{port}")));
+    (!is_listed && founding.until_seconds? > margay_tls::unix_seconds()).then(|| {
+        format!(
+            "`listen` has port {port}, and no node of `cluster.nodes` has: unless a port is forwarded or this node \
+             is to join later, the founders will not find it"
+        )
+    })
 }

@@ -1,5 +1,20 @@
 //! A file of settings in the making.
 
+use std::collections::BTreeSet;
+
+/// What can go wrong if the operator overlooks a note. Notes are printed in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Weight {
+    /// Clients get in that etcd kept out.
+    Access,
+    /// Clients or nodes fail.
+    Outage,
+    /// The operator has something to do or to decide.
+    Task,
+    /// Nothing goes wrong.
+    Remark,
+}
+
 /// What goes into the file besides the settings of the package.
 #[derive(Default)]
 pub(super) struct Draft {
@@ -10,13 +25,32 @@ pub(super) struct Draft {
     /// Each with its value.
     pub(super) settings: Vec<(&'static str, toml::Value)>,
     /// What the operator should know. The file has them as comments.
-    pub(super) notes: Vec<String>,
+    notes: Vec<(Weight, String)>,
     /// What must be mended before a move.
     pub(super) misfits: Vec<String>,
 }
 
 impl Draft {
-    /// `initial-cluster` of an etcd that has grown lacks the later members, and differs between hosts.
+    pub(super) fn note(&mut self, weight: Weight, text: impl Into<String>) {
+        self.notes.push((weight, text.into()));
+    }
+
+    /// Returns the notes, with the weightiest first.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let mut notes = self.notes.clone();
+        notes.sort_by_key(|(weight, _)| *weight);
+        notes.into_iter().map(|(_, text)| text).collect()
+    }
+
+    /// Returns the port of the listed nodes, if all have the same one.
+    pub(super) fn common_port(&self) -> Option<u16> {
+        let port = |node: &String| node.rsplit_once(':')?.1.parse().ok();
+        let ports = BTreeSet::from_iter(self.nodes.iter().filter_map(port));
+        ports.first().copied().filter(|_| ports.len() == 1)
+    }
+
+    /// Notes what is risky about the list of nodes. `initial-cluster` of an etcd that has grown lacks
+    /// the later members, and differs between hosts.
     pub(super) fn review_nodes(&mut self) {
         let (count, voters) = (self.nodes.len(), self.etcd_voters);
         if count < voters {
@@ -24,10 +58,21 @@ impl Draft {
                 "etcd has {voters} members, and the file names {count}: name all with --nodes"
             );
             self.misfits.push(text);
-        } else if count < 3 {
+        } else if let [only] = &self.nodes[..] {
+            let text = format!(
+                "{only} is the only node: if that name leads to several hosts with this file, each can found a \
+                 cluster of its own; for one cluster of several hosts, name each with --nodes"
+            );
+            self.note(Weight::Outage, text);
+        }
+        if (voters..3).contains(&count) {
             let text =
                 "a cluster of fewer than three nodes stops when one fails; --nodes names more";
-            self.notes.push(text.to_owned());
+            self.note(Weight::Task, text);
+        }
+        if count > 1 && self.common_port().is_none() {
+            let text = "the nodes have different ports: on each host, change the port of `listen` to its own";
+            self.note(Weight::Outage, text);
         }
     }
 }

@@ -1,12 +1,36 @@
-//! Reads the settings of etcd: a file of `ETCD_*` variables, or its YAML.
+//! Reads the settings of etcd from a file of `ETCD_*` variables, or from the YAML of its `--config-file`.
+//!
+//! etcd has a default for every setting, so a setting that this reader missed would look like a default. An etcd with
+//! TLS on a public address would then become a door without TLS on 127.0.0.1. So the reader refuses each file that it
+//! does not understand completely, and each file that refers to settings in another place.
 
+use super::etcd_variables::{self, PREFIX};
+use margay_node::config::pasting_mistake;
 use std::collections::BTreeMap;
 use yaml_rust2::{Yaml, YamlLoader};
 
 /// Each value, by the name of its flag without the dashes. Empty values are left out, as etcd does.
 pub(super) type Flags = BTreeMap<String, String>;
 
-const PREFIX: &str = "ETCD_";
+/// What to give to `--from-etcd` instead of a file that is refused.
+pub(super) const REMEDY: &str = "give the YAML of etcd's --config-file, or a file with all settings of the member as \
+    lines like ETCD_LISTEN_CLIENT_URLS=https://10.0.0.1:2379; write a flag such as --cert-file=X as ETCD_CERT_FILE=X";
+
+/// The names of etcd's settings begin with these words. A file needs one such setting to count as etcd's.
+const KEY_BEGINNINGS: &str = "advertise-client- auth-token auto-compaction- auto-tls backend-b bcrypt-cost cert-file \
+    cipher-suites client-c config-file cors data-dir discovery election-timeout enable-grpc- enable-pprof enable-v2 \
+    experimental- feature-gates force-new-cluster grpc-keepalive- heartbeat-interval host-whitelist initial- key-file \
+    listen-client- listen-metrics- listen-peer- log-outputs max-concurrent-streams max-request-bytes max-snapshots \
+    max-txn-ops max-wals peer- pre-vote quota-backend-bytes snapshot-c strict-reconfig-check tls-m trusted-ca-file \
+    wal-dir watch-progress-";
+
+/// The sections of etcd's YAML, each with the prefix that its keys have as flags.
+const SECTIONS: [(&str, &str); 4] = [
+    ("client-transport-security", ""),
+    ("peer-transport-security", "peer-"),
+    ("discovery-config", ""),
+    ("socket-options", "socket-"),
+];
 
 /// # Errors
 /// What is wrong with the file.
@@ -22,98 +46,108 @@ pub(super) fn read(bytes: &[u8]) -> Result<Flags, String> {
         .replace("\r\n", "\n")
         .replace('\r', "\n");
     let text = text.trim_start_matches('\u{feff}');
-    let has_variables = text.lines().filter_map(assignment).any(|(name, value)| {
-        name.starts_with(PREFIX)
-            || value.contains("--")
-            || (name == "Environment" && value.contains(PREFIX))
-    });
-    let mut flags = if has_variables {
-        variables(text)?
-    } else {
-        yaml(text)?
+    let has_variables = etcd_variables::has_assignment(text);
+    let mut flags = match has_variables {
+        true => etcd_variables::read(text)?,
+        false => yaml(text)?,
     };
     flags.retain(|_, value| !value.is_empty());
-    // Debian's file has only comments, and stands for the defaults.
-    match flags.is_empty() && !text.contains(PREFIX) {
-        true => Err(
-            "it has no settings: neither ETCD_* variables nor the YAML of --config-file".to_owned(),
-        ),
-        false => Ok(flags),
-    }
-}
-
-fn assignment(line: &str) -> Option<(&str, &str)> {
-    let (name, value) = line.split_once('=')?;
-    let name = name.trim().trim_start_matches("export").trim_start();
-    let is_name = name
-        .chars()
-        .all(|it| it.is_ascii_alphanumeric() || it == '_');
-    is_name.then_some((name, value))
-}
-
-fn variables(text: &str) -> Result<Flags, String> {
-    let mut flags = Flags::new();
-    let mut add = |name: &str, value: &str| match name.strip_prefix(PREFIX) {
-        Some(name) => {
-            _ = flags.insert(
-                name.to_lowercase().replace('_', "-"),
-                value.trim().to_owned(),
-            )
-        }
-        // Such as DAEMON_ARGS: it is kept, so that its flags are not lost in silence.
-        None if value.contains("--") => _ = flags.insert(name.to_owned(), value.to_owned()),
-        None => {}
+    // The YAML of many other programs has a `name`, too.
+    let is_of_etcd = |key: &String| {
+        (key == "name" && (has_variables || flags.len() == 1))
+            || KEY_BEGINNINGS.split(' ').any(|it| key.starts_with(it))
     };
-    for (name, value) in text.replace("\\\n", "").lines().filter_map(assignment) {
-        let words = shlex::split(value)
-            .ok_or_else(|| format!("the value of {name} has a quote that is not closed"))?;
-        match name {
-            "Environment" => words
-                .iter()
-                .filter_map(|it| it.split_once('='))
-                .for_each(|it| add(it.0, it.1)),
-            _ => add(name, &words.join(" ")),
-        }
+    match flags.keys().any(is_of_etcd) {
+        true => Ok(flags),
+        false => Err(
+            "it sets no key of etcd; if etcd really runs with its defaults, add \
+                      ETCD_LISTEN_CLIENT_URLS=http://localhost:2379 to a copy"
+                .to_owned(),
+        ),
     }
-    Ok(flags)
 }
 
 fn yaml(text: &str) -> Result<Flags, String> {
-    let documents = YamlLoader::load_from_str(text);
-    let documents = documents
+    // To YAML, a no-break space is a letter. A key that is indented with it would silently leave its section.
+    for (number, line) in (1..).zip(text.lines()) {
+        if let Some(mistake) = pasting_mistake(line) {
+            return Err(format!("line {number}: {mistake}"));
+        }
+    }
+    let mut documents = YamlLoader::load_from_str(text)
         .map_err(|error| format!("it has no ETCD_* variables, and is no YAML: {error}"))?;
+    documents.retain(|it| !matches!(it, Yaml::Null | Yaml::BadValue));
+    let document = match &documents[..] {
+        [] => return Ok(Flags::new()),
+        [document] => document,
+        _ => return Err("it has several YAML documents, and etcd reads only one".to_owned()),
+    };
+    let entries = entries("it", document)?;
+    if let Some(reason) = entries.iter().find_map(|(key, _)| other_kind_of_file(key)) {
+        return Err(reason);
+    }
     let mut flags = Flags::new();
-    for (key, value) in documents.iter().flat_map(entries) {
-        let prefix = match key {
-            "kind" | "apiVersion" => {
-                return Err("it is an object of Kubernetes, not the settings of etcd".to_owned());
-            }
-            "client-transport-security" => "",
-            "peer-transport-security" => "peer-",
-            _ => {
-                flags.insert(key.to_owned(), scalar(value));
-                continue;
-            }
+    for (key, value) in entries {
+        let Some((_, prefix)) = SECTIONS.iter().find(|(name, _)| *name == key) else {
+            flags.insert(key.to_owned(), scalar(key, value)?);
+            continue;
         };
-        flags.extend(entries(value).map(|(key, value)| (format!("{prefix}{key}"), scalar(value))));
+        for (inner, value) in self::entries(&format!("`{key}`"), value)? {
+            flags.insert(format!("{prefix}{inner}"), scalar(inner, value)?);
+        }
     }
     Ok(flags)
 }
 
-fn entries(map: &Yaml) -> impl Iterator<Item = (&str, &Yaml)> {
-    let all = map.as_hash().into_iter().flatten();
-    all.filter_map(|(key, value)| Some((key.as_str()?, value)))
+/// Recognises, by a key at the top level, the YAML files that operators mistake for etcd's own.
+fn other_kind_of_file(key: &str) -> Option<String> {
+    let reason = match key {
+        "kind" | "apiVersion" => {
+            "it is an object of Kubernetes; copy the flags and variables of its container into a file of variables"
+        }
+        "services" => {
+            "it is a Compose file; copy the `environment` and `command` of its service into a file of variables"
+        }
+        "postgresql" | "restapi" => "it has the settings of Patroni, which is a client of etcd",
+        _ if key.starts_with(PREFIX) => {
+            return Some(format!("`{key}:` is no assignment: write {key}=VALUE"));
+        }
+        _ => return None,
+    };
+    Some(reason.to_owned())
 }
 
-fn scalar(value: &Yaml) -> String {
-    match value {
+/// Returns the keys and values of a mapping. `subject` names the mapping in an error.
+fn entries<'a>(subject: &str, map: &'a Yaml) -> Result<Vec<(&'a str, &'a Yaml)>, String> {
+    let named = |(key, value): (&'a Yaml, &'a Yaml)| Some((key.as_str()?, value));
+    if map.is_null() {
+        return Ok(Vec::new());
+    }
+    let entries = map.as_hash().and_then(|it| it.iter().map(named).collect());
+    entries.ok_or_else(|| {
+        format!("{subject} has neither ETCD_* variables nor lines of the form `key: value`")
+    })
+}
+
+fn scalar(key: &str, value: &Yaml) -> Result<String, String> {
+    Ok(match value {
         Yaml::String(text) | Yaml::Real(text) => text.trim().to_owned(),
         Yaml::Integer(number) => number.to_string(),
         Yaml::Boolean(truth) => truth.to_string(),
-        Yaml::Array(all) => Vec::from_iter(all.iter().map(scalar)).join(","),
-        Yaml::Hash(_) => "..".to_owned(),
-        Yaml::Alias(_) | Yaml::Null | Yaml::BadValue => String::new(),
-    }
+        Yaml::Null => String::new(),
+        Yaml::Array(all) => {
+            let all: Result<Vec<String>, String> = all.iter().map(|it| scalar(key, it)).collect();
+            all?.join(",")
+        }
+        Yaml::Hash(_) => {
+            return Err(format!(
+                "`{key}` is a section or a template, and etcd's YAML has no such section"
+            ));
+        }
+        Yaml::Alias(_) | Yaml::BadValue => {
+            return Err(format!("the value of `{key}` cannot be read"));
+        }
+    })
 }
 
 #[cfg(test)]
@@ -132,21 +166,86 @@ mod tests {
             "\u{feff}# etcd's\r\nexport ETCD_NAME=\"a\" # first\r\n#ETCD_DEBUG=true\r\n\r\n\
              ETCD_CERT_FILE = '/x/a.crt'\r\nETCD_PEER_AUTO_TLS=\\\r\ntrue\r\nETCD_CORS=\r\nETCDCTL_API=3",
             "[Service]\nEnvironment=\"ETCD_NAME=a\" ETCD_CERT_FILE=/x/a.crt\nEnvironment=ETCD_PEER_AUTO_TLS=true\n",
+            "export ETCD_NAME=a ETCD_CORS= ETCD_CERT_FILE=/x/a.crt \\\n  ETCD_PEER_AUTO_TLS=true\n",
+            "set -a\ndeclare -x ETCD_NAME=\"a\"\n[member]\n# or: \\\nETCD_CERT_FILE=/x/a.crt\n\
+             ETCD_PEER_AUTO_TLS=true\nexport ETCD_PEER_AUTO_TLS\n",
+            "[Unit]\nDescription=etcd's unit\n[Service]\nEnvironment=ETCD_DEBUG=true\nEnvironment=\n; a comment\n\
+             Environment=ETCD_NAME=a\\\n# a comment\nETCD_CERT_FILE=/x/a.crt ETCD_PEER_AUTO_TLS=true\n\
+             ExecStartPre=/bin/mkdir \\\n  -p /x\nExecStart=/usr/bin/etcd $DAEMON_ARGS\n",
             "# ETCD_NAME=b\r\nname: 'a'\r\nwal-dir:\r\nclient-transport-security:\r\n  cert-file: /x/a.crt\r\n\
              peer-transport-security: {auto-tls: true}\r\n",
         ] {
             assert_eq!(read(saved.as_bytes()).as_ref(), Ok(&clean), "{saved}");
         }
-        assert_eq!(read(b"# ETCD_NAME=a\n"), Ok(Flags::new()));
-        for wrong in [
-            "",
-            "# only\n",
-            "ETCD_NAME=\"a\n",
-            "a: [",
-            "kind: Pod",
-            "E\0T\0",
+    }
+
+    #[test]
+    fn a_list_may_go_on_over_spaces_and_lines() {
+        for saved in [
+            "ETCD_CORS=\"a=1,\n  b=2\"",
+            "ETCD_CORS=a=1, b=2",
+            "ETCD_CORS='a=1,'\\\nb=2",
         ] {
-            assert!(read(wrong.as_bytes()).is_err(), "{wrong}");
+            let flags = read(saved.as_bytes()).unwrap();
+            let items = Vec::from_iter(flags["cors"].split(',').map(str::trim));
+            assert_eq!(items, ["a=1", "b=2"], "{saved}");
+        }
+    }
+
+    #[test]
+    fn a_file_that_is_not_understood_completely_is_refused_with_the_cause() {
+        for (wrong, cause) in [
+            ("", "no key of etcd"),
+            ("# ETCD_NAME=a\n", "no key of etcd"),
+            ("ETCD_VERSION=3.5\nETCDCTL_API=3", "no key of etcd"),
+            ("name: chart\nversion: 1", "no key of etcd"),
+            ("E\0T\0", "UTF-16"),
+            ("ETCD_NAME=\"a\n", "quote"),
+            (
+                "ETCD_NAME=\"a\nETCD_CERT_FILE=\"/a.crt\n",
+                "line 1: a quote",
+            ),
+            ("ETCD_NAME=a\n\n. /etc/more", "line 3: `. /etc/more`"),
+            ("ETCD_NAME=a\nexec etcd --listen-client-urls=x", "line 2"),
+            ("ETCD_NAME=a etcd", "without quotes"),
+            (
+                "ETCD_NAME=a\nETCD_OPTS='-cert-file /a'",
+                "ETCD_OPTS has flags",
+            ),
+            ("ETCD_NAME=a\nETCD_CERT_FILE: /a", "line 2"),
+            ("ETCD_NAME: a", "ETCD_NAME=VALUE"),
+            ("ETCD_NAME\u{a0}=a", "no-break space"),
+            ("```sh\nETCD_NAME=a\n```", "Markdown"),
+            (
+                "[Service]\nEnvironment=ETCD_NAME=a\nEnvironmentFile=-/etc/e",
+                "from /etc/e",
+            ),
+            (
+                "[Service]\nEnvironment=ETCD_NAME=a\nExecStart=/bin/etcd -cert-file /a",
+                "ExecStart",
+            ),
+            (
+                "[Service]\nEnvironment=ETCD_NAME=a\nExecStart=/opt/start.sh",
+                "ExecStart",
+            ),
+            ("[Service]\nEnvironment=ETCD_NAME=a b", "`b`"),
+            ("#!/bin/sh\netcd --name a", "neither"),
+            ("a: [", "no YAML"),
+            ("name: a\n---\nname: b", "several"),
+            ("kind: Pod", "Kubernetes"),
+            (
+                "services:\n  etcd:\n    environment:\n      - ETCD_NAME=a",
+                "Compose",
+            ),
+            ("name: a\netcd3: {hosts: a}\npostgresql: {}", "Patroni"),
+            ("data-dir: /a\ntls: {cert-file: /a}", "`tls` is a section"),
+            (
+                "name: a\nclient-transport-security:\n\u{a0}\u{a0}cert-file: /a",
+                "line 3",
+            ),
+        ] {
+            let reason = read(wrong.as_bytes()).unwrap_err();
+            assert!(reason.contains(cause), "{wrong}: {reason}");
         }
     }
 }

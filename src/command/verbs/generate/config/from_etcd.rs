@@ -1,6 +1,6 @@
 //! `generate config --from-etcd`: settings that wait for the import, and whether store and certificates will fit.
 
-use super::draft::Draft;
+use super::draft::{Draft, Weight};
 use super::etcd_file;
 use super::translation::Translation;
 use crate::terminal::{Console, file_failure, rough_size};
@@ -54,7 +54,8 @@ impl FromEtcd {
                 .with("reason", reason)
         };
         let bytes = fs::read(path).map_err(|it| failure(Code::FileUnreadable, it.to_string()))?;
-        let flags = etcd_file::read(&bytes).map_err(|it| failure(Code::FileMalformed, it))?;
+        let flags = etcd_file::read(&bytes)
+            .map_err(|it| failure(Code::FileMalformed, it).remedy(etcd_file::REMEDY))?;
         let etcd = Translation::of(flags).map_err(|it| failure(Code::ValueRefused, it))?;
         let words = ["etcd"]
             .into_iter()
@@ -76,7 +77,17 @@ impl FromEtcd {
             ("etcd.create", false.into()),
             ("etcd.options", etcd.options_text().into()),
         ]);
-        draft.notes.clone_from(&etcd.notes);
+        for (weight, text) in &etcd.notes {
+            draft.note(*weight, text);
+        }
+        if let Some(bytes) = door.quota_backend_bytes {
+            let text = format!(
+                "quota-backend-bytes stays in etcd.options, so each start of a door raises the limit of the store to \
+                 at least {}; to keep a lower limit from `margay keyspace alter`, remove that option",
+                rough_size(bytes)
+            );
+            draft.note(Weight::Task, text);
+        }
         if let Some(data) = &self.etcd_data {
             let imported = try_import(console, data)?;
             draft.etcd_voters = imported.voters;
@@ -93,9 +104,10 @@ impl FromEtcd {
 
 fn check_store(draft: &mut Draft, bytes: u64, quota_bytes: Option<u64>) {
     let (size, needed) = (rough_size(bytes), MEMORY_PER_BYTE * bytes);
-    draft.notes.push(format!(
-        "the store will take {size} in Margay, with 240 bytes for each version of a key"
-    ));
+    draft.note(
+        Weight::Task,
+        format!("the store will take {size} in Margay, with 240 bytes for each version of a key"),
+    );
     if let Some(quota) = quota_bytes.filter(|it| bytes > it / 2) {
         let quota = rough_size(quota);
         draft.misfits.push(format!(
@@ -118,9 +130,10 @@ fn check_own_certificate(draft: &mut Draft, door: &DoorOptions) {
                 "cert-file is not for {address}, which clients are told to use"
             ));
         }
-        (Ok(Some(_)), _) => draft
-            .notes
-            .push("the door takes cert-file; let its user read key-file".to_owned()),
+        (Ok(Some(_)), _) => draft.note(
+            Weight::Task,
+            "the door takes cert-file; let its user read key-file",
+        ),
         (Ok(None), _) => {}
     }
 }
@@ -132,14 +145,14 @@ fn check_client(
 ) -> Result<(), Failure> {
     let name = client.display();
     let Some(authorities) = authorities else {
-        draft.notes.push(format!("{name} is not needed"));
+        draft.note(Weight::Remark, format!("{name} is not needed"));
         return Ok(());
     };
     match client_fault(Path::new(authorities), client).map_err(|it| file_failure(&it))? {
         Some(fault) => draft
             .misfits
             .push(format!("the door would refuse {name}: it {fault}")),
-        None => draft.notes.push(format!("the door takes {name}")),
+        None => draft.note(Weight::Remark, format!("the door takes {name}")),
     }
     Ok(())
 }

@@ -4,6 +4,8 @@ mod draft;
 #[cfg(feature = "etcd")]
 mod etcd_file;
 #[cfg(feature = "etcd")]
+mod etcd_variables;
+#[cfg(feature = "etcd")]
 mod from_etcd;
 #[cfg(feature = "etcd")]
 mod translation;
@@ -18,6 +20,8 @@ use serde::Serialize;
 use std::fmt::Write;
 
 const PACKAGED: &str = include_str!("../../../../package/margay.toml");
+/// The line of [`PACKAGED`] that has the node's port.
+const PACKAGED_LISTEN: &str = "\nlisten = \"[::]:7400\"";
 const FOUNDING_SECONDS: u64 = 60 * 60;
 
 /// Print settings from which the nodes form a new cluster within an hour
@@ -90,7 +94,7 @@ impl ConfigFile {
         draft.review_nodes();
         let report = Report {
             text: self.text(&draft)?,
-            notes: draft.notes,
+            notes: draft.notes(),
             misfits: draft.misfits,
         };
         console.result(&report, |it| it.text.trim_end().to_owned());
@@ -126,11 +130,14 @@ impl ConfigFile {
             .lines()
             .filter(|it| !(self.insecure && is_for_tls(it)));
         let mut text = Vec::from_iter(lines).join("\n").trim_end().to_owned();
+        if let Some(port) = draft.common_port() {
+            text = text.replace(PACKAGED_LISTEN, &format!("\nlisten = \"[::]:{port}\""));
+        }
         text += "\n\n# Until this time, blank nodes found the cluster. Never extend it while disks are missing.\n";
         for (key, value) in founding.iter().chain(&draft.settings) {
             writeln!(text, "{key} = {value}").expect("a string takes any text");
         }
-        for note in &draft.notes {
+        for note in draft.notes() {
             write!(text, "\n# {}", note.replace(char::is_control, " "))
                 .expect("a string takes any text");
         }

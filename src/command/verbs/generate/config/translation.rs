@@ -1,9 +1,11 @@
 //! What each setting of etcd becomes here, or why it has no equivalent.
 
+use super::draft::Weight;
 use super::etcd_file::Flags;
 use crate::terminal::argument_value;
 use crate::terminal::shell_word::quoted;
 use margay_client::input::Endpoint;
+use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 
 /// A door has these under the same names.
@@ -16,38 +18,114 @@ const SAME: [&str; 6] = [
     "auto-compaction-retention",
 ];
 
-/// What an operator needs to know of a setting that is left out, by the beginning of its name.
-const ADVICE: [(&str, &str); 12] = [
-    ("name", "a node is known by its address"),
+/// The spellings of a truth value: those of Go for variables, and those of YAML 1.1.
+const TRUE: [&str; 6] = ["true", "t", "1", "yes", "y", "on"];
+const FALSE: [&str; 6] = ["false", "f", "0", "no", "n", "off"];
+
+/// What an operator needs to know of the settings that are left out, by the beginnings of their names. The first row
+/// that matches counts.
+const ADVICE: [(&[&str], Weight, &str); 20] = [
     (
-        "data-dir",
-        "`data` is a directory of its own; import this one with `margay restore --from`",
-    ),
-    ("wal-dir", "before the import, link it to member/wal"),
-    (
-        "initial-cluster-state",
-        "if etcd has grown, initial-cluster is out of date: give all hosts the same --nodes",
-    ),
-    ("initial-", "the settings cluster.* found the cluster"),
-    ("listen-peer-urls", "nodes use the port of `listen`"),
-    (
-        "peer-",
-        "nodes need certificates of their own, from `margay certs node`",
+        &["client-crl-file"],
+        Weight::Access,
+        "REVOKED CERTIFICATES GET IN AGAIN, unless users or another authority keep them out",
     ),
     (
-        "election-timeout",
-        "the cluster stores it: margay config set election_timeout",
+        &["client-cert-allowed-"],
+        Weight::Access,
+        "every certificate of the authority gets in, unless users keep it out",
     ),
-    ("heartbeat-interval", "it follows from the election timeout"),
     (
-        "auth-token",
+        &["host-whitelist"],
+        Weight::Access,
+        "a door has no list of host names",
+    ),
+    (
+        &["cipher-suites", "tls-max-version"],
+        Weight::Access,
+        "a door offers its own ciphers, up to TLS 1.3",
+    ),
+    (
+        &["enable-v2", "experimental-enable-v2v3"],
+        Weight::Outage,
+        "CLIENTS OF API VERSION 2 WILL FAIL, such as Patroni with `etcd:` instead of `etcd3:`",
+    ),
+    (
+        &["listen-client-http-urls"],
+        Weight::Outage,
+        "nothing listens there; a door serves HTTP at the addresses of etcd.listen",
+    ),
+    (
+        &["cors"],
+        Weight::Outage,
+        "a door refuses the calls of browsers",
+    ),
+    (
+        &["auth-token"],
+        Weight::Outage,
         "there is no JWT, so restart clients that log in only once",
     ),
     (
-        "client-crl-file",
-        "REVOKED CERTIFICATES GET IN AGAIN, unless users or another authority keep them out",
+        &["auto-tls"],
+        Weight::Outage,
+        "a door needs --cert-file and --key-file",
     ),
-    ("auto-tls", "a door needs --cert-file and --key-file"),
+    (
+        &[
+            "cert-file",
+            "key-file",
+            "trusted-ca-file",
+            "client-cert-auth",
+        ],
+        Weight::Outage,
+        "it is unused, because listen-client-urls has no https; check that the file has all settings",
+    ),
+    (
+        &["initial-cluster-state"],
+        Weight::Task,
+        "if etcd has grown, initial-cluster is out of date: give all hosts the same --nodes",
+    ),
+    (
+        &["discovery"],
+        Weight::Task,
+        "give all hosts the same --nodes",
+    ),
+    (
+        &["data-dir"],
+        Weight::Task,
+        "`data` is a directory of its own; import this one with `margay restore --from`",
+    ),
+    (
+        &["wal-dir"],
+        Weight::Task,
+        "before the import, link it to member/wal",
+    ),
+    (
+        &["peer-"],
+        Weight::Task,
+        "nodes need certificates of their own, from `margay certs node`",
+    ),
+    (
+        &["election-timeout"],
+        Weight::Task,
+        "the cluster stores it: margay config set election_timeout",
+    ),
+    (
+        &["heartbeat-interval"],
+        Weight::Remark,
+        "it follows from the election timeout",
+    ),
+    (
+        &["initial-"],
+        Weight::Remark,
+        "the settings cluster.* found the cluster",
+    ),
+    (
+        &["listen-peer-urls"],
+        Weight::Remark,
+        "nodes use the port of `listen`",
+    ),
+    (&["name"], Weight::Remark, "a node is known by its address"),
 ];
 
 /// The settings of one member of etcd, in Margay's words.
@@ -59,23 +137,18 @@ pub(super) struct Translation {
     pub(super) listen: Vec<SocketAddr>,
     /// Of the door.
     pub(super) options: Vec<String>,
-    pub(super) notes: Vec<String>,
+    pub(super) notes: Vec<(Weight, String)>,
 }
 
 impl Translation {
     /// # Errors
     /// A value that cannot be read.
     pub(super) fn of(mut flags: Flags) -> Result<Self, String> {
-        flags.retain(|_, value| !matches!(value.to_lowercase().as_str(), "false" | "0"));
+        flags.retain(|_, value| !FALSE.contains(&value.to_lowercase().as_str()));
         // The file would seem to say that etcd has no TLS.
         if let Some(path) = flags.get("config-file") {
             return Err(format!(
                 "etcd reads {path} instead of these variables, so name that file"
-            ));
-        }
-        if let Some(name) = flags.keys().find(|it| it.starts_with(char::is_uppercase)) {
-            return Err(format!(
-                "{name} has flags, which are not read: write them as ETCD_* variables in a copy"
             ));
         }
         let mut it = Self {
@@ -103,9 +176,14 @@ impl Translation {
             }
         }
         for name in std::mem::take(&mut it.rest).into_keys() {
-            let advice = ADVICE.iter().find(|(start, _)| name.starts_with(start));
-            let advice = advice.map(|it| format!("; {}", it.1)).unwrap_or_default();
-            it.notes.push(format!("{name} has no equivalent{advice}"));
+            let matches = |beginnings: &[&str]| beginnings.iter().any(|it| name.starts_with(it));
+            it.notes
+                .push(match ADVICE.iter().find(|row| matches(row.0)) {
+                    Some((_, weight, advice)) => {
+                        (*weight, format!("{name} has no equivalent; {advice}"))
+                    }
+                    None => (Weight::Remark, format!("{name} has no equivalent")),
+                });
         }
         Ok(it)
     }
@@ -123,13 +201,9 @@ impl Translation {
 
     fn take(&mut self, name: &str) -> Result<Option<String>, String> {
         match self.rest.remove(name) {
-            Some(value)
-                if value.contains(['$', '\u{201c}', '\u{2018}']) || value.contains("{{") =>
-            {
-                Err(format!(
-                    "{name} is `{value}`: write its value, without a variable or curly quotes"
-                ))
-            }
+            Some(value) if needs_expansion(&value) => Err(format!(
+                "{name} is `{value}`: write its value, without a variable, a placeholder or a command"
+            )),
             value => Ok(value),
         }
     }
@@ -180,10 +254,14 @@ impl Translation {
 
     /// Returns whether clients use TLS.
     fn take_addresses(&mut self) -> Result<bool, String> {
-        let default = "http://localhost:2379".to_owned();
-        self.rest
-            .entry("listen-client-urls".to_owned())
-            .or_insert(default);
+        if let Entry::Vacant(entry) = self.rest.entry("listen-client-urls".to_owned()) {
+            let text = format!(
+                "listen-client-urls is not in the file, so etcd's default is assumed: {}; if etcd gets flags or \
+                 further variables, add them to a copy of the file",
+                entry.insert("http://localhost:2379".to_owned())
+            );
+            self.notes.push((Weight::Outage, text));
+        }
         let urls = self.take_urls("listen-client-urls")?;
         let has_tls = urls.iter().any(Url::has_tls);
         self.listen = self.addresses("listen-client-urls", urls, has_tls);
@@ -213,10 +291,11 @@ impl Translation {
             match url.address().filter(|_| url.has_tls() == has_tls) {
                 Some(address) if addresses.contains(&address) => {}
                 Some(address) => addresses.push(address),
-                None => self.notes.push(format!(
-                    "{name} has no equivalent for {url}; here it takes only IP addresses, and all {} TLS",
+                None => self.notes.push((Weight::Outage, format!(
+                    "{name} has no equivalent for {url}, so its clients will fail; here it takes only IP addresses, \
+                     and all {} TLS",
                     if has_tls { "with" } else { "without" }
-                )),
+                ))),
             }
         }
         addresses
@@ -237,7 +316,12 @@ impl Translation {
                 "--tls-min-version={}",
                 least.as_deref().unwrap_or("TLS1.2")
             ));
-            if self.take("client-cert-auth")?.is_some() {
+            if let Some(value) = self.take("client-cert-auth")? {
+                if !TRUE.contains(&value.to_lowercase().as_str()) {
+                    return Err(format!(
+                        "client-cert-auth is `{value}`: write true or false"
+                    ));
+                }
                 if !has_authorities {
                     return Err("client-cert-auth needs trusted-ca-file here".to_owned());
                 }
@@ -246,11 +330,25 @@ impl Translation {
         }
         if !has_authorities {
             self.options.push("--insecure".to_owned());
-            self.notes
-                .push("the door asks its clients for no certificate, like this etcd".to_owned());
+            let text =
+                "the door asks its clients for no certificate, because the file asks for none";
+            self.notes.push((Weight::Task, text.to_owned()));
         }
         Ok(())
     }
+}
+
+/// Returns whether a shell, a template engine or systemd would replace a part of the value before etcd gets it.
+fn needs_expansion(value: &str) -> bool {
+    let has_specifier = value
+        .split('%')
+        .skip(1)
+        .any(|it| it.starts_with(char::is_alphabetic));
+    value.contains(['$', '`'])
+        || value.contains("{{")
+        || value.starts_with('~')
+        || value.ends_with(';')
+        || has_specifier
 }
 
 struct Url {
@@ -277,7 +375,8 @@ impl Url {
     fn address(&self) -> Option<SocketAddr> {
         let host = match self.host.as_str() {
             "localhost" => "127.0.0.1",
-            "" => "[::]",
+            // Go listens for both families at any unspecified address. In Margay, 0.0.0.0 is IPv4 alone.
+            "" | "0.0.0.0" => "[::]",
             host => host,
         };
         format!("{host}:{}", self.port)

@@ -1,0 +1,202 @@
+//! Reads `ETCD_*` variables from an environment file, from a shell's assignments, or from a unit of systemd.
+//!
+//! Each line must be a comment, a section header, an assignment, or a directive of a unit. Any other line could set or
+//! override a setting of etcd, so it is refused. So are flags of etcd, and references to further files.
+
+use margay_node::config::pasting_mistake;
+use std::collections::BTreeMap;
+
+/// The beginning of the variables that etcd reads.
+pub(super) const PREFIX: &str = "ETCD_";
+
+/// The words with which a shell exports the assignments that follow.
+const EXPORTS: [&str; 3] = ["export", "declare -x", "typeset -x"];
+
+/// Returns whether the text assigns variables, as opposed to being YAML.
+pub(super) fn has_assignment(text: &str) -> bool {
+    text.lines().any(|line| {
+        // An indented `Name=URL` may be a part of a YAML value that has several lines.
+        let is_indented = line.starts_with(char::is_whitespace);
+        assignment(without_export(line.trim())).is_some_and(|(name, _)| {
+            name.starts_with(PREFIX)
+                || name == "Environment"
+                || (!is_indented && name.starts_with(char::is_uppercase))
+        })
+    })
+}
+
+/// Returns the value of each `ETCD_*` variable, by the name of its flag without the dashes.
+///
+/// # Errors
+/// The first line that is not understood, with its number.
+pub(super) fn read(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let mut reader = Reader {
+        lines: text.lines(),
+        line_number: 0,
+        is_unit: text.lines().any(|it| it.trim() == "[Service]"),
+        flags: BTreeMap::new(),
+    };
+    while let Some(line) = reader.next_line() {
+        let number = reader.line_number;
+        let read = reader.read_statement(line.trim_ascii_start());
+        read.map_err(|reason| format!("line {number}: {reason}"))?;
+    }
+    Ok(reader.flags)
+}
+
+/// The position in a file, and the variables that were found so far.
+struct Reader<'a> {
+    lines: std::str::Lines<'a>,
+    /// The number of the last line that was taken from `lines`.
+    line_number: usize,
+    is_unit: bool,
+    flags: BTreeMap<String, String>,
+}
+
+impl<'a> Reader<'a> {
+    /// Returns the next line that is not a comment. A backslash at the end of a comment continues nothing.
+    fn next_line(&mut self) -> Option<&'a str> {
+        let line_number = &mut self.line_number;
+        self.lines.find(|line| {
+            *line_number += 1;
+            !line.trim_start().starts_with(['#', ';'])
+        })
+    }
+
+    /// Reads the statement that begins with `first_line`, and consumes the lines that continue it.
+    fn read_statement(&mut self, first_line: &str) -> Result<(), String> {
+        let mut line = first_line.to_owned();
+        // A backslash in a comment at the end of a line continues nothing either.
+        while line.ends_with('\\') && shlex::split(&line).is_none() {
+            line.pop();
+            line.extend(self.is_unit.then_some(' '));
+            line += self.next_line().unwrap_or_default();
+        }
+        let statement = without_export(&line);
+        let is_header = line.starts_with('[') && line.trim_end().ends_with(']');
+        let exports_only = statement != line && statement.split_whitespace().all(is_name);
+        if line.trim().is_empty()
+            || is_header
+            || exports_only
+            || ["set -a", "set +a"].contains(&line.trim_end())
+        {
+            return Ok(());
+        }
+        match assignment(statement) {
+            Some(("EnvironmentFile", path)) if !path.trim().is_empty() => Err(format!(
+                "the unit takes variables from {}, so name that file, or a copy that has the unit's variables too",
+                path.trim().trim_start_matches('-')
+            )),
+            Some(("ExecStart", command)) if !is_plain_etcd(command) => {
+                Err("ExecStart has flags or another program than etcd; neither is read".to_owned())
+            }
+            Some((name @ ("PassEnvironment" | "UnsetEnvironment"), _)) => {
+                Err(format!("{name} is not read"))
+            }
+            Some((name, _))
+                if self.is_unit && name != "Environment" && !name.starts_with(PREFIX) =>
+            {
+                Ok(())
+            }
+            found => match (pasting_mistake(&line), found) {
+                (Some(mistake), _) => Err(mistake),
+                (None, Some(("Environment", list))) => self.read_environment(list),
+                (None, Some((name, value))) => self.read_assignments(format!("{name}={value}")),
+                (None, None) => Err(format!(
+                    "`{}` is not of the form NAME=VALUE",
+                    line.trim_end()
+                )),
+            },
+        }
+    }
+
+    /// Reads the list of a unit's `Environment=`. An empty list resets the earlier ones.
+    fn read_environment(&mut self, list: &str) -> Result<(), String> {
+        let words = shlex::split(list).ok_or("a quote is not closed")?;
+        if words.is_empty() {
+            self.flags.clear();
+        }
+        words.iter().try_for_each(|word| {
+            let found = assignment(word);
+            let (name, value) =
+                found.ok_or_else(|| format!("`{word}` is not of the form NAME=VALUE"))?;
+            self.set(name, value)
+        })
+    }
+
+    /// Reads one or more assignments. A value in quotes may continue on the following lines.
+    fn read_assignments(&mut self, mut text: String) -> Result<(), String> {
+        let words = loop {
+            if let Some(words) = shlex::split(&text) {
+                break words;
+            }
+            // Otherwise two forgotten quotes would hide all variables between them.
+            let is_value = |line: &&str| !without_export(line.trim()).starts_with(PREFIX);
+            let line = self.next_line().filter(is_value);
+            text = format!("{text}\n{}", line.ok_or("a quote is not closed")?);
+        };
+        let mut variables: Vec<(&str, String)> = Vec::new();
+        for word in &words {
+            match (assignment(word), variables.last_mut()) {
+                (Some((name, value)), None) => variables.push((name, value.to_owned())),
+                (Some((name, value)), Some(_)) if name.starts_with(PREFIX) => {
+                    variables.push((name, value.to_owned()));
+                }
+                // systemd takes spaces after the equals sign, and in a list, as a part of the value.
+                (_, Some((_, value))) if value.is_empty() || value.ends_with(',') => *value += word,
+                (Some((name, value)), Some(_)) => variables.push((name, value.to_owned())),
+                (None, _) => {
+                    return Err(format!(
+                        "`{word}` follows a value without quotes: put the whole value in quotes, or remove that word"
+                    ));
+                }
+            }
+        }
+        variables
+            .iter()
+            .try_for_each(|(name, value)| self.set(name, value))
+    }
+
+    /// Records a variable of etcd. Other variables are ignored, unless they hold flags, as Debian's `DAEMON_ARGS` can.
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let is_flag = |word: &str| {
+            word.starts_with('-')
+                && word
+                    .trim_start_matches('-')
+                    .starts_with(char::is_alphabetic)
+        };
+        if value.split_whitespace().any(is_flag) {
+            return Err(format!("{name} has flags, which are not read"));
+        }
+        if let Some(name) = name.strip_prefix(PREFIX) {
+            let flag = name.to_lowercase().replace('_', "-");
+            self.flags.insert(flag, value.trim().to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a unit's command runs etcd itself, with no arguments but variables. An empty command is a reset.
+fn is_plain_etcd(command: &str) -> bool {
+    let mut words = command.split_whitespace();
+    let is_etcd = |program: &str| program.rsplit('/').next() == Some("etcd");
+    words.next().is_none_or(is_etcd) && words.all(|it| it.starts_with('$'))
+}
+
+fn without_export(line: &str) -> &str {
+    let rest = |export: &&str| line.strip_prefix(*export)?.strip_prefix([' ', '\t']);
+    EXPORTS.iter().find_map(rest).map_or(line, str::trim_start)
+}
+
+/// Splits `NAME=VALUE`, and allows spaces after the name.
+fn assignment(text: &str) -> Option<(&str, &str)> {
+    let (name, value) = text.split_once('=')?;
+    is_name(name.trim_end()).then_some((name.trim_end(), value))
+}
+
+fn is_name(word: &str) -> bool {
+    !word.is_empty()
+        && word
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || it == '_')
+}

@@ -16,7 +16,7 @@
 //! | M180..M189 | backups |
 //! | M190..M199 | a node as a service |
 //! | M200..M219 | the log of a running node |
-//! | M260..M264 | the door for the clients of etcd |
+//! | M260..M266 | the door for the clients of etcd |
 //! | M270..M279 | certificates and roles |
 //! | M300..M379 | the cluster as a whole |
 //! | M400..M419 | connections of a running node |
@@ -349,6 +349,10 @@ codes! {
     WritesDelayed = 263, Done, "writes are delayed";
     /// The door or the gateway that a node runs has ended, or cannot start.
     DoorDown = 264, Done, "the node's door or gateway is down";
+    /// The doors that the nodes of a cluster run are configured for different keyspaces.
+    DoorsDisagree = 265, Done, "the doors serve different stores";
+    /// A node is healthy, but its settings or the endpoints of a command do not fit its cluster.
+    ClusterMismatch = 266, Done, "a setting or an endpoint does not fit the cluster";
 
     /// A file of TLS cannot be read, or does not fit the others.
     CertificateUnfit = 270, Configuration, "a certificate or its key cannot be used";

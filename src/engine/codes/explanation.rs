@@ -125,6 +125,8 @@ impl Code {
             Self::DoorNotListening => &door::DOOR_NOT_LISTENING,
             Self::DoorWithoutStore => &door::DOOR_WITHOUT_STORE,
             Self::DoorDown => &door::DOOR_DOWN,
+            Self::DoorsDisagree => &door::DOORS_DISAGREE,
+            Self::ClusterMismatch => &host::CLUSTER_MISMATCH,
             Self::FoundingWaits => &host::FOUNDING_WAITS,
             Self::LockLost => &lock::LOCK_LOST,
             Self::NotStarted => &lock::NOT_STARTED,

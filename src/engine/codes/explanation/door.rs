@@ -1,4 +1,4 @@
-//! M260..M264: the gateway, and the door for the clients of etcd.
+//! M260..M265: the gateway, and the door for the clients of etcd.
 
 use super::Explanation;
 
@@ -43,11 +43,15 @@ pub(super) const DOOR_WITHOUT_STORE: Explanation = Explanation {
 
 pub(super) const DOOR_DOWN: Explanation = Explanation {
     meaning: "The node runs a door for `etcd.listen`, and a gateway for `gateway.listen`, each as a process of its \
-              own. One has ended, hangs, or waits for its cluster or its keyspace. The log of the node says why.",
+              own. One has ended or hangs, or it waits for its cluster, its keyspace, its port or a usable \
+              certificate. `margay health` and the log of the node say which.",
     danger: "Its clients must use another host. The replicas of the node go on.",
     done: "Starts it again and again, with pauses of up to 8 seconds. A process that hangs is left running.",
-    remedy: "Free a port that is taken; if an etcd has it, import its data. \
-             Restore or create a keyspace that is missing: the door then starts by itself. \
+    remedy: "If a port is taken, stop the program that has it, on all hosts. If that was an etcd, import its data \
+             afterwards. A door does not serve a store that existed while its port was taken, because that store \
+             may lack the writes of the etcd. To serve it all the same, remove the file `port-taken-PORT` from the \
+             data directory of the node. Restore or create a keyspace that is missing, and renew a certificate \
+             that cannot be used. In all these cases the door then starts by itself. \
              If the kernel has killed the process, lower `--memory-budget` in its options, or add memory. \
              Kill a process that hangs.",
     avoid: "Do not create an empty keyspace in the place of one that you mean to restore.",
@@ -59,4 +63,15 @@ pub(super) const DOOR_DOWN: Explanation = Explanation {
         "M261",
         "M262",
     ],
+};
+
+pub(super) const DOORS_DISAGREE: Explanation = Explanation {
+    meaning: "The nodes of this cluster run doors for the clients of etcd, and their `etcd.options` name different \
+              keyspaces. A door without `--keyspace` serves the keyspace `etcd`.",
+    danger: "A client that has the addresses of all doors reads and writes different data at each of them.",
+    done: "Each door lists only the doors of its own keyspace as members. No node creates an empty store.",
+    remedy: "Give all nodes the same `--keyspace` in `etcd.options`, and restart those that you have changed. \
+             To serve a second store, run standalone doors for it on other ports.",
+    avoid: "Do not delete either keyspace before you have checked whether clients wrote to it.",
+    concerns: &["etcd.options", "--keyspace", "margay keyspace list"],
 };

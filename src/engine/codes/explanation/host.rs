@@ -138,16 +138,30 @@ pub(super) const FEWER_SHARDS: Explanation = Explanation {
     concerns: &["shards.cores", "log.segment_bytes", "LimitNOFILE="],
 };
 
+pub(super) const CLUSTER_MISMATCH: Explanation = Explanation {
+    meaning: "Either the setting `cluster.name` of a member differs from the name of its cluster, or one of the \
+              endpoints that a command was given is not a member: it is blank, is silent, or belongs to another \
+              cluster.",
+    danger: "A host may have the file or the disk of another cluster. The cluster may also have fewer nodes than you \
+             believe, and so survive fewer failures.",
+    done: "Only warns. A member stays in the cluster that its data directory names.",
+    remedy: "Correct `cluster.name`, or mount the right disk. Add a blank node with `margay node join`. Remove the \
+             address of a node that has left from `--endpoints` or `MARGAY_ENDPOINTS`.",
+    avoid: "Do not empty the data directory of a member to change the name of its cluster.",
+    concerns: &["cluster.name", "--endpoints", "margay node list", "M199"],
+};
+
 pub(super) const FOUNDING_WAITS: Explanation = Explanation {
     meaning: "This node is blank, and has `cluster.nodes`. A cluster is founded when all these nodes run, are blank, \
-              have the same name and list, and `cluster.found_until` has not passed on any. The log line \
+              have the same name and list, and `cluster.found_until` has not passed on any. Each must also have \
+              listened for five seconds without being contacted by a member of an existing cluster. The log line \
               says what is missing.",
     danger: "None. A blank node has no data and no vote.",
     done: "Asks the nodes again and again. It never takes the place of a member by itself.",
     remedy: "For a new cluster, start all nodes with the same settings, or run `margay bootstrap`. If the cluster \
-             exists, mount the disk of this node; if that is lost, run `margay node replace`. A node that is not in \
-             the list needs `margay node join`. If a disk was lost before the cluster ever held data, empty the \
-             directories of all nodes, and begin again.",
+             exists, mount the disk of this node; if that is lost, run `margay node replace`. A node that is not a \
+             member, or has left, needs `margay node join`. If a disk was lost before the cluster ever held data, \
+             stop all nodes, empty their directories, and begin again.",
     avoid: "Do not extend `cluster.found_until` while disks are missing: blank nodes would found an empty cluster.",
     concerns: &[
         "cluster.name",

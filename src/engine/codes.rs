@@ -392,6 +392,8 @@ codes! {
     WouldLoseWrites = 372, Refused, "this could lose acknowledged writes";
     /// A verb would bring more state to a node than it has room for.
     WouldNotFit = 373, Refused, "there is no room for that";
+    /// Groups have fewer than three voters, although the cluster has the nodes for more.
+    NodeStopsGroups = 374, Done, "the loss of one node would stop groups";
 
     /// Something connected that does not speak Margay's protocol.
     StrangerConnected = 401, Done, "a stranger connected";

@@ -5,6 +5,7 @@
 //! * `following` — clients while all nodes are replaced, and beside another cluster.
 //! * `formation` — a cluster comes to be, and serves.
 //! * `founding` — nodes that form their cluster by themselves, and those that must not.
+//! * `growth` — a cluster of one node grows, and its keyspaces get more replicas.
 //! * `dev` — a cluster in the foreground, from one command.
 //! * `operators` — what operators are told while nodes come and go.
 //! * `failures` — nodes are killed and stopped under load.
@@ -87,6 +88,7 @@ mod following;
 mod formation;
 mod founding;
 mod full_disk;
+mod growth;
 mod half_open;
 mod health;
 mod history;

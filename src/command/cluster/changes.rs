@@ -248,6 +248,8 @@ struct Report {
     /// `planned`, `begun` or `done`.
     state: &'static str,
     moves: Vec<ReportMove>,
+    /// The groups that keep their members, and get another preferred leader.
+    leader_changes: Vec<u32>,
 }
 
 /// A move, for programs.
@@ -310,7 +312,10 @@ impl Errand {
     /// When it is refused, cancelled meanwhile, or not finished in time.
     pub(crate) fn carry_out(&self, console: &Console, globals: &Globals, pace: Pace) -> Outcome {
         let globals = &with_members(globals)?;
-        let moves = self.send(console, globals, Intent::Plan, pace)?;
+        let planned = self.send(console, globals, Intent::Plan, pace)?;
+        let is_only_leader = |it: &Move| self.order == Order::Rebalance && it.before == it.after;
+        let (leader_changes, moves): (Vec<_>, Vec<_>) =
+            planned.into_iter().partition(is_only_leader);
         if !moves.is_empty() {
             let map = read_map(globals)?;
             let usage = Usage::of_map(&map);
@@ -326,7 +331,7 @@ impl Errand {
             wait(console, globals, std::slice::from_ref(&self.cause))?;
             self.demand_kept(globals)?;
             state = "done";
-        } else if moves.is_empty() {
+        } else if moves.is_empty() && (leader_changes.is_empty() || !pace.dry_run) {
             let is_begun = list(globals)?.iter().any(is_under_way);
             state = if is_begun { "begun" } else { "done" };
         }
@@ -334,8 +339,9 @@ impl Errand {
             change: self.cause.to_string(),
             state,
             moves: moves.iter().map(ReportMove::from).collect(),
+            leader_changes: leader_changes.iter().map(|it| it.group.number()).collect(),
         };
-        console.result(&report, |_| self.text(state, &moves));
+        console.result(&report, |_| self.text(state, &moves, leader_changes.len()));
         Ok(Exit::Done)
     }
 
@@ -374,11 +380,11 @@ impl Errand {
             .remedy("margay group list   shows the groups as they are now"))
     }
 
-    fn text(&self, state: &str, moves: &[Move]) -> String {
+    fn text(&self, state: &str, moves: &[Move], leader_count: usize) -> String {
         let last = match state {
             "planned" => format!(
                 "{} would change; nothing was changed",
-                counted(moves.len(), "group")
+                counted(moves.len() + leader_count, "group")
             ),
             "begun" => format!("{} is under way: margay change list", self.cause),
             _ if moves.is_empty() => {
@@ -391,10 +397,13 @@ impl Errand {
             }
             _ => self.done.clone(),
         };
-        if moves.is_empty() {
-            return last;
-        }
-        format!("{}\n{last}", moves_text(moves))
+        let table = (!moves.is_empty()).then(|| moves_text(moves));
+        let leaders = (leader_count > 0).then(|| {
+            let groups = counted(leader_count, "group");
+            format!("another preferred leader, on the same nodes: {groups}")
+        });
+        let lines: Vec<String> = table.into_iter().chain(leaders).chain([last]).collect();
+        lines.join("\n")
     }
 }
 

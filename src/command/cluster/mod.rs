@@ -31,6 +31,7 @@ mod page;
 mod parallel;
 mod polling;
 mod reason;
+mod redundancy;
 mod replacing;
 mod restores;
 mod rivals;

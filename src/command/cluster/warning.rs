@@ -3,14 +3,20 @@
 
 use super::groups::GroupOverview;
 use super::outage::outage;
+use super::redundancy::shortages;
 use super::survey::Survey;
-use crate::terminal::counted;
+use crate::terminal::{Console, Globals, counted};
+use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, program};
 use margay_types::NodeId;
 use margay_wire::admin::{Durability, IoSettings, NodeRow, NodeState};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
+
+/// A verb that has done its work spends at most this long on finding its warnings.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A risk on one node, or in the zone of that node.
 #[derive(Debug, Serialize)]
@@ -48,8 +54,25 @@ impl Warning {
         });
         disks
             .chain(drained)
+            .chain(Self::of_shortages(survey, groups))
             .chain(Self::of_zones(survey, groups))
             .collect()
+    }
+
+    /// Prints a warning for each keyspace that has too few replicas. The verb that calls this has succeeded already, so
+    /// a cluster that does not answer is no error.
+    pub(crate) fn print_shortages(console: &Console, globals: &Globals) {
+        let deadline = Deadline::after(globals.timeout().min(SURVEY_TIMEOUT));
+        if let Ok(survey) = Survey::of(&globals.addresses(), deadline) {
+            for warning in Self::of_shortages(&survey, &GroupOverview::all(&survey)) {
+                console.warn(&warning.to_string());
+            }
+        }
+    }
+
+    fn of_shortages(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Self> {
+        let warning = |(node, text)| Self::new(survey, Code::NodeStopsGroups, node, Some(text));
+        shortages(survey, groups).into_iter().map(warning).collect()
     }
 
     fn of_zones(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Self> {

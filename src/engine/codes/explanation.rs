@@ -204,6 +204,7 @@ impl Code {
             Self::ChangeStuck => &whole::CHANGE_STUCK,
             Self::ChangeUnfinished => &whole::CHANGE_UNFINISHED,
             Self::ZoneStopsGroups => &outage::ZONE_STOPS_GROUPS,
+            Self::NodeStopsGroups => &outage::NODE_STOPS_GROUPS,
             Self::DrainForgotten => &outage::DRAIN_FORGOTTEN,
             Self::WouldLoseWrites => &outage::WOULD_LOSE_WRITES,
             Self::StrangerConnected => &connections::STRANGER_CONNECTED,

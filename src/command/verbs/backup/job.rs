@@ -7,12 +7,16 @@ use super::pace::Pace;
 use super::plan::Found;
 use super::source::Source;
 use crate::cluster::{Cluster, MachineOffers, endpoint_failure, node_names};
-use crate::terminal::{Globals, refused};
-use margay_engine::codes::{Code, Failure};
+use crate::terminal::{Console, Globals, refused};
+use margay_engine::codes::{Code, Failure, program};
+use margay_engine::limits::REPLICAS_DEFAULT;
 use margay_types::{GroupId, Rules};
 use margay_wire::Refusal;
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored};
-use margay_wire::admin::{Intent, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal};
+use margay_wire::admin::{
+    ChangeRequest, Intent, Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Order,
+};
+use margay_wire::genesis::NODES_MAX;
 use serde::Serialize;
 
 /// One keyspace to restore.
@@ -180,6 +184,33 @@ impl Job {
                 .filter_map(|(_, it)| it.saved().map(|_| it.outline.sessions))
                 .sum(),
         })
+    }
+
+    /// Lets the keyspace grow to the number of replicas in its backup, if that is above the default and the cluster had
+    /// too few nodes. It is called once the groups are open, so that the growth does not start while they are filled.
+    /// The keyspace serves by then, so a failure is only a warning.
+    pub(super) fn remember_replicas(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        restored: &Restored,
+    ) {
+        let had = self.found.keyspace.replicas.min(NODES_MAX);
+        if self.replicas.is_some() || had <= restored.replicas.max(REPLICAS_DEFAULT.into()) {
+            return;
+        }
+        let order = Order::Grow {
+            keyspace: restored.name.clone(),
+            replicas: u16::try_from(had).expect("a group has few voters"),
+        };
+        let answer = Cluster::of(globals).try_ask(&ChangeRequest::new(order, Intent::Begin));
+        if !matches!(answer, Ok(Ok(_))) {
+            let name = &restored.name;
+            console.warn(&program::commands(&format!(
+                "warning: keyspace {name} had {had} replicas, and may not grow to that by itself; \
+                 after nodes have joined: margay keyspace alter {name} --replicas {had}"
+            )));
+        }
     }
 
     fn note_caveats(&self, pace: &Pace<'_>) {

@@ -73,7 +73,7 @@ pub(crate) struct Restore {
     /// Give that keyspace another name
     #[arg(long = "as", value_name = "NAME", value_parser = argument_value::name, requires = "keyspace")]
     new_name: Option<String>,
-    /// Copies of each group [default: 3 or more, or one per node]
+    /// Copies of each group [default: 3 or more, as nodes join]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
     /// Other options for that keyspace, as for `keyspace alter`
@@ -198,6 +198,7 @@ impl Restore {
         let mut keyspaces = Vec::new();
         for (job, known) in jobs.iter().zip(known) {
             let restored = job.run(known, &mut nodes, &mut pace)?;
+            job.remember_replicas(console, &nodes.globals, &restored);
             if jobs.len() > 1 && !restored.existed {
                 pace.note(&format!("keyspace {} serves", restored.name));
             }

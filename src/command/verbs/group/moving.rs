@@ -1,7 +1,7 @@
 //! `margay group move` and `margay group rebalance`: replicas go to other nodes.
 
 use crate::cluster::changes::{Errand, Pace};
-use crate::cluster::{NamedNode, node_name, read_map};
+use crate::cluster::{NamedNode, Warning, node_name, read_map};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_types::GroupId;
@@ -47,7 +47,7 @@ impl Move {
     }
 }
 
-/// Show the moves that spread replicas over zones and even out the shards
+/// Show the moves that spread replicas over zones, and even out shards and leaders
 #[derive(Args, Debug)]
 pub(super) struct Rebalance {
     /// Carry the moves out
@@ -71,6 +71,7 @@ impl Rebalance {
             ..self.pace
         };
         let exit = errand.carry_out(console, globals, pace)?;
+        Warning::print_shortages(console, globals);
         if !self.apply && !self.pace.dry_run {
             console
                 .note("margay group rebalance --apply   carries out the moves, if there are any");

@@ -26,7 +26,7 @@ pub(super) struct Alter {
     #[arg(value_parser = argument_value::name)]
     name: String,
 
-    /// Number of copies that vote
+    /// Number of copies that vote; it then stays, also when nodes join
     #[arg(long, value_name = "N", group = "counts")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,

@@ -54,7 +54,7 @@ pub(super) struct Create {
     #[arg(long)]
     spread: bool,
 
-    /// Number of copies of each group [default: 3, or one per node]
+    /// Number of copies of each group [default: 3, as nodes join]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
 
@@ -122,6 +122,9 @@ impl Create {
         if !existed && self.replicas.map_or(map.nodes.len(), usize::from) == 2 {
             console.note("warning: a group of two replicas stops when either fails; three survive the loss of one");
         }
+        if !existed && self.replicas.is_none() && map.nodes.len() < REPLICAS_DEFAULT.into() {
+            console.note(&self.growth_note(&offers));
+        }
         if !existed && self.machine != "kv" && map.nodes.iter().any(|it| it.shards > 1) {
             let map = read_map(globals).ok();
             let note = map.and_then(|map| super::cores::idle_note(&map, &keyspace.groups));
@@ -137,6 +140,18 @@ impl Create {
         };
         console.result(&report, text);
         Ok(Exit::Done)
+    }
+
+    /// Says how a keyspace that has begun with fewer replicas than the default gets the others.
+    fn growth_note(&self, offers: &MachineOffers<'_>) -> String {
+        let how = match offers.rules_in_force() >= Some(Rules::GROWTH) {
+            true => format!("it grows to {REPLICAS_DEFAULT} as nodes join"),
+            false => program::commands(&format!(
+                "after nodes have joined: margay keyspace alter {} --replicas {REPLICAS_DEFAULT}",
+                self.name
+            )),
+        };
+        format!("note: the keyspace has one replica per node; {how}")
     }
 
     /// Group 0 is exempt from the marks of memory, so the nodes themselves would take any number of groups.

@@ -3,14 +3,14 @@
 //! ```text
 //!   look    it is blank, and its binary can run all groups
 //!   admit   group 0 gives it the next number ──> the node writes down its cluster
-//!   wait    the cluster gives it a replica of group 0
+//!   wait    the cluster gives it a replica of group 0, and of the groups that lack one or can now grow
 //! ```
 
 use super::change::{self, Report, wait_for_row};
 use crate::cluster::changes::{self, Pace};
 use crate::cluster::node_tables::{fetch_table, row_name};
 use crate::cluster::{
-    Named, demand_one_machine, endpoint_failure, operator_failure, read_map, with_members,
+    Named, Warning, demand_one_machine, endpoint_failure, operator_failure, read_map, with_members,
 };
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
@@ -82,6 +82,9 @@ impl Join {
                 | _ => said,
             }
         });
+        if !self.pace.dry_run {
+            Warning::print_shortages(console, globals);
+        }
         Ok(Exit::Done)
     }
 

@@ -1,4 +1,4 @@
-//! M370 to M372: what one more failure would do.
+//! M370 to M372, and M374: what one more failure would do.
 
 use super::Explanation;
 
@@ -12,6 +12,23 @@ pub(super) const ZONE_STOPS_GROUPS: Explanation = Explanation {
              the groups.",
     avoid: "Do not remove the zones of the nodes to make the reason go away.",
     concerns: &["margay group rebalance", "margay node stop-check"],
+};
+
+pub(super) const NODE_STOPS_GROUPS: Explanation = Explanation {
+    meaning: "These groups have fewer than three voters, although the cluster has the nodes for more. Their new \
+              replicas are still catching up, or cannot be placed, or an operator chose that number, or the \
+              keyspace was created before rules 13 were in force.",
+    danger: "If the node fails, these groups stop. A group with one replica loses all its data with that disk.",
+    done: "A keyspace that was created or restored without `--replicas` under rules 13 grows by itself, once three \
+           nodes are active and answer. So does group 0. Other keyspaces keep their number.",
+    remedy: "Run `margay keyspace alter NAME --replicas 3`. It returns when the new replicas vote, and the number \
+             then stays as it is. `margay change list` shows replicas that are catching up.",
+    avoid: "Do not stop or erase that node while the warning lasts.",
+    concerns: &[
+        "margay keyspace alter",
+        "margay change list",
+        "margay node stop-check",
+    ],
 };
 
 pub(super) const DRAIN_FORGOTTEN: Explanation = Explanation {

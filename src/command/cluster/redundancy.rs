@@ -1,0 +1,177 @@
+//! Warns of groups that have too few voters to survive the loss of one node, although the cluster has more nodes.
+//!
+//! Such a group serves normally, so no node reports a problem. The check looks only at the voters that groups have now.
+//! It therefore covers every cause alike, on nodes of any version: a keyspace from before rules 13, an explicit
+//! `--replicas 1`, and new replicas that are still catching up. Group 0 is checked too.
+
+use super::groups::GroupOverview;
+use super::survey::Survey;
+use crate::terminal::counted;
+use margay_engine::codes::program;
+use margay_engine::limits::REPLICAS_DEFAULT;
+use margay_types::{GroupId, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Most keyspaces that get a warning of their own. The last warning counts the others.
+/// Test: `many_keyspaces_are_counted_and_not_all_named`.
+const KEYSPACES_NAMED_MAX: usize = 16;
+
+/// A keyspace whose groups have too few voters.
+struct Shortage {
+    /// The smallest set of voters that one of its groups depends on.
+    voters: BTreeSet<NodeId>,
+    /// Whether each of those groups is getting enough voters already.
+    is_catching_up: bool,
+}
+
+/// Returns the text of one warning for each keyspace with too few voters, and a node that it cannot lose.
+pub(super) fn shortages(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<(NodeId, String)> {
+    let node_count = survey.map.nodes.len();
+    let needed = node_count.min(REPLICAS_DEFAULT.into());
+    let wanted = survey.quorums.values().flat_map(|it| &it.wanted);
+    let growing: BTreeSet<GroupId> = wanted
+        .filter(|it| it.1.len() >= needed)
+        .map(|it| it.0)
+        .collect();
+    let mut keyspaces: BTreeMap<&str, Shortage> = BTreeMap::new();
+    for group in groups {
+        let voters = smallest_voter_set(survey, group);
+        // A group that is being created or deleted may be reported without its keyspace.
+        let is_known = group.group == GroupId::SYSTEM || !group.keyspace.is_empty();
+        if is_known && (1..needed).contains(&voters.len()) {
+            let shortage = keyspaces.entry(group.keyspace).or_insert_with(|| Shortage {
+                voters: voters.clone(),
+                is_catching_up: true,
+            });
+            shortage.is_catching_up &= growing.contains(&group.group);
+            if voters.len() < shortage.voters.len() {
+                shortage.voters = voters;
+            }
+        }
+    }
+    let named = keyspaces.iter().take(KEYSPACES_NAMED_MAX);
+    let named =
+        named.filter_map(|(name, it)| Some((*it.voters.first()?, it.text(name, node_count))));
+    let mut warnings: Vec<(NodeId, String)> = named.collect();
+    let more = keyspaces.len() - warnings.len();
+    if let Some((_, text)) = warnings.last_mut().filter(|_| more > 0) {
+        *text += &format!("; the same holds for {}", counted(more, "more keyspace"));
+    }
+    warnings
+}
+
+/// During a change of its voters, a group needs a majority of both the old and the new set. So a group that goes from
+/// one voter to three depends on the first one until all members have left the joint configuration.
+fn smallest_voter_set(survey: &Survey, group: &GroupOverview<'_>) -> BTreeSet<NodeId> {
+    let reports = group
+        .voters_present()
+        .filter_map(|it| survey.quorums.get(&it.node));
+    let joint = reports
+        .flat_map(|it| &it.joint)
+        .filter(|it| it.group == group.group);
+    let halves = joint
+        .flat_map(|it| &it.halves)
+        .map(|half| half.iter().copied().collect());
+    let present: BTreeSet<NodeId> = group.voters().map(|it| it.node).collect();
+    halves
+        .chain([present])
+        .min_by_key(BTreeSet::len)
+        .unwrap_or_default()
+}
+
+impl Shortage {
+    /// `keyspace` is empty for group 0.
+    fn text(&self, keyspace: &str, node_count: usize) -> String {
+        let has = format!(
+            "has {} in a cluster of {node_count} nodes",
+            counted(self.voters.len(), "voting replica")
+        );
+        let needed = node_count.min(REPLICAS_DEFAULT.into());
+        let alter = format!("`margay keyspace alter {keyspace} --replicas {needed}`");
+        program::commands(&if keyspace.is_empty() {
+            format!(
+                "group 0 {has}; other nodes vote once they are active and have caught up: `margay change list`"
+            )
+        } else if self.is_catching_up {
+            format!(
+                "keyspace {keyspace} {has}; more are catching up: `margay change list` shows them, and {alter} waits for them"
+            )
+        } else if needed < REPLICAS_DEFAULT.into() {
+            format!(
+                "keyspace {keyspace} {has}; a default number grows with a third node, or add a replica now: {alter}"
+            )
+        } else {
+            format!("keyspace {keyspace} {has}; to add replicas: {alter}")
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples::{ONE, TWO, group, keyspace, survey, up};
+    use super::*;
+    use margay_wire::admin::{JointVoters, MemberType, QuorumsReport, ReplicaRole};
+
+    /// Returns a cluster of two nodes with group 0 and one keyspace for each further group.
+    fn cluster(group_count: u32, second: MemberType) -> Survey {
+        let ids: Vec<u32> = (0..group_count).collect();
+        let replicas = |role| {
+            let mut all: Vec<_> = ids.iter().map(|id| group(*id, role, 5, 5)).collect();
+            all.iter_mut()
+                .for_each(|it| it.members[1].member_type = second);
+            all
+        };
+        let (leaders, followers) = (
+            replicas(ReplicaRole::Leader),
+            replicas(ReplicaRole::Follower),
+        );
+        let mut survey = survey(&ids, up(ONE, leaders), up(TWO, followers));
+        survey.map.keyspaces = ids[1..]
+            .iter()
+            .map(|id| keyspace(&format!("k{id}"), &[*id]))
+            .collect();
+        survey
+    }
+
+    fn texts(survey: &Survey) -> Vec<String> {
+        let all = shortages(survey, &GroupOverview::all(survey));
+        all.into_iter().map(|(_, text)| text).collect()
+    }
+
+    #[test]
+    fn only_voters_count_and_group_0_counts_too() {
+        assert_eq!(texts(&cluster(2, MemberType::Active)), [""; 0]);
+        let texts = texts(&cluster(2, MemberType::Passive));
+        assert!(
+            texts[0].starts_with("group 0 has 1 voting replica"),
+            "{texts:?}"
+        );
+        assert!(
+            texts[1].ends_with("keyspace alter k1 --replicas 2`"),
+            "{texts:?}"
+        );
+    }
+
+    #[test]
+    fn a_group_is_short_until_no_voter_has_a_joint_configuration() {
+        let (mut survey, id) = (cluster(2, MemberType::Active), GroupId::new(1));
+        let mut report = QuorumsReport::default();
+        report
+            .joint
+            .push(JointVoters::new(id, [vec![ONE], vec![ONE, TWO]]));
+        report.wanted.push((id, vec![ONE, TWO]));
+        survey.quorums.insert(TWO, report);
+        let texts = texts(&survey);
+        assert!(
+            texts.len() == 1 && texts[0].contains("catching up"),
+            "{texts:?}"
+        );
+    }
+
+    #[test]
+    fn many_keyspaces_are_counted_and_not_all_named() {
+        let texts = texts(&cluster(20, MemberType::Passive));
+        assert_eq!(texts.len(), KEYSPACES_NAMED_MAX);
+        assert!(texts[KEYSPACES_NAMED_MAX - 1].ends_with("4 more keyspaces"));
+    }
+}

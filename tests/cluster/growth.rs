@@ -1,0 +1,133 @@
+//! A cluster that begins with one node grows. Its keyspaces then survive the loss of a disk, or the verbs warn.
+
+use crate::harness::{Cluster, eventually, text};
+use serde_json::Value;
+
+fn formed(node_count: usize) -> Cluster {
+    let cluster = Cluster::blank(node_count);
+    let nodes = cluster.endpoints().join(",");
+    cluster.succeeds(&["bootstrap", "--name", "prod", "--nodes", &nodes]);
+    cluster
+}
+
+/// Runs a command that must succeed, and returns its output and its warnings.
+fn printed(cluster: &Cluster, words: &[&str]) -> String {
+    let output = cluster.operator(words);
+    assert!(output.status.success(), "{words:?}: {output:?}");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+/// Starts a blank node and joins it. Returns what `node join` has printed.
+fn join(cluster: &mut Cluster) -> String {
+    let mut new = cluster.stranger(&format!("new{}", cluster.nodes.len()));
+    new.start();
+    let said = printed(cluster, &["node", "join", &new.address()]);
+    cluster.nodes.push(new);
+    said
+}
+
+fn replica_count(cluster: &Cluster, keyspace: &str) -> usize {
+    let shown = cluster.succeeds(&["keyspace", "show", keyspace, "-o", "json"]);
+    let shown: Value = serde_json::from_str(&shown).expect("it is JSON");
+    shown["groups"][0]["replicas"]
+        .as_array()
+        .map_or(0, Vec::len)
+}
+
+fn await_health_without_shortage(cluster: &Cluster) {
+    eventually("health has no warning of replicas", || {
+        let said = printed(cluster, &["health", "--wait"]);
+        if said.contains("M374") {
+            Err(said)
+        } else {
+            Ok(())
+        }
+    });
+}
+
+#[test]
+fn a_keyspace_of_one_node_survives_that_node_after_two_joins() {
+    let mut cluster = formed(1);
+    let created = printed(&cluster, &["keyspace", "create", "kv", "--machine", "map"]);
+    assert!(created.contains("grows to 3"), "{created}");
+    cluster.succeeds(&["kv", "put", "kv", "a", "hello"]);
+    assert!(!printed(&cluster, &["health", "--wait"]).contains("M374"));
+    let joined = join(&mut cluster);
+    assert!(joined.contains("grows with a third node"), "{joined}");
+    join(&mut cluster);
+    assert_eq!(replica_count(&cluster, "kv"), 3, "the join waits for them");
+    await_health_without_shortage(&cluster);
+    cluster.nodes[0].kill();
+    assert_eq!(cluster.succeeds(&["kv", "get", "kv", "a"]).trim(), "hello");
+}
+
+#[test]
+fn a_named_number_stays_and_each_verb_prints_the_command_that_adds_replicas() {
+    let mut cluster = formed(1);
+    cluster.succeeds(&[
+        "keyspace",
+        "create",
+        "kv",
+        "--machine",
+        "map",
+        "--replicas",
+        "1",
+    ]);
+    join(&mut cluster);
+    let mut all = vec![join(&mut cluster)];
+    for words in [
+        &["health", "--wait"][..],
+        &["status"],
+        &["group", "rebalance"],
+        &["group", "rebalance", "--apply"],
+    ] {
+        all.push(printed(&cluster, words));
+    }
+    let alter = "keyspace alter kv --replicas 3";
+    for said in all {
+        assert!(said.contains("M374") && said.contains(alter), "{said}");
+    }
+    assert_eq!(replica_count(&cluster, "kv"), 1);
+    cluster.succeeds(&alter.split(' ').collect::<Vec<_>>());
+    await_health_without_shortage(&cluster);
+}
+
+#[test]
+fn a_restore_on_one_node_grows_to_the_replicas_of_its_backup() {
+    let source = formed(5);
+    for (name, replicas) in [("one", "1"), ("five", "5"), ("named", "5")] {
+        source.succeeds(&[
+            "keyspace",
+            "create",
+            name,
+            "--machine",
+            "map",
+            "--replicas",
+            replicas,
+        ]);
+    }
+    source.succeeds(&["kv", "put", "five", "a", "hello"]);
+    let backup = source.directory().join("backup");
+    source.succeeds(&["backup", "create", "--to", text(&backup)]);
+    let mut cluster = source;
+    cluster.nodes = vec![cluster.stranger("first")];
+    cluster.nodes[0].start();
+    let first = cluster.nodes[0].address();
+    cluster.succeeds(&["bootstrap", "--name", "new", "--nodes", &first]);
+    let restore = ["restore", "--from", text(&backup), "--keyspace"];
+    for words in [&["one"][..], &["five"], &["named", "--replicas", "1"]] {
+        cluster.succeeds(&[&restore[..], words].concat());
+    }
+    for expected in [[1, 1, 1], [3, 3, 1], [3, 3, 1], [3, 5, 1]] {
+        join(&mut cluster);
+        assert_eq!(
+            ["one", "five", "named"].map(|it| replica_count(&cluster, it)),
+            expected
+        );
+    }
+    cluster.nodes[..2].iter_mut().for_each(|it| it.kill());
+    assert_eq!(
+        cluster.succeeds(&["kv", "get", "five", "a"]).trim(),
+        "hello"
+    );
+}

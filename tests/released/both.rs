@@ -1,11 +1,12 @@
 //! Both versions at once: clients with servers, nodes with nodes, servers with directories.
 //!
 //! `.ci/released` runs these tests with the newest release, or with one that it is given. Without programs of a release
-//! they are skipped. `events` has what the first release cannot do, `workers` what the second cannot, and `doors` what
-//! the third cannot.
+//! they are skipped. `events` has what the first release cannot do, `workers` what the second cannot, `doors` what
+//! the third cannot, and `grace` what the fourth cannot.
 
 mod doors;
 mod events;
+mod grace;
 mod growth;
 mod workers;
 

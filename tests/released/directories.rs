@@ -68,6 +68,13 @@ pub(crate) const DOORS: Kept = Kept {
     shards: 1,
 };
 
+/// One node whose leases have a grace: see `grace`.
+pub(crate) const GRACE: Kept = Kept {
+    name: "grace",
+    addresses: &["127.64.1.4:17400"],
+    shards: 1,
+};
+
 /// The groups with checkpoints are those of the second shard.
 fn has_checkpoint(group: GroupId) -> bool {
     group.number() % 2 == 1
@@ -230,9 +237,16 @@ impl Written {
 }
 
 /// The folders of the kept files, oldest first.
-pub(crate) fn formats() -> [PathBuf; 5] {
-    ["format-1", "format-2", "format-3", "format-8", "format-9"]
-        .map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join(name))
+pub(crate) fn formats() -> [PathBuf; 6] {
+    [
+        "format-1",
+        "format-2",
+        "format-3",
+        "format-8",
+        "format-9",
+        "format-10",
+    ]
+    .map(|name| Path::new(env!("CARGO_MANIFEST_DIR")).join(name))
 }
 
 /// Writes to the first group until its shard has no room for old entries, so that all of its groups make checkpoints.

@@ -161,10 +161,14 @@ pub(crate) fn demand_backup(folder: &Path) {
 
 #[test]
 fn the_users_options_and_idempotency_keys_of_a_release_hold() {
-    demand_directory(&formats()[4], Version::Today);
+    for format in &formats()[4..] {
+        demand_directory(format, Version::Today);
+    }
 }
 
 #[test]
 fn the_streamed_backup_of_a_release_restores_users_and_options() {
-    demand_backup(&formats()[4]);
+    for format in &formats()[4..] {
+        demand_backup(format);
+    }
 }

@@ -1,12 +1,13 @@
 //! What was written with a release, and stored by it, stays usable.
 //!
-//! * `program`, `0c491be`, `3f5461bd`, `12bf19bc` — a program for each release, which is never edited.
+//! * `program`, `0c491be`, `3f5461bd`, `12bf19bc`, `83177fde` — a program for each release, which is never edited.
 //! * `harness` — nodes and programs of both versions.
 //! * `programs` — their clients, built today.
 //! * `directories` — files that older versions wrote, and what they had answered.
 //! * `pending` — the same with events and timers.
 //! * `grown` — the same with queues, leases, grants, a node that joined, and a backup.
 //! * `doors` — the same with users of a door, altered options, idempotency keys, and a streamed backup.
+//! * `grace` — the same with leases that have a grace, in a cluster of one node that grows later.
 //! * `both` — what takes programs that were built then: both versions meet.
 //! * `machine_versions` — the version that a keyspace begins with.
 //! * `workload`, `conversation`, `recorded`, `packed` — what it was asked, by whom, and how both are kept.
@@ -27,6 +28,8 @@ mod conversation;
 mod directories;
 #[cfg(test)]
 mod doors;
+#[cfg(test)]
+mod grace;
 #[cfg(test)]
 mod grown;
 mod machine_versions;

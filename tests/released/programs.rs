@@ -32,6 +32,9 @@ pub(crate) const KEYSPACES_OF_TALLY: [Needed; 3] = [
     ("tally", "tally", &["--options", "sum_max=10"]),
 ];
 
+pub(crate) const KEYSPACES_OF_ATTENDANT: [Needed; 2] =
+    [("store", "kv", &[]), ("mutexes", "lock", &[])];
+
 /// Makes those of these keyspaces that are not there.
 pub(crate) fn create_keyspaces(by: Version, cluster: &Cluster, needed: &[Needed]) {
     let listed = cluster.succeeds(by, &["keyspace", "list"]);
@@ -76,6 +79,13 @@ pub(crate) fn demand_tally_client(of: Version, cluster: &Cluster) {
     demand_done("the client", &client.output().expect("it was built"));
 }
 
+/// Runs the client that needs version 4 of `kv` and version 2 of `lock`, and demands that all is well.
+pub(crate) fn demand_attendant(of: Version, cluster: &Cluster) {
+    create_keyspaces(of, cluster, &KEYSPACES_OF_ATTENDANT);
+    let mut client = of.margay(&["attendant", &cluster.endpoints().join(",")]);
+    demand_done("the attendant", &client.output().expect("it was built"));
+}
+
 #[test]
 fn the_programs_of_all_releases_are_built_and_work_today() {
     let cluster = Cluster::form(&[Version::Today; 3]);
@@ -83,5 +93,6 @@ fn the_programs_of_all_releases_are_built_and_work_today() {
     demand_short_client(Version::Today, &cluster);
     demand_workers(Version::Today, &cluster);
     demand_tally_client(Version::Today, &cluster);
+    demand_attendant(Version::Today, &cluster);
     cluster.demand_agreement();
 }

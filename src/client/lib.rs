@@ -92,6 +92,7 @@ pub mod encoded;
 pub mod error;
 pub mod input;
 pub mod kv;
+mod local_route;
 mod lock_state;
 mod look_up;
 pub mod operator;

@@ -1,11 +1,16 @@
 //! The same settings on each node make one cluster, and disks that go missing later never make a second.
 
-use crate::harness::{Cluster, Node, PATIENCE, demand_logged, eventually, found_until, node_on};
+use crate::harness::{
+    Cluster, Node, PATIENCE, demand_logged, eventually, found_until, margay, name_spaces, node_on,
+    pass, take_turn_alone,
+};
 use margay_client::operator;
 use margay_types::Rules;
-use margay_wire::admin::Formation;
+use margay_wire::admin::{Formation, ServiceStateRequest};
 use margay_wire::genesis::{Genesis, GenesisNode};
 use std::fs;
+use std::process::{Command, Output};
+use std::time::Duration;
 
 fn is_blank(node: &Node) -> bool {
     node.status().expect("it answers").formation == Formation::Blank
@@ -49,6 +54,156 @@ fn empty_directories_make_one_cluster_and_wiped_ones_never_a_second() {
         demand_logged(&cluster.nodes[at], "margay node replace");
         assert!(is_blank(&cluster.nodes[at]));
     }
+}
+
+/// A cluster whose file lists only its first node. The other nodes have the same file, and have joined.
+fn grown_from_one(count: usize) -> Cluster {
+    let mut cluster = Cluster::founders(count);
+    let list = format!("cluster.nodes={}", cluster.nodes[0].address());
+    for node in &mut cluster.nodes {
+        node.add_setting(&list);
+        node.start();
+    }
+    await_members(&cluster.nodes[..1]);
+    for node in &cluster.nodes[1..] {
+        cluster.succeeds(&["node", "join", &node.address()]);
+    }
+    cluster.succeeds(&["health", "--wait"]);
+    cluster
+}
+
+/// Waits until a node has listened for long enough to found a cluster, and checks that it has not done so.
+fn demand_stays_blank(node: &Node) {
+    eventually("the end of its listening", || {
+        let deadline = operator::Deadline::after(PATIENCE);
+        let state = operator::ask(&node.address(), &ServiceStateRequest::default(), deadline);
+        state.ok().filter(|it| it.has_listened).ok_or(())
+    });
+    // The node tries to found twice a second.
+    pass(Duration::from_secs(2));
+    assert!(is_blank(node), "{}", node.log());
+}
+
+fn printed(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
+}
+
+#[test]
+fn a_wiped_founder_never_founds_beside_the_nodes_that_joined_it() {
+    let mut cluster = grown_from_one(3);
+    lose_disk(&mut cluster.nodes[0]);
+    cluster.nodes[0].start();
+    demand_logged(&cluster.nodes[0], "has contacted it");
+
+    // The node remembers the contact, although no member can repeat it.
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes[0].start();
+    demand_stays_blank(&cluster.nodes[0]);
+
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    cluster.succeeds(&["node", "replace", "1", &cluster.nodes[0].address()]);
+    cluster.succeeds(&["health", "--wait"]);
+}
+
+#[test]
+fn a_founder_that_has_left_founds_nothing_when_it_returns_empty() {
+    let mut cluster = grown_from_one(3);
+    cluster.succeeds(&["node", "leave", "1"]);
+    cluster.nodes[0].wait();
+    fs::remove_dir_all(cluster.nodes[0].data()).unwrap();
+    cluster.nodes[0].start();
+    demand_logged(&cluster.nodes[0], "has contacted it");
+    demand_stays_blank(&cluster.nodes[0]);
+    cluster.succeeds(&["node", "join", &cluster.nodes[0].address()]);
+}
+
+#[test]
+fn a_new_node_is_told_to_join_although_a_listed_one_is_down_and_health_names_it() {
+    let mut cluster = Cluster::founders(4);
+    let list = format!("cluster.nodes={}", cluster.endpoints()[..3].join(","));
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(|it| it.add_setting(&list));
+    cluster.nodes[..3].iter_mut().for_each(Node::start);
+    // Without `--timeout`, the command outlasts the time for which the nodes listen.
+    let founders = cluster.endpoints()[..3].join(",");
+    let waited = margay(&["health", "--wait", "-e", &founders])
+        .output()
+        .unwrap();
+    assert!(!printed(&waited).contains("M154"), "{waited:?}");
+    await_members(&cluster.nodes[..3]);
+    let new = cluster.nodes[3].address();
+    let health = |cluster: &Cluster| {
+        let output = cluster.operator(&["health", "--wait", "--cluster", "prod"]);
+        assert!(output.status.success(), "{output:?}");
+        printed(&output)
+    };
+    assert!(health(&cluster).contains(&format!("M266 endpoint {new}")));
+    cluster.nodes[3].start();
+    assert!(health(&cluster).contains(&format!("margay node join {new}")));
+    assert!(cluster.succeeds(&["status"]).contains("it is a blank node"));
+
+    cluster.nodes[3].kill();
+    cluster.nodes[0].kill();
+    let before = cluster.nodes[3].log().len();
+    cluster.nodes[3].start();
+    let advice = eventually("advice", || {
+        let log = cluster.nodes[3].log().split_off(before);
+        log.lines()
+            .find(|it| it.contains("M199"))
+            .map(str::to_owned)
+            .ok_or(log.clone())
+    });
+    assert!(
+        advice.contains("margay node join") && !advice.contains("start that node"),
+        "{advice}"
+    );
+}
+
+#[test]
+fn a_member_warns_of_a_file_with_the_name_of_another_cluster() {
+    let mut cluster = Cluster::founders(1);
+    cluster.nodes[0].start();
+    await_members(&cluster.nodes);
+    assert!(!printed(&cluster.operator(&["health", "--wait"])).contains("M266"));
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    for setting in [
+        "cluster.name=staging",
+        "cluster.nodes=",
+        "cluster.found_until=",
+    ] {
+        node.add_setting(setting);
+    }
+    node.start();
+    let words = r#"is "staging", but this node belongs to the cluster "prod""#;
+    demand_logged(node, words);
+    let mut check = margay(&["check", "config", "--set", "cluster.name=staging"]);
+    let checked = check.arg("--data").arg(node.data()).output().unwrap();
+    let health = cluster.operator(&["health", "--wait"]);
+    assert!(health.status.success(), "{health:?}");
+    for output in [checked, health] {
+        assert!(printed(&output).contains(words), "{output:?}");
+    }
+}
+
+#[test]
+fn seven_nodes_with_tls_found_their_cluster_300_ms_apart() {
+    take_turn_alone();
+    if name_spaces(&["--net", "--mount"]).is_none() {
+        return;
+    }
+    let mut walk = Command::new(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/walk/foundings.py"
+    ));
+    walk.args(["--margay", env!("CARGO_BIN_EXE_margay")]);
+    let output = walk
+        .args(["--scene", "farthest", "--count", "1"])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", printed(&output));
 }
 
 #[test]
@@ -140,9 +295,13 @@ fn a_missing_disk_is_not_formatted_after_the_time_or_under_systemd() {
     let mut cluster = Cluster::founders(1);
     let mut under_systemd = cluster.nodes[0].command();
     under_systemd.env("NOTIFY_SOCKET", cluster.directory().join("notify"));
+    // A unit of `Type=simple` that logs to a file has only this variable. Here it names a start script.
+    let mut under_simple_unit = cluster.nodes[0].command();
+    under_simple_unit.env("SYSTEMD_EXEC_PID", std::process::id().to_string());
     cluster.nodes[0].add_setting(&found_until("-1 minute"));
     for (mut command, words) in [
         (under_systemd, "systemd runs"),
+        (under_simple_unit, "systemd runs"),
         (cluster.nodes[0].command(), "has passed"),
     ] {
         let output = command.output().unwrap();

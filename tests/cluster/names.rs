@@ -3,8 +3,8 @@
 //! The nodes have a table of names of their own, `/etc/hosts` in a mount name space; a test writes into it.
 
 use crate::harness::{
-    Cluster, Load, Node, Shape, Verb, after, demand_printed, eventually, name_spaces, pass,
-    replica, text,
+    Cluster, Http, Load, Node, Shape, Verb, after, demand_logged, demand_printed, eventually,
+    name_spaces, pass, replica, text,
 };
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -34,6 +34,10 @@ impl Names {
 
     fn resolve(&self) {
         fs::write(&self.hosts, format!("127.0.0.1 {NAME}\n")).expect("it is ours");
+    }
+
+    fn set(&self, table: &str) {
+        fs::write(&self.hosts, table).expect("it is ours");
     }
 
     fn forget(&self) {
@@ -216,4 +220,57 @@ fn verbs_that_name_a_new_node_wait_until_its_name_resolves() {
         names.resolve();
         verb.demand_exit(0);
     }
+}
+
+fn port_of(node: &Node) -> String {
+    node.address()
+        .rsplit_once(':')
+        .expect("it has a port")
+        .1
+        .to_owned()
+}
+
+#[test]
+fn a_name_whose_addresses_lead_to_different_nodes_founds_nothing() {
+    let mut cluster = Cluster::founders(2);
+    let (names, port) = (Names::new(cluster.directory()), port_of(&cluster.nodes[0]));
+    names.set("127.0.0.1 all\n127.0.0.2 all\n");
+    cluster.nodes[1].set_address(&format!("127.0.0.2:{port}"));
+    for node in &mut cluster.nodes {
+        let Some(mut words) = names.words() else {
+            return;
+        };
+        // Without this variable, glibc returns only the first line of the table.
+        words.extend(["env", "RESOLV_MULTI=on"].map(str::to_owned));
+        node.start_through(words);
+        node.add_setting(&format!("cluster.nodes=all:{port}"));
+        node.spawn();
+    }
+    for node in &cluster.nodes {
+        demand_logged(node, "this name leads to different nodes");
+    }
+    assert!(
+        cluster
+            .nodes
+            .iter()
+            .all(|it| !it.log().contains("is formed"))
+    );
+}
+
+#[test]
+fn a_node_whose_own_name_resolves_to_127_0_1_1_founds_its_cluster_and_opens_its_door_and_gateway() {
+    let mut cluster = Cluster::founders(1);
+    let names = Names::new(cluster.directory());
+    names.set("127.0.1.1 n1\n");
+    let Some(words) = names.words() else {
+        return;
+    };
+    let (node, door, gateway) = (&mut cluster.nodes[0], Http::draw(), Http::draw());
+    node.start_through(words);
+    node.add_setting(&format!("cluster.nodes=n1:{}", port_of(node)));
+    node.add_setting(&format!("etcd.listen={}", door.address));
+    node.add_setting(&format!("gateway.listen={}", gateway.address));
+    node.start();
+    door.says("/health", 200, r#""health":"true""#);
+    gateway.says("/health", 200, "");
 }

@@ -38,7 +38,7 @@ const fn room(
     }
 }
 
-const ROOMS: [Room; 68] = [
+const ROOMS: [Room; 69] = [
     room("command", "build", &[]),
     room("command", "arguments", &["help", "verbs", "terminal"]),
     room("command", "help", &[]),
@@ -68,8 +68,9 @@ const ROOMS: [Room; 68] = [
     ),
     // A bundle has what `status` prints.
     room("command/verbs", "debug", &["status"]),
-    // A door can set the limit of its keyspace.
-    room("command/verbs", "etcd", &["keyspace"]),
+    // A door can set the limit of its keyspace. It waits for its cluster in the same way as a gateway.
+    room("command/verbs", "etcd", &["door_start", "keyspace"]),
+    room("command/verbs", "gateway", &["door_start"]),
     // A worker's command runs under the guard of `margay lock`.
     room("command/verbs", "queue", &["lock"]),
     // The files of a stopped node are read in one way.

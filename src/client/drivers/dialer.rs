@@ -8,6 +8,7 @@
 //! A name service is often slow when the network has problems, which is just when clients dial. The system's resolver
 //! cannot be interrupted, so each lookup runs in its own thread. There is at most one lookup per name at a time.
 
+use crate::local_route::fixed_address;
 use crate::protocol::ConnectionId;
 use crate::protocol::Dial;
 use core::net::SocketAddr;
@@ -55,7 +56,7 @@ impl Dialer {
 
     /// Accepts a dial. [`Self::next`] returns it when its address is known.
     pub(crate) fn dial(&mut self, dial: Dial) {
-        if let Ok(address) = dial.address.parse() {
+        if let Some(address) = fixed_address(&dial.address) {
             self.ready.push((dial.connection, Ok(address)));
             return;
         }

@@ -9,6 +9,7 @@ use crate::error::Conclusion;
 use margay_types::NodeId;
 use margay_wire::Refusal;
 use margay_wire::admin::{MapRequest, write_request};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Pause between two attempts when a cluster is not ready.
@@ -24,6 +25,21 @@ pub fn ask<Q: Question>(
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
     ask_within(address, question, deadline, deadline)
+}
+
+/// Asks once at `place`, one of the addresses to which the name `address` resolves. With TLS, the certificate of the
+/// node must be valid for that name.
+///
+/// # Errors
+/// See [`OperatorError`].
+pub fn ask_at<Q: Question>(
+    address: &str,
+    place: SocketAddr,
+    question: &Q,
+    deadline: Deadline,
+) -> Result<Q::Answer, OperatorError> {
+    let frame = frame_of(question)?;
+    Link::open_at(address, &[place], deadline)?.ask(question, &frame, deadline)
 }
 
 /// Asks one node many times, over one connection. After a failure it connects again.

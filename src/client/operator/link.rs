@@ -15,7 +15,7 @@ use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
 use margay_wire::{AnyFrame, AnyKind, Checksums, Code, Refusal, Splitter, WireError};
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 
 /// The request number; a connection has only one request at a time.
 pub(super) const REQUEST: u64 = 1;
@@ -36,7 +36,15 @@ pub(super) struct Link {
 impl Link {
     /// Connects to the first address of the node that accepts, and exchanges hellos.
     pub(super) fn open(address: &str, deadline: Deadline) -> Result<Self, OperatorError> {
-        let places = resolve(address, deadline)?;
+        Self::open_at(address, &resolve(address, deadline)?, deadline)
+    }
+
+    /// Connects to the first of `places` that accepts, as the node `address`, and exchanges hellos.
+    pub(super) fn open_at(
+        address: &str,
+        places: &[SocketAddr],
+        deadline: Deadline,
+    ) -> Result<Self, OperatorError> {
         let mut last = io::Error::from(ErrorKind::TimedOut);
         for (tried, place) in places.iter().enumerate() {
             let share = deadline.share(places.len() - tried);

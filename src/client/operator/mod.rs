@@ -21,7 +21,8 @@ pub(crate) mod name;
 mod question;
 mod socket;
 
-pub use asking::{Line, PAUSE, ask, ask_cluster};
+pub use crate::local_route::set_local_route;
+pub use asking::{Line, PAUSE, ask, ask_at, ask_cluster};
 pub use cluster_choice::{ChoiceError, ChosenCluster, Sighting, choose_cluster};
 pub use deadline::Deadline;
 pub use detours::locate;
@@ -29,6 +30,7 @@ pub use error::OperatorError;
 pub use full_nodes::{FullNode, full_nodes};
 pub use leader::ask_leader;
 pub use margay_wire::admin::{Claim, Claimed};
+pub use name::resolve;
 pub use question::{Effect, Question};
 pub use socket::Socket;
 

@@ -5,17 +5,18 @@
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
+use crate::local_route::fixed_address;
 use crate::look_up::look_up;
 use std::net::SocketAddr;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 
-/// All addresses of a name, in the resolver's order. An IP address needs no resolver.
+/// Returns all addresses of a `host:port`, in the resolver's order. An IP address needs no resolver.
 ///
 /// # Errors
 /// `NameNotResolved`, with the resolver's error, or when the resolver did not answer in time.
-pub(super) fn resolve(name: &str, deadline: Deadline) -> Result<Vec<SocketAddr>, OperatorError> {
-    if let Ok(address) = name.parse() {
+pub fn resolve(name: &str, deadline: Deadline) -> Result<Vec<SocketAddr>, OperatorError> {
+    if let Some(address) = fixed_address(name) {
         return Ok(vec![address]);
     }
     let refused = |reason: String| OperatorError::NameNotResolved {

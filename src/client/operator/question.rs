@@ -19,8 +19,8 @@ use margay_wire::admin::{
     GroupsCountOn, KeptRequest, LogsRequest, RecoveryPromise, RecoveryRestart, RecoveryStep,
 };
 use margay_wire::admin::{
-    Intent, OptionsRequest, QuorumsRequest, ServicesRequest, TuningRequest, TypesRequest,
-    UsageRequest,
+    Intent, OptionsRequest, QuorumsRequest, ServiceStateRequest, ServicesRequest, TuningRequest,
+    TypesRequest, UsageRequest,
 };
 use margay_wire::admin::{MovesConfirm, RecoverStep, RecoveryAction};
 use margay_wire::admin::{SessionExpire, SessionListRequest};
@@ -98,6 +98,7 @@ questions! {
     SlotMapRequest: FIRST, Reads;
     StatusRequest: FIRST, Reads;
     TimingRequest: READERS, Reads;
+    ServiceStateRequest: TRUST, Reads;
     ServicesRequest: TRUST, Reads;
     TuningRequest: TRUST, Reads;
     TypesRequest: TRUST, Reads;

@@ -38,6 +38,8 @@ mod rivals;
 #[cfg(test)]
 pub(crate) mod samples;
 mod security;
+pub(crate) mod service_state;
+pub(crate) mod services;
 mod survey;
 mod timing;
 mod unanswered;

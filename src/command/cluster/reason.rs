@@ -5,12 +5,14 @@
 //!   of a group     it has no leader: too few voters answer, or they do not agree on one
 //!                  it has one, but a voter's node is up without its replica
 //!   between nodes  both answer here, but one does not hear the other
+//!                  their doors serve different keyspaces
 //! ```
 
 use super::groups::{GroupOverview, GroupState, MemberOverview};
 use super::named_node::{node_at, node_name, node_names, with_addresses};
 use super::outage::{is_intact, outage};
 use super::restores::awaits_restore;
+use super::services::door_disagreement;
 use super::survey::Survey;
 use crate::terminal::{counted, time};
 use margay_engine::codes::{Code, program};
@@ -81,6 +83,8 @@ pub(crate) fn reasons(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<Reas
     for node in &survey.map.nodes {
         reasons.extend(of_node(survey, node.node));
     }
+    let doors = door_disagreement(survey.services.iter().map(|(node, it)| (*node, it)));
+    reasons.extend(doors.map(|text| Reason::new(Code::DoorsDisagree, text)));
     reasons.extend(of_links(survey, groups));
     reasons.extend(of_newcomers(survey, groups));
     reasons.extend(groups.iter().filter_map(|group| of_group(survey, group)));

@@ -125,6 +125,7 @@ pub(crate) fn survey(groups: &[u32], one: Seen, two: Seen) -> Survey {
         detours: BTreeMap::new(),
         rivals: Vec::new(),
         quorums: BTreeMap::new(),
+        services: BTreeMap::new(),
         table: None,
     }
 }

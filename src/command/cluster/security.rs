@@ -9,7 +9,6 @@ use margay_doors::Roles;
 use margay_engine::codes::{Code, Failure};
 use margay_types::Rules;
 use margay_wire::Refusal;
-use margay_wire::admin::ServicesRequest;
 use margay_wire::admin::security::{PlainSpeaker, SecurityReport, SecurityRequest};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -24,6 +23,8 @@ pub(crate) struct SecurityOverview {
     exposed: bool,
     /// Whether it has TLS, and runs a door that has none.
     plain_door: bool,
+    /// When the first certificate of its door or its gateway expires, in seconds since 1970.
+    door_expiry_seconds: Option<u64>,
     #[serde(flatten)]
     pub(crate) report: SecurityReport,
 }
@@ -40,27 +41,32 @@ impl SecurityOverview {
                 report.mode = if is_older { "off" } else { "unknown" }.to_owned();
                 report
             });
-            let door_url = || {
-                ask(survey.reach(node), &ServicesRequest::default(), deadline)
-                    .ok()?
-                    .door_url
-            };
+            let state = survey.services.get(&node.node);
+            let door_url = state.and_then(|it| it.services.door_url.as_deref());
             let listen = status.address.parse::<SocketAddr>();
             Self {
                 node: node.node.number(),
                 exposed: listen.is_ok_and(|it| !it.ip().to_canonical().is_loopback()),
                 plain_door: report.expiry_seconds.is_some()
-                    && door_url().is_some_and(|it| it.starts_with("http://")),
+                    && door_url.is_some_and(|it| it.starts_with("http://")),
+                door_expiry_seconds: state.and_then(|it| it.child_expiry_seconds),
                 report,
             }
         })
+    }
+
+    /// Returns when the first certificate of the node or its children expires, and whether that is a child's own.
+    fn first_expiry(&self) -> Option<(u64, bool)> {
+        let of_node = self.report.expiry_seconds.map(|it| (it, false));
+        let of_child = self.door_expiry_seconds.map(|it| (it, true));
+        of_node.into_iter().chain(of_child).min()
     }
 
     /// A line for each mode, and one for each who speaks plain text. Nothing for a cluster on one machine without TLS.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
         if all
             .iter()
-            .all(|it| it.report.expiry_seconds.is_none() && !it.exposed)
+            .all(|it| it.first_expiry().is_none() && !it.exposed)
         {
             return Vec::new();
         }
@@ -85,10 +91,15 @@ impl SecurityOverview {
         let mut lines: Vec<String> = modes.iter().map(mode_line).collect();
         let expiries = all
             .iter()
-            .filter_map(|it| Some((it.report.expiry_seconds?, it.node)));
-        lines.extend(expiries.min().map(|(seconds, node)| {
+            .filter_map(|it| Some((it.first_expiry()?, it.node)));
+        lines.extend(expiries.min().map(|((seconds, is_of_child), node)| {
+            let place = if is_of_child {
+                "the door or gateway of "
+            } else {
+                ""
+            };
             format!(
-                "the first certificate expires on {}, at node {node}",
+                "the first certificate expires on {}, at {place}node {node}",
                 date(seconds)
             )
         }));

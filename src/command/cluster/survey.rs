@@ -15,6 +15,7 @@
 use super::operator_failure::{Named, endpoint_failure, operator_failure};
 use super::parallel::at_once;
 use super::rivals::{Rival, history_at, judge};
+use super::service_state::ask_service_state;
 use super::usage::Usage;
 use crate::terminal::Globals;
 use margay_client::operator::{Deadline, Line, OperatorError, ask, ask_cluster, locate};
@@ -24,7 +25,7 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::Refusal;
 use margay_wire::admin::{
     Formation, KnownNodes, KnownNodesRequest, Map, MapNode, MapRequest, NodeInfoRequest, NodeRow,
-    NodeTable, QuorumsReport, QuorumsRequest, Status, StatusRequest, is_elsewhere,
+    NodeTable, QuorumsReport, QuorumsRequest, ServiceState, Status, StatusRequest, is_elsewhere,
 };
 use std::collections::BTreeMap;
 
@@ -44,6 +45,8 @@ pub(crate) struct Survey {
     pub(super) rivals: Vec<Rival>,
     /// The links and open changes of the nodes that answer, unless they are too old to tell.
     pub(super) quorums: BTreeMap<NodeId, QuorumsReport>,
+    /// The settings and the doors of the nodes that answer, unless they are too old to tell.
+    pub(crate) services: BTreeMap<NodeId, ServiceState>,
     /// The newest table of nodes that one of them has.
     pub(super) table: Option<NodeTable>,
 }
@@ -144,6 +147,7 @@ impl Survey {
             detours,
             rivals: Vec::new(),
             quorums: BTreeMap::new(),
+            services: BTreeMap::new(),
             table: None,
         };
         survey.demand_access()?;
@@ -161,12 +165,18 @@ impl Survey {
         let told = at_once(&nodes, |(_, address)| {
             let mut line = Line::to(address.clone());
             let known = unless_too_old(line.ask(&KnownNodesRequest, deadline))?;
-            Ok((known, unless_too_old(line.ask(&QuorumsRequest, deadline))?))
+            let quorums = unless_too_old(line.ask(&QuorumsRequest, deadline))?;
+            Ok((
+                known,
+                quorums,
+                unless_too_old(ask_service_state(&mut line, deadline))?,
+            ))
         });
         let mut tables: Vec<KnownNodes> = Vec::new();
         for ((node, _), told) in nodes.iter().zip(told) {
             match told {
-                Ok((known, quorums)) => {
+                Ok((known, quorums, services)) => {
+                    self.services.extend(services.map(|it| (*node, it)));
                     tables.extend(known);
                     self.quorums.extend(quorums.map(|it| (*node, it)));
                 }

@@ -23,6 +23,7 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) struct Warning {
     code: u16,
     title: &'static str,
+    /// 0 for an endpoint that is no node of the cluster.
     node: u16,
     address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -115,6 +116,17 @@ impl Warning {
         zones.iter().filter_map(warning).collect()
     }
 
+    /// Returns a warning about an endpoint that is no node of the cluster.
+    pub(super) fn of_endpoint(code: Code, endpoint: &str, text: String) -> Self {
+        Self {
+            code: code.number(),
+            title: code.title(),
+            node: 0,
+            address: endpoint.to_owned(),
+            text: Some(text),
+        }
+    }
+
     pub(super) fn new(survey: &Survey, code: Code, node: NodeId, text: Option<String>) -> Self {
         Self {
             code: code.number(),
@@ -135,10 +147,13 @@ impl fmt::Display for Warning {
             address,
             text,
         } = self;
-        write!(
-            formatter,
-            "warning: M{code} node {node} ({address}): {title}"
-        )?;
+        match node {
+            0 => write!(formatter, "warning: M{code} endpoint {address}: {title}")?,
+            _ => write!(
+                formatter,
+                "warning: M{code} node {node} ({address}): {title}"
+            )?,
+        }
         text.iter()
             .try_for_each(|text| write!(formatter, "; {text}"))
     }

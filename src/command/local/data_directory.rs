@@ -7,6 +7,9 @@
 //!   <data>/lock                        locked by the process that uses the directory
 //!   <data>/lock.*                      says through which mount that process came
 //!   <data>/probe                       tests the disk when a server starts, and is deleted
+//!   <data>/contacted-by-member         a member of a cluster has contacted this blank node, so it founds none
+//!   <data>/creates-store               the door may create the first, empty store of the cluster being founded
+//!   <data>/opened-store                the group of the store for which the door was last started
 //!   <data>/awaits-import               an etcd may have had the port of a door, so no empty store is created
 //!   <data>/port-taken-<port>           the group of the store that the door must not serve in its place
 //!   <data>/log-<id>/                   one log per shard
@@ -33,6 +36,12 @@ pub(crate) const UNFINISHED_FILE: &str = "manifest.new";
 /// The runtime uses this file to test the disk. It is left when a start is interrupted, and the next start overwrites
 /// it.
 const PROBE_FILE: &str = "probe";
+/// Names the cluster whose member has contacted this node while it was blank.
+pub(crate) const CONTACTED_FILE: &str = "contacted-by-member";
+/// Exists from the first start of a founder with a door, until the door has a store or the time to found is over.
+pub(crate) const CREATES_STORE_FILE: &str = "creates-store";
+/// Holds the group of the store for which the node has last started its door.
+pub(crate) const OPENED_STORE_FILE: &str = "opened-store";
 /// By this file a node remembers that the data of an etcd may be to come.
 pub(crate) const AWAITS_IMPORT_FILE: &str = "awaits-import";
 /// Followed by a port of the door that another program had.
@@ -147,7 +156,13 @@ pub(super) fn is_ours(name: &str) -> bool {
         || name == UNFINISHED_FILE
         || name == LOCK_FILE
         || name == PROBE_FILE
-        || name == AWAITS_IMPORT_FILE
+        || [
+            CONTACTED_FILE,
+            CREATES_STORE_FILE,
+            OPENED_STORE_FILE,
+            AWAITS_IMPORT_FILE,
+        ]
+        .contains(&name)
         || name.starts_with(PORT_TAKEN_PREFIX)
         || name == LOST_AND_FOUND
         || name.strip_prefix("log-").is_some_and(is_log)

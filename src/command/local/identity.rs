@@ -7,8 +7,8 @@ use margay_engine::storage::manifest::{
     ManifestCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose,
 };
 use margay_engine::storage::node_manifest::NodeManifest;
-use margay_types::Incarnation;
-use margay_wire::admin::{KeptNodes, NodeEnd};
+use margay_types::{ClusterId, Incarnation, NodeId};
+use margay_wire::admin::{KeptNodes, NodeEnd, NodeRow};
 use margay_wire::genesis::Genesis;
 use std::fs;
 use std::io::ErrorKind;
@@ -41,25 +41,77 @@ fn kept_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
     Ok(chosen.and_then(|chosen| KeptNodes::decode(&chosen.copy.body)))
 }
 
-/// The address by which its cluster knows the node, if the directory is here and says so.
-pub(crate) fn known_address(directory: &Path) -> Option<String> {
-    let node = read(directory).ok()?;
+/// Returns the rows of the table of nodes in this directory, with their newest addresses. The table is empty until the
+/// nodes of the cluster have changed.
+fn node_rows(directory: &Path) -> Option<Vec<NodeRow>> {
     let mut kept = kept_nodes(directory).ok()?.unwrap_or_default();
     for address in &kept.addresses {
         address.apply_to(&mut kept.table.rows);
     }
-    let mut rows = kept.table.rows.into_iter();
+    Some(kept.table.rows)
+}
+
+/// Returns the address under which this node took part in the founding of its cluster. Returns `None` for a blank node,
+/// and for one that joined the cluster or replaced a member.
+fn founder_address(node: &NodeManifest) -> Option<String> {
+    let genesis = Genesis::decode(&node.genesis).ok()?;
+    Some(genesis.member(node.incarnation)?.genesis.address.clone())
+}
+
+/// The address by which its cluster knows the node, if the directory is here and says so.
+pub(crate) fn known_address(directory: &Path) -> Option<String> {
+    let node = read(directory).ok()?;
+    let mut rows = node_rows(directory)?.into_iter();
     let row = rows.find(|it| it.incarnation == node.incarnation);
-    row.map(|it| it.address).or_else(|| {
-        let genesis = Genesis::decode(&node.genesis).ok()?;
-        let mut founders = genesis.nodes().iter();
-        Some(
-            founders
-                .find(|it| it.incarnation == node.incarnation)?
-                .address
-                .clone(),
-        )
-    })
+    row.map(|it| it.address).or_else(|| founder_address(&node))
+}
+
+/// Returns the addresses of the cluster's current nodes, as far as this directory knows them.
+pub(crate) fn member_addresses(directory: &Path) -> Option<Vec<String>> {
+    let rows = node_rows(directory)?;
+    if rows.is_empty() {
+        let genesis = Genesis::decode(&read(directory).ok()?.genesis).ok()?;
+        return Some(
+            genesis
+                .nodes()
+                .iter()
+                .map(|it| it.address.clone())
+                .collect(),
+        );
+    }
+    Some(
+        rows.into_iter()
+            .filter(|it| !it.is_gone())
+            .map(|it| it.address)
+            .collect(),
+    )
+}
+
+/// The place of a node in its cluster.
+pub(crate) struct Membership {
+    pub(crate) cluster: ClusterId,
+    pub(crate) cluster_name: String,
+    pub(crate) node: NodeId,
+    /// The address by which the cluster knows the node.
+    pub(crate) address: String,
+    /// Whether this directory took part in the founding, and did not join or replace a member later.
+    pub(crate) is_founder: bool,
+}
+
+/// Returns the place of the node in its cluster. Returns `None` while the node is blank, or does not know its address.
+///
+/// # Errors
+/// See [`read`].
+pub(crate) fn membership(directory: &Path) -> Result<Option<Membership>, Failure> {
+    let node = read(directory)?;
+    let address = known_address(directory).filter(|_| !node.cluster.is_zero());
+    Ok(address.map(|address| Membership {
+        is_founder: founder_address(&node).is_some(),
+        cluster: node.cluster,
+        cluster_name: node.cluster_name,
+        node: node.node,
+        address,
+    }))
 }
 
 /// Checks that the node has not written down its end.

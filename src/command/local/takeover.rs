@@ -1,92 +1,120 @@
 //! Keeps a door from serving other data to the clients of an etcd that had its port.
 //!
-//! While the door is shut, the node looks at its ports. Once one was taken, no node creates an empty store, and the
-//! door stays shut for the store that was there at the time. A file for each such port names that store.
+//! If a door opened beside a living etcd, clients would write to two different stores at the addresses of one. So while
+//! its door is shut, a node polls the door's ports. Once one of them was taken, no node creates an empty store, and the
+//! door stays shut for the store that existed at the time, because that store may lack the writes of the etcd. A file
+//! for each such port names that store. An operator who wants it served all the same removes the file.
+//!
+//! The etcd may also live on only on other hosts, while an operator moves one host at a time. So a store opens for the
+//! first time only if no running node has such an objection. Once any door has served the store, each door depends only
+//! on its own ports: a stray listener on one host must not shut the doors of the others.
 
-use super::data_directory::{AWAITS_IMPORT_FILE, PORT_TAKEN_PREFIX};
+use super::data_directory::{AWAITS_IMPORT_FILE, OPENED_STORE_FILE, PORT_TAKEN_PREFIX};
+use super::marker::Marker;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::Config;
-use margay_node::runtime::host::awaited_import;
 use margay_node::runtime::is_taken;
-use margay_types::GroupId;
-use std::fs::{self, File};
+use margay_node::runtime::service_state;
+use margay_types::{GroupId, NodeId};
+use margay_wire::admin::ServiceState;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The door of a killed node keeps its ports until the kernel has freed its memory.
 const RELEASE_TIME: Duration = Duration::from_secs(3);
-const LOOK: Duration = Duration::from_millis(50);
-/// Lower than the group of any store.
+const POLL_PAUSE: Duration = Duration::from_millis(50);
+/// Lower than the group of any store. A later store has a higher group.
 const NO_STORE: GroupId = GroupId::new(0);
 
+/// What a node knows about other programs on the ports of its door.
 #[derive(Clone)]
 pub(crate) struct Takeover {
-    data: PathBuf,
+    awaits_import: Marker,
+    opened_store: Marker,
     ports: Vec<Port>,
 }
 
 #[derive(Clone)]
 struct Port {
     address: SocketAddr,
-    file: PathBuf,
+    file: Marker,
+    /// Whether `file` was seen to exist. If it could not be written, its absence does not mean that it was removed.
+    has_file: bool,
     /// If the port was taken: the group of the newest store at that time.
     refused_group: Option<GroupId>,
     /// The port was found taken since the node last learnt which store there is. An empty file says the same.
     is_newly_taken: bool,
+    /// The port was taken at the last poll.
+    is_taken_now: bool,
 }
 
 impl Takeover {
     /// Call it with the directory locked, and before other nodes can ask this one.
     pub(crate) fn begin(config: &Config) -> Self {
-        let data = config.data.clone();
-        if !config.services.creates_store || data.join(AWAITS_IMPORT_FILE).exists() {
-            awaited_import::note();
-        }
+        let awaits_import = Marker::new(&config.data, AWAITS_IMPORT_FILE);
+        let opened_store = Marker::new(&config.data, OPENED_STORE_FILE);
+        let is_awaiting = !config.services.creates_store || !awaits_import.is_absent();
+        let opened_group = opened_store.read().as_deref().and_then(parse_group);
+        service_state::update(|it| {
+            it.services.awaits_import = is_awaiting;
+            it.opened_store = opened_group;
+        });
         let release = Deadline::after(RELEASE_TIME);
         let mut ports: Vec<Port> = Vec::new();
         for &address in config.services.etcd.iter().flat_map(|it| &it.listen) {
-            let file = data.join(format!("{PORT_TAKEN_PREFIX}{}", address.port()));
-            let text = fs::read_to_string(&file).ok();
-            while text.is_none() && is_taken(address) && release.pause(LOOK) {}
-            let group: Option<Option<u32>> = text.map(|it| it.trim().parse().ok());
+            let file = Marker::new(
+                &config.data,
+                &format!("{PORT_TAKEN_PREFIX}{}", address.port()),
+            );
+            let group: Option<Option<GroupId>> = file.read().as_deref().map(parse_group);
+            while group.is_none() && is_taken(address) && release.pause(POLL_PAUSE) {}
             ports.push(Port {
                 address,
                 file,
+                has_file: group.is_some(),
+                refused_group: group.map(|it| it.unwrap_or(NO_STORE)),
                 is_newly_taken: group == Some(None),
-                refused_group: group.map(|it| it.map_or(NO_STORE, GroupId::new)),
+                is_taken_now: false,
             });
         }
-        let mut takeover = Self { data, ports };
-        takeover.look_at_ports();
+        let mut takeover = Self {
+            awaits_import,
+            opened_store,
+            ports,
+        };
+        takeover.poll_ports();
         takeover
     }
 
-    /// Call it only while the node has no door.
-    pub(crate) fn look_at_ports(&mut self) {
-        for port in self.ports.iter_mut().filter(|it| is_taken(it.address)) {
-            port.is_newly_taken = true;
-            if port.refused_group.is_none() {
-                awaited_import::note();
-                remember(&self.data.join(AWAITS_IMPORT_FILE), "");
-                remember(&port.file, "");
+    /// Checks which ports are taken, and which files an operator has removed. Call it only while the node has no door.
+    pub(crate) fn poll_ports(&mut self) {
+        for port in &mut self.ports {
+            if port.has_file && port.file.is_absent() {
+                port.clear();
+            }
+            port.is_taken_now = is_taken(port.address);
+            port.is_newly_taken |= port.is_taken_now;
+            if port.is_taken_now && port.refused_group.is_none() {
+                await_import(&self.awaits_import);
+                port.file.write("");
+                port.has_file = !port.file.is_absent();
                 port.refused_group = Some(NO_STORE);
                 let (code, address) = (Code::DoorDown, port.address);
                 tracing::warn!(%code, "another program has {address}, perhaps an etcd: the door waits for its data");
             }
         }
+        self.publish();
     }
 
-    /// Another node awaits an import. This one remembers it too, because the other may lose its disk.
+    /// Records that another node awaits an import. This node remembers it too, because the other may lose its disk.
     pub(crate) fn await_import(&self) {
-        if !awaited_import::is_noted() {
-            awaited_import::note();
-            remember(&self.data.join(AWAITS_IMPORT_FILE), "");
+        if !service_state::current().services.awaits_import {
+            await_import(&self.awaits_import);
         }
     }
 
-    /// The store is missing, or being restored.
+    /// Records that the store is missing, or being restored.
     pub(crate) fn note_no_store(&mut self) {
         self.note_store(NO_STORE);
     }
@@ -96,49 +124,119 @@ impl Takeover {
             port.is_newly_taken = false;
             let newest = port.refused_group.unwrap_or(NO_STORE).max(group);
             port.refused_group = Some(newest);
-            let text = format!("{newest}\n");
-            if fs::read_to_string(&port.file).is_ok_and(|it| it != text) {
-                remember(&port.file, &text);
+            if port
+                .file
+                .read()
+                .is_some_and(|it| parse_group(&it) != Some(newest))
+            {
+                port.file.write(&newest.to_string());
             }
         }
+        self.publish();
     }
 
-    /// The store serves, and the door is about to open. A later store has a higher group.
+    /// Checks that the door may open for the store of this group, and records that it does. `ask_nodes` returns the
+    /// states of the nodes that answer.
     ///
     /// # Errors
-    /// This store may have been there while a port was taken.
-    pub(crate) fn demand_allowed(&mut self, keyspace: &str, group: GroupId) -> Result<(), Failure> {
+    /// The store may have existed while a port was taken: on this node, or on any node if no door has served it yet.
+    pub(crate) fn open_for(
+        &mut self,
+        keyspace: &str,
+        group: GroupId,
+        ask_nodes: impl FnOnce() -> Vec<(NodeId, ServiceState)>,
+    ) -> Result<(), Failure> {
         self.note_store(group);
-        let refuses = |port: &&Port| port.refused_group >= Some(group);
-        if let Some(port) = self.ports.iter().find(refuses) {
-            let (address, file) = (port.address, port.file.display());
+        let refusal = Failure::new(Code::DoorWithoutStore).with("keyspace", keyspace);
+        let replace = "to replace it, back it up, delete it, then: margay restore --from PATH";
+        if let Some(port) = self.ports.iter().find(|it| it.refused_group >= Some(group)) {
+            let (address, file) = (port.address, port.file.path().display());
             let reason = format!(
                 "{address} was taken, perhaps by an etcd, and this store may not have its data"
             );
-            return Err(Failure::new(Code::DoorWithoutStore)
-                .with("keyspace", keyspace)
+            return Err(refusal
                 .with("reason", reason)
                 .remedy("free the port")
-                .remedy(format!(
-                    "to serve this store, remove {file} and restart the node"
-                ))
-                .remedy("to replace it, back it up, delete it, then: margay restore --from PATH"));
+                .remedy(format!("to serve this store, remove {file}"))
+                .remedy(replace));
         }
-        for port in &mut self.ports {
-            if port.refused_group.take().is_some() {
-                // If the file stays, it names an earlier store.
-                let _ = fs::remove_file(&port.file);
+        if service_state::current().opened_store != Some(group) {
+            if let Some(reason) = objection(&ask_nodes(), keyspace, group) {
+                return Err(refusal
+                    .with("reason", reason)
+                    .remedy("free the port on all hosts")
+                    .remedy("to serve this store, remove the file port-taken-PORT from the directory of that node")
+                    .remedy(replace));
             }
+            self.opened_store.write(&group.to_string());
+            service_state::update(|it| it.opened_store = Some(group));
         }
+        for port in self
+            .ports
+            .iter_mut()
+            .filter(|it| it.refused_group.is_some())
+        {
+            // If the file stays, it names an earlier store.
+            port.file.remove();
+            port.clear();
+        }
+        self.publish();
         Ok(())
+    }
+
+    /// Makes the state of the ports visible to the other nodes.
+    fn publish(&self) {
+        let taken = self
+            .ports
+            .iter()
+            .find(|it| it.is_taken_now || it.is_newly_taken);
+        service_state::update(|it| {
+            it.taken_address = taken.map(|port| port.address.to_string());
+            it.refused_store = self
+                .ports
+                .iter()
+                .filter_map(|port| port.refused_group)
+                .max();
+        });
     }
 }
 
-/// A full disk must not keep the replicas from starting.
-fn remember(file: &Path, text: &str) {
-    let sync = |path: &Path| File::open(path)?.sync_all();
-    let written = fs::write(file, text).and_then(|()| file.ancestors().take(2).try_for_each(sync));
-    if let Err(error) = written {
-        tracing::warn!(code = %Code::DirectoryFailed, %error, "cannot create {}", file.display());
+impl Port {
+    /// Forgets that the port was ever taken.
+    const fn clear(&mut self) {
+        self.has_file = false;
+        self.refused_group = None;
+        self.is_newly_taken = false;
     }
+}
+
+fn parse_group(text: &str) -> Option<GroupId> {
+    text.parse().ok().map(GroupId::new)
+}
+
+fn await_import(file: &Marker) {
+    service_state::update(|it| it.services.awaits_import = true);
+    file.write("");
+}
+
+/// Returns why the store of this group must not open for the first time. Returns `None` if nothing speaks against that,
+/// or a door has served the store before.
+fn objection(nodes: &[(NodeId, ServiceState)], keyspace: &str, group: GroupId) -> Option<String> {
+    let is_for_keyspace = |it: &ServiceState| it.door_keyspace.as_deref() == Some(keyspace);
+    // A door that keeps running while its keyspace is replaced serves the new store without a new start.
+    let is_serving = |it: &ServiceState| it.serving_children.iter().any(|verb| verb == "etcd");
+    let has_opened = |it: &ServiceState| {
+        it.opened_store == Some(group) || (is_for_keyspace(it) && is_serving(it))
+    };
+    if nodes.iter().any(|(_, it)| has_opened(it)) {
+        return None;
+    }
+    nodes.iter().find_map(|(node, state)| match &state.taken_address {
+        Some(address) => Some(format!(
+            "another program has {address} on node {node}, perhaps an etcd that still takes writes"
+        )),
+        None => (is_for_keyspace(state) && state.refused_store >= Some(group)).then(|| {
+            format!("the port of the door was taken on node {node}, and this store may not have the data of that etcd")
+        }),
+    })
 }

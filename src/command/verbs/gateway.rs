@@ -1,7 +1,9 @@
 //! `margay gateway`: serves the described machines as JSON over HTTP and WebSockets, until it is asked to stop.
 
-use crate::cluster::{caller_roles, choose, client_failure};
+use super::door_start::connect_when_ready;
+use crate::cluster::{caller_roles, client_failure};
 use crate::local::door::{self, Admission};
+use crate::local::parent_node::ParentNodeOption;
 use crate::local::{heartbeat, logging};
 use crate::terminal::{Console, Globals, Outcome, argument_value, version};
 use clap::Args;
@@ -37,6 +39,9 @@ pub(crate) struct Gateway {
 
     #[command(flatten)]
     admission: Admission,
+
+    #[command(flatten)]
+    node: ParentNodeOption,
 }
 
 /// The options that only a gateway has. `generate systemd --gateway` shares them.
@@ -143,21 +148,22 @@ impl Gateway {
         let tls = self
             .admission
             .followed_certificates(vec![address.to_string()])?;
-        let mut globals = globals.clone();
-        let gateway = choose(console, &mut globals).and_then(|()| {
+        let parent = self.node.parent_node.as_ref();
+        let connect = |globals: &Globals| {
             self.options
-                .connect(&self.admission, tls, &globals, catalog)
-        });
-        if should_stop() {
+                .connect(&self.admission, tls.clone(), globals, catalog)
+        };
+        let Some((gateway, _)) =
+            connect_when_ready(console, globals, parent, &should_stop, connect)?
+        else {
             return Ok(Exit::Done);
-        }
-        let gateway = gateway?;
+        };
         tracing::info!(%address, version = %version(), "serving machines as JSON");
         service_manager::tell_ready(&format!("serving at {address}"));
         gateway
             .serve(
                 listener,
-                heartbeat::beating(globals.parent, || None, should_stop),
+                heartbeat::beating(globals.parent, || None, tls, should_stop),
             )
             .map_err(serve_failure)?;
         tracing::info!("stopped");

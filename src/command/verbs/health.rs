@@ -9,8 +9,10 @@
 //!
 //! With `--wait` it checks until the cluster is healthy or `--timeout` has passed, and then prints the last result.
 //! Each check, including the last one, has its own timeout, so a node that answers is never reported as silent for lack
-//! of time.
+//! of time. A founding takes longer than the default timeout, so without `--timeout` the time in which all endpoints
+//! are still blank does not count, up to a limit.
 
+use crate::cluster::services::mismatch_warnings;
 use crate::cluster::{Overview, Reason, Survey, Warning, rows};
 use crate::terminal::{Console, Globals, Outcome, columns, counted};
 use clap::Args;
@@ -64,7 +66,7 @@ impl Health {
 
     fn overview(&self, console: &Console, globals: &Globals) -> Result<Overview, Failure> {
         let addresses = globals.addresses_with_given_up();
-        let deadline = globals.deadline();
+        let (mut deadline, founding) = (globals.deadline(), Deadline::after(FOUNDING_WAIT));
         let look = if self.wait {
             check_timeout(globals.timeout())
         } else {
@@ -73,14 +75,22 @@ impl Health {
         let mut told = usize::MAX;
         loop {
             let seen = Survey::of(&addresses, Deadline::after(look));
-            let seen = seen.map(|survey| Overview::new(&survey));
-            let is_well = seen.as_ref().is_ok_and(Overview::is_healthy);
+            let seen = seen.map(|survey| (Overview::new(&survey), survey));
+            let is_well = seen.as_ref().is_ok_and(|(it, _)| it.is_healthy());
             // If the endpoints belong to two clusters, waiting does not help.
             let is_refused = matches!(&seen, Err(failure) if failure.code() == Code::Refused);
-            if is_well || is_refused || !self.wait || !deadline.pause(PAUSE) {
-                return seen;
+            let is_blank = matches!(&seen, Err(failure) if failure.code() == Code::NotFormed);
+            if is_blank && globals.timeout.is_none() && founding.left().is_some() {
+                deadline = globals.deadline();
             }
-            let wrong = seen.map_or(0, |overview| overview.health.len());
+            if is_well || is_refused || !self.wait || !deadline.pause(PAUSE) {
+                let (mut overview, survey) = seen?;
+                overview
+                    .warnings
+                    .extend(mismatch_warnings(&survey, globals));
+                return Ok(overview);
+            }
+            let wrong = seen.map_or(0, |(overview, _)| overview.health.len());
             if wrong != told {
                 told = wrong;
                 console.detail(&match wrong {
@@ -91,6 +101,9 @@ impl Health {
         }
     }
 }
+
+/// How long `--wait` waits for blank nodes to found their cluster, which they do after listening for five seconds.
+const FOUNDING_WAIT: Duration = Duration::from_secs(10);
 
 /// The least number of checks with `--wait`, however slow the answers are.
 const LOOKS_MIN: u32 = 4;

@@ -19,6 +19,7 @@ mod check;
 mod config;
 mod debug;
 mod dev;
+mod door_start;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod explain;

@@ -5,6 +5,7 @@
 //!
 //! To add a new fact, change `shard/turn/health/status.rs`, `wire/admin/status.rs` and `command/cluster/overview.rs`.
 
+use crate::cluster::services::mismatch_warnings;
 use crate::cluster::{IoOverview, KeyspaceUsage, NodeUsage, backup_line, last_backups};
 use crate::cluster::{NodeOverview, Overview, SecurityOverview, Survey, TimingOverview, rows};
 use crate::terminal::{Console, Globals, Outcome, Rounds, argument_value, columns, table};
@@ -98,6 +99,7 @@ fn ask_nodes(globals: &Globals) -> Result<(Report, Survey), Failure> {
         io: IoOverview::all(&survey, deadline.share(2)),
     };
     let warnings = report.io.iter().flat_map(|it| it.warnings(&survey));
+    let warnings = warnings.chain(mismatch_warnings(&survey, globals));
     report.overview.warnings.extend(warnings);
     Ok((report, survey))
 }

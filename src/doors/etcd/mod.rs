@@ -15,6 +15,7 @@ mod attendance;
 mod auth;
 mod call;
 mod compaction;
+mod distance;
 mod election;
 mod failure;
 mod lease;

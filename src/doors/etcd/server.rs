@@ -1,6 +1,7 @@
 //! Accepts connections, and runs what a door does besides its calls.
 
 use super::acting::Credential;
+use super::distance::Distance;
 use super::limits::{CONNECTION_STREAMS_MAX, IDLE, SMALL_BYTES_MAX, STALL, STOPPING, WINDOW_BYTES};
 use super::protocol::{Lenient, gather};
 use super::routes::{Connection, Port, Routes};
@@ -54,7 +55,8 @@ impl Door {
     ///
     /// # Errors
     /// `NoKeyspace` unless the keyspace exists, runs `kv` and has one group. Otherwise as the client's `connect`.
-    pub fn connect(settings: Settings) -> Result<Self, ClientError> {
+    pub fn connect(mut settings: Settings) -> Result<Self, ClientError> {
+        settings.distance = Distance::ask(&settings.addresses, settings.timeout);
         let runtime = new_runtime().map_err(|error| settings.not_reached(&error))?;
         let (threads, running) = Threads::start(runtime.handle().clone(), settings.threads)
             .map_err(|error| settings.not_reached(&error))?;

@@ -13,9 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// Renewals leave a silent leader after this time, so that they reach the next one before the shortest lease ends.
-const RENEWAL_SILENCE_NS: u64 = 500_000_000;
-
 /// Asks how the store stands now, and at which entry. Nodes of older versions tell less.
 pub(super) async fn look(session: &Session<Kv>) -> Result<(Situation, Index), ClientError> {
     match session.ask(&Overview, QueryLevel::Linearizable).await {
@@ -42,7 +39,8 @@ impl Contact {
     /// Opens the session for renewals, which also finds out whether the store answers.
     pub(super) async fn open(settings: &Settings, read_at: ReadAt) -> Result<Self, ClientError> {
         let hasty = Options {
-            silence_ns: RENEWAL_SILENCE_NS,
+            silence_ns: u64::try_from(settings.distance.renewal_silence().as_nanos())
+                .unwrap_or(u64::MAX),
             ..Options::default()
         };
         let mut contact = Self::open_with(settings, hasty, read_at).await?;
@@ -55,7 +53,10 @@ impl Contact {
         options: Options,
         read_at: ReadAt,
     ) -> Result<Self, ClientError> {
-        let (addresses, limit) = (&settings.addresses, settings.timeout);
+        let (addresses, limit) = (
+            &settings.addresses,
+            settings.distance.opening_timeout(settings.timeout),
+        );
         let client = match &settings.cluster {
             Some(cluster) => Client::connect_to(cluster, addresses, options, limit).await?,
             None => Client::connect_with(addresses, options, limit).await?,
@@ -75,8 +76,8 @@ impl Contact {
         }
         let cluster = client.driver().refresh_map().await?.cluster;
         Ok(Self {
-            session,
-            client,
+            session: session.within(settings.timeout),
+            client: client.within(settings.timeout),
             cluster,
             first,
             read_at,

@@ -1,6 +1,7 @@
 //! What a door serves, and how.
 
 use super::compaction::Retention;
+use super::distance::Distance;
 use super::limits::RequestLimits;
 use super::threads;
 use crate::Budget;
@@ -55,6 +56,8 @@ pub struct Settings {
     pub node: Option<NodeId>,
     /// With this, the door compacts older history.
     pub retention: Option<Retention>,
+    /// The door fills this in when it connects.
+    pub(super) distance: Distance,
 }
 
 impl Settings {
@@ -82,6 +85,7 @@ impl Settings {
             allows_stale_snapshot: false,
             node: None,
             retention: None,
+            distance: Distance::default(),
         }
     }
 

@@ -75,7 +75,7 @@ impl Store {
         let group = contact.session.group();
         let members = settings
             .node
-            .map(|it| Members::follow(it, endpoints, group));
+            .map(|it| Members::follow(it, endpoints, &settings.keyspace, group));
         let members = members
             .transpose()
             .map_err(|it| settings.not_reached(&it))?;
@@ -299,7 +299,8 @@ impl Store {
                 .collect::<Vec<_>>()
                 .join(",");
         }
-        let found = timeout(LEADERLESS, Contact::open(&settings, ReadAt::Leader)).await;
+        let opening_timeout = settings.distance.opening_timeout(LEADERLESS);
+        let found = timeout(opening_timeout, Contact::open(&settings, ReadAt::Leader)).await;
         let found = opened(found)?;
         if found.cluster != known.cluster && settings.cluster.is_none() {
             return Err(
@@ -320,7 +321,7 @@ impl Store {
         {
             let found = opened(
                 timeout(
-                    LEADERLESS,
+                    opening_timeout,
                     DoorSessions::open(found, &settings, &self.threads),
                 )
                 .await,

@@ -105,7 +105,14 @@ pub(super) async fn compact(
     _: &mut Share,
 ) -> Result<HeaderResponse> {
     let compact = Compact(positive(request.revision).unwrap_or(0));
-    let header = acting.store.header(acting.call(compact).await??);
+    let revision = match acting.call(compact).await? {
+        // A store that was never compacted stands at revision 0 here, but at -1 in etcd, which accepts this request.
+        Err(Refused::Compacted(0)) if request.revision == 0 => {
+            acting.store.look().await?.standing.revision
+        }
+        compacted => compacted?,
+    };
+    let header = acting.store.header(revision);
     Ok(HeaderResponse { header })
 }
 

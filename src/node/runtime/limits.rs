@@ -152,6 +152,14 @@ pub const REASONS_TOLD_MAX: usize = 8;
 /// Longest wait before a peer is dialed again.
 pub const REDIAL_MAX: Duration = Duration::from_secs(1);
 
+/// How long a blank node accepts connections before it may found a cluster: five seconds. It is counted in ticks, so
+/// that a pause of the process does not count.
+///
+/// A member that knows this address needs less time to contact the node. Its pending attempt ends within
+/// [`HANDSHAKE_TIMEOUT`], and the next one begins within twice [`REDIAL_MAX`].
+/// Test: `a_wiped_founder_never_founds_beside_the_nodes_that_joined_it`.
+pub(crate) const FOUNDING_LISTEN_TICKS: u64 = 500;
+
 /// How long a peer must refuse this node before that is logged, if a peer that starts refuses in the same way.
 /// Test: `a_peer_that_refuses_while_it_starts_gets_no_healthy_node_blamed`.
 pub(crate) const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);

@@ -27,6 +27,7 @@ pub mod limits;
 mod mailbox;
 #[doc(hidden)]
 pub mod security;
+pub mod service_state;
 mod slots;
 mod sockets;
 mod uring_refusal;

@@ -41,7 +41,7 @@ use super::places::{NodeReplace, NodeReplaced};
 use super::quorums::{QuorumsReport, QuorumsRequest};
 use super::recovery::{ReplicaRecover, ReplicaRecovered};
 use super::security::{SecurityReport, SecurityRequest};
-use super::services::{Services, ServicesRequest};
+use super::services::{ServiceState, ServiceStateRequest, Services, ServicesRequest};
 use super::sessions::{SessionExpire, SessionListRequest, SessionPage};
 use super::settings::{NodeTiming, SettingsRequest, TimingRequest};
 use super::skip::{GroupSkip, SkipState};
@@ -203,6 +203,7 @@ requests! {
     Io(IoRequest) = Timing -> IoReport, for Cluster;
     Tuning(TuningRequest) = Usage -> TuningReport, for Cluster;
     Services(ServicesRequest) = Diagnosis -> Services, for Cluster;
+    ServiceState(ServiceStateRequest) = Diagnosis -> ServiceState, for Cluster;
     #[cfg(test)]
     Example(Example) = Example -> bool, for Group;
 }

@@ -59,7 +59,16 @@ fn each_change_is_one_revision_that_can_be_read_until_it_is_compacted() {
 
     let at = |revision: u64| json!({"key": a, "revision": revision});
     assert_eq!(door.call("kv/range", &at(2))["kvs"], json!([one]));
-    door.call("kv/compaction", &json!({"revision": 3}));
+    let compact = |revision: i64| json!({"revision": revision});
+    let refuses = |revision| {
+        let words = "etcdserver: mvcc: required revision has been compacted";
+        door.post("kv/compaction", "", &compact(revision).to_string())
+            .demand_refusal(400, 11, words);
+    };
+    refuses(-1);
+    assert_eq!(revision(&door.call("kv/compaction", &compact(0))), 5);
+    door.call("kv/compaction", &compact(3));
+    refuses(0);
     assert_eq!(door.call("kv/range", &at(3))["kvs"], json!([two]));
     for (revision, words) in [(2, "has been compacted"), (6, "is a future revision")] {
         let words = format!("etcdserver: mvcc: required revision {words}");

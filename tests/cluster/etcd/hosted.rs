@@ -59,6 +59,12 @@ fn child_of(node: &Node) -> String {
     })
 }
 
+fn remove_port_file(node: &Node, door: &Http) {
+    let (_, port) = door.address.rsplit_once(':').expect("it has a port");
+    fs::remove_file(node.data().join(format!("port-taken-{port}")))
+        .expect("the node has written it");
+}
+
 /// Waits until `margay health` fails, and gives this as the reason why a door or a gateway is down.
 fn await_outage(cluster: &Cluster, reason: &str) {
     eventually(reason, || {
@@ -258,11 +264,25 @@ fn a_new_door_does_not_take_over_a_port_with_a_store_that_was_there_before() {
     drop(etcd);
     await_outage(&cluster, "may not have its data");
     assert!(doors[1].get("/livez").is_err());
-    cluster.nodes[1].kill();
-    let (_, port) = doors[1].address.rsplit_once(':').unwrap();
-    fs::remove_file(cluster.nodes[1].data().join(format!("port-taken-{port}"))).unwrap();
-    cluster.nodes[1].start();
+    let last = cluster.operator(&["node", "stop-check", "1"]);
+    assert!(
+        String::from_utf8_lossy(&last.stderr).contains("no other node has a door"),
+        "{last:?}"
+    );
+
+    // The taken port of one host does not shut the other door, because the store has served before.
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    doors[0].says("/health", 200, HEALTHY);
+
+    remove_port_file(&cluster.nodes[1], &doors[1]);
     cluster.succeeds(&["health", "--wait"]);
+    assert!(
+        cluster
+            .operator(&["node", "stop-check", "1"])
+            .stderr
+            .is_empty()
+    );
 }
 
 #[test]
@@ -324,4 +344,102 @@ fn a_store_is_compacted_by_age_and_never_created_a_second_time() {
     cluster.nodes[0].start();
     demand_logged(&cluster.nodes[0], "margay restore --from");
     assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
+}
+
+#[test]
+fn an_imported_store_stays_shut_on_all_hosts_while_an_etcd_has_the_port_on_one() {
+    let (mut cluster, doors) = founders(2);
+    let etcd = TcpListener::bind(&doors[1].address).unwrap();
+    cluster.nodes.iter_mut().for_each(Node::start);
+    await_outage(&cluster, "margay restore --from");
+    let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd/snapshots/3.7.db");
+    let restored = cluster.operator(&["restore", "--from", text(&snapshot)]);
+    let warning = String::from_utf8_lossy(&restored.stderr);
+    assert!(
+        restored.status.success() && warning.contains(&doors[1].address),
+        "{restored:?}"
+    );
+    await_outage(
+        &cluster,
+        "on node 2, perhaps an etcd that still takes writes",
+    );
+    await_outage(&cluster, "may not have its data");
+
+    // That etcd may have taken writes after the import, so its end is not enough.
+    drop(etcd);
+    await_outage(&cluster, "was taken on node 2");
+    assert!(doors[0].get("/livez").is_err());
+
+    cluster.succeeds(&["keyspace", "delete", "etcd", "--yes"]);
+    cluster.succeeds(&["restore", "--from", text(&snapshot)]);
+    cluster.succeeds(&["health", "--wait"]);
+}
+
+#[test]
+fn a_new_file_creates_no_second_store_and_health_fails_while_doors_differ() {
+    let (mut cluster, doors) = founders(2);
+    for node in &mut cluster.nodes {
+        node.add_setting("etcd.options=--keyspace k8s");
+        node.start();
+    }
+    cluster.succeeds(&["health", "--wait"]);
+    assert_eq!(members(&doors[0]).len(), 2);
+
+    // Not even new files on all hosts, within their time, make this a founding.
+    for node in &mut cluster.nodes {
+        node.kill();
+        node.add_setting("etcd.options=");
+    }
+    cluster.nodes.iter_mut().for_each(Node::start);
+    for node in &cluster.nodes {
+        demand_logged(node, "the cluster is not being founded");
+    }
+    assert!(!cluster.succeeds(&["keyspace", "list"]).contains("etcd"));
+
+    cluster.nodes[0].kill();
+    cluster.nodes[0].add_setting("etcd.options=--keyspace k8s");
+    cluster.nodes[0].start();
+    cluster.succeeds(&["keyspace", "create", "etcd", "--machine", "kv"]);
+    for door in &doors {
+        assert_eq!(members(door).len(), 1);
+    }
+    let health = cluster.operator(&["health"]);
+    let said = String::from_utf8_lossy(&health.stdout);
+    assert_eq!(health.status.code(), Some(10));
+    assert!(
+        ["M265", "`etcd` at node 2", "`k8s` at node 1"]
+            .iter()
+            .all(|it| said.contains(it)),
+        "{said}"
+    );
+}
+
+#[test]
+fn founders_whose_doors_name_different_keyspaces_create_none_until_they_agree() {
+    let (mut cluster, _doors) = founders(2);
+    cluster.nodes[0].add_setting("etcd.options=--keyspace k8s");
+    cluster.nodes.iter_mut().for_each(Node::start);
+    for node in &cluster.nodes {
+        demand_logged(node, "do not agree on its name");
+    }
+    assert!(!cluster.succeeds(&["keyspace", "list"]).contains(" kv "));
+    cluster.nodes[1].kill();
+    cluster.nodes[1].add_setting("etcd.options=--keyspace k8s");
+    cluster.nodes[1].start();
+    cluster.succeeds(&["health", "--wait"]);
+}
+
+#[test]
+fn a_door_follows_its_node_to_a_new_address() {
+    let (mut cluster, doors) = founders(3);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[2].kill();
+    cluster.nodes[2].change_port();
+    cluster.nodes[2].start();
+    doors[2].says("/livez", 200, "");
+    cluster.succeeds(&["node", "move", "3", &cluster.nodes[2].address()]);
+    demand_logged(&cluster.nodes[2], "this node has a new address");
+    cluster.succeeds(&["health", "--wait"]);
+    doors[2].says("/health", 200, HEALTHY);
 }

@@ -115,6 +115,15 @@ fn a_full_store_has_an_alarm_until_its_quota_is_raised() {
 
     let lowering = door_with(&cluster, &["--quota-backend-bytes", "100000"]);
     assert_eq!(revision(&lowering.call("kv/put", &put("c"))), 4);
+
+    // The flag does not undo an operator's choice, not even one that equals the default.
+    cluster.succeeds(&["keyspace", "alter", "etcd", "--options", "bytes_max=2GiB"]);
+    door_with(&cluster, &["--quota-backend-bytes", "1GiB"]).stop();
+    assert!(
+        cluster
+            .succeeds(&["keyspace", "show", "etcd"])
+            .contains(" bytes_max=2GiB")
+    );
 }
 
 /// Without a reserve, the expiry took the node past its limit at each replay, and the keyspace never served again.

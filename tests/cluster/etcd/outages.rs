@@ -220,3 +220,25 @@ fn a_call_ends_at_its_deadline_and_a_door_that_stops_tells_its_streams() {
         Err((14, "etcdserver: server stopped".to_owned()))
     );
 }
+
+#[test]
+fn a_standalone_door_and_a_gateway_wait_for_nodes_that_start_with_them() {
+    let mut cluster = crate::harness::Cluster::founders(1);
+    let door = Door::spawn(&cluster, &cluster.endpoints(), &[]);
+    let (http, parent) = (crate::harness::Http::draw(), std::process::id().to_string());
+    let mut command =
+        crate::harness::margay(&["--parent", &parent, "gateway", "--listen", &http.address]);
+    command.args(["-e", &cluster.endpoints()[0]]);
+    let gateway = crate::harness::Verb::of(&cluster, command);
+    let stopped = Door::spawn(&cluster, &cluster.endpoints(), &[]);
+    for process in [&door.process, &gateway, &stopped.process] {
+        process.says("waiting for the cluster");
+    }
+    stopped.stop();
+    Door::spawn(&cluster, &cluster.endpoints(), &["--timeout", "1s"])
+        .process
+        .demand_exit(4);
+    cluster.nodes[0].start();
+    door.http.says("/health", 200, r#""health":"true""#);
+    http.says("/health", 200, "");
+}

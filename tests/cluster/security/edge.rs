@@ -432,3 +432,47 @@ fn a_door_and_a_gateway_with_the_key_of_their_node_give_callers_only_their_own_r
         "{refused:?}"
     );
 }
+
+#[test]
+fn the_certificate_of_a_door_counts_for_its_node_and_a_bad_one_keeps_only_the_door_down() {
+    let mut cluster = Cluster::founders(1);
+    let (certs, http) = (Certs::new(&cluster, "certs"), Http::draw());
+    let authority =
+        Authority::read(certs.file("ca.crt").as_ref(), certs.file("ca.key").as_ref()).unwrap();
+    let issue = |until_seconds: u64| {
+        let issued = authority
+            .client("door", &["127.0.0.1".to_owned()], 1..=until_seconds)
+            .unwrap();
+        certs.write("server.crt", &issued.certificate_pem);
+        certs.write("server.key", &issued.key_pem);
+    };
+    issue(unix_seconds() + 86_400);
+    let [certificate, key] = ["server.crt", "server.key"].map(|it| certs.file(it));
+    cluster.nodes[0].add_setting(&format!("etcd.listen={}", http.address));
+    cluster.nodes[0].add_setting(&format!(
+        "etcd.options=--cert-file {certificate} --key-file {key}"
+    ));
+    certs.start(&mut cluster.nodes[0], "required", "node");
+    certs.demand_said(
+        &cluster,
+        "health",
+        "in `margay etcd`: the certificate of door expires on",
+    );
+    certs.exits(&cluster, (ADMIN, "health"), 10);
+    certs.demand_said(&cluster, "status", "at the door or gateway of node 1");
+
+    issue(2);
+    certs.demand_said(&cluster, "health", "M273");
+    for problem in ["has expired", "No such file"] {
+        certs.start(&mut cluster.nodes[0], "required", "node");
+        assert!(
+            certs
+                .demand_said(&cluster, "health", problem)
+                .contains("M264")
+        );
+        certs.administer(&cluster, "kv put etcd replica serves");
+        let _ = std::fs::remove_file(&certificate);
+    }
+    issue(unix_seconds() + 90 * 86_400);
+    certs.administer(&cluster, "health --wait");
+}

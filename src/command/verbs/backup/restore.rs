@@ -15,6 +15,7 @@ use super::pace::{self, Pace};
 use super::plan::{self, Found};
 use super::source::Source;
 use super::stream;
+use crate::cluster::services::taken_port_warning;
 use crate::cluster::{MachineOffers, Needs, Usage};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, rough_size};
 use crate::verbs::keyspace::{alter_restored, check_options};
@@ -193,6 +194,10 @@ impl Restore {
         demand_room(new.clone(), &nodes.map)?;
         if let Some(job) = new.find(is_foreign).filter(|_| self.above.is_none()) {
             console.warn(&above::warning(&job.found.cluster));
+        }
+        let names: Vec<&str> = jobs.iter().map(|it| &*it.request.asked.name).collect();
+        if let Some(warning) = taken_port_warning(&nodes.map, &names, globals.deadline()) {
+            console.warn(&warning);
         }
         pace.catch_signals();
         let mut keyspaces = Vec::new();

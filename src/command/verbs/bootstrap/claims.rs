@@ -13,9 +13,9 @@
 
 use super::candidate::{Candidate, insist};
 use super::conflict::{Rival, conflict};
-use crate::cluster::{Named, operator_failure};
+use crate::cluster::{Named, at_once, operator_failure};
 use crate::terminal::refused;
-use margay_client::operator::{Claim, Claimed, Deadline, OperatorError, PAUSE, ask};
+use margay_client::operator::{Claim, Claimed, Deadline, OperatorError, PAUSE};
 use margay_engine::codes::{Code, Failure};
 use margay_wire::Refusal;
 use margay_wire::genesis::Genesis;
@@ -58,10 +58,9 @@ pub(super) fn let_go(candidates: &[Candidate<'_>], genesis: &Genesis) {
         genesis: genesis.encode(),
         hold_ms: 0,
     };
-    for candidate in candidates {
-        let endpoint = candidate.endpoint.to_string();
-        let _ = ask(&endpoint, &request, Deadline::after(LET_GO));
-    }
+    at_once(candidates, |it| {
+        drop(it.line().ask(&request, Deadline::after(LET_GO)))
+    });
 }
 
 /// Claims each node once. `Some` is the error about another attempt that has a node at the moment.
@@ -78,7 +77,8 @@ fn claim_each(
         let endpoint = candidate.endpoint;
         let refused =
             |reason: String, remedy: &str| refused::node(endpoint).because(reason).remedy(remedy);
-        match insist(endpoint, &request, deadline) {
+        let answer = insist(&mut candidate.line(), &request, deadline);
+        match answer {
             Ok(Claimed::Yours) => {}
             Ok(Claimed::Busy { cluster, name }) => {
                 let busy = Failure::new(Code::TimedOut)

@@ -3,23 +3,30 @@
 //! Empty disks look the same on the first day and after failed mounts. So the permission to found is a time in the
 //! settings, and every listed node must give it. All nodes run the same attempt side by side, so any of them can finish
 //! it, also after that time.
+//!
+//! The list names only the first nodes. If those lose their disks before that time, the nodes that joined later still
+//! hold the cluster, and a second one must not be founded beside it. Those members keep dialling the addresses of their
+//! peers. So every listed node must also have listened for some seconds without being contacted by a member.
 
-use super::candidate::{Candidate, insist};
-use super::{Bootstrap, demand_blank_or_same};
+use super::candidate::Candidate;
+use super::{Bootstrap, claim_and_form, demand_blank_or_same, require_distinct};
+use crate::cluster::service_state::ask_service_state;
 use crate::cluster::{Named, at_once, operator_failure};
 use crate::terminal::{Console, argument_value, refused};
 use margay_client::operator::{Deadline, node_info};
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::FoundingConfig;
 use margay_types::Incarnation;
-use margay_wire::admin::{Formation, ServicesRequest};
+use margay_wire::admin::{Formation, MapNode, MapRequest, ServiceState};
 use std::time::Duration;
 
 /// A later time would be a permission that never ends.
 const AHEAD_SECONDS_MAX: u64 = 24 * 60 * 60;
 pub(in crate::verbs) const FAR_AHEAD: &str = "`cluster.found_until` is more than a day ahead";
-const ATTEMPT_TIME: Duration = Duration::from_secs(5);
-const LOOK_TIME: Duration = Duration::from_secs(1);
+/// The timeout of a step that asks all nodes in parallel. Such a step takes at most seven round trips, with TLS.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for claiming and forming, which take a round trip each for every node, grows by this much with each node.
+const FORMING_TIME_PER_NODE: Duration = Duration::from_secs(1);
 
 /// Checks that this value of `cluster.found_until` permits a founding now.
 ///
@@ -60,7 +67,8 @@ impl Founder {
         Ok(Self { bootstrap, nodes })
     }
 
-    /// Tries once, for the blank node with this incarnation.
+    /// Tries once to found the cluster, on behalf of the blank node with the incarnation `own`. Also returns `Ok` while
+    /// a node is still listening for members, because that is part of every founding.
     ///
     /// # Errors
     /// What the founding waits for.
@@ -69,36 +77,52 @@ impl Founder {
         console: &Console,
         own: Incarnation,
     ) -> Result<(), Failure> {
-        let (bootstrap, deadline) = (&self.bootstrap, Deadline::after(ATTEMPT_TIME));
-        let candidates = bootstrap.candidates(console, deadline);
-        let candidates = candidates.map_err(|it| self.with_known_cluster(it))?;
+        let answers = self
+            .bootstrap
+            .find_candidates(Deadline::after(STEP_TIMEOUT));
+        let is_member = |it: &&Candidate<'_>| it.info.formation != Formation::Blank;
+        let member = answers.iter().flatten().find(is_member);
+        let has_begun = member.is_some();
+        // This comes before the errors of silent nodes, which may have left that cluster long ago.
+        member.map_or(Ok(()), |it| require_place_beside(it, own))?;
+        let candidates = require_distinct(console, answers)?;
         if !candidates.iter().any(|it| it.info.incarnation == own) {
-            return Err(
-                refused::because("this node is not among `cluster.nodes`").remedy(
-                    "correct the list, or add the node to the cluster: margay node join HOST",
-                ),
-            );
+            return Err(refused::because("this node is not among `cluster.nodes`")
+                .remedy("correct the list, or once the cluster exists: margay node join HOST"));
         }
-        let genesis = bootstrap.genesis(&candidates)?;
-        let other = "if this node never was a member, and that cluster is yours: margay node join";
-        demand_blank_or_same(&candidates, &genesis).map_err(|it| it.remedy(other))?;
-        if candidates
-            .iter()
-            .all(|it| it.info.formation == Formation::Blank)
-        {
-            (candidates.iter()).try_for_each(|it| self.demand_consent(it, deadline))?;
+        let genesis = self.bootstrap.genesis(&candidates)?;
+        demand_blank_or_same(&candidates, &genesis)?;
+        if !has_begun {
+            let deadline = Deadline::after(STEP_TIMEOUT);
+            let states = at_once(&candidates, |it| self.ask_for_consent(it, deadline));
+            let states: Vec<ServiceState> = states.into_iter().collect::<Result<_, _>>()?;
+            if !states.iter().all(|it| it.has_listened) {
+                return Ok(());
+            }
         }
-        bootstrap
-            .form_of(console, candidates, genesis, deadline)
-            .map(drop)
+        let nodes = u32::try_from(candidates.len()).unwrap_or(u32::MAX);
+        let deadline = Deadline::after(STEP_TIMEOUT + FORMING_TIME_PER_NODE * nodes);
+        claim_and_form(console, candidates, &genesis, deadline)
     }
 
-    fn demand_consent(&self, candidate: &Candidate<'_>, deadline: Deadline) -> Result<(), Failure> {
-        let told = insist(candidate.endpoint, &ServicesRequest::default(), deadline)
-            .map_err(|error| operator_failure(error, Named::WithNodes))?;
-        let node = refused::node(candidate.endpoint);
-        if (&told.cluster_name, &told.founders) != (&self.bootstrap.name, &self.nodes) {
-            let (name, nodes) = (told.cluster_name, told.founders.join(","));
+    /// Returns the state of a blank node that agrees to this founding.
+    fn ask_for_consent(
+        &self,
+        candidate: &Candidate<'_>,
+        deadline: Deadline,
+    ) -> Result<ServiceState, Failure> {
+        let state = ask_service_state(&mut candidate.line(), deadline);
+        let state = state.map_err(|error| operator_failure(error, Named::WithNodes))?;
+        let (node, settings) = (refused::node(candidate.endpoint), &state.services);
+        if let Some(cluster) = &state.contacted_by {
+            return Err(node
+                .because(format!("a member of cluster {cluster} has contacted it, so a cluster exists already"))
+                .remedy("mount its disk")
+                .remedy("if that is lost, ask a member: margay node replace, or margay node join if the node had left")
+                .remedy("only if you want a second, empty cluster: margay bootstrap"));
+        }
+        if (&settings.cluster_name, &settings.founders) != (&self.bootstrap.name, &self.nodes) {
+            let (name, nodes) = (&settings.cluster_name, settings.founders.join(","));
             return Err(node
                 .because(format!(
                     "it has `cluster.name` \"{name}\" and `cluster.nodes` \"{nodes}\""
@@ -107,31 +131,52 @@ impl Founder {
                     "give all nodes the same name and list, in the same order, and restart them",
                 ));
         }
-        demand_open(told.found_until_seconds).map_err(|reason| {
+        demand_open(settings.found_until_seconds).map_err(|reason| {
             node.because(reason).remedy(
                 "if the cluster has existed, mount its disks; for a new one: margay bootstrap",
             )
-        })
+        })?;
+        Ok(state)
     }
+}
 
-    /// While a node is down, a member among the others still shows that this one may have lost its disk.
-    fn with_known_cluster(&self, failure: Failure) -> Failure {
-        let is_member = |address: &String| {
-            node_info(address, LOOK_TIME).is_ok_and(|it| it.formation != Formation::Blank)
-        };
-        match at_once(&self.nodes, is_member).contains(&true) {
-            true => Failure::new(Code::NodeNotBlank)
-                .with(
-                    "reason",
-                    format!(
-                        "a cluster exists, and one of its nodes is missing: {}",
-                        failure.known()
-                    ),
-                )
-                .remedy(
-                    "start that node; if this one has lost its data for good: margay node replace",
-                ),
-            false => failure,
-        }
+/// Checks that the cluster of `member` counts the node with the incarnation `own`, as it does while its founding is
+/// unfinished. Passes if the member has no map yet; the comparison of the genesis then decides.
+///
+/// # Errors
+/// The cluster exists without this node. The remedy names the command that takes the node in.
+fn require_place_beside(member: &Candidate<'_>, own: Incarnation) -> Result<(), Failure> {
+    let map = member
+        .line()
+        .ask(&MapRequest, Deadline::after(STEP_TIMEOUT));
+    let (Ok(map), Formation::Member { cluster, name, .. }) = (map, &member.info.formation) else {
+        return Ok(());
+    };
+    if map.nodes.iter().any(|it| it.incarnation == own) {
+        return Ok(());
     }
+    let leads_here = at_once(&map.nodes, |node: &MapNode| {
+        node_info(&node.address, STEP_TIMEOUT).is_ok_and(|it| it.incarnation == own)
+    });
+    let former = map
+        .nodes
+        .iter()
+        .zip(leads_here)
+        .find_map(|(node, is_here)| is_here.then_some(node));
+    let endpoint = member.endpoint;
+    let failure = Failure::new(Code::NodeNotBlank)
+        .with("node", endpoint)
+        .with("cluster", format!("{name} {cluster}"));
+    Err(match former {
+        Some(MapNode { node, address, .. }) => failure
+            .with("reason", format!("{address} is blank, and was node {node} of {name}"))
+            .remedy(format!(
+                "if its data is lost for good: margay node replace {node} {address} --endpoints {endpoint}"
+            ))
+            .remedy("else start it with its own data directory"),
+        None => failure
+            .with("reason", "no address of that cluster leads to this node")
+            .remedy(format!("to add it: margay node join HOST --endpoints {endpoint}"))
+            .remedy("if it takes the place of a lost node: margay node replace"),
+    })
 }

@@ -16,14 +16,14 @@ mod claims;
 mod conflict;
 pub(super) mod founder;
 
-use crate::cluster::{Named, attempts, demand_one_machine, node_at, operator_failure};
+use crate::cluster::{Named, at_once, attempts, demand_one_machine, node_at, operator_failure};
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
 use candidate::{Candidate, insist};
 use claims::{claim, let_go};
 use clap::Args;
 use conflict::{Rival, conflict};
 use margay_client::input::Endpoint;
-use margay_client::operator::{Deadline, OperatorError, PAUSE, ask, newest_rules};
+use margay_client::operator::{Deadline, Line, OperatorError, PAUSE, ask};
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{ClusterId, GroupId, NodeId, Rules};
 use margay_wire::admin::{
@@ -35,6 +35,9 @@ use std::time::Duration;
 
 /// The longest first start of a node, on a slow disk.
 const FIRST_START_TIME: Duration = Duration::from_mins(2);
+
+/// A bootstrap takes at most this many times as long as a request on a new connection, for each of its nodes.
+const REQUEST_TIMES_PER_NODE: u32 = 4;
 
 /// Form a cluster from new nodes that are running
 #[derive(Args, Debug)]
@@ -101,7 +104,7 @@ impl Bootstrap {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let deadline = match globals.timeout {
             Some(_) => globals.deadline(),
-            None => self.patience(console, globals.deadline()),
+            None => self.default_deadline(console, globals.deadline()),
         };
         let formed = self.form(console, deadline)?;
         report(console, &formed, deadline);
@@ -124,46 +127,37 @@ impl Bootstrap {
     /// The node that prevents it, and why. Or that there is no leader yet. It is safe to repeat.
     pub(super) fn form(&self, console: &Console, deadline: Deadline) -> Result<Formed, Failure> {
         self.demand_names_of_nodes()?;
-        let candidates = self.candidates(console, deadline)?;
+        let candidates = require_distinct(console, self.find_candidates(deadline))?;
         let genesis = self.genesis(&candidates)?;
         demand_blank_or_same(&candidates, &genesis)?;
-        self.form_of(console, candidates, genesis, deadline)
-    }
-
-    /// The steps that change the nodes, which were blank or had this genesis a moment ago.
-    fn form_of(
-        &self,
-        console: &Console,
-        mut candidates: Vec<Candidate<'_>>,
-        genesis: Genesis,
-        deadline: Deadline,
-    ) -> Result<Formed, Failure> {
-        let cluster = genesis.cluster_id();
-        // All attempts must claim nodes in the same order, which is by incarnation.
-        candidates.sort_by_key(|candidate| candidate.info.incarnation);
-        let forming = claim(&candidates, &genesis, deadline)?;
-        if let Err(failure) = form_all(console, &mut candidates, &genesis, forming) {
-            let_go(&candidates, &genesis);
-            return Err(failure);
-        }
-        let leader = self.wait_for_leader(cluster, deadline)?;
+        claim_and_form(console, candidates, &genesis, deadline)?;
+        let leader = self.wait_for_leader(genesis.cluster_id(), deadline)?;
         Ok(Formed { genesis, leader })
     }
 
-    /// At its first start, a node creates its logs before it answers. Returns the deadline for all further steps, which
-    /// is later if a node does not answer yet.
-    fn patience(&self, console: &Console, deadline: Deadline) -> Deadline {
-        let patience = Deadline::after(FIRST_START_TIME);
-        for endpoint in &self.nodes {
-            let asked = insist(endpoint, &NodeInfoRequest, deadline);
-            if let Err(OperatorError::TimedOut { .. }) = asked {
+    /// Returns the deadline of a bootstrap without `--timeout`. It is later than `usual` if the nodes are far away, or
+    /// if one of them is still creating its logs, which a node does at its first start before it answers.
+    fn default_deadline(&self, console: &Console, usual: Deadline) -> Deadline {
+        let first_start = Deadline::after(FIRST_START_TIME);
+        let answers = at_once(&self.nodes, |endpoint: &Endpoint| {
+            insist(&mut Line::to(endpoint.to_string()), &NodeInfoRequest, usual)
+        });
+        for (endpoint, answer) in self.nodes.iter().zip(&answers) {
+            if let Err(OperatorError::TimedOut { .. }) = answer {
                 console.note(&format!(
                     "{endpoint} does not answer yet: at its first start, a node creates its logs before it answers"
                 ));
-                return patience;
+                return first_start;
             }
         }
-        deadline
+        let nodes = u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
+        let needed = usual
+            .elapsed()
+            .saturating_mul(nodes.saturating_mul(REQUEST_TIMES_PER_NODE));
+        match answers.iter().all(Result::is_ok) && usual.left() < Some(needed) {
+            true => first_start.at_most(needed),
+            false => usual,
+        }
     }
 
     /// # Errors
@@ -180,37 +174,10 @@ impl Bootstrap {
         }
     }
 
-    fn candidates(
-        &self,
-        console: &Console,
-        deadline: Deadline,
-    ) -> Result<Vec<Candidate<'_>>, Failure> {
-        let mut candidates: Vec<Candidate<'_>> = Vec::new();
-        for endpoint in &self.nodes {
-            let info = insist(endpoint, &NodeInfoRequest, deadline)
-                .map_err(|error| operator_failure(error, Named::WithNodes))?;
-            let newest = newest_rules(&endpoint.to_string(), deadline)
-                .map_err(|error| operator_failure(error, Named::WithNodes))?;
-            console.detail(&format!(
-                "{endpoint} is node incarnation {}",
-                info.incarnation
-            ));
-            let twin = candidates
-                .iter()
-                .find(|known| known.info.incarnation == info.incarnation);
-            if let Some(twin) = twin {
-                return Err(Failure::new(Code::DuplicateNode)
-                    .with("node", format!("{} and {endpoint}", twin.endpoint))
-                    .with("both are", format!("node incarnation {}", info.incarnation))
-                    .remedy("name each node once; a copied data directory is not a second node"));
-            }
-            candidates.push(Candidate {
-                endpoint,
-                info,
-                newest,
-            });
-        }
-        Ok(candidates)
+    /// Asks all nodes in parallel for their identities. The results are in the order of the list.
+    fn find_candidates(&self, deadline: Deadline) -> Vec<Result<Candidate<'_>, Failure>> {
+        let endpoints: Vec<&Endpoint> = self.nodes.iter().collect();
+        at_once(&endpoints, |it| Candidate::find(it, deadline))
     }
 
     fn genesis(&self, candidates: &[Candidate<'_>]) -> Result<Genesis, Failure> {
@@ -247,6 +214,44 @@ impl Bootstrap {
             .with("cluster", format!("{} {cluster}", self.name))
             .remedy("check that the nodes can reach each other, and repeat exactly this command"))
     }
+}
+
+/// Returns the candidates if all have answered, and no two of them are the same node.
+fn require_distinct<'a>(
+    console: &Console,
+    answers: Vec<Result<Candidate<'a>, Failure>>,
+) -> Result<Vec<Candidate<'a>>, Failure> {
+    let mut candidates: Vec<Candidate<'_>> = Vec::new();
+    for candidate in answers {
+        let candidate = candidate?;
+        let (endpoint, incarnation) = (candidate.endpoint, candidate.info.incarnation);
+        console.detail(&format!("{endpoint} is node incarnation {incarnation}"));
+        if let Some(twin) = candidates
+            .iter()
+            .find(|it| it.info.incarnation == incarnation)
+        {
+            return Err(Failure::new(Code::DuplicateNode)
+                .with("node", format!("{} and {endpoint}", twin.endpoint))
+                .with("both are", format!("node incarnation {incarnation}"))
+                .remedy("name each node once; a copied data directory is not a second node"));
+        }
+        candidates.push(candidate);
+    }
+    Ok(candidates)
+}
+
+/// Runs the steps that change the nodes, which were blank or had this genesis a moment ago.
+fn claim_and_form(
+    console: &Console,
+    mut candidates: Vec<Candidate<'_>>,
+    genesis: &Genesis,
+    deadline: Deadline,
+) -> Result<(), Failure> {
+    // All attempts must claim nodes in the same order, which is by incarnation.
+    candidates.sort_by_key(|candidate| candidate.info.incarnation);
+    let forming = claim(&candidates, genesis, deadline)?;
+    form_all(console, &mut candidates, genesis, forming)
+        .inspect_err(|_| let_go(&candidates, genesis))
 }
 
 /// The newest rules that all nodes support. If some nodes already belong to an unfinished attempt, its rules are kept.
@@ -318,7 +323,7 @@ fn form(
         genesis: genesis.encode(),
     };
     let endpoint = candidates[at].endpoint;
-    let answer = insist(endpoint, &request, deadline)
+    let answer = insist(&mut candidates[at].line(), &request, deadline)
         .map_err(|error| operator_failure(error, Named::WithNodes))?;
     match answer {
         BootstrapAnswer::Formed | BootstrapAnswer::SameAttempt => Ok(()),

@@ -15,7 +15,7 @@ use crate::local::identity::{self, made_for};
 use crate::local::ownership;
 use crate::local::settings::{self, SettingOptions};
 use crate::terminal::{Console, Globals, table};
-use crate::verbs::run::services::Services;
+use crate::verbs::run::{cluster_name, services::Services};
 use clap::Args;
 use margay_engine::codes::{Code, Exit, program};
 use margay_node::config::{Config, Layers, Problem, SETTINGS, Source, Subject};
@@ -77,7 +77,11 @@ impl CheckConfig {
             .as_ref()
             .ok()
             .and_then(|config| ownership::warning(&config.data));
-        for (code, text) in settings::warnings(&layers).chain(owner).chain(
+        let name = found
+            .as_ref()
+            .ok()
+            .and_then(|it| cluster_name::warning(&it.data, cluster_name::configured(&layers)));
+        for (code, text) in settings::warnings(&layers).chain(owner).chain(name).chain(
             found
                 .iter()
                 .filter(|it| it.security.is_some())
@@ -140,7 +144,9 @@ fn home(config: &Config, layers: &Layers) -> Option<Problem> {
 
 /// Why the cluster could never be founded, or the door or the gateway could never start.
 fn services(config: &Config, layers: &Layers) -> Option<Problem> {
-    let failure = Services::plan(config).err()?;
+    let failure = Services::plan(config)
+        .and_then(|it| it.check_certificates())
+        .err()?;
     let named = failure.facts().find(|(key, _)| *key == "setting");
     let key = named
         .map(|it| it.1)

@@ -7,12 +7,14 @@
 //! The address comes first, so that a door that cannot listen creates nothing.
 
 pub(super) mod options;
+mod quota;
 pub(super) mod store;
 
-use crate::cluster::{caller_roles, choose, client_failure};
+use super::door_start::connect_when_ready;
+use crate::cluster::{caller_roles, client_failure};
+use crate::local::parent_node::ParentNodeOption;
 use crate::local::{door, heartbeat, logging};
 use crate::terminal::{Console, Globals, Outcome, version};
-use crate::verbs::keyspace::alter_options;
 use clap::Args;
 use margay_client::ClientError;
 use margay_client::operator::PAUSE;
@@ -42,6 +44,9 @@ Examples:
 pub(crate) struct Etcd {
     #[command(flatten)]
     options: DoorOptions,
+
+    #[command(flatten)]
+    node: ParentNodeOption,
 }
 
 impl Etcd {
@@ -64,13 +69,14 @@ impl Etcd {
                 .chain([address.to_string()])
                 .collect(),
         )?;
-        let mut globals = globals.clone();
-        let door = choose(console, &mut globals)
-            .and_then(|()| open(&self.options, tls.as_ref(), &globals));
-        if should_stop() {
+        let parent = self.node.parent_node.as_ref();
+        let connect = |globals: &Globals| open(&self.options, tls.as_ref(), globals);
+        let Some((mut door, globals)) =
+            connect_when_ready(console, globals, parent, &should_stop, connect)?
+        else {
             return Ok(Exit::Done);
-        }
-        let (mut door, keyspace) = (door?, self.options.keyspace());
+        };
+        let keyspace = self.options.keyspace();
         listeners
             .into_iter()
             .for_each(|(it, _)| door.listen_also(it));
@@ -78,25 +84,12 @@ impl Etcd {
             .into_iter()
             .for_each(|(it, _)| door.listen_for_metrics(it));
         // As for etcd, 0 asks for nothing.
-        let quota_bytes = self.options.quota_backend_bytes;
-        if let Some(bytes) = quota_bytes.filter(|it| *it > 0 && leaves_room(&door, *it)) {
-            let options = [format!("bytes_max={bytes}").into()];
-            let changes = alter_options(console, &globals, catalog, keyspace, &options).map_err(|it| {
-                it.remedy(format!(
-                    "or drop the flag, and run: margay keyspace alter {keyspace} --options bytes_max={bytes}"
-                ))
-            })?;
-            if changes > 0 {
-                tracing::info!(
-                    keyspace,
-                    bytes,
-                    "the keyspace has the limit of --quota-backend-bytes now"
-                );
-            }
+        if let Some(bytes) = self.options.quota_backend_bytes.filter(|it| *it > 0) {
+            quota::apply(console, &globals, catalog, (&door, keyspace), bytes)?;
         }
         tracing::info!(%address, keyspace, version = %version(), "serving the API of etcd");
         service_manager::tell_ready(&format!("serving keyspace {keyspace} at {address}"));
-        let should_stop = heartbeat::beating(globals.parent, door.outage(), should_stop);
+        let should_stop = heartbeat::beating(globals.parent, door.outage(), tls, should_stop);
         door.serve(listener, should_stop).map_err(serve_failure)?;
         tracing::info!("stopped");
         Ok(Exit::Done)
@@ -116,24 +109,6 @@ fn warn_of_variables() {
         let advice = program::commands("`margay generate config --from-etcd FILE` translates them");
         tracing::warn!(code = %Code::DoubtfulValue, "these variables of etcd are ignored: {names}; {advice}");
     }
-}
-
-/// Small keys count several times as much here as in etcd's file, so the quota that etcd had may stop all puts.
-fn leaves_room(door: &Door, quota_bytes: u64) -> bool {
-    let Some((store_bytes, limit_bytes)) = door.size_and_limit_bytes() else {
-        tracing::warn!("--quota-backend-bytes needs a leader, so the limit stays");
-        return false;
-    };
-    let leaves_room = quota_bytes >= limit_bytes.min(store_bytes + store_bytes / 4);
-    if !leaves_room {
-        tracing::warn!(
-            quota_bytes,
-            store_bytes,
-            limit_bytes,
-            "--quota-backend-bytes would leave no room for puts, so the limit stays: raise or drop the flag"
-        );
-    }
-    leaves_room
 }
 
 /// Connects a door to its keyspace, which is created if it is missing.

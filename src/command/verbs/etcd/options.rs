@@ -60,7 +60,7 @@ pub(crate) struct DoorOptions {
     #[arg(long, value_name = "SIZE", value_parser = request_bytes)]
     pub(super) max_request_bytes: Option<u32>,
 
-    /// Set the limit of the keyspace at the start [default: leave it]
+    /// Raise the limit of the keyspace at the start [default: leave it]
     #[arg(long, value_name = "SIZE", value_parser = margay_client::input::size)]
     pub(crate) quota_backend_bytes: Option<u64>,
 

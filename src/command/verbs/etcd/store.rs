@@ -1,12 +1,14 @@
 //! Finds the keyspace of a door, and creates it if it is missing.
 
-use crate::cluster::{MachineOffers, at_once, endpoint_failure, groups_being_restored, read_map};
+use crate::cluster::service_state::service_states;
+use crate::cluster::services::door_disagreement;
+use crate::cluster::{MachineOffers, endpoint_failure, groups_being_restored, read_map};
 use crate::local::takeover::Takeover;
 use crate::terminal::{Globals, counted, refused};
-use margay_client::operator::{Deadline, ask, keyspace_create, keyspace_list};
+use margay_client::operator::{Deadline, keyspace_create, keyspace_list};
 use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{
-    Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Map, MapNode, ServicesRequest,
+    Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Map, MapNode,
 };
 
 /// The machine that has etcd's model of data.
@@ -23,6 +25,12 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
         return fit.map(|()| false);
     }
     if !may_create {
+        // The map of a node that has just started may be old.
+        let list =
+            keyspace_list(&globals.addresses(), globals.timeout()).map_err(endpoint_failure)?;
+        if let Some(fit) = find(&list.keyspaces, name) {
+            return fit.map(|()| false);
+        }
         return Err(Failure::new(Code::DoorWithoutStore)
             .with("keyspace", name)
             .with("reason", "it is missing, and --no-create is given")
@@ -34,7 +42,8 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
 }
 
 /// The same for the door of a node, which starts only when the keyspace serves. It is created only in a cluster that
-/// has never deleted one, so that it cannot take the place of a store that is to be restored.
+/// has never deleted one, so that it cannot take the place of a store that is to be restored. Returns whether the door
+/// may start now. After creating the keyspace it returns false, and the caller asks again with a new map.
 ///
 /// # Errors
 /// What the door waits for.
@@ -44,7 +53,7 @@ pub(in crate::verbs) fn provide_for_node(
     name: &str,
     may_create: bool,
     takeover: &mut Takeover,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let missing = |reason: &str| {
         let failure = Failure::new(Code::DoorWithoutStore).with("keyspace", name);
         failure.with("reason", reason)
@@ -55,7 +64,10 @@ pub(in crate::verbs) fn provide_for_node(
             takeover.note_no_store();
             return Err(missing("it is being restored"));
         }
-        return takeover.demand_allowed(name, keyspace.groups[0]);
+        let ask_nodes = || service_states(map, globals.deadline());
+        return takeover
+            .open_for(name, keyspace.groups[0], ask_nodes)
+            .map(|()| true);
     }
     // The map of a node that has just started may be old.
     let list = keyspace_list(&globals.addresses(), globals.timeout()).map_err(endpoint_failure)?;
@@ -80,6 +92,11 @@ pub(in crate::verbs) fn provide_for_node(
             String::new()
         };
         let reason = format!("missing, and not created because {why}");
+        // Another file may have lost its `--keyspace`. Creating a second store would then be the wrong advice.
+        let states = service_states(map, globals.deadline());
+        if let Some(doors) = door_disagreement(states.iter().map(|(node, it)| (*node, it))) {
+            return Err(missing(&reason).remedy(format!("the doors are set to {doors}")));
+        }
         return Err(missing(&reason).remedy(format!(
             "margay restore --from PATH, or for an empty store: \
              margay keyspace create {name} --machine {MACHINE}{option}"
@@ -88,7 +105,7 @@ pub(in crate::verbs) fn provide_for_node(
     if create(globals, map, name, replicas)? {
         tracing::info!(keyspace = name, machine = MACHINE, "created the keyspace");
     }
-    Ok(())
+    Ok(false)
 }
 
 /// Asks all nodes whether an empty store may be created, because any of them may run beside an etcd.
@@ -96,21 +113,24 @@ pub(in crate::verbs) fn provide_for_node(
 /// # Errors
 /// Why it may not.
 fn demand_consent(map: &Map, deadline: Deadline, takeover: &Takeover) -> Result<(), String> {
-    let answers = at_once(&map.nodes, |node: &MapNode| {
-        ask(&node.address, &ServicesRequest::default(), deadline).ok()
-    });
-    if answers.iter().flatten().any(|it| it.awaits_import) {
+    let states = service_states(map, deadline);
+    if states.iter().any(|(_, it)| it.services.awaits_import) {
         takeover.await_import();
         return Err(
             "a node has had `etcd.create = false`, or found the port of its door taken".to_owned(),
         );
     }
-    let mut without_deletions = 0;
-    for (MapNode { node, .. }, answer) in map.nodes.iter().zip(answers) {
-        let services =
-            answer.ok_or_else(|| format!("node {node} does not answer: start it first"))?;
-        without_deletions += usize::from(services.has_all_keyspaces);
+    let is_silent = |node: &&MapNode| states.iter().all(|(answering, _)| *answering != node.node);
+    if let Some(MapNode { node, .. }) = map.nodes.iter().find(is_silent) {
+        return Err(format!("node {node} does not answer: start it first"));
     }
+    if door_disagreement(states.iter().map(|(node, it)| (*node, it))).is_some() {
+        return Err("the nodes do not agree on its name".to_owned());
+    }
+    let without_deletions = states
+        .iter()
+        .filter(|(_, it)| it.services.has_all_keyspaces)
+        .count();
     // A minority may have been away during a deletion.
     match without_deletions > map.nodes.len() / 2 {
         true => Ok(()),

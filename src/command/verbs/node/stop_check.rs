@@ -7,7 +7,10 @@
 //!
 //! Under load, a voter nearly always lacks the newest entries. So it is up to date if it has, at a second look, what
 //! was committed at the first. Other draining nodes count as stopped: their operators may have been told yes already.
+//!
+//! Stopping the last door or gateway that serves loses no data, but shuts its clients out. That is a warning.
 
+use crate::cluster::services::last_serving_children;
 use crate::cluster::{
     GroupOverview, MemberOverview, NamedNode, Outage, Survey, logs_of, node_names, outage,
 };
@@ -47,6 +50,8 @@ struct Report {
     unrebuildable: Vec<u32>,
     /// Those of the nodes that are writing damaged or deleted segments again.
     rewriting: Vec<u16>,
+    /// `etcd` if no other node has a door that serves, and `gateway` likewise.
+    last_serving: Vec<String>,
 }
 
 /// A group that would lack a quorum.
@@ -88,7 +93,15 @@ impl StopCheck {
             groups,
             unrebuildable,
             rewriting,
+            last_serving: last_serving_children(&first, &nodes, &draining(&first, &nodes)),
         };
+        for verb in &report.last_serving {
+            let child = if verb == "etcd" { "door" } else { verb };
+            let code = Code::DoorDown;
+            console.warn(&format!(
+                "warning: {code} no other node has a {child} that serves, so its clients would be shut out"
+            ));
+        }
         console.result(&report, |report| text(report, &first));
         Ok(match report.safe {
             true => Exit::Done,

@@ -5,7 +5,7 @@ use crate::local::heartbeat::Heartbeat;
 use crate::local::parent::own_program;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
-use margay_node::runtime::host::door_outages;
+use margay_node::runtime::service_state::{ChildReport, report_child};
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::{self, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,6 +15,8 @@ use std::{fs, io, thread};
 const LOOK: Duration = Duration::from_millis(100);
 /// A child hangs after five seconds without a beat. Counting looks leaves out a pause of the whole host.
 const SILENT_LOOKS_MAX: u32 = 50;
+/// The command line of a child is checked once in this many looks, which is once a second.
+const OUTDATED_CHECK_LOOKS: u64 = 10;
 /// The pause before a start doubles up to the longest, and begins anew after a life of that length.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
@@ -39,32 +41,40 @@ struct State {
 impl Child {
     /// From now on, the node is healthy only while this child serves.
     pub(super) fn new(verb: &str) -> Self {
-        door_outages::note(verb, Some(STARTING));
+        report_outage(verb, STARTING);
         let (verb, state) = (verb.to_owned(), Mutex::default());
         Self { verb, state }
     }
 
-    /// Runs for ever, because the process ends with this thread. `words` gives its command line when it can start.
-    pub(super) fn keep(&self, mut words: impl FnMut() -> Result<Option<Vec<String>>, Failure>) {
+    /// Runs for ever, because the process ends with this thread. `words` gives its command line when it can start. The
+    /// process is restarted when `is_outdated` says so of that command line.
+    pub(super) fn keep(
+        &self,
+        mut words: impl FnMut() -> Result<Option<Vec<String>>, Failure>,
+        is_outdated: impl Fn(&[String]) -> bool,
+    ) {
         let verb = &self.verb;
         let mut waiting = Waiting::new(Code::DoorDown, format!("`margay {verb}` waits"));
         let (mut pause, mut outage) = (PAUSE_MIN, STARTING.to_owned());
         while !self.state().is_stopped {
             let words = words().inspect_err(|failure| {
                 waiting.tell(failure);
-                door_outages::note(verb, Some(&format!("waits: {}", in_one_line(failure))));
+                report_outage(verb, &format!("waits: {}", in_one_line(failure)));
             });
             let Ok(Some(words)) = words else {
                 thread::sleep(PAUSE_MIN);
                 continue;
             };
-            door_outages::note(verb, Some(&outage));
+            report_outage(verb, &outage);
             let short_life = Deadline::after(PAUSE_MAX);
-            let Some(end) = self.run(&words).unwrap_or_else(|it| Some(it.to_string())) else {
+            let Some(end) = self
+                .run(&words, || is_outdated(&words))
+                .unwrap_or_else(|it| Some(it.to_string()))
+            else {
                 break;
             };
             outage = format!("has ended ({end}), and starts again: see the log of its node");
-            door_outages::note(verb, Some(&outage));
+            report_outage(verb, &outage);
             pause = short_life
                 .left()
                 .map_or(PAUSE_MIN, |_| (2 * pause).min(PAUSE_MAX));
@@ -78,10 +88,11 @@ impl Child {
     }
 
     /// Returns how the process has ended, or `None` if it is being stopped.
-    fn run(&self, words: &[String]) -> io::Result<Option<String>> {
+    fn run(&self, words: &[String], is_outdated: impl Fn() -> bool) -> io::Result<Option<String>> {
         let mut command = own_program(&Vec::from_iter(words.iter().map(String::as_str)))?;
         let heartbeat = Heartbeat::of(command.stdout(Stdio::null()))?;
         let mut silent_looks: Option<u32> = None;
+        let mut looks: u64 = 0;
         let mut state = self.state();
         if !state.is_stopped {
             raise_oom_score(state.process.insert(command.spawn()?).id());
@@ -95,6 +106,10 @@ impl Child {
             }
             let id = process.id();
             drop(state);
+            looks += 1;
+            if looks.is_multiple_of(OUTDATED_CHECK_LOOKS) && is_outdated() {
+                self.end_outdated();
+            }
             silent_looks = self.listen(&heartbeat, id, silent_looks);
             thread::sleep(LOOK);
             state = self.state();
@@ -102,19 +117,29 @@ impl Child {
         Ok(None)
     }
 
+    fn end_outdated(&self) {
+        if let Some(process) = &self.state().process {
+            tracing::info!(
+                "`margay {}` is restarted, because this node has a new address",
+                self.verb
+            );
+            // It may have ended by itself.
+            let _ = kill_process(Pid::from_child(process), Signal::TERM);
+        }
+    }
+
     /// Takes and returns the looks since the last beat, which are `None` while the child starts or hangs.
     fn listen(&self, heartbeat: &Heartbeat, id: u32, silent_looks: Option<u32>) -> Option<u32> {
         let verb = &self.verb;
         match (heartbeat.last(), silent_looks) {
-            (Some(why), _) => {
-                let outage = (!why.is_empty()).then(|| format!("has no store to serve: {why}"));
-                door_outages::note(verb, outage.as_deref());
+            (Some(report), _) => {
+                report_child(verb, report);
                 Some(0)
             }
             (None, Some(SILENT_LOOKS_MAX)) => {
                 let outage = format!("hangs: kill process {id}, and the node starts another");
                 tracing::error!(code = %Code::DoorDown, "`margay {verb}` {outage}");
-                door_outages::note(verb, Some(&outage));
+                report_outage(verb, &outage);
                 None
             }
             (None, looks) => looks.map(|it| it + 1),
@@ -129,7 +154,7 @@ impl Child {
     pub(super) fn stop_all(children: &[Self]) {
         let mut states = Vec::from_iter(children.iter().map(Self::state));
         for child in children {
-            door_outages::note(&child.verb, Some("stops with its node"));
+            report_outage(&child.verb, "stops with its node");
         }
         let mut processes: Vec<process::Child> = Vec::new();
         for state in &mut states {
@@ -146,6 +171,12 @@ impl Child {
             let _ = process.kill();
         }
     }
+}
+
+fn report_outage(verb: &str, outage: &str) {
+    let mut report = ChildReport::default();
+    report.outage = Some(outage.to_owned());
+    report_child(verb, report);
 }
 
 /// Any process may raise a score. If the kernel refuses it, the child keeps that of the node.

@@ -1,6 +1,8 @@
 //! The command line of a door or a gateway that a node runs: its options, and what comes from the node.
 
 use crate::local::door::{Admission, PROCESS_BYTES};
+use crate::local::identity::Membership;
+use crate::local::parent_node::ParentNode;
 use crate::terminal::{Globals, file_failure};
 use crate::verbs::gateway::Gateway;
 use clap::{Args, Parser};
@@ -11,13 +13,14 @@ use margay_tls::{Credentials, Files, Usage};
 use std::fmt::Display;
 
 /// The node gives these.
-const RESERVED: [&str; 6] = [
+const RESERVED: [&str; 7] = [
     "--listen",
     "--endpoints",
     "-e",
     "--cluster",
     "--node",
     "--no-create",
+    "--parent-node",
 ];
 
 /// The words of a verb, as its process will read them.
@@ -30,9 +33,11 @@ struct Typed<V: Args> {
 }
 
 /// A child process of a node, but for the words that only a member knows.
+#[derive(Clone)]
 pub(super) struct DoorLine {
     /// It begins with the verb.
     words: Vec<String>,
+    security: Option<SecurityConfig>,
     /// What its process may use.
     pub(super) memory_bytes: u64,
     /// The keyspace and the URL of a door. A gateway has neither.
@@ -43,7 +48,7 @@ impl DoorLine {
     /// `setting` is that of its addresses. It gets `share_bytes` of memory, unless its options say otherwise.
     ///
     /// # Errors
-    /// Its process would refuse to start, or would give the rights of the node to its callers.
+    /// Its process would refuse its options. The files that they name are not read yet.
     pub(super) fn new(
         (setting, door): (&str, &DoorConfig),
         security: Option<&SecurityConfig>,
@@ -52,6 +57,7 @@ impl DoorLine {
         let verb = setting.trim_end_matches(".listen");
         let mut line = Self {
             words: [&[verb.to_owned()], &door.options[..]].concat(),
+            security: security.cloned(),
             memory_bytes: 0,
             etcd: None,
         };
@@ -66,20 +72,11 @@ impl DoorLine {
             Some(security) => line.add_tls(security),
             None => line.add("--tls", "off"),
         }
-        let (globals, admission) = line.read(door)?;
-        let has_node_key = is_of_node(&globals)?;
+        line.read(door)?;
+        let (_, admission) = line.admission()?;
         for address in &door.listen {
             let allowed = admission.allow(*address);
             allowed.map_err(|it| it.remedy(format!("these options go into `{verb}.options`")))?;
-        }
-        let is_gateway = line.etcd.is_none();
-        if trusts_cluster(&admission, security)? || (is_gateway && has_node_key) {
-            if !line.has("--trusted-ca-file") {
-                let reason = "callers would get all rights of the node: remove --insecure, \
-                              or add --trusted-ca-file or a client's --tls-cert";
-                return Err(line.refused(reason));
-            }
-            line.add_switch("--caller-roles");
         }
         let usual = share_bytes
             .saturating_sub(PROCESS_BYTES)
@@ -96,17 +93,46 @@ impl DoorLine {
         &self.words[0]
     }
 
-    /// All words, for the node that has this number and this address in this cluster.
-    pub(super) fn words(&self, node: impl Display, address: &str, cluster: &str) -> Vec<String> {
-        let mut words = self.words.clone();
+    /// Reads the certificates, and returns this line with `--caller-roles` if they call for it. The files may change
+    /// while the node runs, so this is done before each start of the process.
+    ///
+    /// # Errors
+    /// `CertificateUnfit` if a file cannot be used. Or the process would give the rights of the node to its callers.
+    pub(super) fn with_certificates(&self) -> Result<Self, Failure> {
+        let mut line = self.clone();
+        let (globals, admission) = self.admission()?;
+        let has_node_key = is_of_node(&globals)?;
+        let is_gateway = self.etcd.is_none();
+        if trusts_cluster(&admission, self.security.as_ref())? || (is_gateway && has_node_key) {
+            if !self.has("--trusted-ca-file") {
+                let reason = "callers would get all rights of the node: remove --insecure, \
+                              or add --trusted-ca-file or a client's --tls-cert";
+                return Err(self.refused(reason));
+            }
+            line.add_switch("--caller-roles");
+        }
+        Ok(line)
+    }
+
+    /// Returns all words of the process, as a child of this member.
+    ///
+    /// # Errors
+    /// See [`Self::with_certificates`].
+    pub(super) fn words(
+        &self,
+        node: &Membership,
+        parent: &ParentNode,
+    ) -> Result<Vec<String>, Failure> {
+        let mut words = self.with_certificates()?.words;
         words.extend([
-            format!("--endpoints={address}"),
-            format!("--cluster={cluster}"),
+            format!("--endpoints={}", parent.address()),
+            format!("--cluster={}", node.cluster_name),
+            parent.argument(),
         ]);
         if self.etcd.is_some() {
-            words.extend(["--no-create".to_owned(), format!("--node={node}")]);
+            words.extend(["--no-create".to_owned(), format!("--node={}", node.node)]);
         }
-        words
+        Ok(words)
     }
 
     fn add_tls(&mut self, security: &SecurityConfig) {
@@ -134,22 +160,32 @@ impl DoorLine {
         }
     }
 
-    /// Parses the words so far.
-    fn read(&mut self, door: &DoorConfig) -> Result<(Globals, Admission), Failure> {
+    /// Parses the words, and returns the options that say who may reach the process and as whom it acts.
+    fn admission(&self) -> Result<(Globals, Admission), Failure> {
+        #[cfg(feature = "etcd")]
+        if self.etcd.is_some() {
+            let Typed { globals, verb } =
+                self.parse::<crate::verbs::etcd::options::DoorOptions>()?;
+            return Ok((globals, verb.admission));
+        }
+        let Typed { globals, verb } = self.parse::<Gateway>()?;
+        Ok((globals, verb.into_admission()))
+    }
+
+    /// Checks the options that only a door or only a gateway has, and notes the keyspace and the URL of a door.
+    fn read(&mut self, door: &DoorConfig) -> Result<(), Failure> {
         if self.verb() == "gateway" {
             if door.listen.len() > 1 {
                 let failure = Failure::new(Code::ValueRefused).with("setting", "gateway.listen");
                 return Err(failure.with("reason", "a gateway listens on one address"));
             }
-            let Typed { globals, verb } = self.parse::<Gateway>()?;
-            return Ok((globals, verb.into_admission()));
+            return Ok(());
         }
         #[cfg(feature = "etcd")]
         {
-            let Typed {
-                globals,
-                verb: options,
-            } = self.parse::<crate::verbs::etcd::options::DoorOptions>()?;
+            let options = self
+                .parse::<crate::verbs::etcd::options::DoorOptions>()?
+                .verb;
             options.retention()?;
             let scheme = if self.has("--cert-file") {
                 "https"
@@ -163,7 +199,7 @@ impl DoorLine {
                 (None, None) => format!("{scheme}://{}", door.listen[0]),
             };
             self.etcd = Some((options.keyspace().to_owned(), url));
-            Ok((globals, options.admission))
+            Ok(())
         }
         #[cfg(not(feature = "etcd"))]
         Err(self.refused(format!("this binary has no door for {:?}", door.listen)))

@@ -1,24 +1,40 @@
 //! A node that may found its cluster: it formats an empty directory, and runs the bootstrap while it is blank.
 
+use super::cluster_name;
 use super::waiting::Waiting;
-use crate::local::data_directory::{demand_formatted, failed};
+use crate::cluster::at_once;
+use crate::local::data_directory::{CONTACTED_FILE, demand_formatted, failed};
 use crate::local::identity;
+use crate::local::marker::Marker;
 use crate::terminal::{Console, Globals};
 use crate::verbs::bootstrap::founder::{FAR_AHEAD, Founder, demand_open, is_far_ahead};
 use crate::verbs::format;
+use margay_client::operator::{Deadline, ask, resolve, set_local_route};
 use margay_engine::codes::{Code, Failure};
-use margay_node::config::Config;
+use margay_node::config::{Config, FoundingConfig};
 use margay_node::runtime::host::service_manager;
+use margay_node::runtime::{is_taken, service_state};
+use margay_types::ClusterId;
+use margay_wire::admin::ServiceStateRequest;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
 const PAUSE: Duration = Duration::from_millis(500);
+/// The timeout of a name lookup or an announcement. With [`PAUSE`], it is well below the time for which a blank node
+/// listens.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Debian and Ubuntu give the host's own name this address in `/etc/hosts`.
+const OWN_NAME_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 
 /// The part of a node in the founding of its cluster.
 pub(super) struct Founding {
     founder: Founder,
-    until_seconds: Option<u64>,
+    config: FoundingConfig,
+    listen: SocketAddr,
+    /// Exists once a member has contacted this blank node. The members may be down when the node next starts.
+    contact: Marker,
 }
 
 impl Founding {
@@ -39,7 +55,9 @@ impl Founding {
         }
         Ok(Some(Self {
             founder: Founder::new(founding)?,
-            until_seconds: founding.until_seconds,
+            config: founding.clone(),
+            listen: config.listen,
+            contact: Marker::new(&config.data, CONTACTED_FILE),
         }))
     }
 
@@ -49,9 +67,9 @@ impl Founding {
             return Ok(());
         }
         // There an empty directory is what a disk leaves that was not mounted.
-        let refusal = match service_manager::is_listening() || service_manager::has_journal() {
+        let refusal = match service_manager::runs_this_process() {
             true => Some("systemd runs this node"),
-            false => demand_open(self.until_seconds).err(),
+            false => demand_open(self.config.until_seconds).err(),
         };
         if let Some(reason) = refusal {
             let code = Code::NotFormatted;
@@ -66,26 +84,114 @@ impl Founding {
         Ok(())
     }
 
-    /// Runs until the node belongs to a cluster, by whatever means.
-    pub(super) fn found(&self, data: &Path, globals: &Globals) {
-        let console = Console::new(globals);
+    /// Loads the record of an earlier contact by a member. Call it before other nodes can ask this one.
+    pub(super) fn load_contact(&self) {
+        if !self.contact.is_absent() {
+            let cluster = self.contact.read().unwrap_or_default();
+            service_state::update(|it| it.contacted_by = Some(cluster));
+        }
+    }
+
+    /// Runs until the node belongs to a cluster, by whatever means, and the time to found is over.
+    pub(super) fn run(&self, data: &Path, globals: &Globals) {
+        let was_blank = cluster_of(data).is_none();
+        let cluster = self.found(data, &Console::new(globals));
+        self.contact.remove();
+        // The start of a member has logged this already.
+        if let Some((code, text)) =
+            cluster_name::warning(data, &self.config.name).filter(|_| was_blank)
+        {
+            tracing::warn!(%code, "{text}");
+        }
+        while demand_open(self.config.until_seconds).is_ok() {
+            self.announce(cluster, data);
+            thread::sleep(PAUSE);
+        }
+    }
+
+    /// Tries to found the cluster until the node belongs to one, and returns that cluster.
+    fn found(&self, data: &Path, console: &Console) -> ClusterId {
         let mut waiting = Waiting::new(Code::FoundingWaits, "this node stays blank".to_owned());
         waiting.begin();
+        let mut attempt: Result<(), Failure> = Ok(());
         loop {
-            let attempt = match identity::read(data) {
-                Ok(node) if !node.cluster.is_zero() => return,
-                node => node.and_then(|it| self.founder.attempt(&console, it.incarnation)),
-            };
-            if let Err(failure) = attempt {
-                waiting.tell(&failure);
+            if let Some(cluster) = cluster_of(data) {
+                return cluster;
+            }
+            // A failure is logged only now, because another node may have formed this one during the attempt.
+            if let Err(failure) = &attempt {
+                waiting.tell(failure);
+            }
+            self.route_own_name();
+            attempt =
+                identity::read(data).and_then(|it| self.founder.attempt(console, it.incarnation));
+            if let Some(cluster) = service_state::current()
+                .contacted_by
+                .filter(|_| self.contact.is_absent())
+            {
+                self.contact.write(&cluster);
             }
             thread::sleep(PAUSE);
         }
     }
 
-    /// Whether the cluster is so young that it may get its first, empty store.
-    #[cfg(feature = "etcd")]
-    pub(super) fn is_recent(&self) -> bool {
-        demand_open(self.until_seconds).is_ok()
+    /// Contacts the listed nodes that are not members. No peer dials a founder that has left, so with an empty
+    /// directory and the same file it would found a second cluster.
+    fn announce(&self, cluster: ClusterId, data: &Path) {
+        let Some(members) = identity::member_addresses(data) else {
+            return;
+        };
+        let outsiders: Vec<&String> = self
+            .config
+            .nodes
+            .iter()
+            .filter(|it| !members.contains(it))
+            .collect();
+        let request = ServiceStateRequest::from_member(cluster);
+        at_once(&outsiders, |it| {
+            drop(ask(it, &request, Deadline::after(REQUEST_TIMEOUT)))
+        });
     }
+
+    /// If the list has this host's own name, and this host resolves it to a loopback address on which the node does not
+    /// listen, routes that name to the node's `listen` address.
+    ///
+    /// No other silent name is assumed to mean this node: a node that is not listed could then take the place of one
+    /// that is down.
+    fn route_own_name(&self) {
+        if self.listen.ip().is_unspecified() {
+            return;
+        }
+        let system = rustix::system::uname();
+        let first_label = |name: &str| name.split(['.', ':']).next().map(str::to_ascii_lowercase);
+        let is_own = |name: &&String| {
+            let is_host_name =
+                first_label(name) == first_label(&system.nodename().to_string_lossy());
+            let means_this_host = |it: &SocketAddr| {
+                (it.ip() == OWN_NAME_ADDRESS || (is_host_name && it.ip().is_loopback()))
+                    && it.port() == self.listen.port()
+                    && !is_taken(*it)
+            };
+            name.parse::<SocketAddr>().is_err()
+                && resolve(name, Deadline::after(REQUEST_TIMEOUT))
+                    .is_ok_and(|it| it.iter().all(means_this_host))
+        };
+        let is_own = at_once(&self.config.nodes, |name| is_own(&name));
+        let own: Vec<&String> = self
+            .config
+            .nodes
+            .iter()
+            .zip(is_own)
+            .filter(|it| it.1)
+            .map(|it| it.0)
+            .collect();
+        if let [name] = own[..] {
+            set_local_route(name, self.listen);
+        }
+    }
+}
+
+/// Returns the cluster of the node in this directory. Returns `None` while it is blank, or its manifest is unreadable.
+fn cluster_of(data: &Path) -> Option<ClusterId> {
+    Some(identity::read(data).ok()?.cluster).filter(|it| !it.is_zero())
 }

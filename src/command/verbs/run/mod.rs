@@ -8,9 +8,15 @@
 //! found a cluster. The shards are started by `margay::Server`, which knows the machines.
 
 mod child;
+pub(super) mod cluster_name;
 mod door_line;
 mod founding;
 pub(super) mod services;
+#[cfg_attr(
+    not(feature = "etcd"),
+    expect(dead_code, reason = "only a door creates a store")
+)]
+mod store_permit;
 mod waiting;
 
 use crate::local::capacity::Fitted;
@@ -90,9 +96,10 @@ impl Run {
         {
             return Ok(Exit::Done);
         }
+        services.check_certificates_at_start()?;
         let cores = HostCores::find();
         let mut start = Start::prepare(console, config, &cores, signals)?;
-        start.services = services.report(&start.config);
+        start.services = services.report(&start.config, &layers);
         console.note_in_passing(start.greeting());
         if !margay_node::IS_OPTIMISED {
             console.note_in_passing(UNOPTIMISED.to_owned());
@@ -100,6 +107,10 @@ impl Run {
         let crowded = crowding(&start.config.cores, &cores, start.shards.len());
         let warnings = settings::warnings(&layers)
             .chain(ownership::warning(&start.config.data))
+            .chain(cluster_name::warning(
+                &start.config.data,
+                cluster_name::configured(&layers),
+            ))
             .chain(certificates::warnings(&start.config))
             .chain(crowded.map(|text| (Code::CoresCrowded, text)));
         for (code, text) in warnings {
@@ -119,8 +130,13 @@ impl Run {
             }
         }
         huge_pages::refuse();
-        let (_children, signals) =
-            services.start(globals, &start.config, &start.shards, start.signals)?;
+        let (_children, signals) = services.start(
+            globals,
+            &start.config,
+            start.node.cluster.is_zero(),
+            &start.shards,
+            start.signals,
+        )?;
         let data = start.config.data.clone();
         conclude(serve(Start { signals, ..start }), &data)
     }

@@ -1,17 +1,22 @@
 //! What a node does besides running its replicas: it founds its cluster, and runs a door and a gateway.
 
 use super::child::Child;
+use super::cluster_name;
 use super::door_line::DoorLine;
 use super::founding::Founding;
+use super::store_permit::StorePermit;
 use crate::cluster::read_map;
+use crate::local::identity::Membership;
+use crate::local::parent_node::ParentNode;
 use crate::local::takeover::Takeover;
 use crate::local::{identity, runtime_failure};
 use crate::terminal::{Globals, rough_size};
 use margay_engine::codes::{Code, Failure};
-use margay_node::config::Config;
+use margay_node::config::{Config, Layers};
 use margay_node::runtime::host::memory;
-use margay_node::runtime::{ShardPlacement, Signals, keep_off};
+use margay_node::runtime::{ShardPlacement, Signals, keep_off, service_state};
 use margay_wire::admin;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
@@ -24,6 +29,7 @@ const NODE_BYTES_MIN: u64 = 128 << 20;
 /// The services of a node, whose settings were checked.
 pub(in crate::verbs) struct Services {
     data: PathBuf,
+    listen: SocketAddr,
     founding: Option<Founding>,
     lines: Vec<DoorLine>,
     node_memory_bytes: Option<u64>,
@@ -42,7 +48,7 @@ impl Services {
     /// Changes nothing.
     ///
     /// # Errors
-    /// The cluster could never be founded, or a child could never start.
+    /// The cluster could never be founded, or a child would refuse its options.
     pub(in crate::verbs) fn plan(config: &Config) -> Result<Self, Failure> {
         let limits = config
             .memory_limit_bytes
@@ -71,6 +77,7 @@ impl Services {
         }
         Ok(Self {
             data: config.data.clone(),
+            listen: config.listen,
             founding: Founding::of(config)?,
             node_memory_bytes: lines
                 .first()
@@ -78,6 +85,26 @@ impl Services {
                 .or(config.memory_limit_bytes),
             lines,
         })
+    }
+
+    /// Reads the certificates of the door and the gateway.
+    ///
+    /// # Errors
+    /// A child could not start with these files.
+    pub(in crate::verbs) fn check_certificates(&self) -> Result<(), Failure> {
+        self.lines
+            .iter()
+            .try_for_each(|it| it.with_certificates().map(drop))
+    }
+
+    /// Checks the certificates of the children at the start of the node. A bad one must not keep the replicas of a
+    /// member down, so a member starts, and its child waits for better files. A blank node is refused at once.
+    pub(super) fn check_certificates_at_start(&self) -> Result<(), Failure> {
+        let is_member = identity::read(&self.data).is_ok_and(|it| !it.cluster.is_zero());
+        match self.check_certificates() {
+            Err(failure) if is_member && failure.code() == Code::CertificateUnfit => Ok(()),
+            checked => checked,
+        }
     }
 
     /// The limit of the node's own memory.
@@ -90,10 +117,11 @@ impl Services {
     }
 
     /// What the node tells others of them.
-    pub(super) fn report(&self, config: &Config) -> admin::Services {
+    pub(super) fn report(&self, config: &Config, layers: &Layers) -> admin::Services {
         let mut report = admin::Services::default();
+        cluster_name::configured(layers).clone_into(&mut report.cluster_name);
         if let Some(founding) = config.services.founding.clone() {
-            (report.cluster_name, report.founders) = (founding.name, founding.nodes);
+            report.founders = founding.nodes;
             report.found_until_seconds = founding.until_seconds;
         }
         report.door_url = self.lines.iter().find_map(|it| Some(it.etcd.clone()?.1));
@@ -105,10 +133,17 @@ impl Services {
         self,
         globals: &Globals,
         config: &Config,
+        is_blank: bool,
         shards: &[ShardPlacement],
         signals: Signals,
     ) -> Result<(Running, Signals), Failure> {
-        let takeover = Takeover::begin(config);
+        let (takeover, permit) = (
+            Takeover::begin(config),
+            StorePermit::begin(config, is_blank),
+        );
+        let door_keyspace = self.lines.iter().find_map(|it| Some(it.etcd.clone()?.0));
+        service_state::update(|it| it.door_keyspace = door_keyspace);
+        self.founding.iter().for_each(Founding::load_contact);
         let children: Arc<[Child]> = self.lines.iter().map(|it| Child::new(it.verb())).collect();
         let (services, running) = (Arc::new(self), Running(Arc::clone(&children)));
         if services.founding.is_some() {
@@ -117,7 +152,7 @@ impl Services {
                 services
                     .founding
                     .iter()
-                    .for_each(|it| it.found(&services.data, &globals));
+                    .for_each(|it| it.run(&services.data, &globals));
             })?;
         }
         for at in 0..children.len() {
@@ -126,10 +161,13 @@ impl Services {
                 Arc::clone(&children),
                 globals.clone(),
             );
-            let mut takeover = takeover.clone();
+            let (mut takeover, permit) = (takeover.clone(), permit.clone());
             spawn("child", shards, move || {
                 let line = &services.lines[at];
-                children[at].keep(|| services.words_when_ready(line, &mut takeover, &globals));
+                children[at].keep(
+                    || services.words_when_ready(line, &mut takeover, &permit, &globals),
+                    |words| services.has_moved(words),
+                );
             })?;
         }
         let signals = match children.is_empty() {
@@ -141,32 +179,55 @@ impl Services {
         Ok((running, signals))
     }
 
-    /// `None` while the node is blank.
+    /// Returns the identity of the node, and how its children find it. Returns `None` while the node is blank.
+    fn member(&self) -> Result<Option<(Membership, ParentNode)>, Failure> {
+        Ok(identity::membership(&self.data)?.map(|member| {
+            let parent = ParentNode::new(member.cluster, member.address.clone(), self.listen);
+            (member, parent)
+        }))
+    }
+
+    /// Returns whether the node has another address than the one in the command line of a child. The child routes that
+    /// old address to this host, and it may belong to another node by now.
+    fn has_moved(&self, words: &[String]) -> bool {
+        matches!(self.member(), Ok(Some((_, parent))) if !words.contains(&parent.argument()))
+    }
+
+    /// Returns the command line of a child that can start now. Returns `None` while the node is blank, and right after
+    /// it has created the store.
     fn words_when_ready(
         &self,
         line: &DoorLine,
         takeover: &mut Takeover,
+        permit: &StorePermit,
         globals: &Globals,
     ) -> Result<Option<Vec<String>>, Failure> {
         if line.etcd.is_some() {
-            takeover.look_at_ports();
+            takeover.poll_ports();
         }
-        let node = identity::read(&self.data)?;
-        let Some(address) = identity::known_address(&self.data).filter(|_| !node.cluster.is_zero())
-        else {
+        let Some((node, parent)) = self.member()? else {
             return Ok(None);
         };
-        let globals = globals.for_own_nodes(std::slice::from_ref(&address));
+        parent.route_locally();
+        let globals = globals.for_own_nodes(&[parent.address().to_owned()]);
         let map = read_map(&globals)?;
-        #[cfg(feature = "etcd")]
+        parent.require_cluster(map.cluster)?;
         if let Some((keyspace, _)) = &line.etcd {
-            let may_create = self.founding.as_ref().is_some_and(Founding::is_recent);
-            crate::verbs::etcd::store::provide_for_node(
-                &globals, &map, keyspace, may_create, takeover,
-            )?;
+            if map.keyspace(keyspace).is_some() {
+                permit.revoke();
+            }
+            #[cfg(feature = "etcd")]
+            if !crate::verbs::etcd::store::provide_for_node(
+                &globals,
+                &map,
+                keyspace,
+                permit.is_valid(&node),
+                takeover,
+            )? {
+                return Ok(None);
+            }
         }
-        Ok((map.cluster == node.cluster)
-            .then(|| line.words(node.node, &address, &node.cluster_name)))
+        line.words(&node, &parent).map(Some)
     }
 }
 

@@ -55,8 +55,33 @@ pub(super) fn in_one_line(failure: &Failure) -> String {
     } else {
         format!("{}: ", code.title())
     };
-    let remedies = failure
-        .remedies()
+    let remedies: Vec<&str> = match remedy_for_settings(code) {
+        Some(remedy) => vec![remedy],
+        None => failure.remedies().collect(),
+    };
+    let remedies = remedies
+        .iter()
         .map(|it| format!("; {}", it.trim_end_matches([',', ';'])));
     title + &failure.known() + &String::from_iter(remedies)
+}
+
+/// Returns the remedy for a failed request of a node. The usual remedies of these codes name options of the command
+/// line, such as `--timeout` and `--nodes`, which the operator of a node has never typed.
+fn remedy_for_settings(code: Code) -> Option<&'static str> {
+    let remedies = [
+        (
+            Code::Unreachable,
+            "start that node, and check its `listen` and the firewall",
+        ),
+        (
+            Code::TimedOut,
+            "check that all nodes run and can reach each other",
+        ),
+        (Code::OutcomeUnknown, "this node tries again"),
+        (
+            Code::TlsRefused,
+            "check `security.mode`, `security.ca` and the certificates of both nodes",
+        ),
+    ];
+    remedies.into_iter().find(|it| it.0 == code).map(|it| it.1)
 }

@@ -1,23 +1,24 @@
-//! Which nodes have a door, and at which URL.
+//! Tracks which nodes have a door for the same keyspace as this one, and at which URL.
 //!
 //! A node that does not answer stays a member: if it were left out, all members would seem healthy.
 
-use margay_client::operator::{Deadline, ask, ask_cluster};
+use margay_client::operator::{Deadline, Line, OperatorError, ask_cluster};
 use margay_types::{GroupId, NodeId};
 use margay_wire::Refusal;
-use margay_wire::admin::{Map, MapNode, MapRequest, ServicesRequest};
+use margay_wire::admin::{Map, MapNode, MapRequest, ServiceStateRequest, ServicesRequest};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::thread;
 use std::time::Duration;
 
 const MAP_PATIENCE: Duration = Duration::from_secs(5);
-const NODE_PATIENCE: Duration = Duration::from_secs(1);
+const NODE_PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub(super) struct List {
     map: Map,
-    /// The last word of each node that has answered: the URL of its door, if it has one.
+    keyspace: String,
+    /// The last answer of each node: the URL of its door, if it has one for `keyspace`.
     told: BTreeMap<NodeId, Option<String>>,
 }
 
@@ -29,10 +30,11 @@ pub(super) struct Place {
 }
 
 impl List {
-    pub(super) fn read(own: NodeId, endpoints: &[String]) -> Result<Self, String> {
+    pub(super) fn read(own: NodeId, endpoints: &[String], keyspace: &str) -> Result<Self, String> {
         let map = ask_cluster(endpoints, &MapRequest, Deadline::after(MAP_PATIENCE));
         let mut list = Self {
             map: map.map_err(|error| error.to_string())?,
+            keyspace: keyspace.to_owned(),
             told: BTreeMap::new(),
         };
         list.ask_nodes();
@@ -55,15 +57,9 @@ impl List {
 
     fn ask_nodes(&mut self) {
         let deadline = Deadline::after(NODE_PATIENCE);
+        let keyspace = &self.keyspace;
         let door_of =
-            |node: &MapNode| match ask(&node.address, &ServicesRequest::default(), deadline) {
-                Ok(services) => Some((node.node, services.door_url)),
-                // It is too old to have one.
-                Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
-                    Some((node.node, None))
-                }
-                Err(_) => None,
-            };
+            |node: &MapNode| Some((node.node, door_url(&node.address, keyspace, deadline).ok()?));
         thread::scope(|scope| {
             let start = |node| thread::Builder::new().spawn_scoped(scope, move || door_of(node));
             let asking = Vec::from_iter(self.map.nodes.iter().flat_map(start));
@@ -107,6 +103,28 @@ impl List {
             let is_far = is_loopback(split(&url).0) && !is_loopback(host) && node.node != own;
             (!is_far).then_some((node.node, host, url))
         })
+    }
+}
+
+/// Asks a node for the URL of its door. Returns `None` if it has no door, or one that serves another keyspace.
+fn door_url(
+    address: &str,
+    keyspace: &str,
+    deadline: Deadline,
+) -> Result<Option<String>, OperatorError> {
+    let is_too_old = |error: &OperatorError| error.refusal() == Some(&Refusal::BadRequest);
+    let mut line = Line::to(address.to_owned());
+    match line.ask(&ServiceStateRequest::default(), deadline) {
+        Ok(state) => {
+            let has_same_store = state.door_keyspace.as_deref() == Some(keyspace);
+            Ok(state.services.door_url.filter(|_| has_same_store))
+        }
+        // A node of 0.1.2 does not name the keyspace of its door, and earlier ones run no door.
+        Err(error) if is_too_old(&error) => match line.ask(&ServicesRequest::default(), deadline) {
+            Err(error) if is_too_old(&error) => Ok(None),
+            services => Ok(services?.door_url),
+        },
+        Err(error) => Err(error),
     }
 }
 
@@ -163,6 +181,7 @@ mod tests {
             .map(|(it, url)| (NodeId::new(it), url.map(str::to_owned)));
         let list = List {
             map,
+            keyspace: "etcd".to_owned(),
             told: told.collect(),
         };
         let urls = Vec::from_iter(list.doors(NodeId::new(1)).map(|it| it.2));

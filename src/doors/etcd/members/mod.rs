@@ -1,5 +1,5 @@
 //! A door that stands for a node, as a member of etcd does: it is as healthy as that node's replica, and the other
-//! members are the nodes that have a door.
+//! members are the nodes that have a door for the same keyspace.
 //!
 //! So a script that restarts one node after the other, and waits until all members are healthy, keeps the quorum.
 
@@ -42,9 +42,10 @@ impl Members {
     pub(super) fn follow(
         own: NodeId,
         endpoints: Vec<String>,
+        keyspace: &str,
         group: GroupId,
     ) -> std::result::Result<Arc<Self>, String> {
-        let mut list = List::read(own, &endpoints)?;
+        let mut list = List::read(own, &endpoints, keyspace)?;
         let members = Arc::new(Self {
             own,
             known: Mutex::new(Known {

@@ -16,7 +16,7 @@ pub(super) const START_WAITS: Explanation = Explanation {
 };
 
 pub(super) const DATA_IN_MEMORY: Explanation = Explanation {
-    meaning: "The data directory is on tmpfs, or on a disk that is made of memory, such as zram.",
+    meaning: "The data directory or one of its logs is on tmpfs, or on a disk that is made of memory, such as zram.",
     danger: "A reboot erases the node. If that happens to a majority, answered commands are lost.",
     done: "Runs all the same, because that is good enough for tests. `margay status` names the node.",
     remedy: "Stop the node, move its directory to ext4 or XFS on a disk, and set `data` to it. `margay check disk` \
@@ -60,12 +60,18 @@ pub(super) const FILE_OVERRIDDEN: Explanation = Explanation {
 
 pub(super) const DOUBTFUL_VALUE: Explanation = Explanation {
     meaning: "A setting has a valid value that people often write with another meaning: a bare number of a core, a \
-              path with `~`, or names without commas.",
-    danger: "The node gets one shard for good, looks in another directory, or knows no administrator.",
+              path with `~`, names without commas, or a port of `listen` that no node of `cluster.nodes` has.",
+    danger: "The node gets one shard for good, looks in another directory, knows no administrator, or is never found \
+             by the other founders.",
     done: "Uses the value as it is written.",
     remedy: "Write it as the message says. If the value is what you mean, there is nothing to do.",
     avoid: "Do not start a new node before its cores are right: its directory keeps the number of shards.",
-    concerns: &["shards.cores", "security.admin", "margay check config"],
+    concerns: &[
+        "shards.cores",
+        "security.admin",
+        "listen",
+        "margay check config",
+    ],
 };
 
 pub(super) const CORES_CROWDED: Explanation = Explanation {

@@ -4,8 +4,9 @@ use crate::config::LACKS_MODE;
 use crate::runtime::clock::BootClock;
 use crate::runtime::cold::disk::RingDisk;
 use crate::runtime::driven::{Core, Identity, PeerHello};
-use crate::runtime::limits::SECURITY_TICKS;
+use crate::runtime::limits::{FOUNDING_LISTEN_TICKS, SECURITY_TICKS};
 use crate::runtime::security::Security;
+use crate::runtime::service_state;
 use crate::runtime::sockets::outbox::RingOutbox;
 use margay_engine::codes::Code;
 use margay_engine::limits::{STOP_REWRITE_TICKS_MAX, TICK_NS};
@@ -15,8 +16,8 @@ use margay_engine::shard::{
 };
 use margay_engine::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
-use margay_wire::admin::Formation;
 use margay_wire::admin::security::SecurityReport;
+use margay_wire::admin::{Formation, ServiceState};
 use margay_wire::hello::Counts;
 use margay_wire::{AnyCode, AnyFrame, Hello, HelloKind};
 use std::io;
@@ -34,12 +35,16 @@ impl margay_engine::shard::Seams for RingSeams {
         crate::runtime::host::diagnosis::files()
     }
 
-    fn awaits_import() -> bool {
-        crate::runtime::host::awaited_import::is_noted()
+    fn service_state() -> ServiceState {
+        service_state::current()
     }
 
-    fn door_outages() -> Vec<String> {
-        crate::runtime::host::door_outages::all()
+    fn note_member_contact(cluster: ClusterId) {
+        service_state::note_member_contact(cluster);
+    }
+
+    fn child_problems() -> Vec<(Code, String)> {
+        service_state::child_problems()
     }
 }
 
@@ -146,6 +151,9 @@ impl Core for ShardCore {
     fn on_tick(&mut self) {
         self.shard.on_tick();
         self.ticks += 1;
+        if self.ticks == FOUNDING_LISTEN_TICKS && self.facts.shard == ShardId::FIRST {
+            service_state::update(|it| it.has_listened = true);
+        }
         if self.security.is_some() && self.ticks.is_multiple_of(SECURITY_TICKS) {
             self.report_security();
         }

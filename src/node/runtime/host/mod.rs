@@ -2,7 +2,6 @@
 //! directory. Most of it is checked once, before anything depends on it.
 
 pub mod allocator;
-pub mod awaited_import;
 pub mod certificates;
 mod control_group;
 pub mod copy_on_write;
@@ -12,7 +11,6 @@ pub(crate) mod directory_lock;
 pub(crate) mod directory_watch;
 pub mod disk_limits;
 pub mod disk_probe;
-pub mod door_outages;
 pub mod huge_pages;
 pub(crate) mod lock_marker;
 pub mod memory;

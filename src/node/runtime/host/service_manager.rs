@@ -44,6 +44,26 @@ pub fn has_journal() -> bool {
     own.is_ok_and(|own| named == Ok(format!("{}:{}", own.st_dev, own.st_ino)))
 }
 
+/// Returns whether this process is a service of systemd, whatever the type of its unit and wherever its log goes.
+///
+/// Terminals and their shells inherit the variables of systemd, so the variables count only if they name this process
+/// or its parent, which may be a start script. Before version 248, systemd sets only `INVOCATION_ID`.
+#[must_use]
+pub fn runs_this_process() -> bool {
+    let (own, parent) = (std::process::id(), std::os::unix::process::parent_id());
+    let started: Option<u32> = std::env::var("SYSTEMD_EXEC_PID")
+        .ok()
+        .and_then(|it| it.parse().ok());
+    let is_child_of_systemd = || {
+        let name = std::fs::read_to_string(format!("/proc/{parent}/comm"));
+        name.is_ok_and(|it| it.trim() == "systemd")
+    };
+    is_listening()
+        || has_journal()
+        || started.is_some_and(|it| it == own || it == parent)
+        || (std::env::var_os("INVOCATION_ID").is_some() && is_child_of_systemd())
+}
+
 /// Sets the line that `systemctl status` shows.
 pub fn tell_status(text: &str) {
     // A line end would begin another message.

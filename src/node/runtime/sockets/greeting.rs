@@ -6,6 +6,7 @@ use super::network::{Network, Surroundings};
 use super::notice::Notice;
 use super::probes::is_probe;
 use crate::runtime::driven::{Core, PeerHello};
+use crate::runtime::service_state;
 use crate::runtime::slots::Key;
 use margay_engine::shard::PeerId;
 use margay_types::Rules;
@@ -106,6 +107,9 @@ impl Network {
             return self.turn_away(key, (hello.kind, code), around);
         }
         let me = around.core.identity();
+        if me.cluster.is_zero() && hello.kind == HelloKind::Peer && !hello.cluster.is_zero() {
+            service_state::note_member_contact(hello.cluster);
+        }
         if let Some(to) = handshake::other_shard(hello, &me) {
             self.begin_handover(key, to, hello, counts);
             return;

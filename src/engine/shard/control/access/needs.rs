@@ -139,6 +139,7 @@ fn need_of_operator<'a, S: Seams>(
         | Asked::HoldStep(_)
         | Asked::BackupFinished(_)
         | Asked::AccessList(_) => Need::Backup,
+        Asked::ServiceState(it) if it.member_of().is_none() => Need::SomeRole,
         Asked::Upgrade(it) if it.raise.is_none() => Need::SomeRole,
         Asked::Settings(it) if it.put.is_none() => Need::SomeRole,
         Asked::KeyspaceDetails(it) => Need::In(&it.name, Role::Read),

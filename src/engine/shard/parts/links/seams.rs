@@ -1,8 +1,11 @@
 //! The three interfaces between a shard and the outside.
 
+use crate::codes::Code;
 use crate::shard::parts::links::clock::Clock;
 use crate::shard::parts::links::outbox::Outbox;
 use crate::storage::Disk;
+use margay_types::ClusterId;
+use margay_wire::admin::ServiceState;
 
 /// The three interfaces between a shard and the outside, as one type parameter. Production has one set, the simulator
 /// another.
@@ -20,15 +23,18 @@ pub trait Seams: 'static {
         Vec::new()
     }
 
-    /// Whether the data of an etcd may be to come, so that no node may create an empty store.
+    /// Returns what the threads outside of the shards know about the node's founding and its child processes.
     #[must_use]
-    fn awaits_import() -> bool {
-        false
+    fn service_state() -> ServiceState {
+        ServiceState::default()
     }
 
-    /// A sentence for each door or gateway of the node that does not serve.
+    /// Records that a member of `cluster` has announced itself to this blank node.
+    fn note_member_contact(_cluster: ClusterId) {}
+
+    /// Returns the problems of the node's door and gateway, as reasons for `health`.
     #[must_use]
-    fn door_outages() -> Vec<String> {
+    fn child_problems() -> Vec<(Code, String)> {
         Vec::new()
     }
 }

@@ -67,6 +67,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Asked::Io(_)
         | Asked::Tuning(_)
         | Asked::Services(_)
+        | Asked::ServiceState(_)
         | Asked::Logs(_)
         | Asked::Kept(_)
         | Asked::Chain(_)
@@ -270,6 +271,9 @@ fn order(order: &Order) -> String {
             let counts = [("replicas", replicas), ("passive", passive)].into_iter();
             let counts = counts.filter_map(|(name, count)| Some(format!(", {name} {}", (*count)?)));
             format!("alter keyspace {keyspace}{}", counts.collect::<String>())
+        }
+        Order::Grow { keyspace, replicas } => {
+            format!("let keyspace {keyspace} grow to {replicas} replicas")
         }
         Order::Rebalance => "rebalance".to_owned(),
         Order::Cancel(cause) => format!("cancel the change {cause}"),

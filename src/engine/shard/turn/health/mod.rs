@@ -158,13 +158,18 @@ impl<S: Seams> Shard<S> {
         reasons.extend(self.changes.short_groups());
         reasons.extend(self.groups.values().filter_map(|it| full(own, it)));
         reasons.extend(self.groups.values().filter_map(|it| stalled(own, it)));
-        for (code, text) in self.access.problems(!self.context.cluster.is_zero()) {
-            reasons.push(reason(own, code, None, text));
-        }
+        let mut problems = self.access.problems(!self.context.cluster.is_zero());
         if own == ShardId::FIRST {
-            let outages = S::door_outages().into_iter();
-            reasons.extend(outages.map(|text| reason(own, Code::DoorDown, None, text)));
+            // A child that uses the node's certificate repeats the node's problems, after its own name.
+            let mut of_children = S::child_problems();
+            of_children.retain(|(_, text)| !problems.iter().any(|(_, it)| text.ends_with(it)));
+            problems.extend(of_children);
         }
+        reasons.extend(
+            problems
+                .into_iter()
+                .map(|(code, text)| reason(own, code, None, text)),
+        );
         for (id, group) in self.groups.iter_mut() {
             let text = group.as_leader().and_then(|it| it.replacement_in_words());
             reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));

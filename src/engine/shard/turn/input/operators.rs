@@ -8,14 +8,14 @@ use crate::shard::control::{
 use crate::shard::parts::links::question::Question;
 use crate::shard::parts::{Requester, Seams, SiblingMessage, Word};
 use crate::shard::repair::forced_recovery::{Replicas, StepOutcome};
-use crate::shard::replica::{Group, checkpoint, divergence, journal, shapes};
+use crate::shard::replica::{Group, ShardContext, checkpoint, divergence, journal, shapes};
 use crate::shard::turn::health;
 use crate::shard::turn::shard::Shard;
-use margay_types::ShardId;
+use margay_types::{ClusterId, ShardId};
 use margay_wire::admin::{
     Chain, ChainLink, MapFields, NodeInfo, NodeReplace, NodeReplaced, OperatorRequest as Asked,
-    RecoveryAnswer, RecoveryRestart, RecoveryStep, ReplicaRecovered, Request, UpgradeRequest,
-    write_answer,
+    RecoveryAnswer, RecoveryRestart, RecoveryStep, ReplicaRecovered, Request, ServiceState,
+    UpgradeRequest, write_answer,
 };
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
@@ -61,12 +61,12 @@ impl<S: Seams> Shard<S> {
             Asked::Io(asked) => answer(to, asked, |_| Ok(self.context.facts.driver.clone())),
             Asked::Security(asked) => answer(to, asked, |_| Ok(self.access.report().clone())),
             Asked::Diagnosis(asked) => answer(to, asked, |_| Ok(S::diagnosis())),
-            Asked::Services(asked) => answer(to, asked, |_| {
-                let mut services = context.facts.services.clone();
-                services.has_all_keyspaces = context.inventory.has_all_groups();
-                services.awaits_import = S::awaits_import();
-                Ok(services)
-            }),
+            Asked::Services(asked) => {
+                answer(to, asked, |_| Ok(service_state(context, None).services))
+            }
+            Asked::ServiceState(asked) => {
+                answer(to, asked, |it| Ok(service_state(context, it.member_of())))
+            }
             Asked::Map(fields) => return self.route_map(to, fields),
             // The nodes of the cluster
             Asked::Claim(asked) => {
@@ -293,4 +293,20 @@ fn chain_of(group: &Group) -> Result<Chain, Refusal> {
         applied: link((host.applied_index(), chain)),
         samples: host.chain_history().map(link).collect(),
     })
+}
+
+/// Returns the state of the node's services. `announced` is the cluster of the member that asks, if it has named one.
+fn service_state<S: Seams>(
+    context: &ShardContext<S>,
+    announced: Option<ClusterId>,
+) -> ServiceState {
+    if let Some(cluster) = announced.filter(|_| context.cluster.is_zero()) {
+        S::note_member_contact(cluster);
+    }
+    let mut state = S::service_state();
+    let awaits_import = state.services.awaits_import;
+    state.services = context.facts.services.clone();
+    state.services.awaits_import = awaits_import;
+    state.services.has_all_keyspaces = context.inventory.has_all_groups();
+    state
 }

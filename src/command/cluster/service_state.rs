@@ -1,0 +1,36 @@
+//! Asks nodes for the state of their founding, their door and their gateway.
+
+use super::parallel::at_once;
+use margay_client::operator::{Deadline, Line, OperatorError};
+use margay_types::NodeId;
+use margay_wire::Refusal;
+use margay_wire::admin::{Map, MapNode, ServiceState, ServiceStateRequest, ServicesRequest};
+
+/// Asks a node for the state of its services. For a node of 0.1.2, only the field `services` is filled in.
+///
+/// # Errors
+/// The node does not answer, or is older still.
+pub(crate) fn ask_service_state(
+    line: &mut Line,
+    deadline: Deadline,
+) -> Result<ServiceState, OperatorError> {
+    match line.ask(&ServiceStateRequest::default(), deadline) {
+        Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
+            let mut state = ServiceState::default();
+            state.services = line.ask(&ServicesRequest::default(), deadline)?;
+            // Such a node never reports that it has listened, and a founding must not wait for that for ever.
+            state.has_listened = true;
+            Ok(state)
+        }
+        answer => answer,
+    }
+}
+
+/// Asks all nodes of the map in parallel for the state of their services, and returns the answers that came in time.
+pub(crate) fn service_states(map: &Map, deadline: Deadline) -> Vec<(NodeId, ServiceState)> {
+    let answers = at_once(&map.nodes, |node: &MapNode| {
+        let state = ask_service_state(&mut Line::to(node.address.clone()), deadline);
+        Some((node.node, state.ok()?))
+    });
+    answers.into_iter().flatten().collect()
+}

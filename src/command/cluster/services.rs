@@ -1,0 +1,157 @@
+//! Compares the settings and the doors of the nodes with each other, and the endpoints of a command with the cluster.
+//!
+//! Each node can be healthy by itself while the whole is unsafe: doors serve different stores, a host has the file of
+//! another cluster, or the operator counts on a node that never joined. Only a command that asks all of them sees that.
+
+use super::parallel::at_once;
+use super::service_state::service_states;
+use super::survey::Survey;
+use super::warning::Warning;
+use crate::terminal::Globals;
+use margay_client::operator::{Deadline, ask};
+use margay_engine::codes::{Code, program};
+use margay_types::NodeId;
+use margay_wire::admin::{Formation, Map, NodeInfoRequest, ServiceState};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long an endpoint that is no member's address has to say which node it is.
+const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Describes which nodes' doors are configured for which keyspace. Returns `None` if all have the same.
+pub(crate) fn door_disagreement<'a>(
+    states: impl Iterator<Item = (NodeId, &'a ServiceState)>,
+) -> Option<String> {
+    let mut keyspaces: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (node, state) in states {
+        if let Some(keyspace) = &state.door_keyspace {
+            keyspaces
+                .entry(keyspace)
+                .or_default()
+                .push(node.to_string());
+        }
+    }
+    let describe = |(keyspace, nodes): (&&str, &Vec<String>)| {
+        format!("`{keyspace}` at node {}", nodes.join(", node "))
+    };
+    let parts: Vec<String> = keyspaces.iter().map(describe).collect();
+    (parts.len() > 1).then(|| {
+        format!(
+            "keyspace {}; give all nodes the same --keyspace in `etcd.options`",
+            parts.join(", but ")
+        )
+    })
+}
+
+/// Describes the difference between a member's setting `cluster.name`, which is empty if it is not set, and the name of
+/// its cluster. Returns `None` if there is no difference.
+pub(crate) fn name_mismatch(configured: &str, actual: &str) -> Option<String> {
+    (!configured.is_empty() && configured != actual).then(|| {
+        format!(
+            "`cluster.name` is \"{configured}\", but this node belongs to the cluster \"{actual}\": \
+             correct the setting, or mount the right disk"
+        )
+    })
+}
+
+/// Returns a warning for each member whose `cluster.name` is not that of its cluster, and for each endpoint at which no
+/// member answers. The survey already reports a member that does not answer at its own address.
+pub(crate) fn mismatch_warnings(survey: &Survey, globals: &Globals) -> Vec<Warning> {
+    let mut warnings: Vec<Warning> = Vec::new();
+    for (node, status) in survey.up() {
+        if let (Formation::Member { name, .. }, Some(state)) =
+            (&status.formation, survey.services.get(&node.node))
+            && let Some(text) = name_mismatch(&state.services.cluster_name, name)
+        {
+            warnings.push(Warning::new(
+                survey,
+                Code::ClusterMismatch,
+                node.node,
+                Some(text),
+            ));
+        }
+    }
+    let (_, mut endpoints) = globals.addresses_for_client();
+    endpoints.retain(|endpoint| survey.map.nodes.iter().all(|it| it.address != *endpoint));
+    let deadline = globals.deadline().share(2).at_most(ENDPOINT_TIMEOUT);
+    let outsiders = at_once(&endpoints, |endpoint: &String| {
+        let text = describe_outsider(endpoint, &survey.map, deadline)?;
+        Some(Warning::of_endpoint(
+            Code::ClusterMismatch,
+            endpoint,
+            program::commands(&text),
+        ))
+    });
+    warnings.extend(outsiders.into_iter().flatten());
+    warnings
+}
+
+/// Says what answers at an endpoint. Returns `None` if it is a node of this cluster.
+fn describe_outsider(endpoint: &str, map: &Map, deadline: Deadline) -> Option<String> {
+    match ask(endpoint, &NodeInfoRequest, deadline).map(|it| it.formation) {
+        Ok(Formation::Member { cluster, .. }) if cluster == map.cluster => None,
+        Ok(Formation::Member { cluster, name, .. }) => {
+            Some(format!("it belongs to another cluster, {name} {cluster}"))
+        }
+        Ok(Formation::Blank) => Some(format!(
+            "it is a blank node, and holds no copy of the data; to add it: `margay node join {endpoint}`"
+        )),
+        Err(_) => Some("it does not answer, and no member has this address".to_owned()),
+    }
+}
+
+/// Returns the verbs of the child processes that serve on one of `nodes`, and on no other node.
+pub(crate) fn last_serving_children(
+    survey: &Survey,
+    nodes: &[NodeId],
+    also_stopped: &[NodeId],
+) -> Vec<String> {
+    let serving = |node: NodeId| -> Vec<String> {
+        let Some((state, status)) = survey.services.get(&node).zip(survey.status(node)) else {
+            return Vec::new();
+        };
+        // A node of 0.1.2 names only the URL of its door, and reports an outage as a reason of `health`.
+        let is_older = state.services.door_url.is_some() && state.door_keyspace.is_none();
+        match is_older
+            && status
+                .health
+                .iter()
+                .all(|it| it.code != Code::DoorDown.number())
+        {
+            true => vec!["etcd".to_owned()],
+            false => state.serving_children.clone(),
+        }
+    };
+    let remaining = survey
+        .services
+        .keys()
+        .filter(|it| !nodes.contains(it) && !also_stopped.contains(it));
+    let remaining: Vec<String> = remaining.flat_map(|it| serving(*it)).collect();
+    let mut last: Vec<String> = nodes.iter().flat_map(|it| serving(*it)).collect();
+    last.retain(|verb| !remaining.contains(verb));
+    last.sort_unstable();
+    last.dedup();
+    last
+}
+
+/// Returns a warning if a door is to serve one of these keyspaces, and another program has the port of a door.
+pub(crate) fn taken_port_warning(
+    map: &Map,
+    keyspaces: &[&str],
+    deadline: Deadline,
+) -> Option<String> {
+    let states = service_states(map, deadline.at_most(ENDPOINT_TIMEOUT));
+    let mut served = states
+        .iter()
+        .filter_map(|(_, it)| it.door_keyspace.as_deref());
+    let keyspace = served.find(|it| keyspaces.contains(it))?;
+    let (node, address) = states
+        .iter()
+        .find_map(|(node, it)| Some((node, it.taken_address.as_ref()?)))?;
+    Some(format!(
+        "warning: {} another program has the port of the door, {address} on node {node}. If that is an etcd, it may \
+         still take writes, so the doors will not open for this copy of keyspace {keyspace}: stop it on all hosts, \
+         then delete the keyspace and restore it again",
+        Code::DoorDown
+    ))
+}

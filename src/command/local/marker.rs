@@ -1,0 +1,45 @@
+//! Small files in a data directory by which a node remembers a fact about its founding or its door across restarts.
+
+use margay_engine::codes::Code;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+/// A file whose existence or short text records one fact.
+#[derive(Clone, Debug)]
+pub(crate) struct Marker(PathBuf);
+
+impl Marker {
+    pub(crate) fn new(data: &Path, name: &str) -> Self {
+        Self(data.join(name))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Returns the text without surrounding white space, or `None` if the file cannot be read.
+    pub(crate) fn read(&self) -> Option<String> {
+        fs::read_to_string(&self.0)
+            .ok()
+            .map(|it| it.trim().to_owned())
+    }
+
+    /// Returns whether the file is known not to exist. An I/O error does not count as a removal.
+    pub(crate) fn is_absent(&self) -> bool {
+        matches!(self.0.try_exists(), Ok(false))
+    }
+
+    /// Writes the text durably. A failure is only logged, because a full disk must not keep the replicas from starting.
+    pub(crate) fn write(&self, text: &str) {
+        let sync = |path: &Path| File::open(path)?.sync_all();
+        let written = fs::write(&self.0, format!("{text}\n"));
+        if let Err(error) = written.and_then(|()| self.0.ancestors().take(2).try_for_each(sync)) {
+            tracing::warn!(code = %Code::DirectoryFailed, %error, "cannot create {}", self.0.display());
+        }
+    }
+
+    /// Removes the file if it exists. Callers must tolerate a file that stays, or returns after a power cut.
+    pub(crate) fn remove(&self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}

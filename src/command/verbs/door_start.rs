@@ -1,0 +1,72 @@
+//! Connects a door or a gateway to its cluster when its process starts.
+//!
+//! A service manager or a compose file may start the process together with its nodes, which then do not listen yet, are
+//! still being founded, or have no leader. The process waits for them for a limited time, instead of exiting at once.
+
+use crate::cluster::{choose, read_map};
+use crate::local::parent_node::ParentNode;
+use crate::terminal::{Console, Globals};
+use margay_client::operator::Deadline;
+use margay_engine::codes::{Code, Failure};
+use margay_node::runtime::host::service_manager;
+use std::time::Duration;
+
+/// How long a start without `--timeout` waits for its cluster. systemd allows a service 90 seconds to become ready.
+const CLUSTER_WAIT: Duration = Duration::from_mins(1);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The failures that pass once the nodes have started.
+const TRANSIENT: [Code; 5] = [
+    Code::NameNotResolved,
+    Code::Unreachable,
+    Code::TimedOut,
+    Code::NotFormed,
+    Code::OutcomeUnknown,
+];
+
+/// Calls `connect` once a node of the cluster answers, and again while it fails for a transient reason. Returns its
+/// result with the options that name the chosen cluster, or `None` if a signal has asked the process to stop.
+///
+/// # Errors
+/// A failure that waiting cannot end, or the last one when the time is over.
+pub(super) fn connect_when_ready<T>(
+    console: &Console,
+    globals: &Globals,
+    parent: Option<&ParentNode>,
+    should_stop: impl Fn() -> bool,
+    connect: impl Fn(&Globals) -> Result<T, Failure>,
+) -> Result<Option<(T, Globals)>, Failure> {
+    parent.inspect(|it| it.route_locally());
+    let attempt = || {
+        let mut globals = globals.clone();
+        choose(console, &mut globals)?;
+        let map = read_map(&globals)?;
+        parent.map_or(Ok(()), |it| it.require_cluster(map.cluster))?;
+        Ok((connect(&globals)?, globals))
+    };
+    let deadline = Deadline::after(globals.timeout.unwrap_or(CLUSTER_WAIT));
+    let mut logged: Option<Code> = None;
+    loop {
+        let connected: Result<(T, Globals), Failure> = attempt();
+        if should_stop() {
+            return Ok(None);
+        }
+        let failure = match connected {
+            Err(failure) if TRANSIENT.contains(&failure.code()) => failure,
+            connected => return connected.map(Some),
+        };
+        let code = failure.code();
+        if logged.replace(code) != Some(code) {
+            let text = format!(
+                "waiting for the cluster: {}: {}",
+                code.title(),
+                failure.known()
+            );
+            tracing::warn!(%code, "{text}");
+            service_manager::tell_status(&text);
+        }
+        if !deadline.pause(RETRY_PAUSE) {
+            return Err(failure);
+        }
+    }
+}

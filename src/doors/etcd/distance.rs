@@ -1,0 +1,45 @@
+//! Stretches the timeouts of a door for a cluster whose nodes are far apart.
+//!
+//! A door gives up a silent leader quickly, so that renewals reach the next leader before the shortest lease ends. But
+//! at a round trip of 300 ms, opening a connection with TLS takes longer than that, and the door would never reach a
+//! distant leader. Operators state the distance of their nodes by the election timeout, which is at least five round
+//! trips. The door reads it once, at its start, and never waits for less than that.
+
+use margay_client::operator::{Deadline, ask_cluster};
+use margay_wire::admin::TimingRequest;
+use std::time::Duration;
+
+/// How long the connection for renewals waits for a silent leader when the nodes are close.
+const RENEWAL_SILENCE_MIN: Duration = Duration::from_millis(500);
+/// Opening a session takes up to 25 round trips, including its connections and the cluster's map.
+const ELECTION_TIMEOUTS_PER_OPENING: u32 = 5;
+
+/// The election timeout of a cluster, as the measure of how far apart its nodes are.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Distance {
+    election_timeout: Duration,
+}
+
+impl Distance {
+    /// Asks the nodes at these addresses, which are separated by commas. Assumes close nodes if none answers.
+    pub(super) fn ask(addresses: &str, timeout: Duration) -> Self {
+        let endpoints: Vec<String> = addresses.split(',').map(str::to_owned).collect();
+        let timing = ask_cluster(
+            &endpoints,
+            &TimingRequest::default(),
+            Deadline::after(timeout),
+        );
+        let election_timeout = Duration::from_millis(timing.map_or(0, |it| it.election_timeout_ms));
+        Self { election_timeout }
+    }
+
+    /// Returns how long the connection for renewals waits for a silent leader.
+    pub(super) fn renewal_silence(self) -> Duration {
+        RENEWAL_SILENCE_MIN.max(self.election_timeout)
+    }
+
+    /// Returns how long opening a session in the store may take. That is `usual` unless the nodes are far apart.
+    pub(super) fn opening_timeout(self, usual: Duration) -> Duration {
+        usual.max(self.election_timeout * ELECTION_TIMEOUTS_PER_OPENING)
+    }
+}

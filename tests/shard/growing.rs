@@ -158,3 +158,22 @@ fn a_keyspace_from_before_rules_13_keeps_its_replicas() {
     finalize(&mut world, &[]);
     assert_eq!(replicas_after_joins(&mut world), [1, 1]);
 }
+
+/// The end of the drain lets the group grow to all three nodes. A leave that was checked against its single replica
+/// could then never end, because no node would be left to take a replica.
+#[test]
+fn a_leave_that_races_with_a_growth_is_refused_or_ends() {
+    for delay_steps in 0..12 {
+        let mut world = formed(1, 1);
+        let second = join(&mut world);
+        let [first, second] = [0, second].map(|place| world.nodes[place].incarnation);
+        change(&mut world, NodeChange::Drain(second)).unwrap();
+        join(&mut world);
+        finish(&mut world);
+        world.steps(delay_steps);
+        change(&mut world, NodeChange::Undrain(second)).unwrap();
+        if change(&mut world, NodeChange::Leave(first)).is_ok() {
+            await_exit(&mut world, 0);
+        }
+    }
+}

@@ -53,6 +53,12 @@ pub(super) fn next_voters(
     })
 }
 
+/// Returns whether an edit gives a group a higher number of voters than the mirror has.
+pub(super) fn raises_count(mirror: &Mirror, group: GroupId, edit: &Edit) -> bool {
+    let known = mirror.get(group).map(|it| it.wanted.counts.0);
+    matches!(edit, Edit::Want(wanted) if known.is_some_and(|it| it < wanted.counts.0))
+}
+
 /// Returns whether a group is still filling the replicas that [`plan`] gave it.
 pub(super) fn is_growing(placement: &Placement) -> bool {
     matches!(placement.wanted.undo, Some((Cause::Refill, ..)))

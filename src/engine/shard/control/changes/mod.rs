@@ -33,7 +33,7 @@ use crate::shard::replica::{Group, ShardContext};
 use crate::storage::Room;
 use layout::{Layout, Liveness};
 use margay_types::{GroupId, Incarnation, Index, NodeId, Rules, Term};
-use margay_wire::admin::placement::{Edit, PlacementsEdit};
+use margay_wire::admin::placement::{Edit, PlacementsEdit, Wanted};
 use margay_wire::admin::{Change, ClusterSetting, MachineOffer, NodeChange, NodeRow, NodeState};
 use margay_wire::refusal::Refusal;
 use mirror::Mirror;
@@ -77,7 +77,7 @@ struct Driver {
     doubts: BTreeMap<GroupId, reports::Doubt>,
     /// The nodes that have no slot for a group, and until when that is believed.
     slotless: BTreeMap<(GroupId, NodeId), u64>,
-    /// The last entry that an operator caused.
+    /// The last entry that an operator caused, or that lets groups grow. Requests wait until it is applied.
     ordered: Index,
     turn: turn::Turn,
     /// The first members of groups whose creation is not applied yet, with its entry.
@@ -166,7 +166,14 @@ impl Driver {
         let noted = std::mem::take(&mut self.noted).into_iter();
         let noted = noted.flat_map(|(group, edits)| edits.into_iter().map(move |it| (group, it)));
         let has_plan = !edits.is_empty();
+        let is_growth = edits
+            .iter()
+            .any(|(group, edit)| growth::raises_count(&self.mirror, *group, edit));
         let written = self.write_edits(system, noted.chain(edits).collect());
+        if is_growth {
+            // For the reason given at `plan_growth`, no leave is checked before the new numbers are applied.
+            self.ordered = system.last_index();
+        }
         if has_plan || written.is_err() {
             self.planned_tick = None;
         }
@@ -191,13 +198,24 @@ impl Driver {
         let mut needs = needs::of_all(&self.mirror, &mut layout, &self.steps);
         // Lost replicas get the free nodes first. Writing their edits causes the next plan.
         if needs.is_empty() {
-            needs = growth::plan(&self.mirror, &mut layout);
+            needs = self.plan_growth(&mut layout);
         }
         // A report that is not written yet outdates the plan for its group. Writing it causes the next plan.
         let edits = needs
             .into_iter()
             .filter(|(id, _)| !self.noted.contains_key(id));
         edits.map(|(id, it)| (id, Edit::Want(it))).collect()
+    }
+
+    /// Plans the growth of groups, unless a node may be about to leave. That leave was checked against the present
+    /// numbers of replicas. With higher numbers, no node might be left to take its replicas, and it would never end.
+    fn plan_growth(&mut self, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
+        let plan = growth::plan(&self.mirror, layout);
+        if !plan.is_empty() && self.mirror.applied() < self.ordered {
+            self.planned_tick = None;
+            return Vec::new();
+        }
+        plan
     }
 
     fn write_edits<S: Seams>(

@@ -48,7 +48,7 @@ fn older_disks_are_put_back_under_all_faults() {
     demand_kept(&[Trial::OlderDisk], 2_000, 1..=6);
     // A mistake of a machine keeps a third replica behind.
     demand_kept(&[Trial::OlderDisk], 2_000, [1_489, 1_584]);
-    // The cluster has grown from one node, so some groups have no other voter.
+    // The cluster has grown from one node, and the copy would be from a time when groups had no other voter.
     demand_kept(&[Trial::OlderDisk, Trial::Nodes], 2_000, [500_062]);
     // The node was invited to the newest group, and the copy is from before that.
     demand_kept(&[], 5_000, [3_202_106]);

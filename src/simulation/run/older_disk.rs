@@ -17,6 +17,7 @@ use crate::world::world::World;
 use margay_engine::shard::Shard;
 use margay_raft::Standing;
 use margay_types::{GroupId, Index, ReplicaNumber};
+use margay_wire::admin::{Intent, ReplicaReplace};
 use std::collections::BTreeMap;
 
 const MS: u64 = 1_000_000;
@@ -33,6 +34,10 @@ impl World {
     pub(crate) fn put_older_disk_back(&mut self, faulty_ns: u64) -> Result<u64, String> {
         let place = self.draw_place();
         if self.nodes.len() < 3 || self.nodes[place].membership().is_none() {
+            return Ok(0);
+        }
+        if self.is_only_voter(place) {
+            self.run_for(faulty_ns)?;
             return Ok(0);
         }
         let copy = self.nodes[place].disk.fork();
@@ -75,7 +80,14 @@ impl World {
         self.nodes.iter().all(Node::is_well) && self.operator.is_idle()
     }
 
-    /// A cluster that has grown from one node has groups in which nobody else remembers.
+    /// Returns whether this node is the only voter of a group. A copy of its disk would elect itself without asking
+    /// any peer, even if the group has grown to three voters by the time the copy is put back.
+    fn is_only_voter(&self, place: Place) -> bool {
+        let mut replicas = self.nodes[place].replicas().map(|view| view.replica);
+        replicas.any(|it| it.committed_configuration().is_only_voter(it.number()))
+    }
+
+    /// A cluster of one or two founders may have groups in which nobody else remembers.
     pub(super) fn have_all_three_voters(&self) -> bool {
         let mut replicas = self.nodes.iter().flat_map(Node::replicas);
         replicas.all(|view| view.replica.configuration().voters.len() >= 3)
@@ -103,7 +115,17 @@ impl World {
                 return Ok(true);
             }
             if let Some((_, node)) = self.nodes[place].membership() {
-                self.operator.add(self.now_ns, Errand::Examine(place, node));
+                // A copy from just after a join lacks group 0, and so cannot say which replicas it has lost.
+                let errand = match self.replica(place, GroupId::SYSTEM) {
+                    Some(_) => Errand::Examine(place, node),
+                    None => Errand::Replace(ReplicaReplace {
+                        group: GroupId::SYSTEM,
+                        node,
+                        replica: None,
+                        intent: Intent::Begin,
+                    }),
+                };
+                self.operator.add(self.now_ns, errand);
                 self.run_for(EXAMINED_NS / 5)?;
             }
         }

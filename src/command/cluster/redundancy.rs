@@ -94,7 +94,8 @@ impl Shortage {
             )
         } else if self.is_catching_up {
             format!(
-                "keyspace {keyspace} {has}; more are catching up: `margay change list` shows them, and {alter} waits for them"
+                "keyspace {keyspace} {has}; more are catching up: \
+                 `margay change list` shows them, and {alter} waits for them"
             )
         } else if needed < REPLICAS_DEFAULT.into() {
             format!(

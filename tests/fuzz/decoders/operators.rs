@@ -65,7 +65,7 @@ pub(crate) fn operators() -> Vec<Decoder> {
         access::{AccessRead}
         audit::{AuditRequest, AuditStored}
         backup::{KeyspaceRestore}
-        placement::{GroupsOn, PlacementsRead}
+        placement::{GroupsOn, PlacementsRead, PoliciesRead}
         system::{
             BirthSettings, Creations, Directory, MachineVersions, NodeChangeCheck, NodeRows, Places,
             SpreadKeyspaces,

@@ -275,9 +275,6 @@ fn order(order: &Order) -> String {
         Order::Grow { keyspace, replicas } => {
             format!("let keyspace {keyspace} grow to {replicas} replicas")
         }
-        Order::Grow { keyspace, replicas } => {
-            format!("let keyspace {keyspace} grow to {replicas} replicas")
-        }
         Order::Rebalance => "rebalance".to_owned(),
         Order::Cancel(cause) => format!("cancel the change {cause}"),
         _ => variant_in_words(order),

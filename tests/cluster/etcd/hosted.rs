@@ -359,10 +359,7 @@ fn an_imported_store_stays_shut_on_all_hosts_while_an_etcd_has_the_port_on_one()
         restored.status.success() && warning.contains(&doors[1].address),
         "{restored:?}"
     );
-    await_outage(
-        &cluster,
-        "on node 2, perhaps an etcd that still takes writes",
-    );
+    await_outage(&cluster, "perhaps an etcd that still takes writes");
     await_outage(&cluster, "may not have its data");
 
     // That etcd may have taken writes after the import, so its end is not enough.

@@ -159,7 +159,8 @@ class Site:
         self.write(self.chance.choice(self.nodes))
         self._demand_keys(self.nodes)
         self.demand_one_cluster_at_most()
-        victim = self.chance.choice(self.nodes)
+        # The first node is the one that may still hold the only copy of a cluster that has grown.
+        victim = self.chance.choice([self.nodes[0], self.chance.choice(self.nodes)])
         victim.lose_disk()
         survivors = [it for it in self.nodes if it is not victim]
         self.write(self.chance.choice(survivors))

@@ -68,7 +68,7 @@ pub struct Certificate {
     /// The first and the last second in which it is valid.
     valid: (u64, u64),
     /// Whether its extended key usage, if it has one, allows a server.
-    pub(crate) is_for_servers: bool,
+    is_for_servers: bool,
 }
 
 impl Certificate {
@@ -158,6 +158,12 @@ impl Certificate {
     #[must_use]
     pub fn expiry(&self) -> String {
         date(self.valid.1)
+    }
+
+    /// Returns whether a server may use this certificate. Clients refuse one whose extended key usage excludes that.
+    #[must_use]
+    pub const fn is_for_servers(&self) -> bool {
+        self.is_for_servers
     }
 
     /// For how many seconds it was issued.

@@ -149,7 +149,7 @@ impl Store {
         if self.usage != Usage::Server {
             return None;
         }
-        if old.is_for_servers && !new.is_for_servers {
+        if old.is_for_servers() && !new.is_for_servers() {
             return Some("lacks the extended key usage for servers".to_owned());
         }
         // A server that listens on all addresses does not know by which name it is reached.

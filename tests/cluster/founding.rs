@@ -1,8 +1,8 @@
 //! The same settings on each node make one cluster, and disks that go missing later never make a second.
 
 use crate::harness::{
-    Cluster, Node, PATIENCE, demand_logged, eventually, found_until, margay, name_spaces, node_on,
-    pass, take_turn_alone,
+    Cluster, Node, PATIENCE, copy_data, demand_logged, eventually, found_until, margay,
+    name_spaces, node_on, pass, put_copy_back, take_turn_alone,
 };
 use margay_client::operator;
 use margay_types::Rules;
@@ -108,6 +108,15 @@ fn a_wiped_founder_never_founds_beside_the_nodes_that_joined_it() {
 #[test]
 fn a_founder_that_has_left_founds_nothing_when_it_returns_empty() {
     let mut cluster = grown_from_one(3);
+    // The files of the members need not mention the founding.
+    for node in &mut cluster.nodes[1..] {
+        node.kill();
+        for setting in ["cluster.name=", "cluster.nodes=", "cluster.found_until="] {
+            node.add_setting(setting);
+        }
+        node.start();
+    }
+    cluster.succeeds(&["health", "--wait"]);
     cluster.succeeds(&["node", "leave", "1"]);
     cluster.nodes[0].wait();
     fs::remove_dir_all(cluster.nodes[0].data()).unwrap();
@@ -115,6 +124,32 @@ fn a_founder_that_has_left_founds_nothing_when_it_returns_empty() {
     demand_logged(&cluster.nodes[0], "has contacted it");
     demand_stays_blank(&cluster.nodes[0]);
     cluster.succeeds(&["node", "join", &cluster.nodes[0].address()]);
+}
+
+#[test]
+fn health_warns_of_a_departed_founder_that_runs_from_an_old_copy_of_its_disk() {
+    let mut cluster = Cluster::founders(1);
+    cluster.nodes[0].start();
+    cluster.succeeds(&["health", "--wait"]);
+    cluster.nodes[0].stop();
+    copy_data(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    let mut successor = cluster.stranger("n2");
+    successor.start();
+    cluster.succeeds(&["node", "join", &successor.address()]);
+    cluster.nodes.push(successor);
+    cluster.succeeds(&["node", "leave", "1"]);
+    cluster.nodes[0].wait();
+    put_copy_back(&cluster.nodes[0]);
+    cluster.nodes[0].start();
+    for _ in 0..2 {
+        let said = printed(&cluster.operator(&["health", "--wait"]));
+        assert!(
+            said.contains("M266") && said.contains("old copy of a disk"),
+            "{said}"
+        );
+        cluster.nodes.reverse();
+    }
 }
 
 #[test]

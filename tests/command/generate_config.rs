@@ -262,3 +262,19 @@ fn a_step_that_is_repeated_if_missing_changes_nothing() {
     ];
     margay(&other_host).fails_with(3, &["not for n9"]);
 }
+
+#[test]
+fn the_port_of_a_door_is_refused_for_the_nodes_and_a_relative_path_is_noted() {
+    let words = "generate config --cluster prod --nodes a:2379,b:2379,c:2379 --etcd";
+    margay(&Vec::from_iter(words.split(' '))).fails_with(2, &["`etcd.listen`", "7400"]);
+    let folder = tempfile::tempdir().unwrap();
+    let settings = "ETCD_LISTEN_CLIENT_URLS=https://10.0.0.1:2379\nETCD_CERT_FILE=a.crt\nETCD_KEY_FILE=/a.key\n";
+    let translated = from_etcd(folder.path(), settings, &["--nodes", "a,b,c"]);
+    assert_eq!(
+        translated
+            .succeeds()
+            .matches("has the relative path")
+            .count(),
+        1
+    );
+}

@@ -86,10 +86,21 @@ pub(crate) fn mismatch_warnings(survey: &Survey, globals: &Globals) -> Vec<Warni
     warnings
 }
 
-/// Says what answers at an endpoint. Returns `None` if it is a node of this cluster.
+/// Says what answers at an endpoint. Returns `None` if it is one of the nodes in the map.
 fn describe_outsider(endpoint: &str, map: &Map, deadline: Deadline) -> Option<String> {
-    match ask(endpoint, &NodeInfoRequest, deadline).map(|it| it.formation) {
-        Ok(Formation::Member { cluster, .. }) if cluster == map.cluster => None,
+    let info = ask(endpoint, &NodeInfoRequest, deadline);
+    if info.as_ref().is_ok_and(|info| {
+        map.nodes
+            .iter()
+            .any(|it| it.incarnation == info.incarnation)
+    }) {
+        return None;
+    }
+    match info.map(|it| it.formation) {
+        Ok(Formation::Member { cluster, node, .. }) if cluster == map.cluster => Some(format!(
+            "it calls itself node {node} of this cluster, but the nodes shown here do not count it. One side may run \
+             from an old copy of a disk, and take writes of its own: compare `margay node list` at both"
+        )),
         Ok(Formation::Member { cluster, name, .. }) => {
             Some(format!("it belongs to another cluster, {name} {cluster}"))
         }
@@ -98,6 +109,14 @@ fn describe_outsider(endpoint: &str, map: &Map, deadline: Deadline) -> Option<St
         )),
         Err(_) => Some("it does not answer, and no member has this address".to_owned()),
     }
+}
+
+/// Returns the warning that no other node runs a child process with this verb.
+pub(crate) fn last_child_warning(verb: &str) -> String {
+    let (code, child) = (Code::DoorDown, if verb == "etcd" { "door" } else { verb });
+    format!(
+        "warning: {code} no other node has a {child} that serves, so its clients would be shut out"
+    )
 }
 
 /// Returns the verbs of the child processes that serve on one of `nodes`, and on no other node.

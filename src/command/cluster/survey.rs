@@ -370,6 +370,11 @@ fn see(map: &Map, node: &MapNode, answer: Result<Status, OperatorError>) -> Seen
 fn stranger(map: &Map, node: &MapNode, status: &Status) -> Option<Failure> {
     let failure = |code| Failure::new(code).with("node", &node.address);
     match &status.formation {
+        Formation::Blank if status.incarnation == node.incarnation => {
+            let reason = "its data directory is blank: its founding or its join is unfinished, or it went back to a \
+                          copy from before that, which must be emptied and formatted again before a replacement";
+            Some(failure(Code::NotFormed).with("reason", reason))
+        }
         Formation::Blank => Some(failure(Code::NotFormed).with(
             "reason",
             "a blank node with another data directory answers at its address",

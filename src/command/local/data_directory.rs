@@ -10,6 +10,7 @@
 //!   <data>/contacted-by-member         a member of a cluster has contacted this blank node, so it founds none
 //!   <data>/creates-store               the door may create the first, empty store of the cluster being founded
 //!   <data>/opened-store                the group of the store for which the door was last started
+//!   <data>/store-refused-by            a store that has not opened yet, and the nodes that objected to it
 //!   <data>/awaits-import               an etcd may have had the port of a door, so no empty store is created
 //!   <data>/port-taken-<port>           the group of the store that the door must not serve in its place
 //!   <data>/log-<id>/                   one log per shard
@@ -42,6 +43,8 @@ pub(crate) const CONTACTED_FILE: &str = "contacted-by-member";
 pub(crate) const CREATES_STORE_FILE: &str = "creates-store";
 /// Holds the group of the store for which the node has last started its door.
 pub(crate) const OPENED_STORE_FILE: &str = "opened-store";
+/// Holds the group of a store that no door has served yet, followed by the nodes that objected to its opening.
+pub(crate) const REFUSED_BY_FILE: &str = "store-refused-by";
 /// By this file a node remembers that the data of an etcd may be to come.
 pub(crate) const AWAITS_IMPORT_FILE: &str = "awaits-import";
 /// Followed by a port of the door that another program had.
@@ -160,6 +163,7 @@ pub(super) fn is_ours(name: &str) -> bool {
             CONTACTED_FILE,
             CREATES_STORE_FILE,
             OPENED_STORE_FILE,
+            REFUSED_BY_FILE,
             AWAITS_IMPORT_FILE,
         ]
         .contains(&name)

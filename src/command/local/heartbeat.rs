@@ -22,6 +22,9 @@ const TEXT_CHARACTERS_MAX: usize = 512;
 /// Holds the five texts of a beat, even if JSON escapes each of their characters.
 const BEAT_BYTES_MAX: usize = 16 << 10;
 
+const NOT_FOR_SERVERS: &str =
+    "clients refuse its --cert-file, which lacks the extended key usage for servers";
+
 /// The content of one datagram.
 #[derive(Default, Serialize, Deserialize)]
 struct Beat {
@@ -31,11 +34,18 @@ struct Beat {
     expiring: Vec<String>,
     /// The reasons why changed certificate files are not in use.
     refused_files: Vec<String>,
+    /// Whether the certificate that the child shows to its clients is not meant for a server.
+    lacks_server_usage: bool,
     expiry_seconds: Option<u64>,
 }
 
 impl Beat {
-    fn new(missing_store: Option<String>, stores: &[Arc<Store>]) -> Self {
+    fn new(missing_store: Option<String>, for_clients: Option<&Arc<Store>>) -> Self {
+        let stores: Vec<Arc<Store>> = for_clients
+            .cloned()
+            .into_iter()
+            .chain(tls::default_store())
+            .collect();
         let shorten = |text: String| text.chars().take(TEXT_CHARACTERS_MAX).collect::<String>();
         let expiry_seconds = |it: &Arc<Store>| it.current().first_to_expire().expiry_seconds();
         let expiring = stores.iter().filter_map(|it| it.current().expiry_warning());
@@ -44,6 +54,8 @@ impl Beat {
             .filter_map(|it| Some(it.refusal()?.to_string()));
         Self {
             missing_store: missing_store.map(shorten),
+            lacks_server_usage: for_clients
+                .is_some_and(|it| !it.current().certificate().is_for_servers()),
             expiring: expiring.map(shorten).collect(),
             refused_files: refused_files.map(shorten).collect(),
             expiry_seconds: stores.iter().map(expiry_seconds).min(),
@@ -63,7 +75,10 @@ impl Beat {
         report.outage = self
             .missing_store
             .map(|why| format!("has no store to serve: {why}"));
-        report.certificate_problems = expiring.chain(refused).collect();
+        let unfit = self
+            .lacks_server_usage
+            .then(|| (Code::CertificateUnfit, NOT_FOR_SERVERS.to_owned()));
+        report.certificate_problems = expiring.chain(refused).chain(unfit).collect();
         // A child may use the same certificate towards its clients and towards the cluster.
         report.certificate_problems.dedup();
         report.expiry_seconds = self.expiry_seconds;
@@ -104,13 +119,9 @@ pub(crate) fn beating(
     for_clients: Option<Arc<Store>>,
     should_stop: impl Fn() -> bool,
 ) -> impl Fn() -> bool {
-    let stores: Vec<Arc<Store>> = for_clients
-        .into_iter()
-        .chain(tls::default_store())
-        .collect();
     move || {
         if parent.is_some()
-            && let Ok(beat) = serde_json::to_vec(&Beat::new(missing_store(), &stores))
+            && let Ok(beat) = serde_json::to_vec(&Beat::new(missing_store(), for_clients.as_ref()))
         {
             // A door goes on serving while its node does not read.
             let _ = send(

@@ -9,7 +9,7 @@ use margay_engine::storage::manifest::{
 use margay_engine::storage::node_manifest::NodeManifest;
 use margay_types::{ClusterId, Incarnation, NodeId};
 use margay_wire::admin::{KeptNodes, NodeEnd, NodeRow};
-use margay_wire::genesis::Genesis;
+use margay_wire::genesis::{Genesis, NODES_MAX};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -66,25 +66,21 @@ pub(crate) fn known_address(directory: &Path) -> Option<String> {
     row.map(|it| it.address).or_else(|| founder_address(&node))
 }
 
-/// Returns the addresses of the cluster's current nodes, as far as this directory knows them.
-pub(crate) fn member_addresses(directory: &Path) -> Option<Vec<String>> {
-    let rows = node_rows(directory)?;
-    if rows.is_empty() {
-        let genesis = Genesis::decode(&read(directory).ok()?.genesis).ok()?;
-        return Some(
-            genesis
-                .nodes()
-                .iter()
-                .map(|it| it.address.clone())
-                .collect(),
-        );
-    }
-    Some(
-        rows.into_iter()
-            .filter(|it| !it.is_gone())
-            .map(|it| it.address)
-            .collect(),
-    )
+/// Returns the addresses of the nodes that are gone, may have been founders, and whose address no member has now. The
+/// founders have the lowest numbers.
+pub(crate) fn departed_founders(directory: &Path) -> Vec<String> {
+    let (gone, members): (Vec<NodeRow>, Vec<NodeRow>) = node_rows(directory)
+        .unwrap_or_default()
+        .into_iter()
+        .partition(NodeRow::is_gone);
+    let is_departed_founder = |row: &NodeRow| {
+        usize::from(row.node.number()) <= NODES_MAX
+            && members.iter().all(|it| it.address != row.address)
+    };
+    gone.into_iter()
+        .filter(is_departed_founder)
+        .map(|it| it.address)
+        .collect()
 }
 
 /// The place of a node in its cluster.

@@ -5,6 +5,7 @@ pub(crate) mod certificates;
 pub(crate) mod data_directory;
 pub(crate) mod door;
 mod doubts;
+pub(crate) mod first_opening;
 pub(crate) mod heartbeat;
 pub(crate) mod identity;
 pub(crate) mod interruption;

@@ -5,19 +5,17 @@
 //! door stays shut for the store that existed at the time, because that store may lack the writes of the etcd. A file
 //! for each such port names that store. An operator who wants it served all the same removes the file.
 //!
-//! The etcd may also live on only on other hosts, while an operator moves one host at a time. So a store opens for the
-//! first time only if no running node has such an objection. Once any door has served the store, each door depends only
-//! on its own ports: a stray listener on one host must not shut the doors of the others.
+//! The etcd may also still run on other hosts, which [`FirstOpening`] checks.
 
-use super::data_directory::{AWAITS_IMPORT_FILE, OPENED_STORE_FILE, PORT_TAKEN_PREFIX};
+use super::data_directory::{AWAITS_IMPORT_FILE, PORT_TAKEN_PREFIX};
+use super::first_opening::{FirstOpening, NodeStates};
 use super::marker::Marker;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::Config;
 use margay_node::runtime::is_taken;
 use margay_node::runtime::service_state;
-use margay_types::{GroupId, NodeId};
-use margay_wire::admin::ServiceState;
+use margay_types::GroupId;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -31,7 +29,7 @@ const NO_STORE: GroupId = GroupId::new(0);
 #[derive(Clone)]
 pub(crate) struct Takeover {
     awaits_import: Marker,
-    opened_store: Marker,
+    first_opening: FirstOpening,
     ports: Vec<Port>,
 }
 
@@ -53,13 +51,9 @@ impl Takeover {
     /// Call it with the directory locked, and before other nodes can ask this one.
     pub(crate) fn begin(config: &Config) -> Self {
         let awaits_import = Marker::new(&config.data, AWAITS_IMPORT_FILE);
-        let opened_store = Marker::new(&config.data, OPENED_STORE_FILE);
+        let first_opening = FirstOpening::load(&config.data);
         let is_awaiting = !config.services.creates_store || !awaits_import.is_absent();
-        let opened_group = opened_store.read().as_deref().and_then(parse_group);
-        service_state::update(|it| {
-            it.services.awaits_import = is_awaiting;
-            it.opened_store = opened_group;
-        });
+        service_state::update(|it| it.services.awaits_import = is_awaiting);
         let release = Deadline::after(RELEASE_TIME);
         let mut ports: Vec<Port> = Vec::new();
         for &address in config.services.etcd.iter().flat_map(|it| &it.listen) {
@@ -80,7 +74,7 @@ impl Takeover {
         }
         let mut takeover = Self {
             awaits_import,
-            opened_store,
+            first_opening,
             ports,
         };
         takeover.poll_ports();
@@ -135,8 +129,8 @@ impl Takeover {
         self.publish();
     }
 
-    /// Checks that the door may open for the store of this group, and records that it does. `ask_nodes` returns the
-    /// states of the nodes that answer.
+    /// Checks that the door may open for the store of this group, and records that it does. `ask_nodes` is called only
+    /// if this node has not served that store before.
     ///
     /// # Errors
     /// The store may have existed while a port was taken: on this node, or on any node if no door has served it yet.
@@ -144,7 +138,7 @@ impl Takeover {
         &mut self,
         keyspace: &str,
         group: GroupId,
-        ask_nodes: impl FnOnce() -> Vec<(NodeId, ServiceState)>,
+        ask_nodes: impl FnOnce() -> NodeStates,
     ) -> Result<(), Failure> {
         self.note_store(group);
         let refusal = Failure::new(Code::DoorWithoutStore).with("keyspace", keyspace);
@@ -160,17 +154,15 @@ impl Takeover {
                 .remedy(format!("to serve this store, remove {file}"))
                 .remedy(replace));
         }
-        if service_state::current().opened_store != Some(group) {
-            if let Some(reason) = objection(&ask_nodes(), keyspace, group) {
-                return Err(refusal
-                    .with("reason", reason)
+        self.first_opening
+            .open(keyspace, group, ask_nodes)
+            .map_err(|objection| {
+                refusal
+                    .with("reason", objection.reason)
                     .remedy("free the port on all hosts")
-                    .remedy("to serve this store, remove the file port-taken-PORT from the directory of that node")
-                    .remedy(replace));
-            }
-            self.opened_store.write(&group.to_string());
-            service_state::update(|it| it.opened_store = Some(group));
-        }
+                    .remedy(objection.remedy)
+                    .remedy(replace)
+            })?;
         for port in self
             .ports
             .iter_mut()
@@ -217,26 +209,4 @@ fn parse_group(text: &str) -> Option<GroupId> {
 fn await_import(file: &Marker) {
     service_state::update(|it| it.services.awaits_import = true);
     file.write("");
-}
-
-/// Returns why the store of this group must not open for the first time. Returns `None` if nothing speaks against that,
-/// or a door has served the store before.
-fn objection(nodes: &[(NodeId, ServiceState)], keyspace: &str, group: GroupId) -> Option<String> {
-    let is_for_keyspace = |it: &ServiceState| it.door_keyspace.as_deref() == Some(keyspace);
-    // A door that keeps running while its keyspace is replaced serves the new store without a new start.
-    let is_serving = |it: &ServiceState| it.serving_children.iter().any(|verb| verb == "etcd");
-    let has_opened = |it: &ServiceState| {
-        it.opened_store == Some(group) || (is_for_keyspace(it) && is_serving(it))
-    };
-    if nodes.iter().any(|(_, it)| has_opened(it)) {
-        return None;
-    }
-    nodes.iter().find_map(|(node, state)| match &state.taken_address {
-        Some(address) => Some(format!(
-            "another program has {address} on node {node}, perhaps an etcd that still takes writes"
-        )),
-        None => (is_for_keyspace(state) && state.refused_store >= Some(group)).then(|| {
-            format!("the port of the door was taken on node {node}, and this store may not have the data of that etcd")
-        }),
-    })
 }

@@ -362,6 +362,12 @@ fn an_imported_store_stays_shut_on_all_hosts_while_an_etcd_has_the_port_on_one()
     await_outage(&cluster, "perhaps an etcd that still takes writes");
     await_outage(&cluster, "may not have its data");
 
+    // The objection outlasts a stop of the node that made it, and a restart of the node that heard it.
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes[0].start();
+    await_outage(&cluster, "which does not answer now");
+    cluster.nodes[1].start();
+
     // That etcd may have taken writes after the import, so its end is not enough.
     drop(etcd);
     await_outage(&cluster, "was taken on node 2");
@@ -439,4 +445,19 @@ fn a_door_follows_its_node_to_a_new_address() {
     demand_logged(&cluster.nodes[2], "this node has a new address");
     cluster.succeeds(&["health", "--wait"]);
     doors[2].says("/health", 200, HEALTHY);
+}
+
+#[test]
+fn a_leave_warns_if_its_node_has_the_last_door() {
+    let (mut cluster, _doors) = founders(1);
+    cluster.nodes[0].start();
+    cluster.succeeds(&["health", "--wait"]);
+    let mut successor = cluster.stranger("n2");
+    successor.start();
+    cluster.succeeds(&["node", "join", &successor.address()]);
+    for (node, is_last) in [("1", true), ("2", false)] {
+        let leave = cluster.operator(&["node", "leave", node, "--dry-run"]);
+        let warns = String::from_utf8_lossy(&leave.stderr).contains("no other node has a door");
+        assert!(leave.status.success() && warns == is_last, "{leave:?}");
+    }
 }

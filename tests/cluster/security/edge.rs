@@ -473,6 +473,14 @@ fn the_certificate_of_a_door_counts_for_its_node_and_a_bad_one_keeps_only_the_do
         certs.administer(&cluster, "kv put etcd replica serves");
         let _ = std::fs::remove_file(&certificate);
     }
+    certs.write("server.crt", &certs.read("app.crt"));
+    certs.write("server.key", &certs.read("app.key"));
+    certs.demand_said(
+        &cluster,
+        "health",
+        "lacks the extended key usage for servers",
+    );
+    certs.exits(&cluster, (ADMIN, "health"), 10);
     issue(unix_seconds() + 90 * 86_400);
     certs.administer(&cluster, "health --wait");
 }

@@ -21,7 +21,7 @@ use margay_wire::admin::{Formation, MapNode, MapRequest, ServiceState};
 use std::time::Duration;
 
 /// A later time would be a permission that never ends.
-const AHEAD_SECONDS_MAX: u64 = 24 * 60 * 60;
+pub(in crate::verbs) const AHEAD_SECONDS_MAX: u64 = 24 * 60 * 60;
 pub(in crate::verbs) const FAR_AHEAD: &str = "`cluster.found_until` is more than a day ahead";
 /// The timeout of a step that asks all nodes in parallel. Such a step takes at most seven round trips, with TLS.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);

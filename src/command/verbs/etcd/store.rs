@@ -10,6 +10,7 @@ use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{
     Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Map, MapNode,
 };
+use std::collections::BTreeMap;
 
 /// The machine that has etcd's model of data.
 pub(super) const MACHINE: &str = "kv";
@@ -64,7 +65,13 @@ pub(in crate::verbs) fn provide_for_node(
             takeover.note_no_store();
             return Err(missing("it is being restored"));
         }
-        let ask_nodes = || service_states(map, globals.deadline());
+        let ask_nodes = || {
+            let mut states = BTreeMap::from_iter(service_states(map, globals.deadline()));
+            map.nodes
+                .iter()
+                .map(|it| (it.node, states.remove(&it.node)))
+                .collect()
+        };
         return takeover
             .open_for(name, keyspace.groups[0], ask_nodes)
             .map(|()| true);

@@ -3,13 +3,18 @@
 use super::change::{self, Report, Target, demand_no_loss, is_running, wait_for_row};
 use crate::cluster::changes::{self, moves_text};
 use crate::cluster::node_tables::row_name;
-use crate::cluster::{LossPolicy, read_map, with_members};
+use crate::cluster::services::{last_child_warning, last_serving_children};
+use crate::cluster::{LossPolicy, Survey, read_map, with_members};
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
 
 use margay_engine::codes::{Exit, Failure};
 
 use margay_wire::admin::{Cause, NodeChange, NodeRow, NodeState};
+use std::time::Duration;
+
+/// A leave spends at most this long on finding out whether its node has the last door or gateway.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Move all replicas off a node, and take it out of the cluster; its process then ends
 #[derive(Args, Debug)]
@@ -43,7 +48,18 @@ pub(super) struct Remove {
 impl Leave {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let globals = &with_members(globals)?;
+        // The node is asked first, because its process may end as soon as it leaves.
+        let survey = Survey::of(
+            &globals.addresses(),
+            globals.deadline().at_most(SURVEY_TIMEOUT),
+        );
         let (mut row, changed) = self.target.change(globals, NodeChange::Leave)?;
+        for verb in survey
+            .iter()
+            .flat_map(|it| last_serving_children(it, &[row.node], &[]))
+        {
+            console.warn(&last_child_warning(&verb));
+        }
         if !self.target.dry_run && !self.no_wait {
             changes::wait(console, globals, &[Cause::Leave(row.node)])?;
             row = wait_for_row(globals, &row, NodeState::Leaving)?;

@@ -10,7 +10,7 @@
 //!
 //! Stopping the last door or gateway that serves loses no data, but shuts its clients out. That is a warning.
 
-use crate::cluster::services::last_serving_children;
+use crate::cluster::services::{last_child_warning, last_serving_children};
 use crate::cluster::{
     GroupOverview, MemberOverview, NamedNode, Outage, Survey, logs_of, node_names, outage,
 };
@@ -96,11 +96,7 @@ impl StopCheck {
             last_serving: last_serving_children(&first, &nodes, &draining(&first, &nodes)),
         };
         for verb in &report.last_serving {
-            let child = if verb == "etcd" { "door" } else { verb };
-            let code = Code::DoorDown;
-            console.warn(&format!(
-                "warning: {code} no other node has a {child} that serves, so its clients would be shut out"
-            ));
+            console.warn(&last_child_warning(verb));
         }
         console.result(&report, |report| text(report, &first));
         Ok(match report.safe {

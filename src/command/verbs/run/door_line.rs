@@ -207,6 +207,9 @@ impl DoorLine {
 
     fn parse<V: Args>(&self) -> Result<Typed<V>, Failure> {
         Typed::<V>::try_parse_from(&self.words).map_err(|error| {
+            if !error.use_stderr() {
+                return self.refused("--help and --version start no process");
+            }
             let text = error.to_string();
             let reason = text.split("\n\n").next().unwrap_or_default();
             self.refused(reason.trim_start_matches("error: "))

@@ -9,22 +9,18 @@ use crate::local::marker::Marker;
 use crate::terminal::{Console, Globals};
 use crate::verbs::bootstrap::founder::{FAR_AHEAD, Founder, demand_open, is_far_ahead};
 use crate::verbs::format;
-use margay_client::operator::{Deadline, ask, resolve, set_local_route};
+use margay_client::operator::{Deadline, resolve, set_local_route};
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::{Config, FoundingConfig};
 use margay_node::runtime::host::service_manager;
 use margay_node::runtime::{is_taken, service_state};
-use margay_types::ClusterId;
-use margay_wire::admin::ServiceStateRequest;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
 const PAUSE: Duration = Duration::from_millis(500);
-/// The timeout of a name lookup or an announcement. With [`PAUSE`], it is well below the time for which a blank node
-/// listens.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Debian and Ubuntu give the host's own name this address in `/etc/hosts`.
 const OWN_NAME_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 
@@ -46,7 +42,7 @@ impl Founding {
         if founding.until_seconds.is_some_and(is_far_ahead) {
             let remedy = "correct that time or the clock, or blank nodes may found a cluster on its last day";
             // A member whose clock has been reset must still start.
-            if !identity::read(&config.data).is_ok_and(|it| !it.cluster.is_zero()) {
+            if !is_member(&config.data) {
                 let failure =
                     Failure::new(Code::ValueRefused).with("setting", "cluster.found_until");
                 return Err(failure.with("reason", FAR_AHEAD).remedy(remedy));
@@ -92,10 +88,10 @@ impl Founding {
         }
     }
 
-    /// Runs until the node belongs to a cluster, by whatever means, and the time to found is over.
+    /// Runs until the node belongs to a cluster, by whatever means.
     pub(super) fn run(&self, data: &Path, globals: &Globals) {
-        let was_blank = cluster_of(data).is_none();
-        let cluster = self.found(data, &Console::new(globals));
+        let was_blank = !is_member(data);
+        self.found(data, &Console::new(globals));
         self.contact.remove();
         // The start of a member has logged this already.
         if let Some((code, text)) =
@@ -103,21 +99,14 @@ impl Founding {
         {
             tracing::warn!(%code, "{text}");
         }
-        while demand_open(self.config.until_seconds).is_ok() {
-            self.announce(cluster, data);
-            thread::sleep(PAUSE);
-        }
     }
 
-    /// Tries to found the cluster until the node belongs to one, and returns that cluster.
-    fn found(&self, data: &Path, console: &Console) -> ClusterId {
+    /// Tries to found the cluster until the node belongs to one.
+    fn found(&self, data: &Path, console: &Console) {
         let mut waiting = Waiting::new(Code::FoundingWaits, "this node stays blank".to_owned());
         waiting.begin();
         let mut attempt: Result<(), Failure> = Ok(());
-        loop {
-            if let Some(cluster) = cluster_of(data) {
-                return cluster;
-            }
+        while !is_member(data) {
             // A failure is logged only now, because another node may have formed this one during the attempt.
             if let Err(failure) = &attempt {
                 waiting.tell(failure);
@@ -133,24 +122,6 @@ impl Founding {
             }
             thread::sleep(PAUSE);
         }
-    }
-
-    /// Contacts the listed nodes that are not members. No peer dials a founder that has left, so with an empty
-    /// directory and the same file it would found a second cluster.
-    fn announce(&self, cluster: ClusterId, data: &Path) {
-        let Some(members) = identity::member_addresses(data) else {
-            return;
-        };
-        let outsiders: Vec<&String> = self
-            .config
-            .nodes
-            .iter()
-            .filter(|it| !members.contains(it))
-            .collect();
-        let request = ServiceStateRequest::from_member(cluster);
-        at_once(&outsiders, |it| {
-            drop(ask(it, &request, Deadline::after(REQUEST_TIMEOUT)))
-        });
     }
 
     /// If the list has this host's own name, and this host resolves it to a loopback address on which the node does not
@@ -173,7 +144,7 @@ impl Founding {
                     && !is_taken(*it)
             };
             name.parse::<SocketAddr>().is_err()
-                && resolve(name, Deadline::after(REQUEST_TIMEOUT))
+                && resolve(name, Deadline::after(LOOKUP_TIMEOUT))
                     .is_ok_and(|it| it.iter().all(means_this_host))
         };
         let is_own = at_once(&self.config.nodes, |name| is_own(&name));
@@ -191,7 +162,7 @@ impl Founding {
     }
 }
 
-/// Returns the cluster of the node in this directory. Returns `None` while it is blank, or its manifest is unreadable.
-fn cluster_of(data: &Path) -> Option<ClusterId> {
-    Some(identity::read(data).ok()?.cluster).filter(|it| !it.is_zero())
+/// Returns whether the node in this directory belongs to a cluster. An unreadable manifest counts as blank.
+fn is_member(data: &Path) -> bool {
+    identity::read(data).is_ok_and(|it| !it.cluster.is_zero())
 }

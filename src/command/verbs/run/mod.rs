@@ -9,6 +9,7 @@
 
 mod child;
 pub(super) mod cluster_name;
+mod departed_founders;
 mod door_line;
 mod founding;
 pub(super) mod services;

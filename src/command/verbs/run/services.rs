@@ -2,6 +2,7 @@
 
 use super::child::Child;
 use super::cluster_name;
+use super::departed_founders;
 use super::door_line::DoorLine;
 use super::founding::Founding;
 use super::store_permit::StorePermit;
@@ -146,15 +147,13 @@ impl Services {
         self.founding.iter().for_each(Founding::load_contact);
         let children: Arc<[Child]> = self.lines.iter().map(|it| Child::new(it.verb())).collect();
         let (services, running) = (Arc::new(self), Running(Arc::clone(&children)));
-        if services.founding.is_some() {
-            let (services, globals) = (Arc::clone(&services), globals.clone());
-            spawn("founding", shards, move || {
-                services
-                    .founding
-                    .iter()
-                    .for_each(|it| it.run(&services.data, &globals));
-            })?;
-        }
+        let (shared, own_globals) = (Arc::clone(&services), globals.clone());
+        spawn("founding", shards, move || {
+            if let Some(founding) = &shared.founding {
+                founding.run(&shared.data, &own_globals);
+            }
+            departed_founders::poll(&shared.data);
+        })?;
         for at in 0..children.len() {
             let (services, children, globals) = (
                 Arc::clone(&services),

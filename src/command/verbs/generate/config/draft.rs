@@ -1,5 +1,6 @@
 //! A file of settings in the making.
 
+use margay_engine::codes::{Code, Failure};
 use std::collections::BTreeSet;
 
 /// What can go wrong if the operator overlooks a note. Notes are printed in this order.
@@ -47,6 +48,34 @@ impl Draft {
         let port = |node: &String| node.rsplit_once(':')?.1.parse().ok();
         let ports = BTreeSet::from_iter(self.nodes.iter().filter_map(port));
         ports.first().copied().filter(|_| ports.len() == 1)
+    }
+
+    /// Checks that the port of the listed nodes is not that of their door or gateway.
+    ///
+    /// # Errors
+    /// The two would listen on one port, as when `--nodes` is given the client addresses of an etcd.
+    pub(super) fn require_own_port(&self) -> Result<(), Failure> {
+        let Some(suffix) = self.common_port().map(|it| format!(":{it}")) else {
+            return Ok(());
+        };
+        let listens = self
+            .settings
+            .iter()
+            .filter(|(key, _)| key.ends_with(".listen"));
+        for (key, value) in listens {
+            if value
+                .as_str()
+                .is_some_and(|all| all.split(',').any(|it| it.ends_with(&suffix)))
+            {
+                return Err(Failure::new(Code::Misused)
+                    .with(
+                        "reason",
+                        format!("the port in --nodes is also that of `{key}`"),
+                    )
+                    .remedy("name the nodes without a port: they reach each other at 7400"));
+            }
+        }
+        Ok(())
     }
 
     /// Notes what is risky about the list of nodes. `initial-cluster` of an etcd that has grown lacks

@@ -87,13 +87,18 @@ fn yaml(text: &str) -> Result<Flags, String> {
         return Err(reason);
     }
     let mut flags = Flags::new();
+    // etcd reads its YAML through Go's JSON decoder, which ignores the case of keys.
     for (key, value) in entries {
-        let Some((_, prefix)) = SECTIONS.iter().find(|(name, _)| *name == key) else {
+        let key = &key.to_ascii_lowercase();
+        let Some((_, prefix)) = SECTIONS.iter().find(|(name, _)| name == key) else {
             flags.insert(key.to_owned(), scalar(key, value)?);
             continue;
         };
         for (inner, value) in self::entries(&format!("`{key}`"), value)? {
-            flags.insert(format!("{prefix}{inner}"), scalar(inner, value)?);
+            flags.insert(
+                format!("{prefix}{}", inner.to_ascii_lowercase()),
+                scalar(inner, value)?,
+            );
         }
     }
     Ok(flags)
@@ -172,6 +177,7 @@ mod tests {
             "[Unit]\nDescription=etcd's unit\n[Service]\nEnvironment=ETCD_DEBUG=true\nEnvironment=\n; a comment\n\
              Environment=ETCD_NAME=a\\\n# a comment\nETCD_CERT_FILE=/x/a.crt ETCD_PEER_AUTO_TLS=true\n\
              ExecStartPre=/bin/mkdir \\\n  -p /x\nExecStart=/usr/bin/etcd $DAEMON_ARGS\n",
+            "Name: a\nClient-Transport-Security:\n  Cert-File: /x/a.crt\npeer-transport-security: {Auto-TLS: true}\n",
             "# ETCD_NAME=b\r\nname: 'a'\r\nwal-dir:\r\nclient-transport-security:\r\n  cert-file: /x/a.crt\r\n\
              peer-transport-security: {auto-tls: true}\r\n",
         ] {

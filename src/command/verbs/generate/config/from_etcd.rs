@@ -80,6 +80,16 @@ impl FromEtcd {
         for (weight, text) in &etcd.notes {
             draft.note(*weight, text);
         }
+        for (option, file) in door.admission.files() {
+            if let Some(file) = file.filter(|it| it.is_relative()) {
+                let text = format!(
+                    "{option} has the relative path {}, and a node has another working directory than etcd: write the \
+                     whole path into etcd.options",
+                    file.display()
+                );
+                draft.note(Weight::Outage, text);
+            }
+        }
         if let Some(bytes) = door.quota_backend_bytes {
             let text = format!(
                 "quota-backend-bytes stays in etcd.options, so each start of a door raises the limit of the store to \

@@ -115,6 +115,7 @@ impl ConfigFile {
             return Err(Failure::new(Code::Misused).with("reason", reason));
         };
         Bootstrap::of(name, &draft.nodes)?.demand_names_of_nodes()?;
+        draft.require_own_port()?;
         let until = date(margay_tls::unix_seconds() + FOUNDING_SECONDS);
         let founding = [
             ("cluster.name", name.into()),

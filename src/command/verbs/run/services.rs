@@ -211,20 +211,24 @@ impl Services {
         let globals = globals.for_own_nodes(&[parent.address().to_owned()]);
         let map = read_map(&globals)?;
         parent.require_cluster(map.cluster)?;
-        if let Some((keyspace, _)) = &line.etcd {
-            if map.keyspace(keyspace).is_some() {
-                permit.revoke();
-            }
-            #[cfg(feature = "etcd")]
-            if !crate::verbs::etcd::store::provide_for_node(
+        if line
+            .etcd
+            .as_ref()
+            .is_some_and(|(keyspace, _)| map.keyspace(keyspace).is_some())
+        {
+            permit.revoke();
+        }
+        #[cfg(feature = "etcd")]
+        if let Some((keyspace, _)) = &line.etcd
+            && !crate::verbs::etcd::store::provide_for_node(
                 &globals,
                 &map,
                 keyspace,
                 permit.is_valid(&node),
                 takeover,
-            )? {
-                return Ok(None);
-            }
+            )?
+        {
+            return Ok(None);
         }
         line.words(&node, &parent).map(Some)
     }

@@ -5,6 +5,10 @@ use std::collections::BTreeSet;
 
 /// What can go wrong if the operator overlooks a note. Notes are printed in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(
+    not(feature = "etcd"),
+    expect(dead_code, reason = "only a move from etcd has all weights")
+)]
 pub(super) enum Weight {
     /// Clients get in that etcd kept out.
     Access,

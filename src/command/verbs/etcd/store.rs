@@ -99,13 +99,11 @@ pub(in crate::verbs) fn provide_for_node(
             String::new()
         };
         let reason = format!("missing, and not created because {why}");
-        // Another file may have lost its `--keyspace`. Creating a second store would then be the wrong advice.
-        let states = service_states(map, globals.deadline());
-        if let Some(doors) = door_disagreement(states.iter().map(|(node, it)| (*node, it))) {
-            return Err(missing(&reason).remedy(format!("the doors are set to {doors}")));
-        }
-        return Err(missing(&reason).remedy(format!(
-            "margay restore --from PATH, or for an empty store: \
+        // A new file may have lost its `--keyspace`. Creating a second store would then be the wrong advice.
+        let other_name =
+            "if the store has another name, give all nodes the same --keyspace in `etcd.options`";
+        return Err(missing(&reason).remedy(other_name).remedy(format!(
+            "otherwise margay restore --from PATH, or for an empty store: \
              margay keyspace create {name} --machine {MACHINE}{option}"
         )));
     }

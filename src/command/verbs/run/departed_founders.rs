@@ -18,8 +18,9 @@ use std::time::Duration;
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Polls the departed founders for a day from the moment at which this node is a member. No file permits a founding
-/// for longer than that, and their addresses are then left alone.
+/// Polls the departed founders for a day from the moment at which this node is a member, and then leaves their
+/// addresses alone. The file that founded this cluster has expired by then, because `found_until` can lie at most a day
+/// ahead. A file that is generated later permits a new founding, which this poll no longer prevents.
 pub(super) fn poll(data: &Path) {
     let mut deadline: Option<Deadline> = None;
     while deadline.is_none_or(|it| it.left().is_some()) {

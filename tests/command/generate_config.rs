@@ -278,3 +278,96 @@ fn the_port_of_a_door_is_refused_for_the_nodes_and_a_relative_path_is_noted() {
         1
     );
 }
+
+#[test]
+fn a_yaml_key_counts_only_where_etcd_reads_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let translate = |more: &str| {
+        let settings = format!(
+            "listen-client-urls: https://10.0.0.1:2379\n\
+             client-transport-security:\n  cert-file: /a\n  key-file: /b\n{more}"
+        );
+        from_etcd(folder.path(), &settings, &["--nodes", "a,b,c"])
+    };
+    for (more, cause) in [
+        (
+            "  trusted-ca-file: /c\ntrusted-ca-file: ''",
+            "`trusted-ca-file` at the top level",
+        ),
+        (
+            "client-cert-auth: true",
+            "under `client-transport-security`",
+        ),
+        ("peer-cert-file: /c", "under `peer-transport-security`"),
+        ("  tls-min-version: TLS1.3", "`tls-min-version` under"),
+        ("  trusted_ca_file: /c", "`trusted_ca_file` under"),
+        ("  trusted-ca-file: /c\n  Trusted-CA-File: ''", "twice"),
+        ("Client-Transport-Security: {trusted-ca-file: /c}", "twice"),
+    ] {
+        translate(more).fails_with(3, &["etcd.conf", cause]);
+    }
+    let made = translate("  allowed-cn: [a]\ndiscovery-config: {trusted-ca-file: /c}");
+    assert!(!made.succeeds().contains("--trusted-ca-file"), "{made:?}");
+    made.fails_with(
+        0,
+        &[
+            "discovery-trusted-ca-file",
+            "every certificate of the authority",
+        ],
+    );
+}
+
+#[test]
+fn a_variable_with_two_values_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    for (settings, cause) in [
+        (
+            "[member1]\nETCD_NAME=a\n[member2]\nETCD_NAME=b",
+            "line 4: ETCD_NAME",
+        ),
+        (
+            "# first\nETCD_NAME=a\n# second\nETCD_NAME=b",
+            "line 4: ETCD_NAME",
+        ),
+    ] {
+        from_etcd(folder.path(), settings, &["--nodes", "a,b,c"]).fails_with(3, &[cause]);
+    }
+}
+
+#[test]
+fn a_variable_that_etcd_does_not_read_is_named_and_not_used() {
+    let folder = tempfile::tempdir().unwrap();
+    let names = [
+        "etcd_trusted_ca_file",
+        "CLIENT_CERT_AUTH",
+        "ETCD_max_txn_ops",
+        "GOGC",
+    ];
+    let settings = format!("ETCD_NAME=a\n{}=7", names.join("=7\n"));
+    let made = from_etcd(folder.path(), &settings, &["--nodes", "a,b,c"]);
+    made.fails_with(0, &names);
+    assert!(!made.stdout.contains("=7"), "{made:?}");
+}
+
+#[test]
+fn a_variable_that_systemd_ignores_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    for settings in [
+        "[Service]\nEnvironment=ETCD_NAME=a\n[Install]\nEnvironment=ETCD_MAX_TXN_OPS=7",
+        "[Service]\nEnvironment=ETCD_NAME=a\n\nETCD_MAX_TXN_OPS=7",
+        "[Service]\nEnvironment=ETCD_NAME=a\n\nenvironment=ETCD_MAX_TXN_OPS=7",
+        "\n\n[Unit]\nEnvironment=ETCD_NAME=a",
+        "ETCD_NAME=a\n\n\nEnvironment=ETCD_MAX_TXN_OPS=7",
+    ] {
+        let refused = from_etcd(folder.path(), settings, &["--nodes", "a,b,c"]);
+        refused.fails_with(3, &["line 4", "[Service]"]);
+    }
+}
+
+#[test]
+fn a_retention_that_a_door_refuses_is_blamed_on_the_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = "ETCD_AUTO_COMPACTION_MODE=revision\nETCD_AUTO_COMPACTION_RETENTION=1h";
+    from_etcd(folder.path(), settings, &["--nodes", "a,b,c"])
+        .fails_with(3, &["etcd.conf", "auto-compaction-retention"]);
+}

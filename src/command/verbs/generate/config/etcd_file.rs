@@ -4,13 +4,22 @@
 //! TLS on a public address would then become a door without TLS on 127.0.0.1. So the reader refuses each file that it
 //! does not understand completely, and each file that refers to settings in another place.
 
+use super::draft::Weight;
 use super::etcd_variables::{self, PREFIX};
 use margay_node::config::pasting_mistake;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use yaml_rust2::{Yaml, YamlLoader};
 
 /// Each value, by the name of its flag without the dashes. Empty values are left out, as etcd does.
 pub(super) type Flags = BTreeMap<String, String>;
+
+/// The contents of a file that was accepted.
+#[derive(Debug, Default)]
+pub(super) struct Settings {
+    pub(super) flags: Flags,
+    /// The names of the variables that etcd does not read.
+    pub(super) ignored_variables: BTreeSet<String>,
+}
 
 /// What to give to `--from-etcd` instead of a file that is refused.
 pub(super) const REMEDY: &str = "give the YAML of etcd's --config-file, or a file with all settings of the member as \
@@ -28,13 +37,47 @@ const KEY_BEGINNINGS: &str = "advertise-client- auth-token auto-compaction- auto
 const SECTIONS: [(&str, &str); 4] = [
     ("client-transport-security", ""),
     ("peer-transport-security", "peer-"),
-    ("discovery-config", ""),
+    ("discovery-config", "discovery-"),
     ("socket-options", "socket-"),
 ];
 
+/// The keys that etcd reads in the two sections for TLS, and ignores at the top level.
+const TLS_KEYS: [&str; 10] = [
+    "allowed-cn",
+    "allowed-hostname",
+    "auto-tls",
+    "cert-file",
+    "client-cert-auth",
+    "client-cert-file",
+    "client-key-file",
+    "key-file",
+    "skip-client-san-verification",
+    "trusted-ca-file",
+];
+
+/// Returns the note for a variable that etcd does not read. The note weighs most if the name resembles a setting of
+/// etcd, because a start script may pass such a variable on.
+pub(super) fn ignored_variable_note(name: &str) -> (Weight, String) {
+    let key = name.to_lowercase().replace('_', "-");
+    let key = key.strip_prefix("etcd-").unwrap_or(&key);
+    let text = format!("{name} is ignored, because etcd reads only ETCD_* in capitals");
+    if !has_key_beginning(key) {
+        return (Weight::Remark, text);
+    }
+    let proper = key.to_uppercase().replace('-', "_");
+    (
+        Weight::Access,
+        format!("{text}; if a script passes it to etcd, write {PREFIX}{proper}"),
+    )
+}
+
+fn has_key_beginning(key: &str) -> bool {
+    KEY_BEGINNINGS.split(' ').any(|it| key.starts_with(it))
+}
+
 /// # Errors
 /// What is wrong with the file.
-pub(super) fn read(bytes: &[u8]) -> Result<Flags, String> {
+pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
     if bytes.contains(&0) {
         return Err(
             "it is no text in UTF-8; if it is UTF-16, `iconv -f UTF-16 -t UTF-8` converts it"
@@ -47,18 +90,21 @@ pub(super) fn read(bytes: &[u8]) -> Result<Flags, String> {
         .replace('\r', "\n");
     let text = text.trim_start_matches('\u{feff}');
     let has_variables = etcd_variables::has_assignment(text);
-    let mut flags = match has_variables {
+    let mut settings = match has_variables {
         true => etcd_variables::read(text)?,
-        false => yaml(text)?,
+        false => Settings {
+            flags: yaml(text)?,
+            ..Settings::default()
+        },
     };
+    let flags = &mut settings.flags;
     flags.retain(|_, value| !value.is_empty());
     // The YAML of many other programs has a `name`, too.
     let is_of_etcd = |key: &String| {
-        (key == "name" && (has_variables || flags.len() == 1))
-            || KEY_BEGINNINGS.split(' ').any(|it| key.starts_with(it))
+        (key == "name" && (has_variables || flags.len() == 1)) || has_key_beginning(key)
     };
     match flags.keys().any(is_of_etcd) {
-        true => Ok(flags),
+        true => Ok(settings),
         false => Err(
             "it sets no key of etcd; if etcd really runs with its defaults, add \
                       ETCD_LISTEN_CLIENT_URLS=http://localhost:2379 to a copy"
@@ -91,17 +137,41 @@ fn yaml(text: &str) -> Result<Flags, String> {
     for (key, value) in entries {
         let key = &key.to_ascii_lowercase();
         let Some((_, prefix)) = SECTIONS.iter().find(|(name, _)| name == key) else {
+            require_top_level_key(key)?;
             flags.insert(key.to_owned(), scalar(key, value)?);
             continue;
         };
         for (inner, value) in self::entries(&format!("`{key}`"), value)? {
-            flags.insert(
-                format!("{prefix}{}", inner.to_ascii_lowercase()),
-                scalar(inner, value)?,
-            );
+            let (name, value) = (inner.to_ascii_lowercase(), scalar(inner, value)?);
+            // Without a prefix, a misplaced key would pass for the top-level key of the same name.
+            if !prefix.is_empty() || TLS_KEYS.contains(&name.as_str()) {
+                flags.insert(
+                    format!("{prefix}{}", name.trim_start_matches(prefix)),
+                    value,
+                );
+            } else if !value.is_empty() {
+                return Err(format!(
+                    "etcd 3.4 and later ignore `{inner}` under `{key}`: correct, move or remove that key"
+                ));
+            }
         }
     }
     Ok(flags)
+}
+
+/// Refuses a key that is a flag of etcd, but has no effect at the top level of its YAML.
+fn require_top_level_key(key: &str) -> Result<(), String> {
+    let (side, inner) = key
+        .strip_prefix("peer-")
+        .map_or(("client", key), |it| ("peer", it));
+    let advice = match key {
+        "config-file" => "remove it".to_owned(),
+        _ if TLS_KEYS.contains(&inner) => {
+            format!("remove it, or write `{inner}` under `{side}-transport-security`")
+        }
+        _ => return Ok(()),
+    };
+    Err(format!("etcd ignores `{key}` at the top level: {advice}"))
 }
 
 /// Recognises, by a key at the top level, the YAML files that operators mistake for etcd's own.
@@ -129,9 +199,19 @@ fn entries<'a>(subject: &str, map: &'a Yaml) -> Result<Vec<(&'a str, &'a Yaml)>,
         return Ok(Vec::new());
     }
     let entries = map.as_hash().and_then(|it| it.iter().map(named).collect());
-    entries.ok_or_else(|| {
+    let entries: Vec<(&str, &Yaml)> = entries.ok_or_else(|| {
         format!("{subject} has neither ETCD_* variables nor lines of the form `key: value`")
-    })
+    })?;
+    let mut seen = BTreeSet::new();
+    if let Some((key, _)) = entries
+        .iter()
+        .find(|(key, _)| !seen.insert(key.to_ascii_lowercase()))
+    {
+        return Err(format!(
+            "{subject} has `{key}` twice, in different cases: keep one"
+        ));
+    }
+    Ok(entries)
 }
 
 fn scalar(key: &str, value: &Yaml) -> Result<String, String> {
@@ -161,8 +241,9 @@ mod tests {
 
     #[test]
     fn a_file_is_the_same_however_it_was_saved() {
-        let clean =
-            read(b"ETCD_NAME=a\nETCD_CERT_FILE=/x/a.crt\nETCD_PEER_AUTO_TLS=true\n").unwrap();
+        let clean = read(b"ETCD_NAME=a\nETCD_CERT_FILE=/x/a.crt\nETCD_PEER_AUTO_TLS=true\n")
+            .unwrap()
+            .flags;
         assert_eq!(
             Vec::from_iter(clean.keys()),
             ["cert-file", "name", "peer-auto-tls"]
@@ -181,7 +262,11 @@ mod tests {
             "# ETCD_NAME=b\r\nname: 'a'\r\nwal-dir:\r\nclient-transport-security:\r\n  cert-file: /x/a.crt\r\n\
              peer-transport-security: {auto-tls: true}\r\n",
         ] {
-            assert_eq!(read(saved.as_bytes()).as_ref(), Ok(&clean), "{saved}");
+            assert_eq!(
+                read(saved.as_bytes()).map(|it| it.flags).as_ref(),
+                Ok(&clean),
+                "{saved}"
+            );
         }
     }
 
@@ -192,7 +277,7 @@ mod tests {
             "ETCD_CORS=a=1, b=2",
             "ETCD_CORS='a=1,'\\\nb=2",
         ] {
-            let flags = read(saved.as_bytes()).unwrap();
+            let flags = read(saved.as_bytes()).unwrap().flags;
             let items = Vec::from_iter(flags["cors"].split(',').map(str::trim));
             assert_eq!(items, ["a=1", "b=2"], "{saved}");
         }

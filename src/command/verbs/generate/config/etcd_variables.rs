@@ -1,10 +1,11 @@
 //! Reads `ETCD_*` variables from an environment file, from a shell's assignments, or from a unit of systemd.
 //!
 //! Each line must be a comment, a section header, an assignment, or a directive of a unit. Any other line could set or
-//! override a setting of etcd, so it is refused. So are flags of etcd, and references to further files.
+//! override a setting of etcd, so it is refused. So are flags of etcd, and references to further files. A variable with
+//! two values is refused too, because the file may describe several members.
 
+use super::etcd_file::Settings;
 use margay_node::config::pasting_mistake;
-use std::collections::BTreeMap;
 
 /// The beginning of the variables that etcd reads.
 pub(super) const PREFIX: &str = "ETCD_";
@@ -25,23 +26,26 @@ pub(super) fn has_assignment(text: &str) -> bool {
     })
 }
 
-/// Returns the value of each `ETCD_*` variable, by the name of its flag without the dashes.
+/// Returns the value of each `ETCD_*` variable, by the name of its flag, and the names of the other variables.
 ///
 /// # Errors
 /// The first line that is not understood, with its number.
-pub(super) fn read(text: &str) -> Result<BTreeMap<String, String>, String> {
+pub(super) fn read(text: &str) -> Result<Settings, String> {
     let mut reader = Reader {
         lines: text.lines(),
         line_number: 0,
-        is_unit: text.lines().any(|it| it.trim() == "[Service]"),
-        flags: BTreeMap::new(),
+        is_unit: text
+            .lines()
+            .any(|it| ["[Unit]", "[Service]", "[Install]"].contains(&it.trim())),
+        is_in_service: false,
+        settings: Settings::default(),
     };
     while let Some(line) = reader.next_line() {
         let number = reader.line_number;
         let read = reader.read_statement(line.trim_ascii_start());
         read.map_err(|reason| format!("line {number}: {reason}"))?;
     }
-    Ok(reader.flags)
+    Ok(reader.settings)
 }
 
 /// The position in a file, and the variables that were found so far.
@@ -50,7 +54,9 @@ struct Reader<'a> {
     /// The number of the last line that was taken from `lines`.
     line_number: usize,
     is_unit: bool,
-    flags: BTreeMap<String, String>,
+    /// Whether the last header was `[Service]`, the only section in which systemd reads `Environment=`.
+    is_in_service: bool,
+    settings: Settings,
 }
 
 impl<'a> Reader<'a> {
@@ -74,6 +80,9 @@ impl<'a> Reader<'a> {
         }
         let statement = without_export(&line);
         let is_header = line.starts_with('[') && line.trim_end().ends_with(']');
+        if is_header {
+            self.is_in_service = line.trim_end() == "[Service]";
+        }
         let exports_only = statement != line && statement.split_whitespace().all(is_name);
         if line.trim().is_empty()
             || is_header
@@ -93,10 +102,23 @@ impl<'a> Reader<'a> {
             Some((name @ ("PassEnvironment" | "UnsetEnvironment"), _)) => {
                 Err(format!("{name} is not read"))
             }
-            Some((name, _))
-                if self.is_unit && name != "Environment" && !name.starts_with(PREFIX) =>
-            {
-                Ok(())
+            Some(("Environment", _)) if !self.is_in_service => Err(
+                "systemd ignores Environment= outside [Service]: move the line there, or remove it"
+                    .to_owned(),
+            ),
+            Some((name, value)) if self.is_unit && name != "Environment" => {
+                // No directive of systemd has an underscore in its name.
+                let sets_variable = name.contains('_')
+                    || name.to_lowercase().starts_with("environment") && name != "EnvironmentFile"
+                    || value
+                        .trim_start_matches([' ', '"', '\''])
+                        .starts_with(PREFIX);
+                match sets_variable {
+                    true => Err(format!(
+                        "systemd takes no variable from {name}=: use Environment= under [Service], or remove the line"
+                    )),
+                    false => Ok(()),
+                }
             }
             found => match (pasting_mistake(&line), found) {
                 (Some(mistake), _) => Err(mistake),
@@ -114,7 +136,7 @@ impl<'a> Reader<'a> {
     fn read_environment(&mut self, list: &str) -> Result<(), String> {
         let words = shlex::split(list).ok_or("a quote is not closed")?;
         if words.is_empty() {
-            self.flags.clear();
+            self.settings = Settings::default();
         }
         words.iter().try_for_each(|word| {
             let found = assignment(word);
@@ -157,7 +179,8 @@ impl<'a> Reader<'a> {
             .try_for_each(|(name, value)| self.set(name, value))
     }
 
-    /// Records a variable of etcd. Other variables are ignored, unless they hold flags, as Debian's `DAEMON_ARGS` can.
+    /// Records the value of a variable of etcd, or the name of another variable. Refuses a value that holds flags, as
+    /// Debian's `DAEMON_ARGS` can.
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         let is_flag = |word: &str| {
             word.starts_with('-')
@@ -168,11 +191,20 @@ impl<'a> Reader<'a> {
         if value.split_whitespace().any(is_flag) {
             return Err(format!("{name} has flags, which are not read"));
         }
-        if let Some(name) = name.strip_prefix(PREFIX) {
-            let flag = name.to_lowercase().replace('_', "-");
-            self.flags.insert(flag, value.trim().to_owned());
+        let Some(flag) = name
+            .strip_prefix(PREFIX)
+            .filter(|it| !it.contains(char::is_lowercase))
+        else {
+            self.settings.ignored_variables.insert(name.to_owned());
+            return Ok(());
+        };
+        let (flag, value) = (flag.to_lowercase().replace('_', "-"), value.trim());
+        match self.settings.flags.insert(flag, value.to_owned()) {
+            Some(earlier) if earlier != value => Err(format!(
+                "{name} already has another value: keep only the one that the member on this host runs with"
+            )),
+            _ => Ok(()),
         }
-        Ok(())
     }
 }
 

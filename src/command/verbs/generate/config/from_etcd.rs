@@ -54,9 +54,9 @@ impl FromEtcd {
                 .with("reason", reason)
         };
         let bytes = fs::read(path).map_err(|it| failure(Code::FileUnreadable, it.to_string()))?;
-        let flags = etcd_file::read(&bytes)
+        let settings = etcd_file::read(&bytes)
             .map_err(|it| failure(Code::FileMalformed, it).remedy(etcd_file::REMEDY))?;
-        let etcd = Translation::of(flags).map_err(|it| failure(Code::ValueRefused, it))?;
+        let etcd = Translation::of(settings.flags).map_err(|it| failure(Code::ValueRefused, it))?;
         let words = ["etcd"]
             .into_iter()
             .chain(etcd.options.iter().map(String::as_str));
@@ -70,7 +70,8 @@ impl FromEtcd {
         };
         let Typed { door } = Typed::try_parse_from(words)
             .map_err(|it| failure(Code::ValueRefused, first_line(it)))?;
-        door.retention()?;
+        door.retention()
+            .map_err(|it| failure(Code::ValueRefused, it.known()))?;
         let listen = Vec::from_iter(etcd.listen.iter().map(ToString::to_string));
         draft.settings.extend([
             ("etcd.listen", listen.join(",").into()),
@@ -79,6 +80,10 @@ impl FromEtcd {
         ]);
         for (weight, text) in &etcd.notes {
             draft.note(*weight, text);
+        }
+        for name in &settings.ignored_variables {
+            let (weight, text) = etcd_file::ignored_variable_note(name);
+            draft.note(weight, text);
         }
         for (option, file) in door.admission.files() {
             if let Some(file) = file.filter(|it| it.is_relative()) {

@@ -31,7 +31,7 @@ const ADVICE: [(&[&str], Weight, &str); 20] = [
         "REVOKED CERTIFICATES GET IN AGAIN, unless users or another authority keep them out",
     ),
     (
-        &["client-cert-allowed-"],
+        &["client-cert-allowed-", "allowed-"],
         Weight::Access,
         "every certificate of the authority gets in, unless users keep it out",
     ),

@@ -93,6 +93,36 @@ fn a_named_number_stays_and_each_verb_prints_the_command_that_adds_replicas() {
 }
 
 #[test]
+fn the_printed_command_lowers_passive_replicas_as_far_as_needed() {
+    for (passive, left) in [(1, 0), (2, 1)] {
+        let mut cluster = formed(1);
+        cluster.succeeds(&["keyspace", "create", "p", "--machine", "map"]);
+        if passive == 2 {
+            cluster.succeeds(&["keyspace", "alter", "p", "--replicas", "1"]);
+            join(&mut cluster);
+        }
+        join(&mut cluster);
+        cluster.succeeds(&["keyspace", "alter", "p", "--passive", &passive.to_string()]);
+        join(&mut cluster);
+        let alter = format!("keyspace alter p --replicas 3 --passive {left}");
+        let said = printed(&cluster, &["health", "--wait"]);
+        assert!(said.contains(&alter), "{said}");
+        cluster.succeeds(&alter.split(' ').collect::<Vec<_>>());
+        await_health_without_shortage(&cluster);
+    }
+}
+
+#[test]
+fn a_repeated_creation_says_that_it_leaves_the_replicas() {
+    let cluster = formed(1);
+    let create = ["keyspace", "create", "q", "--machine", "map"];
+    cluster.succeeds(&create);
+    assert!(!printed(&cluster, &create).contains("alter"));
+    let said = printed(&cluster, &[&create[..], &["--replicas", "1"]].concat());
+    assert!(said.contains("keyspace alter q --replicas 1"), "{said}");
+}
+
+#[test]
 fn a_restore_on_one_node_grows_to_the_replicas_of_its_backup() {
     let source = formed(5);
     for (name, replicas) in [("one", "1"), ("five", "5"), ("named", "5")] {

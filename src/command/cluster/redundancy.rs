@@ -10,6 +10,7 @@ use crate::terminal::counted;
 use margay_engine::codes::program;
 use margay_engine::limits::REPLICAS_DEFAULT;
 use margay_types::{GroupId, NodeId};
+use margay_wire::admin::{MemberType, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most keyspaces that get a warning of their own. The last warning counts the others.
@@ -22,6 +23,8 @@ struct Shortage {
     voters: BTreeSet<NodeId>,
     /// Whether each of those groups is getting enough voters already.
     is_catching_up: bool,
+    /// The number to which `--passive` must fall, if passive replicas occupy nodes that the new voters need.
+    passive_limit: Option<usize>,
 }
 
 /// Returns the text of one warning for each keyspace with too few voters, and a node that it cannot lose.
@@ -29,9 +32,9 @@ pub(super) fn shortages(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<(N
     let node_count = survey.map.nodes.len();
     let needed = node_count.min(REPLICAS_DEFAULT.into());
     let wanted = survey.quorums.values().flat_map(|it| &it.wanted);
-    let growing: BTreeSet<GroupId> = wanted
+    let growing: BTreeMap<GroupId, &[NodeId]> = wanted
         .filter(|it| it.1.len() >= needed)
-        .map(|it| it.0)
+        .map(|it| (it.0, &it.1[..]))
         .collect();
     let mut keyspaces: BTreeMap<&str, Shortage> = BTreeMap::new();
     for group in groups {
@@ -42,8 +45,12 @@ pub(super) fn shortages(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<(N
             let shortage = keyspaces.entry(group.keyspace).or_insert_with(|| Shortage {
                 voters: voters.clone(),
                 is_catching_up: true,
+                passive_limit: None,
             });
-            shortage.is_catching_up &= growing.contains(&group.group);
+            let future_voters = growing.get(&group.group).copied();
+            shortage.is_catching_up &= future_voters.is_some();
+            let limit = passive_limit(survey, group, future_voters.unwrap_or_default(), needed);
+            shortage.passive_limit = shortage.passive_limit.into_iter().chain(limit).min();
             if voters.len() < shortage.voters.len() {
                 shortage.voters = voters;
             }
@@ -58,6 +65,35 @@ pub(super) fn shortages(survey: &Survey, groups: &[GroupOverview<'_>]) -> Vec<(N
         *text += &format!("; the same holds for {}", counted(more, "more keyspace"));
     }
     warnings
+}
+
+/// Returns how many passive replicas fit beside `needed` voters, if the group has more than that. Each replica needs a
+/// node of its own, so `keyspace alter --replicas` alone would then be refused.
+fn passive_limit(
+    survey: &Survey,
+    group: &GroupOverview<'_>,
+    future_voters: &[NodeId],
+    needed: usize,
+) -> Option<usize> {
+    // A future voter is reported as passive while it catches up.
+    let passive = group
+        .members
+        .iter()
+        .filter(|it| it.member_type == MemberType::Passive && !future_voters.contains(&it.node));
+    let is_usable = |node: &NodeId| {
+        let is_inactive = survey
+            .rows()
+            .any(|it| it.node == *node && it.state != NodeState::Active);
+        group.members.iter().any(|it| it.node == *node)
+            || (survey.status(*node).is_some() && !is_inactive)
+    };
+    let nodes = &survey.map.nodes;
+    let usable_count = nodes.iter().map(|it| it.node).filter(is_usable).count();
+    // If even the voters do not fit, the command can work only after the other nodes are back.
+    let limit = usable_count
+        .checked_sub(needed)
+        .unwrap_or(nodes.len() - needed);
+    (passive.count() > limit).then_some(limit)
 }
 
 /// During a change of its voters, a group needs a majority of both the old and the new set. So a group that goes from
@@ -87,7 +123,11 @@ impl Shortage {
             counted(self.voters.len(), "voting replica")
         );
         let needed = node_count.min(REPLICAS_DEFAULT.into());
-        let alter = format!("`margay keyspace alter {keyspace} --replicas {needed}`");
+        let passive = self
+            .passive_limit
+            .map(|it| format!(" --passive {it}"))
+            .unwrap_or_default();
+        let alter = format!("`margay keyspace alter {keyspace} --replicas {needed}{passive}`");
         program::commands(&if keyspace.is_empty() {
             format!(
                 "group 0 {has}; other nodes vote once they are active and have caught up: `margay change list`"
@@ -96,6 +136,10 @@ impl Shortage {
             format!(
                 "keyspace {keyspace} {has}; more are catching up: \
                  `margay change list` shows them, and {alter} waits for them"
+            )
+        } else if self.passive_limit.is_some() {
+            format!(
+                "keyspace {keyspace} {has}; passive replicas occupy the nodes for more; to let them vote: {alter}"
             )
         } else if needed < REPLICAS_DEFAULT.into() {
             format!(
@@ -148,7 +192,7 @@ mod tests {
             "{texts:?}"
         );
         assert!(
-            texts[1].ends_with("keyspace alter k1 --replicas 2`"),
+            texts[1].ends_with("keyspace alter k1 --replicas 2 --passive 0`"),
             "{texts:?}"
         );
     }

@@ -119,6 +119,14 @@ impl Create {
         if let Some(remark) = remark.filter(|_| !existed && self.machine_version == 1) {
             console.note(&format!("note: {remark}"));
         }
+        // The answer does not say how many replicas an existing keyspace has, or whether that number grows.
+        if existed && let Some(replicas) = self.replicas {
+            console.note(&program::commands(&format!(
+                "note: the replicas of an existing keyspace are left as they are; \
+                 to set their number: margay keyspace alter {} --replicas {replicas}",
+                self.name
+            )));
+        }
         if !existed && self.replicas.map_or(map.nodes.len(), usize::from) == 2 {
             console.note("warning: a group of two replicas stops when either fails; three survive the loss of one");
         }

@@ -69,6 +69,8 @@ pub struct Certificate {
     valid: (u64, u64),
     /// Whether its extended key usage, if it has one, allows a server.
     is_for_servers: bool,
+    /// Whether its key usage, if it has one, allows a TLS handshake.
+    allows_handshakes: bool,
 }
 
 impl Certificate {
@@ -95,6 +97,7 @@ impl Certificate {
         let units = subject.iter_organizational_unit();
         let units = units.filter_map(|it| it.as_str().ok().map(str::to_owned));
         let usage = parsed.extended_key_usage().ok().flatten();
+        let key_usage = parsed.key_usage().ok().flatten().map(|it| it.value);
         let validity = parsed.validity();
         let [from, until] = [validity.not_before, validity.not_after]
             .map(|time| u64::try_from(time.timestamp()).unwrap_or(0));
@@ -105,6 +108,10 @@ impl Certificate {
             issuer: parsed.issuer().as_raw().to_vec(),
             valid: (from, until),
             is_for_servers: usage.is_none_or(|it| it.value.server_auth),
+            // This is OpenSSL's rule. Common recipes set only `keyEncipherment`, and clients accept the result.
+            allows_handshakes: key_usage.is_none_or(|it| {
+                it.digital_signature() || it.key_encipherment() || it.key_agreement()
+            }),
             hosts,
             der: der.clone(),
         })
@@ -164,6 +171,21 @@ impl Certificate {
     #[must_use]
     pub const fn is_for_servers(&self) -> bool {
         self.is_for_servers
+    }
+
+    /// Returns why clients would refuse this certificate from a server, as the rest of a sentence about the
+    /// certificate. Does not check the dates, the issuer, or which hosts are named.
+    #[must_use]
+    pub const fn server_fault(&self) -> Option<&'static str> {
+        if !self.is_for_servers {
+            Some("lacks the extended key usage for servers")
+        } else if !self.allows_handshakes {
+            Some("lacks the key usage digitalSignature")
+        } else if self.hosts.is_empty() {
+            Some("names no host: it needs a subjectAltName")
+        } else {
+            None
+        }
     }
 
     /// For how many seconds it was issued.

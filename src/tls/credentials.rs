@@ -144,7 +144,8 @@ impl Credentials {
         first
     }
 
-    /// Says that a certificate expires soon, or has expired. Nodes, doors and `check config` all go by this.
+    /// Returns a warning if [`Self::first_to_expire`] expires soon or has expired, or else if all trusted authorities
+    /// have expired. Nodes, doors and `check config` all go by this.
     #[must_use]
     pub fn expiry_warning(&self) -> Option<String> {
         let first = self.first_to_expire();
@@ -152,9 +153,26 @@ impl Credentials {
         let notice_seconds = NOTICE_SECONDS.min(first.lifetime_seconds() / NOTICE_SHARE);
         match first.expiry_seconds().checked_sub(unix_seconds()) {
             None => Some(format!("the certificate of {name} has expired on {date}")),
-            Some(left) => (left < notice_seconds)
-                .then(|| format!("the certificate of {name} expires on {date}")),
+            Some(left) if left < notice_seconds => {
+                Some(format!("the certificate of {name} expires on {date}"))
+            }
+            Some(_) => self.expired_authorities_warning(),
         }
+    }
+
+    /// A door may trust other authorities than the issuer of its own certificate, and `first_to_expire` ignores those.
+    /// Bundles often keep an expired authority beside its successor, so only the last one to expire counts.
+    fn expired_authorities_warning(&self) -> Option<String> {
+        let last = self
+            .authorities
+            .iter()
+            .max_by_key(|it| it.expiry_seconds())?;
+        (last.expiry_seconds() < unix_seconds()).then(|| {
+            format!(
+                "every authority in its CA file has expired, the last on {}",
+                last.expiry()
+            )
+        })
     }
 
     /// Do these authorities vouch for the other side of a connection that earlier ones have let in?

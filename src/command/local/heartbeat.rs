@@ -19,11 +19,8 @@ use std::sync::Arc;
 
 /// A longer text is cut off.
 const TEXT_CHARACTERS_MAX: usize = 512;
-/// Holds the five texts of a beat, even if JSON escapes each of their characters.
+/// Holds a beat with five texts of that length, even if JSON escapes each of their characters.
 const BEAT_BYTES_MAX: usize = 16 << 10;
-
-const NOT_FOR_SERVERS: &str =
-    "clients refuse its --cert-file, which lacks the extended key usage for servers";
 
 /// The content of one datagram.
 #[derive(Default, Serialize, Deserialize)]
@@ -34,8 +31,8 @@ struct Beat {
     expiring: Vec<String>,
     /// The reasons why changed certificate files are not in use.
     refused_files: Vec<String>,
-    /// Whether the certificate that the child shows to its clients is not meant for a server.
-    lacks_server_usage: bool,
+    /// Why clients refuse the certificate that the child shows to them.
+    server_fault: Option<String>,
     expiry_seconds: Option<u64>,
 }
 
@@ -54,8 +51,9 @@ impl Beat {
             .filter_map(|it| Some(it.refusal()?.to_string()));
         Self {
             missing_store: missing_store.map(shorten),
-            lacks_server_usage: for_clients
-                .is_some_and(|it| !it.current().certificate().is_for_servers()),
+            server_fault: for_clients
+                .and_then(|it| it.current().certificate().server_fault())
+                .map(|fault| format!("clients refuse its --cert-file, which {fault}")),
             expiring: expiring.map(shorten).collect(),
             refused_files: refused_files.map(shorten).collect(),
             expiry_seconds: stores.iter().map(expiry_seconds).min(),
@@ -75,9 +73,7 @@ impl Beat {
         report.outage = self
             .missing_store
             .map(|why| format!("has no store to serve: {why}"));
-        let unfit = self
-            .lacks_server_usage
-            .then(|| (Code::CertificateUnfit, NOT_FOR_SERVERS.to_owned()));
+        let unfit = self.server_fault.map(|it| (Code::CertificateUnfit, it));
         report.certificate_problems = expiring.chain(refused).chain(unfit).collect();
         // A child may use the same certificate towards its clients and towards the cluster.
         report.certificate_problems.dedup();

@@ -1,7 +1,9 @@
 //! Certificates and keys of unusual kinds, and their files in unusual forms.
 
 use crate::harness::{margay, skip};
+use margay_tls::issue::Authority;
 use margay_tls::{Credentials, Files, Usage};
+use std::fs;
 use std::process::Command;
 use tempfile::TempDir;
 
@@ -25,6 +27,10 @@ curve P-521 | sign p521 P-256
 sign issuer P-521 <good.key
 sign sha512 P-256 '' sha512 <good.key
 sign any P-256 extendedKeyUsage=anyExtendedKeyUsage <good.key
+sign unsigning P-256 keyUsage=cRLSign <good.key
+sign enciphering P-256 keyUsage=keyEncipherment,dataEncipherment <good.key
+sign cfssl P-256 'keyUsage=critical,digitalSignature,keyEncipherment\nextendedKeyUsage=serverAuth' <good.key
+openssl req -x509 -key good.key -subj /CN=hostless -out hostless.crt
 sign policy P-256 certificatePolicies=critical,1.2.3.4 <good.key
 curve P-256 | sign middle P-256 basicConstraints=CA:TRUE
 sign alone middle <good.key
@@ -81,6 +87,44 @@ fn the_check_names_each_certificate_that_a_door_refuses() {
                 "{output:?}"
             );
         }
+    }
+}
+
+#[test]
+fn a_server_starts_with_a_certificate_that_clients_refuse_and_knows_the_fault() {
+    let Some(folder) = made() else { return };
+    for (name, expected) in [
+        ("good", None),
+        ("cfssl", None),
+        ("enciphering", None),
+        ("unsigning", Some("digitalSignature")),
+        ("hostless", Some("subjectAltName")),
+    ] {
+        let certificate = folder.path().join(format!("{name}.crt"));
+        let files = Files::new(None, certificate, folder.path().join("good.key"));
+        let credentials = Credentials::read(&files, Usage::Server).unwrap();
+        let fault = credentials.certificate().server_fault();
+        assert_eq!(
+            fault.and_then(|it| it.rsplit(' ').next()),
+            expected,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn a_server_warns_only_when_all_its_authorities_have_expired() {
+    let Some(folder) = made() else { return };
+    let path = |name| folder.path().join(name);
+    let expired = Authority::create("old", 0..=1).unwrap().1.certificate_pem;
+    let valid = fs::read_to_string(path("P-521.crt")).unwrap();
+    for (bundle, is_warned) in [(expired.clone(), true), (expired + &valid, false)] {
+        fs::write(path("bundle.crt"), bundle).unwrap();
+        let files = Files::new(Some(path("bundle.crt")), path("good.crt"), path("good.key"));
+        let warning = Credentials::read(&files, Usage::Server)
+            .unwrap()
+            .expiry_warning();
+        assert_eq!(warning.is_some(), is_warned, "{warning:?}");
     }
 }
 

@@ -318,19 +318,19 @@ fn a_yaml_key_counts_only_where_etcd_reads_it() {
 }
 
 #[test]
-fn a_variable_with_two_values_is_refused() {
+fn a_later_assignment_overrides_an_earlier_one_unless_it_may_be_another_members() {
     let folder = tempfile::tempdir().unwrap();
-    for (settings, cause) in [
-        (
-            "[member1]\nETCD_NAME=a\n[member2]\nETCD_NAME=b",
-            "line 4: ETCD_NAME",
-        ),
-        (
-            "# first\nETCD_NAME=a\n# second\nETCD_NAME=b",
-            "line 4: ETCD_NAME",
-        ),
+    let nodes = ["--nodes", "a,b,c", "--insecure"];
+    let members = "[member1]\nETCD_NAME=a\n[member2]\nETCD_NAME=b";
+    from_etcd(folder.path(), members, &nodes).fails_with(3, &["line 4: ETCD_NAME"]);
+    for settings in [
+        "ETCD_MAX_TXN_OPS=6\nETCD_MAX_TXN_OPS=7",
+        "[Service]\nEnvironment=ETCD_MAX_TXN_OPS=6\n[Service]\nEnvironment=ETCD_MAX_TXN_OPS=7",
+        "Environment=ETCD_MAX_TXN_OPS=6 ETCD_MAX_TXN_OPS=7",
     ] {
-        from_etcd(folder.path(), settings, &["--nodes", "a,b,c"]).fails_with(3, &[cause]);
+        let run = from_etcd(folder.path(), settings, &nodes);
+        let is_last = |line: &&str| line.contains("--max-txn-ops=7");
+        assert!(timeless(&run).iter().any(is_last), "{settings}");
     }
 }
 

@@ -1,11 +1,13 @@
 //! Reads `ETCD_*` variables from an environment file, from a shell's assignments, or from a unit of systemd.
 //!
 //! Each line must be a comment, a section header, an assignment, or a directive of a unit. Any other line could set or
-//! override a setting of etcd, so it is refused. So are flags of etcd, and references to further files. A variable with
-//! two values is refused too, because the file may describe several members.
+//! override a setting of etcd, so it is refused. So are flags of etcd, and references to further files. A later
+//! assignment overrides an earlier one, as in a shell and in systemd. But a variable that differs between two sections
+//! of an environment file is refused, because such a file may describe several members.
 
 use super::etcd_file::Settings;
 use margay_node::config::pasting_mistake;
+use std::collections::BTreeMap;
 
 /// The beginning of the variables that etcd reads.
 pub(super) const PREFIX: &str = "ETCD_";
@@ -37,7 +39,11 @@ pub(super) fn read(text: &str) -> Result<Settings, String> {
         is_unit: text
             .lines()
             .any(|it| ["[Unit]", "[Service]", "[Install]"].contains(&it.trim())),
-        is_in_service: false,
+        // `systemctl show` prints `Environment=` without a header. In an environment file, that line has no effect.
+        is_in_service: !text
+            .lines()
+            .any(|it| without_export(it.trim()).starts_with(PREFIX)),
+        earlier_sections: BTreeMap::new(),
         settings: Settings::default(),
     };
     while let Some(line) = reader.next_line() {
@@ -54,8 +60,10 @@ struct Reader<'a> {
     /// The number of the last line that was taken from `lines`.
     line_number: usize,
     is_unit: bool,
-    /// Whether the last header was `[Service]`, the only section in which systemd reads `Environment=`.
+    /// Whether the reader is in `[Service]`, the only section in which systemd reads `Environment=`.
     is_in_service: bool,
+    /// The flags that were set before the last header of a file that is not a unit.
+    earlier_sections: BTreeMap<String, String>,
     settings: Settings,
 }
 
@@ -82,6 +90,9 @@ impl<'a> Reader<'a> {
         let is_header = line.starts_with('[') && line.trim_end().ends_with(']');
         if is_header {
             self.is_in_service = line.trim_end() == "[Service]";
+            if !self.is_unit {
+                self.earlier_sections = self.settings.flags.clone();
+            }
         }
         let exports_only = statement != line && statement.split_whitespace().all(is_name);
         if line.trim().is_empty()
@@ -199,12 +210,17 @@ impl<'a> Reader<'a> {
             return Ok(());
         };
         let (flag, value) = (flag.to_lowercase().replace('_', "-"), value.trim());
-        match self.settings.flags.insert(flag, value.to_owned()) {
-            Some(earlier) if earlier != value => Err(format!(
-                "{name} already has another value: keep only the one that the member on this host runs with"
-            )),
-            _ => Ok(()),
+        if self
+            .earlier_sections
+            .get(&flag)
+            .is_some_and(|it| it != value)
+        {
+            return Err(format!(
+                "{name} has another value in an earlier section: keep only the section of the member on this host"
+            ));
         }
+        self.settings.flags.insert(flag, value.to_owned());
+        Ok(())
     }
 }
 

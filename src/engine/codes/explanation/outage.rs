@@ -22,7 +22,8 @@ pub(super) const NODE_STOPS_GROUPS: Explanation = Explanation {
     done: "A keyspace that was created or restored without `--replicas` under rules 13 grows by itself, once three \
            nodes are active and answer. So does group 0. Other keyspaces keep their number.",
     remedy: "Run `margay keyspace alter NAME --replicas 3`. It returns when the new replicas vote, and the number \
-             then stays as it is. `margay change list` shows replicas that are catching up.",
+             then stays as it is. If passive replicas occupy the other nodes, lower `--passive` in the same command. \
+             `margay change list` shows replicas that are catching up.",
     avoid: "Do not stop or erase that node while the warning lasts.",
     concerns: &[
         "margay keyspace alter",

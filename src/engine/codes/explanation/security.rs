@@ -6,7 +6,8 @@ pub(super) const CERTIFICATE_UNFIT: Explanation = Explanation {
     meaning: "The file of a certificate, of its key or of the authorities cannot be read, or does not fit the others. \
               The certificate of a node must also be valid now, name its cluster and a host, serve for clients and \
               servers, and be signed by one of the node's own authorities.",
-    danger: "None for the data. The node or the command does not start.",
+    danger: "None for the data. A node or a command does not start with such a file. If it belongs to a door or a \
+             gateway, the node's replicas go on, but clients cannot connect there.",
     done: "Refused the file. Nothing was changed.",
     remedy: "Read the reason, and replace that file. `margay certs node` and `margay certs client` make fit ones. \
              `margay check config` checks those of a node without starting it.",
@@ -23,7 +24,8 @@ pub(super) const CERTIFICATE_UNFIT: Explanation = Explanation {
 
 pub(super) const CERTIFICATE_EXPIRES: Explanation = Explanation {
     meaning: "The certificate of a node, a door or a gateway, or one that vouches for it, has expired or will within \
-              14 days. For one that lives less than 8 weeks, this is said only in the last quarter of its life.",
+              14 days. For one that lives less than 8 weeks, this is said only in the last quarter of its life. \
+              The same is reported once all authorities that a door trusts for its clients have expired.",
     danger: "From then on, the node gets no new connection to a peer or a client, and does not start again. If the \
              certificates of all nodes expire together, the next break of a connection can cost the quorum.",
     done: "Nothing. Open connections go on.",

@@ -127,6 +127,27 @@ fn a_founder_that_has_left_founds_nothing_when_it_returns_empty() {
 }
 
 #[test]
+fn a_founder_that_has_moved_leaves_no_address_at_which_its_file_founds_again() {
+    for count in [1, 3] {
+        let mut cluster = grown_from_one(count);
+        let (old, mut successor) = (cluster.nodes[0].address(), cluster.stranger("successor"));
+        successor.set_address(&old);
+        successor.add_setting("cluster.name=prod");
+        successor.add_setting(&format!("cluster.nodes={old}"));
+        successor.add_setting(&found_until("1 hour"));
+        for node in &mut cluster.nodes {
+            node.kill();
+            node.change_port();
+            node.start();
+        }
+        cluster.succeeds(&["node", "move", "--all", &cluster.endpoints().join(",")]);
+        successor.start();
+        demand_logged(&successor, "has contacted it");
+        demand_stays_blank(&successor);
+    }
+}
+
+#[test]
 fn health_warns_of_a_departed_founder_that_runs_from_an_old_copy_of_its_disk() {
     let mut cluster = Cluster::founders(1);
     cluster.nodes[0].start();

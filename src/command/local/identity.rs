@@ -10,6 +10,7 @@ use margay_engine::storage::node_manifest::NodeManifest;
 use margay_types::{ClusterId, Incarnation, NodeId};
 use margay_wire::admin::{KeptNodes, NodeEnd, NodeRow};
 use margay_wire::genesis::{Genesis, NODES_MAX};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -66,21 +67,26 @@ pub(crate) fn known_address(directory: &Path) -> Option<String> {
     row.map(|it| it.address).or_else(|| founder_address(&node))
 }
 
-/// Returns the addresses of the nodes that are gone, may have been founders, and whose address no member has now. The
-/// founders have the lowest numbers.
+/// Returns the addresses that founders had, and that no member has now. Those founders have left, were removed or
+/// replaced, or have moved.
 pub(crate) fn departed_founders(directory: &Path) -> Vec<String> {
-    let (gone, members): (Vec<NodeRow>, Vec<NodeRow>) = node_rows(directory)
-        .unwrap_or_default()
-        .into_iter()
-        .partition(NodeRow::is_gone);
-    let is_departed_founder = |row: &NodeRow| {
-        usize::from(row.node.number()) <= NODES_MAX
-            && members.iter().all(|it| it.address != row.address)
+    let rows = node_rows(directory).unwrap_or_default();
+    let manifest = read(directory).ok();
+    let genesis = manifest.and_then(|it| Genesis::decode(&it.genesis).ok());
+    // The table has no rows until a node has changed.
+    let founders = genesis.iter().flat_map(Genesis::nodes);
+    let founders = founders.filter(|_| !rows.is_empty()).map(|it| &it.address);
+    // A directory of an old format has no genesis. The founders have the lowest numbers.
+    let early_nodes = rows
+        .iter()
+        .filter(|it| usize::from(it.node.number()) <= NODES_MAX)
+        .map(|it| &it.address);
+    let is_vacant = |address: &&String| {
+        rows.iter()
+            .all(|it| it.is_gone() || it.address != **address)
     };
-    gone.into_iter()
-        .filter(is_departed_founder)
-        .map(|it| it.address)
-        .collect()
+    let vacant: BTreeSet<&String> = founders.chain(early_nodes).filter(is_vacant).collect();
+    vacant.into_iter().cloned().collect()
 }
 
 /// The place of a node in its cluster.

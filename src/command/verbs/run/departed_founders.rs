@@ -1,9 +1,9 @@
-//! Tells founders that have left the cluster that it still exists.
+//! Tells the hosts that founders have left or moved away from that the cluster still exists.
 //!
 //! A blank node never founds once a member has contacted it, and members keep dialling their peers. But no member dials
-//! a founder that has left. With an empty directory and its original file, that founder would found a second cluster of
-//! the same name. So each member polls the addresses of the departed nodes that may have been founders. It takes them
-//! from the cluster's table of nodes, because its own file need not mention the founding at all.
+//! the former address of a founder that has left or moved. With an empty directory and the original file, a node there
+//! would found a second cluster of the same name. So each member polls those addresses. It takes them from the genesis
+//! and the cluster's table of nodes, because its own file need not mention the founding at all.
 
 use crate::cluster::at_once;
 use crate::local::identity::{self, Membership};

@@ -5,6 +5,7 @@ use margay_client::operator::{Deadline, Line, OperatorError};
 use margay_types::NodeId;
 use margay_wire::Refusal;
 use margay_wire::admin::{Map, MapNode, ServiceState, ServiceStateRequest, ServicesRequest};
+use std::collections::BTreeMap;
 
 /// Asks a node for the state of its services. For a node of 0.1.2, only the field `services` is filled in.
 ///
@@ -26,11 +27,21 @@ pub(crate) fn ask_service_state(
     }
 }
 
+/// Asks all nodes of the map in parallel for the state of their services, and returns each node's answer or failure.
+pub(crate) fn service_answers(
+    map: &Map,
+    deadline: Deadline,
+) -> BTreeMap<NodeId, Result<ServiceState, OperatorError>> {
+    BTreeMap::from_iter(at_once(&map.nodes, |node: &MapNode| {
+        let mut line = Line::to(node.address.clone());
+        (node.node, ask_service_state(&mut line, deadline))
+    }))
+}
+
 /// Asks all nodes of the map in parallel for the state of their services, and returns the answers that came in time.
 pub(crate) fn service_states(map: &Map, deadline: Deadline) -> Vec<(NodeId, ServiceState)> {
-    let answers = at_once(&map.nodes, |node: &MapNode| {
-        let state = ask_service_state(&mut Line::to(node.address.clone()), deadline);
-        Some((node.node, state.ok()?))
-    });
-    answers.into_iter().flatten().collect()
+    let answers = service_answers(map, deadline).into_iter();
+    answers
+        .filter_map(|(node, answer)| Some((node, answer.ok()?)))
+        .collect()
 }

@@ -153,7 +153,8 @@ pub(crate) fn last_serving_children(
     last
 }
 
-/// Returns a warning if a door is to serve one of these keyspaces, and another program has the port of a door.
+/// Returns a warning if a door is to serve one of these keyspaces, and another program has the port of a door, or a
+/// node cannot be asked about its port.
 pub(crate) fn taken_port_warning(
     map: &Map,
     keyspaces: &[&str],
@@ -164,9 +165,19 @@ pub(crate) fn taken_port_warning(
         .iter()
         .filter_map(|(_, it)| it.door_keyspace.as_deref());
     let keyspace = served.find(|it| keyspaces.contains(it))?;
-    let (node, address) = states
+    let taken = states
         .iter()
-        .find_map(|(node, it)| Some((node, it.taken_address.as_ref()?)))?;
+        .find_map(|(node, it)| Some((node, it.taken_address.as_ref()?)));
+    let Some((node, address)) = taken else {
+        let mut nodes = map.nodes.iter().map(|it| it.node);
+        let silent = nodes.find(|node| states.iter().all(|(answering, _)| answering != node))?;
+        return Some(format!(
+            "warning: {} node {silent} does not answer, so it is not known whether an etcd has the port of its door. \
+             If one still runs there, stop it now: the other doors do not wait for a node that is stopped, and would \
+             serve keyspace {keyspace} beside that etcd",
+            Code::DoorDown
+        ));
+    };
     Some(format!(
         "warning: {} another program has the port of the door, {address} on node {node}. If that is an etcd, it may \
          still take writes, so the doors will not open for this copy of keyspace {keyspace}: stop it on all hosts, \

@@ -2,26 +2,34 @@
 //!
 //! An operator who moves from etcd one host at a time leaves that etcd running on the other hosts. A door that opened
 //! on the first host would take writes beside it. So a store opens for the first time only if no running node sees the
-//! port of its door taken, or saw that while the store existed. A node that has objected may then be restarted while
-//! its etcd keeps running, so its objection is stored here, and holds until that node withdraws it.
+//! port of its door taken, or saw that while the store existed.
+//!
+//! That etcd may keep running while the node that has objected is stopped, loses its door, or leaves the cluster. So
+//! each node records the objections that it hears, and shows its record to the nodes that were down at the time. An
+//! objection holds until its node withdraws it, or until an operator removes all records. A node that hangs while the
+//! store appears is recorded in the same way, because it could not object.
 //!
 //! Once any door has served the store, this check is over: a stray listener on one host must not shut the other doors.
 
 use super::data_directory::{OPENED_STORE_FILE, REFUSED_BY_FILE};
 use super::marker::Marker;
+use margay_client::operator::OperatorError;
 use margay_node::runtime::service_state;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::ServiceState;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Each node of the cluster, with the state of its services if it has answered.
-pub(crate) type NodeStates = Vec<(NodeId, Option<ServiceState>)>;
+/// Each node of the cluster, with the state of its services or the reason why it has not answered.
+pub(crate) type NodeStates = BTreeMap<NodeId, Result<ServiceState, OperatorError>>;
 
 /// The records of a node about the first opening of its store.
 #[derive(Clone)]
 pub(super) struct FirstOpening {
     opened_store: Marker,
     refused_by: Marker,
+    /// Whether the store was missing or being restored at the last poll.
+    was_store_missing: bool,
 }
 
 /// Why a store must not open yet, and how an operator can overrule that.
@@ -31,7 +39,7 @@ pub(super) struct Objection {
 }
 
 impl FirstOpening {
-    /// Loads the records, and makes them visible to the other nodes.
+    /// Loads the store that this node has last served, and makes it visible to the other nodes.
     pub(super) fn load(data: &Path) -> Self {
         let opened_store = Marker::new(data, OPENED_STORE_FILE);
         let group = opened_store
@@ -43,7 +51,20 @@ impl FirstOpening {
         Self {
             opened_store,
             refused_by,
+            was_store_missing: false,
         }
+    }
+
+    /// Records that the store is missing or being restored, so the next store that this node sees is a new one.
+    pub(super) const fn note_no_store(&mut self) {
+        self.was_store_missing = true;
+    }
+
+    /// Makes the recorded objections visible to the other nodes. The file is read each time, because an operator may
+    /// have removed it.
+    pub(super) fn publish_record(&self) {
+        let record = self.refused_by.read().as_deref().and_then(parse_record);
+        service_state::update(|it| it.recorded_objections = record);
     }
 
     /// Checks that the store of this group may open, and records that it does.
@@ -51,7 +72,7 @@ impl FirstOpening {
     /// # Errors
     /// No door has served the store yet, and a node objects.
     pub(super) fn open(
-        &self,
+        &mut self,
         keyspace: &str,
         group: GroupId,
         ask_nodes: impl FnOnce() -> NodeStates,
@@ -59,56 +80,105 @@ impl FirstOpening {
         if service_state::current().opened_store == Some(group) {
             return Ok(());
         }
-        let nodes = ask_nodes();
-        let mut states = nodes.iter().filter_map(|(_, state)| state.as_ref());
+        let (nodes, is_new_store) = (ask_nodes(), std::mem::take(&mut self.was_store_missing));
+        let mut states = nodes.values().flatten();
         if !states.any(|it| has_opened(it, keyspace, group)) {
-            self.require_consent(&nodes, keyspace, group)?;
+            self.require_consent(&nodes, keyspace, group, is_new_store)?;
         }
         self.opened_store.write(&group.to_string());
         self.refused_by.remove();
         service_state::update(|it| it.opened_store = Some(group));
+        self.publish_record();
         Ok(())
     }
 
+    /// Fails if a node objects now, or if any node has recorded an objection that was not withdrawn.
     fn require_consent(
         &self,
         nodes: &NodeStates,
         keyspace: &str,
         group: GroupId,
+        is_new_store: bool,
     ) -> Result<(), Objection> {
-        let stored = self.refused_by.read().unwrap_or_default();
-        let mut words = stored.split(' ');
-        let is_of_this_store = words.next() == Some(&group.to_string());
-        let earlier: Vec<&str> = words.filter(|_| is_of_this_store).collect();
-        let mut record = group.to_string();
-        let mut first: Option<Objection> = None;
-        for (node, state) in nodes {
-            let objection = match state {
-                Some(state) => objection_of(*node, state, keyspace, group),
-                None if earlier.contains(&node.to_string().as_str()) => {
-                    Some(self.stored_objection(*node))
-                }
-                None => None,
-            };
-            if objection.is_some() {
-                record += &format!(" {node}");
-            }
-            first = first.or(objection);
+        // Only a node that still has a door for this keyspace watches the port, so only such a node can withdraw.
+        let watches_port = |node: &NodeId| match nodes.get(node) {
+            Some(Ok(state)) => state.door_keyspace.as_deref() == Some(keyspace),
+            Some(Err(_)) | None => false,
+        };
+        let unwithdrawn = |record: Option<&(GroupId, Vec<NodeId>)>| -> BTreeSet<NodeId> {
+            let record = record.filter(|(store, _)| *store == group);
+            let objectors = record.into_iter().flat_map(|(_, objectors)| objectors);
+            objectors.copied().filter(|it| !watches_port(it)).collect()
+        };
+        let mut present: BTreeMap<NodeId, Objection> = nodes
+            .iter()
+            .filter_map(|(node, state)| {
+                let objection = objection_of(*node, state.as_ref().ok()?, keyspace, group)?;
+                Some((*node, objection))
+            })
+            .collect();
+
+        // The records of other nodes are not copied. Otherwise they would return after an operator has removed them.
+        let stored = self.refused_by.read().as_deref().and_then(parse_record);
+        let mut objectors = unwithdrawn(stored.as_ref());
+        objectors.extend(present.keys());
+        // A store that was there before may have served for years, under a release that did not record its opening.
+        objectors.extend(unchecked_nodes(nodes).filter(|_| is_new_store));
+        self.record(group, &objectors);
+
+        if let Some((_, objection)) = present.pop_first() {
+            return Err(objection);
         }
-        if first.is_some() && record != stored {
-            self.refused_by.write(&record);
+        for state in nodes.values().flatten() {
+            objectors.extend(unwithdrawn(state.recorded_objections.as_ref()));
         }
-        first.map_or(Ok(()), Err)
+        objectors
+            .first()
+            .map_or(Ok(()), |it| Err(recorded_objection(*it, nodes)))
     }
 
-    fn stored_objection(&self, node: NodeId) -> Objection {
-        let file = self.refused_by.path().display();
-        Objection {
-            reason: format!(
-                "the port of the door was taken on node {node}, which does not answer now"
-            ),
-            remedy: format!("start that node, or to serve this store, remove {file}"),
+    fn record(&self, group: GroupId, objectors: &BTreeSet<NodeId>) {
+        let numbers: String = objectors.iter().map(|it| format!(" {it}")).collect();
+        let text = format!("{group}{numbers}");
+        if objectors.is_empty() {
+            self.refused_by.remove();
+        } else if self.refused_by.read().as_ref() != Some(&text) {
+            self.refused_by.write(&text);
         }
+        self.publish_record();
+    }
+}
+
+/// Parses the group of a store, which is followed by the numbers of the nodes that have objected to it.
+fn parse_record(text: &str) -> Option<(GroupId, Vec<NodeId>)> {
+    let mut numbers = text.split(' ');
+    let group = GroupId::new(numbers.next()?.parse().ok()?);
+    let objectors = numbers.filter_map(|it| it.parse().ok()).map(NodeId::new);
+    Some((group, objectors.collect()))
+}
+
+/// Returns the nodes whose requests have timed out. Unlike a node that refuses the connection, these may be running and
+/// see their ports taken. Returns none unless some node awaits an import, because nothing else suggests an etcd.
+fn unchecked_nodes(nodes: &NodeStates) -> impl Iterator<Item = NodeId> {
+    let mut states = nodes.values().flatten();
+    let is_import = states.any(|it| it.services.awaits_import);
+    let timed_out = nodes
+        .iter()
+        .filter(move |(_, it)| is_import && matches!(it, Err(OperatorError::TimedOut { .. })));
+    timed_out.map(|(node, _)| *node)
+}
+
+fn recorded_objection(node: NodeId, nodes: &NodeStates) -> Objection {
+    let situation = match nodes.get(&node) {
+        Some(Ok(_)) => "has no door for this keyspace now",
+        Some(Err(_)) => "does not answer now",
+        None => "is no member now",
+    };
+    Objection {
+        reason: format!("an etcd may have the port of the door on node {node}, which {situation}"),
+        remedy: format!(
+            "to serve this store without that node's door, remove {REFUSED_BY_FILE} from all data directories"
+        ),
     }
 }
 

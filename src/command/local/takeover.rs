@@ -98,6 +98,10 @@ impl Takeover {
                 tracing::warn!(%code, "another program has {address}, perhaps an etcd: the door waits for its data");
             }
         }
+        // A node without a door polls only once, so it would not notice that an operator has removed the record.
+        if !self.ports.is_empty() {
+            self.first_opening.publish_record();
+        }
         self.publish();
     }
 
@@ -110,6 +114,7 @@ impl Takeover {
 
     /// Records that the store is missing, or being restored.
     pub(crate) fn note_no_store(&mut self) {
+        self.first_opening.note_no_store();
         self.note_store(NO_STORE);
     }
 

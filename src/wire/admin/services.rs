@@ -1,6 +1,6 @@
 //! The requests by which nodes and operators learn how a node takes part in a founding, and what its door is doing.
 
-use margay_types::{ClusterId, GroupId};
+use margay_types::{ClusterId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// Asks a node for its [`Services`]. Nodes before 0.1.2 refuse it.
@@ -70,6 +70,8 @@ pub struct ServiceState {
     pub taken_address: Option<String>,
     /// The group of the newest store that existed while another program listened on an address of the door.
     pub refused_store: Option<GroupId>,
+    /// The group of a store that has not opened yet, and the nodes whose objection to it this node has recorded.
+    pub recorded_objections: Option<(GroupId, Vec<NodeId>)>,
     /// The verbs of the child processes that serve their clients: `etcd` and `gateway`.
     pub serving_children: Vec<String>,
     /// When the first certificate of a child process expires, in seconds since 1970.

@@ -378,6 +378,60 @@ fn an_imported_store_stays_shut_on_all_hosts_while_an_etcd_has_the_port_on_one()
     cluster.succeeds(&["health", "--wait"]);
 }
 
+/// Three founders that wait for an import, because a listener has the port of the third door.
+fn founders_beside_an_etcd() -> (Cluster, Vec<Http>, TcpListener) {
+    let (mut cluster, doors) = founders(3);
+    let etcd = TcpListener::bind(&doors[2].address).unwrap();
+    cluster.nodes.iter_mut().for_each(Node::start);
+    for node in &cluster.nodes {
+        demand_logged(node, "found the port of its door taken");
+    }
+    (cluster, doors, etcd)
+}
+
+/// Imports a snapshot, and returns the warnings.
+fn import(cluster: &Cluster) -> String {
+    let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd/snapshots/3.7.db");
+    let restored = cluster.operator(&["restore", "--from", text(&snapshot), "--replicas", "1"]);
+    assert!(restored.status.success(), "{restored:?}");
+    String::from_utf8_lossy(&restored.stderr).into_owned()
+}
+
+#[test]
+fn an_objection_reaches_a_node_that_missed_it_and_outlasts_the_door_and_the_node_that_made_it() {
+    let (mut cluster, doors, _etcd) = founders_beside_an_etcd();
+    cluster.nodes[1].kill();
+    import(&cluster);
+    demand_logged(&cluster.nodes[0], "perhaps an etcd that still takes writes");
+
+    cluster.nodes[2].kill();
+    cluster.nodes[1].start();
+    demand_logged(&cluster.nodes[1], "node 3, which does not answer now");
+
+    cluster.nodes[2].add_setting("etcd.listen=off");
+    cluster.nodes[2].start();
+    await_outage(&cluster, "which has no door for this keyspace now");
+    cluster.succeeds(&["node", "leave", "3"]);
+    await_outage(&cluster, "which is no member now");
+    assert!(doors.iter().take(2).all(|it| it.get("/livez").is_err()));
+
+    fs::remove_file(cluster.nodes[0].data().join("store-refused-by")).unwrap();
+    assert_eq!(members(&doors[0]).len(), 2);
+    assert_eq!(members(&doors[1]).len(), 2);
+}
+
+#[test]
+fn an_imported_store_waits_for_a_node_that_hangs() {
+    let (cluster, doors, _etcd) = founders_beside_an_etcd();
+    cluster.nodes[2].pause();
+    let warning = import(&cluster);
+    assert!(warning.contains("node 3 does not answer"), "{warning}");
+    demand_logged(&cluster.nodes[0], "node 3, which does not answer now");
+    cluster.nodes[2].resume();
+    await_outage(&cluster, "perhaps an etcd that still takes writes");
+    assert!(doors.iter().take(2).all(|it| it.get("/livez").is_err()));
+}
+
 #[test]
 fn a_new_file_creates_no_second_store_and_health_fails_while_doors_differ() {
     let (mut cluster, doors) = founders(2);

@@ -1,6 +1,6 @@
 //! Finds the keyspace of a door, and creates it if it is missing.
 
-use crate::cluster::service_state::service_states;
+use crate::cluster::service_state::{service_answers, service_states};
 use crate::cluster::services::door_disagreement;
 use crate::cluster::{MachineOffers, endpoint_failure, groups_being_restored, read_map};
 use crate::local::takeover::Takeover;
@@ -10,7 +10,6 @@ use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{
     Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceRefusal, Map, MapNode,
 };
-use std::collections::BTreeMap;
 
 /// The machine that has etcd's model of data.
 pub(super) const MACHINE: &str = "kv";
@@ -65,13 +64,7 @@ pub(in crate::verbs) fn provide_for_node(
             takeover.note_no_store();
             return Err(missing("it is being restored"));
         }
-        let ask_nodes = || {
-            let mut states = BTreeMap::from_iter(service_states(map, globals.deadline()));
-            map.nodes
-                .iter()
-                .map(|it| (it.node, states.remove(&it.node)))
-                .collect()
-        };
+        let ask_nodes = || service_answers(map, globals.deadline());
         return takeover
             .open_for(name, keyspace.groups[0], ask_nodes)
             .map(|()| true);

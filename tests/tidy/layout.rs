@@ -2,7 +2,7 @@
 
 use crate::source::{Finding, Source, demand_nothing, manifest_files, rust_files, words};
 
-/// Lines of a file without its tests.
+/// The most lines that a file may have, not counting its comments and its tests.
 const FILE_LINES_MAX: usize = 500;
 /// Lines of a file of tests: long ones want data, not more code.
 const TEST_FILE_LINES_MAX: usize = 800;
@@ -11,13 +11,6 @@ const COLUMNS_MAX: usize = 100;
 /// Columns of a comment or of a literal that sticks out: rustfmt leaves them, and a sentence cut in the middle
 /// reads no better.
 const COMMENT_COLUMNS_MAX: usize = 120;
-
-/// Files that may be longer: path, lines, reason. The numbers only ever fall.
-const LONG_FILES: [(&str, usize, &str); 1] = [(
-    "src/engine/storage/log/log_tests.rs",
-    854,
-    "every path of the log is driven over the same small disk",
-)];
 
 /// Signs of unfinished work, in pieces so that this file does not contain them.
 const LEFTOVERS: [&str; 7] = [
@@ -43,27 +36,28 @@ fn header(source: &Source) -> Vec<Finding> {
 }
 
 fn length(source: &Source) -> Vec<Finding> {
-    let long = LONG_FILES.iter().find(|(path, ..)| *path == source.path);
-    let max = match long {
-        Some((_, lines_max, _)) => *lines_max,
-        None if source.is_test() => TEST_FILE_LINES_MAX,
-        None => FILE_LINES_MAX,
+    let max = match source.is_test() {
+        true => TEST_FILE_LINES_MAX,
+        false => FILE_LINES_MAX,
     };
-    let count = lines_without_tests(source);
+    let count = counted_lines(source);
     if count <= max {
         return Vec::new();
     }
-    let rule = format!("{count} lines without its tests, at most {max}");
-    vec![source.finding(max + 1, rule, "split it by topic, one concept per file")]
+    let rule = format!("{count} lines without its comments and tests, at most {max}");
+    vec![source.finding(1, rule, "split it by topic, one concept per file")]
 }
 
-/// Lines before the module of tests at the end.
-fn lines_without_tests(source: &Source) -> usize {
+/// Counts the lines before the module of tests at the end. Comments are left out, so that the limit never gives a
+/// reason to explain less. Clippy's limit on the length of functions leaves them out too.
+fn counted_lines(source: &Source) -> usize {
     let lines: Vec<&str> = source.text.lines().collect();
-    lines
+    let end = lines
         .windows(2)
         .position(|pair| pair[0] == "#[cfg(test)]" && pair[1].starts_with("mod "))
-        .unwrap_or(lines.len())
+        .unwrap_or(lines.len());
+    let is_comment = |line: &str| line.trim_start().starts_with("//");
+    lines[..end].iter().filter(|it| !is_comment(it)).count()
 }
 
 fn columns(source: &Source) -> Vec<Finding> {
@@ -160,7 +154,15 @@ fn a_long_file_is_found_and_its_tests_do_not_count() {
     assert_eq!(length(&fits), []);
     let long = Source::new("src/a.rs", &format!("{body}fn g() {{}}\n{tests}"));
     assert_eq!(length(&long).len(), 1);
-    assert!(LONG_FILES.iter().all(|(_, _, reason)| !reason.is_empty()));
+}
+
+#[test]
+fn comments_do_not_make_a_file_too_long() {
+    let body =
+        "/// Explains.\n    // Explains more.\nfn f() {} // Counts.\n".repeat(FILE_LINES_MAX);
+    assert_eq!(length(&Source::new("src/a.rs", &body)), []);
+    let long = Source::new("src/a.rs", &format!("{body}fn g() {{}} // Counts.\n"));
+    assert_eq!(length(&long).len(), 1);
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use margay_raft::message::{AppendOutcome, AppendResponse, PreVoteResponse, RequestVoteResponse};
 use margay_raft::{
-    Configuration, Effect, EntryKind, Member, Message, Options, Recovered, Replica, Role, Round,
-    WriteId,
+    Configuration, Effect, EntryKind, Member, Message, Options, RecoveredState, Replica, Role,
+    Round, WriteId,
 };
 use margay_types::{Index, NodeId, ReplicaNumber};
 
@@ -27,9 +27,9 @@ impl Leader {
             voters: [OWN, OTHERS[0], OTHERS[1]].map(member).to_vec(),
             ..Configuration::default()
         };
-        let recovered = Recovered {
+        let recovered = RecoveredState {
             configurations: vec![(Index::ZERO, configuration)],
-            ..Recovered::default()
+            ..RecoveredState::default()
         };
         let replica = Replica::new(ReplicaNumber::new(OWN), Options::default(), recovered, 1);
         let mut leader = Self {
@@ -82,7 +82,7 @@ impl Leader {
                 proven: self.replica.last_index(),
             },
             round: Round(0),
-            honoured: Options::default().election_ticks_min,
+            sticky_ticks: Options::default().election_ticks_min,
             applies: true,
             fenced: false,
         };

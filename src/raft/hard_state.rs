@@ -44,7 +44,7 @@ impl Replica {
                 ..self.saved
             },
         );
-        self.copy_saved_by = write;
+        self.copied_to_saved_by = write;
         effects.push(Effect::SaveHardState { write, hard_state });
     }
 
@@ -53,7 +53,7 @@ impl Replica {
     pub fn durable_copied_to(&self) -> Option<ReplicaNumber> {
         self.saved
             .copied_to
-            .filter(|_| self.durability.is_durable(self.copy_saved_by))
+            .filter(|_| self.durability.is_durable(self.copied_to_saved_by))
     }
 
     /// Are term and vote, as they are now, on disk?

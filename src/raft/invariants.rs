@@ -23,7 +23,7 @@ impl Replica {
             ),
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => {
                 assert!(
-                    self.may_be_needed(),
+                    self.may_be_voter(),
                     "a replica campaigns that never had a vote"
                 );
             }
@@ -57,7 +57,7 @@ impl Replica {
     fn check_configurations(&self) {
         assert_eq!(
             (self.alone, self.all_vote),
-            self.who_votes(),
+            self.voter_flags(),
             "who votes was not noted"
         );
         let indexes = || self.configurations.iter().map(|(index, _)| *index);

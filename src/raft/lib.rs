@@ -34,8 +34,9 @@
 //! * It takes a commit index only from its own disk.
 //!
 //! Not done here: the clock of a lease, see [`Replica::lease_end`]; sending a checkpoint to a member whose next entry
-//! was deleted from the log, which the host does for members with [`Way::Stream`], and whose receiver tells the core
-//! with [`Replica::install`]; and the decision when a learner may vote, which the host makes from its progress.
+//! was deleted from the log, which the host does for members with [`ReplicationMode::Stream`], and whose receiver tells
+//! the core with [`Replica::install`]; and the decision when a learner may vote, which the host makes from its
+//! progress.
 
 #![no_std]
 
@@ -52,19 +53,19 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub use agreement::membership::{ChangeError, Target};
-pub use agreement::refill::Refill;
+pub use agreement::membership::{ChangeError, TargetMembers};
+pub use agreement::refill::RefillMode;
 pub use interface::configuration::{Configuration, ConfigurationError, Member};
 pub use interface::effects::{Effect, ReadId, ReadRefusal, Role, WriteId};
 pub use interface::entry::{EntryKind, EntryView, HardState, Position, Standing};
-pub use interface::lineage::{Lineage, LineageMessage, LineageSays};
+pub use interface::lineage::{Lineage, LineageBody, LineageMessage};
 pub use interface::message::{AppendEntries, Message, Round};
 pub use interface::options::Options;
-pub use interface::plan::{Intent, Plan};
-pub use interface::recollection::{Memory, PossibleLosses, Remembered};
+pub use interface::plan::{LearnerIntent, Plan};
+pub use interface::recollection::{MemberPromises, Memory, PossibleLosses};
 pub use interface::{configuration, message, options};
 pub use leadership::transfer::TransferError;
-pub use replica::{Applies, ProposeError, Proposed, Recovered, Replica};
+pub use replica::{ApplyStatus, ProposeError, ProposedEntry, RecoveredState, Replica};
 pub use state::log::TermRun;
 pub use state::memory::Evidence;
-pub use state::progress::{MemberProgress, Way};
+pub use state::progress::{MemberProgress, ReplicationMode};

@@ -15,9 +15,9 @@ use crate::interface::message::Message;
 use crate::interface::options::Options;
 use crate::interface::recollection::Memory;
 use crate::state::durability::Durability;
-use crate::state::held::{Held, HeldMessages};
+use crate::state::held_messages::{HeldMessage, HeldMessages};
 use crate::state::log::{Log, TermRun};
-use crate::state::memory::Memories;
+use crate::state::memory::MemoryState;
 use crate::state::role::{Follower, RoleState};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -27,7 +27,7 @@ use margay_types::{Index, Random, ReplicaNumber, Term};
 
 /// The state that recovery found, or that of a new replica.
 #[derive(Clone, Debug, Default)]
-pub struct Recovered {
+pub struct RecoveredState {
     /// The durable term and vote.
     pub hard_state: HardState,
     /// The position before the first entry held; `ZERO` for a whole log.
@@ -49,16 +49,16 @@ pub struct Recovered {
 
 /// Does this replica's machine still apply?
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Applies {
+pub enum ApplyStatus {
     /// It does.
-    Yes,
+    Running,
     /// It stopped at an entry that it cannot apply.
     Stopped,
 }
 
 /// The position of a proposal, and the write that makes it durable here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Proposed {
+pub struct ProposedEntry {
     /// Its place in the log.
     pub position: Position,
     /// The write of its record.
@@ -107,7 +107,7 @@ impl core::error::Error for ProposeError {}
 #[repr(C)]
 pub struct Replica {
     pub(crate) number: ReplicaNumber,
-    pub(crate) applies: Applies,
+    pub(crate) applies: ApplyStatus,
     /// What the host says of its log: told to the leader with every answer to a heartbeat.
     pub(crate) wants_checkpoint: bool,
     /// Is it the only voter of the only configuration? Kept, because every tick asks.
@@ -122,10 +122,10 @@ pub struct Replica {
     /// Ticks since this replica started, saturating.
     pub(crate) age_ticks: u32,
     /// The length of the silent start: the election timeout at the start, which outlasts all earlier promises.
-    pub(crate) silence_ticks: u32,
+    pub(crate) silent_start_ticks: u32,
     /// Ticks since a leader was last heard, or since the start. Votes are refused until the shortest election timeout
     /// has passed.
-    pub(crate) heard_ticks: u32,
+    pub(crate) since_leader_ticks: u32,
     pub(crate) election_ticks: u32,
     pub(crate) election_timeout_ticks: u32,
     pub(crate) hard_state: HardState,
@@ -133,7 +133,7 @@ pub struct Replica {
     pub(crate) saved: HardState,
     pub(crate) saved_by: WriteId,
     /// The write that has the newest [`HardState::copied_to`].
-    pub(crate) copy_saved_by: WriteId,
+    pub(crate) copied_to_saved_by: WriteId,
     pub(crate) commit_index: Index,
     pub(crate) stable_index: Index,
     reported: (Role, Term, Option<ReplicaNumber>),
@@ -142,12 +142,12 @@ pub struct Replica {
     pub(crate) durability: Durability,
     pub(crate) held: HeldMessages,
     pub(crate) log: Log,
-    pub(crate) memory: Memories,
+    pub(crate) memory: MemoryState,
     pub(crate) configurations: Vec<(Index, Configuration)>,
     pub(crate) random: Random,
     /// The replica that should lead first.
     pub(crate) preferred: Option<ReplicaNumber>,
-    pub(crate) last_request: u64,
+    pub(crate) last_read_request: u64,
 }
 
 /// The configuration in force among those kept.
@@ -168,7 +168,7 @@ impl Replica {
     pub fn new(
         number: ReplicaNumber,
         options: impl Into<Arc<Options>>,
-        recovered: Recovered,
+        recovered: RecoveredState,
         seed: u64,
     ) -> Self {
         let options = options.into();
@@ -187,7 +187,7 @@ impl Replica {
             recovered.last_index,
             options.tail_entries_max,
         );
-        let memory = Memories::new(Memory::decode(&recovered.memory), recovered.floor.index);
+        let memory = MemoryState::new(Memory::decode(&recovered.memory), recovered.floor.index);
         let commit_index = recovered.commit_index.max(memory.committed_in(&log));
         let mut configurations = recovered.configurations;
         if configurations
@@ -212,29 +212,29 @@ impl Replica {
             hard_state,
             saved: hard_state,
             saved_by: WriteId(0),
-            copy_saved_by: WriteId(0),
+            copied_to_saved_by: WriteId(0),
             held: HeldMessages::new(),
             random: Random::new(seed),
             age_ticks: 0,
-            silence_ticks: min.number(),
-            heard_ticks: 0,
+            silent_start_ticks: min.number(),
+            since_leader_ticks: 0,
             election_ticks: 0,
             election_timeout_ticks: 0,
             preferred: None,
-            applies: Applies::Yes,
+            applies: ApplyStatus::Running,
             wants_checkpoint: false,
             is_reluctant: false,
             begins_with_state: false,
-            last_request: 0,
+            last_read_request: 0,
             memory,
             reported: (Role::Follower, hard_state.term, None),
         };
         replica.forget_old_configurations();
-        replica.note_who_votes();
+        replica.update_voter_flags();
         replica.restart_election_timer();
-        if replica.memory.heals || replica.hard_state.standing != Standing::Whole {
-            replica.memory.heals = true;
-            replica.begin_asking();
+        if replica.memory.healing_enabled || replica.hard_state.standing != Standing::Intact {
+            replica.memory.healing_enabled = true;
+            replica.begin_recall();
         }
         replica.check();
         replica
@@ -264,14 +264,14 @@ impl Replica {
             Message::ReadIndexResponse(it) => self.on_read_index_response(from, it, effects),
             Message::Recall(_) => self.on_recall(from, effects),
             Message::Recollection(it) => self.on_recollection(from, it, effects),
-            Message::Share(it) => self.on_share(from, it),
+            Message::LeaderProgress(it) => self.on_leader_progress(from, it),
             Message::Readmission(it) => self.on_readmission(from, it, effects),
             Message::Contradiction(it) => self.on_contradiction(from, it, effects),
         }
-        if self.memory.asked.is_some() {
-            self.ask_again(effects);
+        if self.memory.recall.is_some() {
+            self.retry_recall(effects);
         }
-        self.settle(effects);
+        self.finish_input(effects);
     }
 
     /// Appends a proposal to the log. The host writes its record at once, and `flush` sends it. The host must have
@@ -280,7 +280,11 @@ impl Replica {
     /// # Errors
     /// If this replica does not lead, or accepts no proposals now.
     #[inline(always)]
-    pub fn propose(&mut self, kind: EntryKind, size_bytes: u32) -> Result<Proposed, ProposeError> {
+    pub fn propose(
+        &mut self,
+        kind: EntryKind,
+        size_bytes: u32,
+    ) -> Result<ProposedEntry, ProposeError> {
         assert!(
             !matches!(kind, EntryKind::NoOp | EntryKind::Configuration),
             "{kind:?} is the core's own to append"
@@ -288,7 +292,7 @@ impl Replica {
         let leader = self.leader();
         match &self.role {
             RoleState::Leader(leader) if leader.transfer.is_none() => {
-                Ok(self.append_here(size_bytes))
+                Ok(self.append_as_leader(size_bytes))
             }
             RoleState::Leader(_) => Err(ProposeError::Transferring),
             RoleState::Follower(_) | RoleState::PreCandidate(_) | RoleState::Candidate(_) => {
@@ -302,7 +306,7 @@ impl Replica {
         self.start_append_round(effects);
         self.send_appends(effects);
         self.start_read_round(effects);
-        self.settle(effects);
+        self.finish_input(effects);
     }
 
     /// This write and all before it are durable.
@@ -314,17 +318,17 @@ impl Replica {
             RoleState::Candidate(_) => self.count_own_vote(effects),
             RoleState::Follower(_) | RoleState::PreCandidate(_) => {}
         }
-        self.settle(effects);
+        self.finish_input(effects);
     }
 
     /// The process of a member was restarted. Everything that its old process had proven must be proven again, and its
     /// old requests need no answers. Call this before the first message from the new process.
-    pub fn on_new_life(&mut self, member: ReplicaNumber) {
+    pub fn on_member_restart(&mut self, member: ReplicaNumber) {
         if mutant::is(Mutant::EarlierLifeUnnoticed) {
             return;
         }
-        self.keep_in_mind(member);
-        self.note_earlier_lives(member);
+        self.record_promises(member);
+        self.note_promises_before_restart(member);
         match &mut self.role {
             RoleState::Leader(leader) => leader.forget(member),
             RoleState::PreCandidate(campaign) | RoleState::Candidate(campaign) => {
@@ -335,7 +339,7 @@ impl Replica {
     }
 
     /// Tells the leader, with the next answer, whether this machine applies.
-    pub fn set_applies(&mut self, applies: Applies) {
+    pub fn set_applies(&mut self, applies: ApplyStatus) {
         self.applies = applies;
     }
 
@@ -367,20 +371,20 @@ impl Replica {
 
     /// Appends an entry of this leader's term; its record is written by the host or by `StoreOwn`.
     #[inline(always)]
-    pub(crate) fn append_here(&mut self, size_bytes: u32) -> Proposed {
+    pub(crate) fn append_as_leader(&mut self, size_bytes: u32) -> ProposedEntry {
         debug_assert!(self.is_leader(), "only a leader appends");
         let position = self.log.append(self.hard_state.term, size_bytes);
         let write = self
             .durability
             .issue_entries(position.index, position.index);
-        Proposed { position, write }
+        ProposedEntry { position, write }
     }
 
     /// Sends when the hard state is durable; a promise of nothing else.
     pub(crate) fn send(&mut self, to: ReplicaNumber, message: Message, effects: &mut Vec<Effect>) {
         self.save_hard_state(effects);
         let write = self.saved_by;
-        self.send_once_durable(Held { write, to, message }, effects);
+        self.send_once_durable(HeldMessage { write, to, message }, effects);
     }
 
     /// Sends when everything written so far is durable.
@@ -392,17 +396,17 @@ impl Replica {
     ) {
         self.save_hard_state(effects);
         let write = self.durability.issued();
-        self.send_once_durable(Held { write, to, message }, effects);
+        self.send_once_durable(HeldMessage { write, to, message }, effects);
     }
 
-    fn send_once_durable(&mut self, held: Held, effects: &mut Vec<Effect>) {
-        if held.message.is_promise() && self.holds_back() {
+    fn send_once_durable(&mut self, held: HeldMessage, effects: &mut Vec<Effect>) {
+        if held.message.is_promise() && self.withholds_promises() {
             return;
         }
         let is_durable = self.durability.is_durable(held.write);
         let is_durable = is_durable || held.is_vote() && mutant::is(Mutant::VoteNotDurable);
         if is_durable {
-            let Held { to, message, .. } = held;
+            let HeldMessage { to, message, .. } = held;
             effects.push(Effect::Send { to, message });
         } else {
             self.held.push(held);
@@ -412,13 +416,13 @@ impl Replica {
     /// Sends the held messages whose writes are durable.
     fn release_held(&mut self, effects: &mut Vec<Effect>) {
         while let Some(held) = self.held.pop_durable(&self.durability) {
-            let Held { to, message, .. } = held;
+            let HeldMessage { to, message, .. } = held;
             effects.push(Effect::Send { to, message });
         }
     }
 
     /// At the end of every input: nothing changed without being written and told.
-    pub(crate) fn settle(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn finish_input(&mut self, effects: &mut Vec<Effect>) {
         self.save_hard_state(effects);
         self.report_role(effects);
     }

@@ -113,7 +113,7 @@ impl Ledger {
 
     /// The core wants its hard state saved.
     pub(crate) fn on_hard_state(&mut self, member: &Member, it: HardState, options: Options) {
-        if member.went_back || it.standing != Standing::Whole {
+        if member.went_back || it.standing != Standing::Intact {
             // It may not know what it said. What it says now is seen when it leaves.
             return;
         }
@@ -213,7 +213,7 @@ impl Ledger {
                     copied_to: None,
                     term: it.term,
                     voted_for: Some(envelope.to),
-                    standing: Standing::Whole,
+                    standing: Standing::Intact,
                 };
                 assert_eq!(
                     saved, durable,
@@ -243,7 +243,7 @@ impl Ledger {
             copied_to: None,
             term,
             voted_for: Some(number),
-            standing: Standing::Whole,
+            standing: Standing::Intact,
         };
         let voters = member.core().configuration().clone();
         if configuration_counts(&voters, number) {
@@ -442,7 +442,7 @@ fn binding_term(content: &Content) -> Option<Term> {
             Message::ReadIndexResponse(it) => Some(it.term),
             Message::Recall(it) => Some(it.term),
             Message::Recollection(it) => Some(it.term),
-            Message::Share(it) => Some(it.term),
+            Message::LeaderProgress(it) => Some(it.term),
             Message::Readmission(it) => Some(it.term),
             Message::Contradiction(it) => Some(it.term),
         },
@@ -462,7 +462,7 @@ fn check_proof(member: &Member, proven: Index, envelope: &Envelope) {
 
 /// Did it not forget what it promised?
 fn counts(member: &Member) -> bool {
-    member.disk.hard_state().standing == Standing::Whole
+    member.disk.hard_state().standing == Standing::Intact
 }
 
 fn holds(log: &Log, position: Position) -> bool {

@@ -106,7 +106,7 @@ fn a_node_that_gets_an_older_disk_back_elects_nobody_without_what_it_forgot() {
 
     world.start(leader);
     world.until("it is whole again", |world| {
-        let is_whole = standing(world, forgetful, GROUP) == Some(Standing::Whole);
+        let is_whole = standing(world, forgetful, GROUP) == Some(Standing::Intact);
         (is_whole && leader_of(world, GROUP).is_some()).then_some(())
     });
     let leads = leader_of(&mut world, GROUP).unwrap();

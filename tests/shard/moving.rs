@@ -636,7 +636,7 @@ fn nobody_waits_for_a_passive_member() {
     scene.world.steps(400);
     let replica = view(&scene.world, a).unwrap().replica;
     assert_eq!(replica.stable_index(), replica.last_index());
-    assert!(replica.may_rest());
+    assert!(replica.can_quiesce());
     // It is created when its node is back, and catches up after each absence.
     for _ in 0..2 {
         scene.world.start(e);
@@ -665,7 +665,10 @@ fn a_member_whose_replica_is_lost_is_renewed_and_one_that_answers_is_not() {
     for _ in 0..2 {
         scene.drive(&wishes);
         scene.demand_members(&[a, b, c], &[]);
-        assert_eq!(scene.configuration().greatest(), ReplicaNumber::new(4));
+        assert_eq!(
+            scene.configuration().greatest_number(),
+            ReplicaNumber::new(4)
+        );
     }
 }
 

@@ -28,7 +28,7 @@ fn proof_in_one_group_fences_the_replicas_of_all_groups_once() {
         world.step();
         assert_eq!(
             standing(&world, forgetful, GroupId::SYSTEM),
-            Some(Standing::Whole)
+            Some(Standing::Intact)
         );
     }
 }

@@ -183,7 +183,7 @@ fn a_split_group_continues_with_the_history_that_the_operator_keeps() {
             Some(found.replica.standing())
         })
         .collect();
-    assert_eq!(standings, [Standing::Whole; 3]);
+    assert_eq!(standings, [Standing::Intact; 3]);
 }
 
 #[test]

@@ -37,7 +37,7 @@ fn timeout(world: &mut World, place: usize) -> u32 {
 fn await_promise(world: &mut World, leader: usize, ticks: u32) -> usize {
     world.until("the promise", |world| {
         let mut members = core(world, leader).progress();
-        let promised = members.all(|it| it.honoured == Some(Ticks::new(ticks)));
+        let promised = members.all(|it| it.sticky_ticks == Some(Ticks::new(ticks)));
         promised.then_some((leader + 1) % 3)
     })
 }

@@ -206,7 +206,7 @@ impl Workload {
         match self.random.below(8) {
             0 => Standing::Split,
             1..=2 => Standing::Fenced,
-            _ => Standing::Whole,
+            _ => Standing::Intact,
         }
     }
 

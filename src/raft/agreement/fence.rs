@@ -32,7 +32,7 @@
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
 use crate::interface::message::{Contradiction, Message, Readmission};
-use crate::interface::recollection::Remembered;
+use crate::interface::recollection::MemberPromises;
 use crate::replica::Replica;
 use crate::state::memory::Evidence;
 use crate::state::quorum;
@@ -54,29 +54,30 @@ impl Replica {
     #[must_use]
     pub fn evidence(&self) -> Option<Evidence> {
         let evidence = self.memory.evidence.as_deref().copied();
-        evidence.filter(|_| self.standing() != Standing::Whole)
+        evidence.filter(|_| self.standing() != Standing::Intact)
     }
 
     /// The host found that the committed entries here are of two histories.
     pub fn on_mixed_histories(&mut self, effects: &mut Vec<Effect>) {
-        if self.memory.heals && self.standing() != Standing::Split {
+        if self.memory.healing_enabled && self.standing() != Standing::Split {
             self.memory.evidence = None;
             self.lose_standing(Standing::Split, effects);
-            self.settle(effects);
+            self.finish_input(effects);
         }
     }
 
     /// Another replica on the same disk has forgotten something, so this one may have, too. Returns `false` if it
     /// keeps its standing, because the other voters are no quorum and could never readmit it.
-    pub fn on_older_disk(&mut self, effects: &mut Vec<Effect>) -> bool {
+    pub fn on_disk_rollback(&mut self, effects: &mut Vec<Effect>) -> bool {
         let is_other = |number: ReplicaNumber| u64::from(number != self.number);
-        let can_return = self.memory.heals && quorum::reached(self.configuration(), is_other) > 0;
-        if can_return && self.standing() == Standing::Whole {
+        let can_return =
+            self.memory.healing_enabled && quorum::reached(self.configuration(), is_other) > 0;
+        if can_return && self.standing() == Standing::Intact {
             self.lose_standing(Standing::Fenced, effects);
             self.drop_own_tail(effects);
-            self.settle(effects);
+            self.finish_input(effects);
         }
-        self.standing() != Standing::Whole
+        self.standing() != Standing::Intact
     }
 
     /// Has a member proven that this replica lost promises? One that was removed from its group has lost none.
@@ -84,7 +85,7 @@ impl Replica {
         let evidence = self
             .evidence()
             .filter(|_| self.standing() == Standing::Fenced);
-        evidence.is_some_and(|it| it.remembered.answered > Term::ZERO)
+        evidence.is_some_and(|it| it.promises.answered > Term::ZERO)
     }
 
     /// Must the log stay as it is? Until the members compare lineages, a split replica needs the entries of a leader to
@@ -93,11 +94,11 @@ impl Replica {
         self.hard_state.standing == Standing::Split && self.compares_lineages()
     }
 
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         if mutant::is(Mutant::FencedVotes) {
             return true;
         }
-        self.hard_state.standing == Standing::Whole
+        self.hard_state.standing == Standing::Intact
     }
 
     /// There is proof that this replica forgot something. Its promises count no more, and those on their way do not
@@ -107,11 +108,11 @@ impl Replica {
             return;
         }
         let before = self.memory.evidence.as_deref().copied();
-        let newest = before.map_or(Index::ZERO, |it| it.remembered.committed.index);
-        if before.is_none() || evidence.remembered.committed.index > newest {
+        let newest = before.map_or(Index::ZERO, |it| it.promises.committed.index);
+        if before.is_none() || evidence.promises.committed.index > newest {
             self.memory.evidence = Some(Box::new(evidence));
         }
-        if self.hard_state.standing == Standing::Whole {
+        if self.hard_state.standing == Standing::Intact {
             self.lose_standing(Standing::Fenced, effects);
         }
         self.drop_own_tail(effects);
@@ -133,21 +134,21 @@ impl Replica {
 
     fn lose_standing(&mut self, standing: Standing, effects: &mut Vec<Effect>) {
         assert!(
-            standing != Standing::Whole,
+            standing != Standing::Intact,
             "a replica that promises again lost nothing"
         );
         self.hard_state.standing = standing;
         self.memory.stored_standing = None;
         self.held.clear();
-        if self.memory.asked.is_none() {
-            self.begin_asking();
+        if self.memory.recall.is_none() {
+            self.begin_recall();
         }
         self.become_follower(self.hard_state.term, effects);
         effects.push(Effect::StandingChanged { standing });
     }
 
     /// A member says with an answer whether it counts. Returns whether this replica still leads.
-    pub(crate) fn see_standing(
+    pub(crate) fn update_member_standing(
         &mut self,
         from: ReplicaNumber,
         fenced: bool,
@@ -167,14 +168,14 @@ impl Replica {
         if !fenced {
             self.forget_earlier_promises(from);
         } else if elected_by_it {
-            self.stand_again(effects);
+            self.campaign_again(effects);
         }
         self.is_leader()
     }
 
     /// Tells a fenced member that it holds enough of the log to count again.
     pub(crate) fn offer_readmission(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
-        let safe = self.safe_without_fenced();
+        let safe = self.readmission_index();
         let term = self.hard_state.term;
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -195,7 +196,7 @@ impl Replica {
     }
 
     /// The commit index, if a quorum has everything up to it, and an entry of this term, without any fenced member.
-    fn safe_without_fenced(&self) -> Option<Index> {
+    fn readmission_index(&self) -> Option<Index> {
         let RoleState::Leader(leader) = &self.role else {
             return None;
         };
@@ -223,21 +224,21 @@ impl Replica {
         if self.hard_state.standing != Standing::Fenced || !is_ready {
             return;
         }
-        self.hard_state.standing = Standing::Whole;
+        self.hard_state.standing = Standing::Intact;
         // It may have voted in this term before it forgot. The leader has the term anyway.
         self.hard_state.voted_for.get_or_insert(from);
         self.memory.evidence = None;
         // What the disk had at the start is no measure any more.
-        if let Some(asked) = &mut self.memory.asked {
-            asked.is_first = false;
+        if let Some(recall) = &mut self.memory.recall {
+            recall.is_startup_check = false;
         }
-        self.end_asking();
-        let standing = Standing::Whole;
+        self.try_finish_recall();
+        let standing = Standing::Intact;
         effects.push(Effect::StandingChanged { standing });
     }
 
     /// An append of the leader would replace the committed entry at `index`.
-    pub(crate) fn contradict(
+    pub(crate) fn report_contradiction(
         &mut self,
         from: ReplicaNumber,
         index: Index,
@@ -265,7 +266,11 @@ impl Replica {
         let own = self.log.position_at(it.committed.index);
         let differs = own.is_some_and(|own| own != it.committed);
         let is_current = it.term == self.hard_state.term && self.is_leader();
-        if is_current && differs && self.memory.heals && self.configuration().is_voter(from) {
+        if is_current
+            && differs
+            && self.memory.healing_enabled
+            && self.configuration().is_voter(from)
+        {
             self.split(from, it.committed, effects);
         }
     }
@@ -276,34 +281,34 @@ impl Replica {
         committed: Position,
         effects: &mut Vec<Effect>,
     ) {
-        let remembered = Remembered {
+        let promises = MemberPromises {
             committed,
-            ..Remembered::default()
+            ..MemberPromises::default()
         };
-        self.become_split(with, remembered, effects);
+        self.become_split(with, promises, effects);
     }
 
     /// The entries up to `last` may be committed with a promise that `member` forgot, and the leader lacks them.
-    pub(crate) fn keep_tail(
+    pub(crate) fn split_to_keep_tail(
         &mut self,
         member: ReplicaNumber,
         last: Position,
         effects: &mut Vec<Effect>,
     ) {
-        let remembered = Remembered {
+        let promises = MemberPromises {
             matched: last,
-            ..Remembered::default()
+            ..MemberPromises::default()
         };
-        self.become_split(member, remembered, effects);
+        self.become_split(member, promises, effects);
     }
 
     fn become_split(
         &mut self,
         by: ReplicaNumber,
-        remembered: Remembered,
+        promises: MemberPromises,
         effects: &mut Vec<Effect>,
     ) {
-        let evidence = Evidence { by, remembered };
+        let evidence = Evidence { by, promises };
         self.memory.evidence = Some(Box::new(evidence));
         if self.hard_state.standing != Standing::Split {
             self.lose_standing(Standing::Split, effects);

@@ -1,5 +1,5 @@
 use super::*;
-use crate::agreement::membership::{ChangeError, Target};
+use crate::agreement::membership::{ChangeError, TargetMembers};
 use crate::interface::effects::Role;
 use crate::interface::message::{Recollection, RequestVoteResponse};
 use crate::tests::stage::*;
@@ -9,20 +9,20 @@ use margay_types::Term;
 /// Replica 1 has entries of these terms, and a vote that it forgot in term `answered`.
 fn fenced(terms: &[u32], answered: u32) -> Stage {
     let mut stage = Stage::started(voters(&[1, 2, 3]), terms);
-    stage.replica.begin_healing(&mut stage.effects);
+    stage.replica.enable_healing(&mut stage.effects);
     stage.step(2, recollection(answered, answered));
     assert_eq!(stage.replica.standing(), Standing::Fenced);
     stage.replica.age_ticks = u32::MAX;
-    stage.replica.heard_ticks = u32::MAX;
+    stage.replica.since_leader_ticks = u32::MAX;
     stage
 }
 
 fn recollection(term: u32, answered: u32) -> Message {
     Message::Recollection(Recollection {
         term: Term::new(term),
-        remembered: Remembered {
+        promises: MemberPromises {
             answered: Term::new(answered),
-            ..Remembered::default()
+            ..MemberPromises::default()
         },
     })
 }
@@ -71,7 +71,7 @@ fn it_promises_nothing_before_it_heard_the_terms_of_all_voters() {
     assert_eq!(stage.replica.standing(), Standing::Fenced);
     stage.step(3, recollection(3, 0));
     stage.step(2, readmission(4, 1));
-    assert_eq!(stage.replica.standing(), Standing::Whole);
+    assert_eq!(stage.replica.standing(), Standing::Intact);
 }
 
 #[test]
@@ -89,14 +89,14 @@ fn it_is_not_whole_before_it_holds_what_is_committed() {
     stage.step(2, readmission(4, 3));
     assert_eq!(stage.replica.standing(), Standing::Fenced, "3 is missing");
     stage.step(2, readmission(4, 2));
-    assert_eq!(stage.replica.standing(), Standing::Whole);
+    assert_eq!(stage.replica.standing(), Standing::Intact);
 }
 
 /// Nothing counts that a fenced member says, but it is sent what it lacks.
 #[test]
 fn a_fenced_acknowledgement_commits_nothing() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
-    stage.replica.begin_healing(&mut stage.effects);
+    stage.replica.enable_healing(&mut stage.effects);
     stage.propose();
     stage.write_all();
     let before = stage.replica.commit_index();
@@ -105,10 +105,10 @@ fn a_fenced_acknowledgement_commits_nothing() {
     }
     stage
         .replica
-        .see_standing(number(2), true, &mut stage.effects);
+        .update_member_standing(number(2), true, &mut stage.effects);
     if let RoleState::Leader(leader) = &mut stage.replica.role {
         let progress = leader.progress_mut(number(2));
-        progress.unwrap().on_proof(before.next());
+        progress.unwrap().on_accepted(before.next());
     }
     stage.replica.on_progress(&mut stage.effects);
     assert_eq!(stage.replica.commit_index(), before);
@@ -120,7 +120,7 @@ fn a_fenced_acknowledgement_commits_nothing() {
 #[test]
 fn a_fenced_member_is_readmitted_while_the_log_grows() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
-    stage.replica.begin_healing(&mut stage.effects);
+    stage.replica.enable_healing(&mut stage.effects);
     if let RoleState::Leader(leader) = &mut stage.replica.role {
         leader.elected_by.clear();
     }
@@ -152,12 +152,12 @@ fn no_group_is_left_to_voters_that_forgot() {
     }
     stage
         .replica
-        .see_standing(number(2), true, &mut stage.effects);
+        .update_member_standing(number(2), true, &mut stage.effects);
     let mut change = |numbers: &[u16]| {
-        let target = Target {
+        let target = TargetMembers {
             voters: members(numbers),
             learners: Vec::new(),
-            ..Target::default()
+            ..TargetMembers::default()
         };
         let effects = &mut stage.effects;
         stage.replica.change_members(Index::ZERO, target, effects)
@@ -172,7 +172,7 @@ fn a_leader_that_was_elected_by_a_member_that_forgot_stands_again() {
     let term = stage.replica.term();
     stage
         .replica
-        .see_standing(number(2), true, &mut stage.effects);
+        .update_member_standing(number(2), true, &mut stage.effects);
     assert_eq!(stage.replica.role(), Role::Candidate);
     assert_eq!(stage.replica.term(), term.next());
 }
@@ -180,7 +180,7 @@ fn a_leader_that_was_elected_by_a_member_that_forgot_stands_again() {
 #[test]
 fn a_committed_entry_is_not_deleted_and_both_sides_stop() {
     let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1, 1]);
-    stage.replica.begin_healing(&mut stage.effects);
+    stage.replica.enable_healing(&mut stage.effects);
     stage.on_append(2, append(1, position(1, 2), 2, 2), &[]);
     stage.take();
     stage.on_append(3, append(2, position(1, 1), 2, 1), &[command(2, 2)]);
@@ -195,7 +195,7 @@ fn a_committed_entry_is_not_deleted_and_both_sides_stop() {
     assert!(stage.take_sent().contains(&(3, contradiction)));
 
     let mut leader = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
-    leader.replica.begin_healing(&mut leader.effects);
+    leader.replica.enable_healing(&mut leader.effects);
     assert_eq!(leader.replica.term(), Term::new(2));
     leader.step(2, contradiction);
     assert_eq!(leader.replica.standing(), Standing::Split);

@@ -24,7 +24,7 @@ use crate::interface::entry::{EntryKind, EntryView, Position};
 use crate::interface::message::{
     AppendEntries, AppendOutcome, AppendResponse, Heartbeat, HeartbeatResponse, Message, Round,
 };
-use crate::replica::{Applies, Replica};
+use crate::replica::{ApplyStatus, Replica};
 use crate::state::role::RoleState;
 use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
@@ -35,7 +35,7 @@ use margay_types::{Index, ReplicaNumber, Ticks};
 const NO_ROUND: Round = Round(0);
 
 /// How the entries of an append relate to this log.
-enum Meeting {
+enum LogMatch {
     /// Entries before this place in the list are here already; the rest continues the log.
     Continues(usize),
     /// The entry at this place of the list contradicts the one here.
@@ -44,7 +44,7 @@ enum Meeting {
 
 /// Whether new entries are stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Intake {
+enum AppendMode {
     /// They are stored.
     Stores,
     /// They are dropped, as a network may drop them.
@@ -60,7 +60,7 @@ impl Replica {
         entries: &[EntryView<'_>],
         effects: &mut Vec<Effect>,
     ) {
-        self.take_append(from, append, (entries, Intake::Stores), effects);
+        self.process_append(from, append, (entries, AppendMode::Stores), effects);
     }
 
     /// The same, when there is no room for entries: those that are here already are proven to agree, those that the
@@ -72,14 +72,14 @@ impl Replica {
         entries: &[EntryView<'_>],
         effects: &mut Vec<Effect>,
     ) {
-        self.take_append(from, append, (entries, Intake::Drops), effects);
+        self.process_append(from, append, (entries, AppendMode::Drops), effects);
     }
 
-    fn take_append(
+    fn process_append(
         &mut self,
         from: ReplicaNumber,
         append: &AppendEntries,
-        (entries, intake): (&[EntryView<'_>], Intake),
+        (entries, mode): (&[EntryView<'_>], AppendMode),
         effects: &mut Vec<Effect>,
     ) {
         if from == self.number || !is_well_formed(append, entries) {
@@ -92,7 +92,7 @@ impl Replica {
             let round = NO_ROUND;
             self.refuse_append(from, &AppendEntries { round, ..*append }, effects);
         } else if self.follow(from, effects) {
-            self.receive(from, append, (entries, intake), effects);
+            self.receive_entries(from, append, (entries, mode), effects);
             if matches!(&self.role, RoleState::Follower(it) if it.round < append.round) {
                 // The answer to an append has no place for this wish, and a full disk cannot wait.
                 if self.wants_checkpoint {
@@ -103,10 +103,10 @@ impl Replica {
         }
         let last_index = self.log.last_index();
         assert!(
-            intake == Intake::Stores || last_index <= last_before,
+            mode == AppendMode::Stores || last_index <= last_before,
             "a log without room grew from {last_before} to {last_index}"
         );
-        self.settle(effects);
+        self.finish_input(effects);
     }
 
     pub(crate) fn on_heartbeat(
@@ -139,7 +139,7 @@ impl Replica {
             follower.round = follower.round.max(round);
         }
         self.ask_for_lineage(leader, effects);
-        self.remember(effects);
+        self.write_memory_if_due(effects);
     }
 
     /// Last entry that is proven to agree with this term's leader.
@@ -191,22 +191,22 @@ impl Replica {
             return false;
         }
         follower.leader = Some(from);
-        self.heard_ticks = 0;
+        self.since_leader_ticks = 0;
         self.election_ticks = 0;
         if known.is_none() {
             self.memory.note_term(from, self.hard_state.term);
-            self.memory.meet(from);
+            self.memory.note_contact(from);
             self.memory.own_term_start = None;
             self.report_role(effects);
         }
         true
     }
 
-    fn receive(
+    fn receive_entries(
         &mut self,
         from: ReplicaNumber,
         append: &AppendEntries,
-        (entries, intake): (&[EntryView<'_>], Intake),
+        (entries, mode): (&[EntryView<'_>], AppendMode),
         effects: &mut Vec<Effect>,
     ) {
         assert!(
@@ -218,45 +218,45 @@ impl Replica {
         if self.is_set_aside() {
             return;
         }
-        if !self.agrees_at(append.previous) {
+        if !self.matches_at(append.previous) {
             let index = append.previous.index;
-            if self.memory.heals && index <= self.commit_index {
-                return self.contradict(from, index, effects);
+            if self.memory.healing_enabled && index <= self.commit_index {
+                return self.report_contradiction(from, index, effects);
             }
             return self.refuse_append(from, append, effects);
         }
-        let new = match self.meet(append.previous, entries) {
-            Meeting::Continues(at) => at,
-            Meeting::Conflicts(at) => {
+        let new = match self.match_entries(append.previous, entries) {
+            LogMatch::Continues(at) => at,
+            LogMatch::Conflicts(at) => {
                 let index = entries
                     .get(at)
                     .map_or(Index::ZERO, |entry| entry.position.index);
-                if self.memory.heals && index <= self.commit_index {
-                    return self.contradict(from, index, effects);
+                if self.memory.healing_enabled && index <= self.commit_index {
+                    return self.report_contradiction(from, index, effects);
                 }
                 if index <= self.commit_index.max(self.proven()) {
                     return self.refuse_append(from, append, effects);
                 }
-                if !self.agree_to_delete(index, effects) {
+                if !self.try_approve_truncation(index, effects) {
                     return;
                 }
                 self.truncate(index, effects);
                 at
             }
         };
-        let taken = match intake {
-            Intake::Stores => entries.len(),
-            Intake::Drops => new,
+        let taken = match mode {
+            AppendMode::Stores => entries.len(),
+            AppendMode::Drops => new,
         };
         self.store(entries.get(new..taken).unwrap_or(&[]), effects);
         let last = append.previous.index.plus(taken as u64);
-        self.truncate_behind(last, effects);
+        self.truncate_after_if_mutant(last, effects);
         if let RoleState::Follower(follower) = &mut self.role {
             follower.proven = follower.proven.max(last);
         }
         self.commit_up_to(append.commit_index, effects);
         self.note_stable(append.stable_index);
-        self.accept_append(from, append, (last, intake), effects);
+        self.accept_append(from, append, (last, mode), effects);
     }
 
     /// Acknowledges the entries up to `last`, as soon as they are durable.
@@ -265,7 +265,7 @@ impl Replica {
         &mut self,
         from: ReplicaNumber,
         append: &AppendEntries,
-        (last, intake): (Index, Intake),
+        (last, mode): (Index, AppendMode),
         effects: &mut Vec<Effect>,
     ) {
         let last = if mutant::is(Mutant::MatchFromLastIndex) {
@@ -280,9 +280,9 @@ impl Replica {
         );
         let durable_index = self.durability.durable_index();
         // Its leader must not wait for the disk to learn that nothing was taken.
-        let last = match intake {
-            Intake::Stores => last,
-            Intake::Drops => last.min(durable_index),
+        let last = match mode {
+            AppendMode::Stores => last,
+            AppendMode::Drops => last.min(durable_index),
         };
         let accepted = AppendOutcome::Accepted { proven: last };
         let response = Message::AppendResponse(self.append_response(accepted, append.round));
@@ -297,28 +297,28 @@ impl Replica {
 
     /// Do the logs agree up to here? Entries below the floor are committed, so they agree with every leader that has
     /// the same history.
-    fn agrees_at(&self, previous: Position) -> bool {
+    fn matches_at(&self, previous: Position) -> bool {
         if mutant::is(Mutant::AppendWithoutCheck) && previous.index <= self.log.last_index() {
             return true;
         }
-        previous.index < self.log.floor().index && self.was_released(previous)
+        previous.index < self.log.floor().index && self.matches_released_entry(previous)
             || self.log.term_at(previous.index) == Some(previous.term)
     }
 
-    fn meet(&self, previous: Position, entries: &[EntryView<'_>]) -> Meeting {
+    fn match_entries(&self, previous: Position, entries: &[EntryView<'_>]) -> LogMatch {
         if previous.index == self.log.last_index() {
-            return Meeting::Continues(0);
+            return LogMatch::Continues(0);
         }
         for (at, entry) in entries.iter().enumerate() {
             let Position { term, index } = entry.position;
             if index > self.log.last_index() {
-                return Meeting::Continues(at);
+                return LogMatch::Continues(at);
             }
             if index >= self.log.floor().index && self.log.term_at(index) != Some(term) {
-                return Meeting::Conflicts(at);
+                return LogMatch::Conflicts(at);
             }
         }
-        Meeting::Continues(entries.len())
+        LogMatch::Continues(entries.len())
     }
 
     fn store(&mut self, entries: &[EntryView<'_>], effects: &mut Vec<Effect>) {
@@ -370,7 +370,7 @@ impl Replica {
     }
 
     /// What no follower may do: an append of its leader's takes everything behind it away.
-    fn truncate_behind(&mut self, last: Index, effects: &mut Vec<Effect>) {
+    fn truncate_after_if_mutant(&mut self, last: Index, effects: &mut Vec<Effect>) {
         let kept = last.max(self.commit_index);
         if !mutant::is(Mutant::StaleAppendTruncates) || kept >= self.log.last_index() {
             return;
@@ -392,7 +392,7 @@ impl Replica {
         append: &AppendEntries,
         effects: &mut Vec<Effect>,
     ) {
-        let hint = self.log.agreeable(append.previous);
+        let hint = self.log.last_possible_match(append.previous);
         let limit = append.previous.index.max(self.log.floor().index);
         assert!(hint.index <= limit, "{hint:?} is hinted at, behind {limit}");
         let outcome = AppendOutcome::Refused {
@@ -419,10 +419,10 @@ impl Replica {
             term: self.hard_state.term,
             round,
             proven,
-            honoured: self.honoured(),
-            applies: self.applies == Applies::Yes,
+            sticky_ticks: self.sticky_ticks(),
+            applies: self.applies == ApplyStatus::Running,
             wants_checkpoint: self.wants_checkpoint,
-            fenced: !self.is_whole(),
+            fenced: !self.is_intact(),
         };
         self.send(from, Message::HeartbeatResponse(response), effects);
     }
@@ -432,16 +432,16 @@ impl Replica {
             term: self.hard_state.term,
             outcome,
             round,
-            honoured: self.honoured(),
-            applies: self.applies == Applies::Yes,
-            fenced: !self.is_whole(),
+            sticky_ticks: self.sticky_ticks(),
+            applies: self.applies == ApplyStatus::Running,
+            fenced: !self.is_intact(),
         }
     }
 
     /// How long this replica elects no other leader after it heard from one.
-    fn honoured(&self) -> Ticks {
+    fn sticky_ticks(&self) -> Ticks {
         let options = &self.options;
-        options.election_ticks_min.min(options.promised_ticks_max)
+        options.election_ticks_min.min(options.sticky_ticks_max)
     }
 }
 
@@ -449,11 +449,11 @@ impl Replica {
 /// leader's, and configurations can be read.
 fn is_well_formed(append: &AppendEntries, entries: &[EntryView<'_>]) -> bool {
     let previous = append.previous;
-    let Some(asked) = append.last.number().checked_sub(previous.index.number()) else {
+    let Some(announced) = append.last.number().checked_sub(previous.index.number()) else {
         return false;
     };
     let count = entries.len() as u64;
-    let has_all = count == asked || (append.may_shorten && count < asked);
+    let has_all = count == announced || (append.may_shorten && count < announced);
     let mut before = previous;
     let follows = |entry: &EntryView<'_>| {
         let position = entry.position;

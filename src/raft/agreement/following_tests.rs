@@ -1,7 +1,7 @@
 use super::*;
 use crate::interface::effects::WriteId;
 use crate::interface::message::PreVote;
-use crate::state::held::{HELD_MESSAGES_MAX, Held};
+use crate::state::held_messages::{HELD_MESSAGES_MAX, HeldMessage};
 use crate::tests::stage::*;
 use margay_types::Term;
 
@@ -29,7 +29,7 @@ fn answer(term: u32, outcome: AppendOutcome) -> (u16, Message) {
         term: Term::new(term),
         outcome,
         round: Round(1),
-        honoured: Ticks::new(ELECTION_TICKS),
+        sticky_ticks: Ticks::new(ELECTION_TICKS),
         applies: true,
         fenced: false,
     };
@@ -338,7 +338,7 @@ fn answers_do_not_pile_up_behind_a_hard_state_that_is_not_durable() {
         stage.tick(1);
     }
     let waiting = stage.replica.held.len();
-    assert_eq!(waiting, 3, "of {} bytes each", size_of::<Held>());
+    assert_eq!(waiting, 3, "of {} bytes each", size_of::<HeldMessage>());
     stage.take();
     stage.write_all();
     let sent = stage.take_sent();

@@ -20,8 +20,8 @@ use crate::interface::configuration::{Configuration, ConfigurationError, Member}
 use crate::interface::effects::Effect;
 use crate::interface::entry::EntryKind;
 use crate::interface::message::Round;
-use crate::interface::plan::{Intent, Plan};
-use crate::replica::{Proposed, Replica, in_force, write_not_leader};
+use crate::interface::plan::{LearnerIntent, Plan};
+use crate::replica::{ProposedEntry, Replica, in_force, write_not_leader};
 use crate::state::progress::Progress;
 use crate::state::quorum;
 use crate::state::role::RoleState;
@@ -32,18 +32,18 @@ use margay_types::{Index, ReplicaNumber, Revision};
 
 /// The members as they shall be; each list sorted by number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Target {
+pub struct TargetMembers {
     /// The new voters.
     pub voters: Vec<Member>,
     /// The new members that receive entries but do not vote.
     pub learners: Vec<Member>,
     /// What the learners are there for.
-    pub intents: Vec<(ReplicaNumber, Intent)>,
+    pub intents: Vec<(ReplicaNumber, LearnerIntent)>,
     /// The version of the wishes that ask for it.
     pub wanted_at: Revision,
 }
 
-impl Target {
+impl TargetMembers {
     /// The members as they are, to be changed.
     #[must_use]
     pub fn of(configuration: &Configuration) -> Self {
@@ -70,7 +70,7 @@ impl Target {
     }
 
     /// Makes it a learner, whatever it was.
-    pub fn set_learner(&mut self, member: Member, intent: Option<Intent>) {
+    pub fn set_learner(&mut self, member: Member, intent: Option<LearnerIntent>) {
         self.remove(member.number);
         self.learners.push(member);
         self.learners.sort_unstable();
@@ -146,9 +146,9 @@ impl Replica {
     pub fn change_members(
         &mut self,
         expected: Index,
-        target: Target,
+        target: TargetMembers,
         effects: &mut Vec<Effect>,
-    ) -> Result<Proposed, ChangeError> {
+    ) -> Result<ProposedEntry, ChangeError> {
         let leader = self.leader();
         let RoleState::Leader(leading) = &self.role else {
             return Err(ChangeError::NotLeader { leader });
@@ -190,26 +190,26 @@ impl Replica {
     }
 
     /// Asks the learners that have never answered again, without the usual pause: their nodes are creating them.
-    pub fn call_newcomers(&mut self, effects: &mut Vec<Effect>) {
+    pub fn probe_new_learners(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
         let configuration = in_force(&self.configurations);
-        let mut is_missed = false;
+        let mut has_probes = false;
         for (number, progress) in &mut leader.members {
             if !configuration.is_voter(*number) && progress.confirmed() == Round(0) {
                 progress.become_probe(progress.next_index());
-                is_missed = true;
+                has_probes = true;
             }
         }
-        if is_missed {
-            self.beat(effects);
+        if has_probes {
+            self.heartbeat_early(effects);
         }
     }
 
-    fn configuration_towards(&self, target: Target) -> Result<Configuration, ChangeError> {
+    fn configuration_towards(&self, target: TargetMembers) -> Result<Configuration, ChangeError> {
         let current = self.configuration();
-        if target == Target::of(current) {
+        if target == TargetMembers::of(current) {
             return Err(ChangeError::Unchanged);
         }
         let (voters, learners) = (target.voters, target.learners);
@@ -232,13 +232,13 @@ impl Replica {
             learners,
             ..current.clone()
         };
-        let greatest = current.greatest();
-        let greatest = match mutant::is(Mutant::NumberUsedAgain) {
+        let greatest = current.greatest_number();
+        let greatest_number = match mutant::is(Mutant::NumberUsedAgain) {
             true => ReplicaNumber::new(0),
             false => greatest,
         };
         let next = next.with_plan(Plan {
-            greatest,
+            greatest_number,
             intents: target.intents,
             wanted_at: target.wanted_at,
         });
@@ -249,7 +249,7 @@ impl Replica {
         &mut self,
         configuration: Configuration,
         effects: &mut Vec<Effect>,
-    ) -> Proposed {
+    ) -> ProposedEntry {
         let (current, known) = (self.configuration(), self.configurations.len());
         assert!(
             known == 1,
@@ -285,10 +285,10 @@ impl Replica {
             "a configuration at {index}, and {last_index} is last"
         );
         if let RoleState::Leader(leader) = &mut self.role {
-            leader.follow_configuration(&configuration, self.number, self.log.last_index());
+            leader.sync_members(&configuration, self.number, self.log.last_index());
         }
         self.configurations.push((index, configuration));
-        self.note_who_votes();
+        self.update_voter_flags();
         effects.push(Effect::ConfigurationChanged { index });
     }
 
@@ -308,7 +308,7 @@ impl Replica {
         );
         if kept < self.configurations.len() {
             self.configurations.truncate(kept);
-            self.note_who_votes();
+            self.update_voter_flags();
             effects.push(Effect::ConfigurationChanged {
                 index: self.configuration_index(),
             });
@@ -328,7 +328,7 @@ impl Replica {
             return;
         }
         self.configurations.drain(..committed - 1);
-        self.note_who_votes();
+        self.update_voter_flags();
         let oldest = self.configurations.first().map(|(index, _)| *index);
         assert!(
             oldest.is_some_and(|oldest| oldest <= commit_index),
@@ -337,16 +337,16 @@ impl Replica {
     }
 
     /// The configurations changed.
-    pub(crate) fn note_who_votes(&mut self) {
-        (self.alone, self.all_vote) = self.who_votes();
+    pub(crate) fn update_voter_flags(&mut self) {
+        (self.alone, self.all_vote) = self.voter_flags();
         // Who is alone promises at once.
-        if let Some(asked) = &mut self.memory.asked {
-            asked.is_first &= !self.alone;
+        if let Some(recall) = &mut self.memory.recall {
+            recall.is_startup_check &= !self.alone;
         }
     }
 
     /// Is this replica the only voter of the only configuration, and do all members vote there, this one too?
-    pub(crate) fn who_votes(&self) -> (bool, bool) {
+    pub(crate) fn voter_flags(&self) -> (bool, bool) {
         let is_only = self.configurations.len() == 1;
         let (own, configuration) = (self.number, self.configuration());
         let alone = is_only && configuration.is_only_voter(own);
@@ -359,14 +359,14 @@ impl Replica {
 
     /// Does this replica vote, or would it if the newest configurations went back? While the entry that removes it
     /// is not committed, it may be the only one whose log can win; its own vote does not count (thesis 4.2.2).
-    pub(crate) fn may_be_needed(&self) -> bool {
+    pub(crate) fn may_be_voter(&self) -> bool {
         self.configurations
             .iter()
             .any(|(_, configuration)| configuration.is_voter(self.number))
     }
 
     /// The next step of a change, when the last one is committed.
-    pub(crate) fn go_on_with_change(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn continue_change(&mut self, effects: &mut Vec<Effect>) {
         if self.all_vote {
             return;
         }

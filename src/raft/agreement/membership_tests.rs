@@ -2,15 +2,15 @@ use super::*;
 use crate::interface::effects::Role;
 use crate::tests::stage::*;
 
-fn target(voters: &[u16], learners: &[u16]) -> Target {
-    Target {
+fn target(voters: &[u16], learners: &[u16]) -> TargetMembers {
+    TargetMembers {
         voters: members(voters),
         learners: members(learners),
-        ..Target::default()
+        ..TargetMembers::default()
     }
 }
 
-fn change(stage: &mut Stage, target: Target) -> Result<Proposed, ChangeError> {
+fn change(stage: &mut Stage, target: TargetMembers) -> Result<ProposedEntry, ChangeError> {
     let expected = stage.replica.configuration_index();
     stage
         .replica

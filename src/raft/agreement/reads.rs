@@ -14,11 +14,11 @@
 use crate::interface::effects::{Effect, ReadId, ReadRefusal};
 use crate::interface::message::{Message, ReadIndex, ReadIndexResponse, Round};
 use crate::replica::{Replica, in_force};
-use crate::state::held::Held;
+use crate::state::held_messages::HeldMessage;
 use crate::state::progress::Progress;
 use crate::state::quorum;
 use crate::state::role::RoleState;
-use crate::state::waiting_reads::{Asker, LeaderReads, UnderWay, refused};
+use crate::state::waiting_reads::{LeaderReads, ReadRound, Requester, refused};
 use alloc::vec::Vec;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber};
@@ -26,31 +26,31 @@ use margay_types::{Index, ReplicaNumber};
 impl Replica {
     /// Asks for the index at which a linearizable read may be served here. Answered by `ReadReady` or `ReadRefused`.
     pub fn read(&mut self, read: ReadId, effects: &mut Vec<Effect>) {
-        if !self.is_whole() {
+        if !self.is_intact() {
             return effects.push(refused(read, ReadRefusal::NoLeader));
         }
         match &mut self.role {
             RoleState::Leader(leader) if leader.reads.is_full() => {
                 effects.push(refused(read, ReadRefusal::LeadershipLost));
             }
-            RoleState::Leader(leader) => leader.reads.push(Asker::Host(read)),
+            RoleState::Leader(leader) => leader.reads.push(Requester::Host(read)),
             RoleState::Follower(_) if mutant::is(Mutant::FollowerReadsOwnCommit) => {
                 let index = self.commit_index;
                 effects.push(Effect::ReadReady { read, index });
             }
             RoleState::Follower(follower) => match follower.leader {
-                Some(_) if follower.asked.is_full() => {
+                Some(_) if follower.forwarded_reads.is_full() => {
                     effects.push(refused(read, ReadRefusal::LeadershipLost));
                 }
                 Some(leader) => {
-                    self.last_request += 1;
-                    let request = self.last_request;
-                    follower.asked.push(request, read);
-                    let question = ReadIndex {
+                    self.last_read_request += 1;
+                    let request = self.last_read_request;
+                    follower.forwarded_reads.push(request, read);
+                    let message = ReadIndex {
                         term: self.hard_state.term,
                         request,
                     };
-                    self.send(leader, Message::ReadIndex(question), effects);
+                    self.send(leader, Message::ReadIndex(message), effects);
                 }
                 None => effects.push(refused(read, ReadRefusal::NoLeader)),
             },
@@ -63,14 +63,14 @@ impl Replica {
     pub(crate) fn on_read_index(
         &mut self,
         from: ReplicaNumber,
-        question: ReadIndex,
+        message: ReadIndex,
         effects: &mut Vec<Effect>,
     ) {
-        let request = question.request;
-        let is_current = question.term == self.hard_state.term;
+        let request = message.request;
+        let is_current = message.term == self.hard_state.term;
         match &mut self.role {
             RoleState::Leader(leader) if is_current && !leader.reads.is_full() => {
-                leader.reads.push(Asker::Follower {
+                leader.reads.push(Requester::Follower {
                     number: from,
                     request,
                 });
@@ -94,7 +94,7 @@ impl Replica {
         if response.term != self.hard_state.term || follower.leader != Some(from) {
             return;
         }
-        let Some(read) = follower.asked.take(response.request) else {
+        let Some(read) = follower.forwarded_reads.take(response.request) else {
             return;
         };
         match response.index {
@@ -142,7 +142,7 @@ impl Replica {
         else {
             return;
         };
-        let Some(UnderWay { round, index }) = leader.reads.under_way() else {
+        let Some(ReadRound { round, index }) = leader.reads.current_round() else {
             return;
         };
         let commit_index = self.commit_index;
@@ -165,40 +165,42 @@ impl Replica {
         if confirmed < round.0 {
             return;
         }
-        let mut askers = leader.reads.end_round();
-        for asker in askers.drain(..) {
-            match asker {
-                Asker::Host(read) => effects.push(Effect::ReadReady { read, index }),
-                Asker::Follower { number, request } => {
+        let mut requesters = leader.reads.end_round();
+        for requester in requesters.drain(..) {
+            match requester {
+                Requester::Host(read) => effects.push(Effect::ReadReady { read, index }),
+                Requester::Follower { number, request } => {
                     self.answer_read(number, request, Some(index), effects);
                 }
             }
         }
         if let RoleState::Leader(leader) = &mut self.role {
-            leader.reads.reuse(askers);
+            leader.reads.reuse(requesters);
         }
     }
 
     /// Questions whose answer was lost do not wait for ever.
-    pub(crate) fn expire_asked_reads(&mut self, effects: &mut Vec<Effect>) {
-        let patience_ticks = self.options.election_ticks_max.number();
+    pub(crate) fn expire_forwarded_reads(&mut self, effects: &mut Vec<Effect>) {
+        let timeout_ticks = self.options.election_ticks_max.number();
         let RoleState::Follower(follower) = &mut self.role else {
             return;
         };
         let mut expired = 0;
-        while let Some(asked) = follower.asked.pop_expired(patience_ticks) {
-            expired = asked.request;
-            effects.push(refused(asked.read, ReadRefusal::LeadershipLost));
+        while let Some(forwarded) = follower.forwarded_reads.pop_expired(timeout_ticks) {
+            expired = forwarded.request;
+            effects.push(refused(forwarded.read, ReadRefusal::LeadershipLost));
         }
         if expired > 0 {
             // One that waits for the disk yet need not leave any more.
-            let is_expired =
-                |it: &Held| matches!(it.message, Message::ReadIndex(it) if it.request <= expired);
+            let is_expired = |it: &HeldMessage| {
+                matches!(it.message, Message::ReadIndex(it)
+                    if it.request <= expired)
+            };
             self.held.retain(|it| !is_expired(it));
         }
-        let oldest = follower.asked.oldest_ticks();
+        let oldest = follower.forwarded_reads.oldest_ticks();
         assert!(
-            oldest < Some(patience_ticks),
+            oldest < Some(timeout_ticks),
             "a question waits for {oldest:?} ticks"
         );
     }
@@ -206,10 +208,10 @@ impl Replica {
     /// Refuses all waiting reads, because leadership has ended.
     pub(crate) fn refuse_leader_reads(&mut self, reads: LeaderReads, effects: &mut Vec<Effect>) {
         assert!(!self.is_leader(), "a leader refuses what it could confirm");
-        for asker in reads.into_askers() {
-            match asker {
-                Asker::Host(read) => effects.push(refused(read, ReadRefusal::LeadershipLost)),
-                Asker::Follower { number, request } => {
+        for requester in reads.into_requesters() {
+            match requester {
+                Requester::Host(read) => effects.push(refused(read, ReadRefusal::LeadershipLost)),
+                Requester::Follower { number, request } => {
                     self.answer_read(number, request, None, effects);
                 }
             }

@@ -80,7 +80,7 @@ fn a_round_rides_on_an_append_as_well() {
         term: stage.replica.term(),
         outcome: crate::interface::message::AppendOutcome::Accepted { proven: index(2) },
         round: Round(1),
-        honoured: margay_types::Ticks::new(ELECTION_TICKS),
+        sticky_ticks: margay_types::Ticks::new(ELECTION_TICKS),
         applies: true,
         fenced: false,
     };
@@ -120,10 +120,10 @@ fn a_group_of_one_confirms_by_itself() {
 #[test]
 fn a_joint_configuration_confirms_with_both_halves() {
     let mut stage = Stage::settled_leader(with_learners(&[1, 2, 3], &[4, 5]), &[1]);
-    let target = crate::Target {
+    let target = crate::TargetMembers {
         voters: members(&[1, 4, 5]),
         learners: vec![],
-        ..crate::Target::default()
+        ..crate::TargetMembers::default()
     };
     stage
         .replica
@@ -220,7 +220,7 @@ fn without_a_leader_a_read_is_refused_at_once() {
 fn a_question_of_an_earlier_life_is_not_answered_into_the_next() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
     stage.step(3, question(2, 1));
-    stage.replica.on_new_life(number(3));
+    stage.replica.on_member_restart(number(3));
     stage.flush();
     stage.confirm(2, Round(1), 2);
     let is_answer = |(_, it): &(u16, Message)| matches!(it, Message::ReadIndexResponse(_));

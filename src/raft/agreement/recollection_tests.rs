@@ -8,56 +8,56 @@ use margay_types::Term;
 /// Replica 1 has entries of these terms, started just now, and asks the others.
 fn asking(terms: &[u32]) -> Stage {
     let mut stage = Stage::started(voters(&[1, 2, 3]), terms);
-    stage.replica.begin_healing(&mut stage.effects);
+    stage.replica.enable_healing(&mut stage.effects);
     stage
 }
 
-fn recollection(term: u32, remembered: Remembered) -> Message {
+fn recollection(term: u32, promises: MemberPromises) -> Message {
     Message::Recollection(Recollection {
         term: Term::new(term),
-        remembered,
+        promises,
     })
 }
 
-fn committed(at: Position) -> Remembered {
-    Remembered {
+fn committed(at: Position) -> MemberPromises {
+    MemberPromises {
         committed: at,
-        ..Remembered::default()
+        ..MemberPromises::default()
     }
 }
 
-fn matched(at: Position) -> Remembered {
-    Remembered {
+fn matched(at: Position) -> MemberPromises {
+    MemberPromises {
         matched: at,
-        ..Remembered::default()
+        ..MemberPromises::default()
     }
 }
 
-fn answered(term: u32) -> Remembered {
-    Remembered {
+fn answered(term: u32) -> MemberPromises {
+    MemberPromises {
         answered: Term::new(term),
-        ..Remembered::default()
+        ..MemberPromises::default()
     }
 }
 
 /// What a replica with entries of these terms concludes when member 2 remembers this.
-fn judged(terms: &[u32], remembered: Remembered) -> Standing {
+fn judged(terms: &[u32], promises: MemberPromises) -> Standing {
     let mut stage = asking(terms);
-    stage.step(2, recollection(9, remembered));
+    stage.step(2, recollection(9, promises));
     stage.replica.standing()
 }
 
 #[test]
 fn each_kind_of_proof_is_recognised() {
     let log = [1, 1, 3];
-    assert_eq!(judged(&log, committed(position(1, 2))), Standing::Whole);
+    assert_eq!(judged(&log, committed(position(1, 2))), Standing::Intact);
     assert_eq!(judged(&log, committed(position(3, 4))), Standing::Fenced);
     assert_eq!(judged(&log, committed(position(2, 3))), Standing::Fenced);
-    assert_eq!(judged(&log, matched(position(3, 3))), Standing::Whole);
+    assert_eq!(judged(&log, matched(position(3, 3))), Standing::Intact);
     assert_eq!(judged(&log, matched(position(3, 4))), Standing::Fenced);
-    assert_eq!(judged(&log, answered(3)), Standing::Whole);
+    assert_eq!(judged(&log, answered(3)), Standing::Intact);
     assert_eq!(judged(&log, answered(4)), Standing::Fenced);
-    assert_eq!(judged(&log, Remembered::default()), Standing::Whole);
+    assert_eq!(judged(&log, MemberPromises::default()), Standing::Intact);
 }
 
 /// The leader of term 3 may have deleted what was acknowledged to that of term 2.
@@ -65,7 +65,7 @@ fn each_kind_of_proof_is_recognised() {
 fn a_longer_log_of_an_earlier_term_proves_nothing() {
     assert_eq!(
         judged(&[1, 1, 3], matched(position(2, 90))),
-        Standing::Whole
+        Standing::Intact
     );
 }
 
@@ -78,7 +78,7 @@ fn nothing_is_promised_before_all_others_have_answered() {
     stage.step(2, recollection(1, answered(1)));
     stage.step(2, heartbeat(1, 1));
     assert_eq!(stage.take_sent(), []);
-    stage.step(3, recollection(1, Remembered::default()));
+    stage.step(3, recollection(1, MemberPromises::default()));
     stage.step(2, heartbeat(1, 1));
     let sent = stage.take_sent();
     assert!(matches!(
@@ -108,30 +108,26 @@ fn what_was_promised_in_this_life_proves_nothing() {
     stage.step(2, heartbeat(5, 1));
     stage.write_all();
     stage.step(3, recollection(5, answered(5)));
-    assert_eq!(stage.replica.standing(), Standing::Whole);
+    assert_eq!(stage.replica.standing(), Standing::Intact);
 }
 
 #[test]
 fn a_leader_remembers_what_a_restarted_member_had_acknowledged() {
     let mut stage = Stage::leader(voters(&[1, 2, 3]), &[1, 1]);
-    stage.replica.begin_healing(&mut stage.effects);
+    stage.replica.enable_healing(&mut stage.effects);
     stage.prove(2, 3);
     stage.propose();
     stage.write_all();
     stage.prove(2, 4);
-    stage.replica.on_new_life(number(2));
+    stage.replica.on_member_restart(number(2));
     stage.take();
     stage.step(2, Message::Recall(Recall { term: Term::new(2) }));
-    let remembered = Remembered {
+    let promises = MemberPromises {
         committed: position(2, 4),
         matched: position(2, 4),
         answered: Term::new(2),
     };
-    assert!(
-        stage
-            .take_sent()
-            .contains(&(2, recollection(2, remembered)))
-    );
+    assert!(stage.take_sent().contains(&(2, recollection(2, promises))));
 }
 
 fn take_memories(stage: &mut Stage) -> Vec<Memory> {
@@ -148,9 +144,9 @@ fn take_memories(stage: &mut Stage) -> Vec<Memory> {
 #[test]
 fn memories_are_written_when_they_changed_and_not_too_often() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
-    stage.replica.begin_healing(&mut stage.effects);
+    stage.replica.enable_healing(&mut stage.effects);
     let mut written = 0;
-    let interval_ticks = stage.replica.options.remember_ticks.number();
+    let interval_ticks = stage.replica.options.memory_write_ticks.number();
     for _ in 0..3 * interval_ticks {
         stage.propose();
         stage.write_all();
@@ -168,8 +164,8 @@ fn memories_are_written_when_they_changed_and_not_too_often() {
         written += take_memories(&mut stage).len();
     }
     assert!((3..=4).contains(&written), "{written} memories");
-    assert!(stage.replica.has_to_remember());
-    stage.replica.memory.ticks = u32::MAX;
+    assert!(stage.replica.has_unsaved_memory());
+    stage.replica.memory.since_write_ticks = u32::MAX;
     stage.tick(HEARTBEAT_TICKS);
     let last = stage.replica.last_position();
     let memories = take_memories(&mut stage);
@@ -181,7 +177,7 @@ fn memories_are_written_when_they_changed_and_not_too_often() {
             .iter()
             .all(|(_, it)| it.committed == last)
     );
-    stage.replica.memory.ticks = u32::MAX;
+    stage.replica.memory.since_write_ticks = u32::MAX;
     stage.tick(HEARTBEAT_TICKS);
     assert_eq!(take_memories(&mut stage), []);
 }
@@ -189,19 +185,15 @@ fn memories_are_written_when_they_changed_and_not_too_often() {
 /// What was known to be committed before a restart is known after it, and so are the promises of others.
 #[test]
 fn a_memory_outlives_the_process() {
-    let remembered = committed(position(1, 2));
+    let promises = committed(position(1, 2));
     let memory = Memory {
         committed: position(1, 2),
-        members: vec![(number(2), remembered)],
+        members: vec![(number(2), promises)],
         lineage: None,
     };
     let mut stage = Stage::remembering(voters(&[1, 2, 3]), &[1, 1, 1], memory.encode());
     assert_eq!(stage.replica.commit_index(), index(2));
     assert_eq!(stage.replica.role(), Role::Follower);
     stage.step(2, Message::Recall(Recall { term: Term::new(1) }));
-    assert!(
-        stage
-            .take_sent()
-            .contains(&(2, recollection(1, remembered)))
-    );
+    assert!(stage.take_sent().contains(&(2, recollection(1, promises))));
 }

@@ -22,11 +22,11 @@ use margay_types::Index;
 
 /// What a state at an index means for the log of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refill {
+pub enum RefillMode {
     /// The log has the entry at that index. What follows it stays, and is applied to the state.
-    Keeps,
+    KeepsLog,
     /// The log ends before, or went another way. The state replaces all of it.
-    Replaces,
+    ReplacesLog,
 }
 
 impl Replica {
@@ -45,23 +45,23 @@ impl Replica {
     /// That first state is about to come from outside. No leader has told its term.
     pub fn expect_first_state(&mut self, at: Position, effects: &mut Vec<Effect>) {
         self.learn_term(at.term, effects);
-        self.settle(effects);
+        self.finish_input(effects);
     }
 
     /// What the committed state at `at` would mean for the log here. `None` if it cannot be used: this replica leads,
     /// its log begins later, or it has another committed entry there. Nor does a state replace a log of a split group:
     /// an operator decides which side is kept.
     #[must_use]
-    pub fn refill_at(&self, at: Position) -> Option<Refill> {
+    pub fn refill_mode_at(&self, at: Position) -> Option<RefillMode> {
         let is_known_term = at.term <= self.hard_state.term;
         let is_split = self.standing() == Standing::Split;
         if self.is_leader() || is_split || at.index < self.log.floor().index || !is_known_term {
             return None;
         }
         if self.log.term_at(at.index) == Some(at.term) {
-            return Some(Refill::Keeps);
+            return Some(RefillMode::KeepsLog);
         }
-        (at.index > self.commit_index).then_some(Refill::Replaces)
+        (at.index > self.commit_index).then_some(RefillMode::ReplacesLog)
     }
 
     /// The leader offers its state at `at`. If the log has that entry, it agrees with the leader's up to there, and
@@ -81,32 +81,32 @@ impl Replica {
     /// committed from now on.
     ///
     /// # Panics
-    /// If [`Self::refill_at`] says that the state cannot be used, or this replica does not follow.
+    /// If [`Self::refill_mode_at`] says that the state cannot be used, or this replica does not follow.
     pub fn install(
         &mut self,
         at: Position,
         configuration: (Index, Configuration),
         effects: &mut Vec<Effect>,
-    ) -> (Refill, WriteId) {
-        let refill = self.refill_at(at);
+    ) -> (RefillMode, WriteId) {
+        let refill = self.refill_mode_at(at);
         let refill = refill.unwrap_or_else(|| panic!("the state at {at:?} cannot be used here"));
         // The term before the state of that term, in the same log.
         self.save_hard_state(effects);
         let write = match refill {
-            Refill::Keeps => {
+            RefillMode::KeepsLog => {
                 if at.index > self.commit_index {
                     self.advance_commit(at.index, effects);
                 }
                 self.on_log_floor(at);
                 self.durability.issue()
             }
-            Refill::Replaces => self.replace_log(at, configuration, effects),
+            RefillMode::ReplacesLog => self.replace_log(at, configuration, effects),
         };
         let RoleState::Follower(follower) = &mut self.role else {
             panic!("a state is installed in the middle of an election")
         };
         follower.proven = follower.proven.max(at.index);
-        self.settle(effects);
+        self.finish_input(effects);
         let (commit, last) = (self.commit_index, self.log.last_index());
         assert!(
             at.index <= commit && commit <= last,
@@ -131,7 +131,7 @@ impl Replica {
         self.log = Log::new(at, vec![], at.index, tail_entries_max);
         self.commit_index = at.index;
         self.configurations = vec![(index, configuration)];
-        self.note_who_votes();
+        self.update_voter_flags();
         effects.push(Effect::ConfigurationChanged { index });
         self.durability.replace(committed, at.index)
     }

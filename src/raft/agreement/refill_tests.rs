@@ -4,7 +4,7 @@ use crate::interface::message::{AppendOutcome, Message};
 use crate::tests::stage::*;
 use margay_types::Term;
 
-fn install(stage: &mut Stage, at: Position) -> (Refill, WriteId) {
+fn install(stage: &mut Stage, at: Position) -> (RefillMode, WriteId) {
     let configuration = (index(at.index.number().min(80)), voters(&[1, 2, 3]));
     let installed = stage.replica.install(at, configuration, &mut stage.effects);
     stage.replica.check();
@@ -24,7 +24,7 @@ fn follower() -> Stage {
 fn a_state_that_reaches_further_replaces_the_log() {
     let mut stage = follower();
     let at = position(4, 90);
-    assert_eq!(install(&mut stage, at).0, Refill::Replaces);
+    assert_eq!(install(&mut stage, at).0, RefillMode::ReplacesLog);
     let replica = &stage.replica;
     assert_eq!(replica.last_index(), index(90));
     assert_eq!(replica.commit_index(), index(90));
@@ -66,7 +66,7 @@ fn nothing_behind_a_state_is_acknowledged_before_it_is_durable() {
 #[test]
 fn a_log_that_has_the_entry_of_the_state_keeps_what_follows() {
     let mut stage = Stage::follower(voters(&[1, 2]), &[1, 1, 2, 2, 2]);
-    assert_eq!(install(&mut stage, position(2, 4)).0, Refill::Keeps);
+    assert_eq!(install(&mut stage, position(2, 4)).0, RefillMode::KeepsLog);
     assert_eq!(stage.replica.last_index(), index(5));
     assert_eq!(stage.replica.commit_index(), index(4));
     assert_eq!(stage.replica.log_floor(), position(2, 4));
@@ -77,7 +77,10 @@ fn a_log_that_has_the_entry_of_the_state_keeps_what_follows() {
 fn entries_of_a_lost_leader_do_not_survive_the_state() {
     let mut stage = Stage::follower(voters(&[1, 2]), &[1, 1, 2, 2, 2]);
     stage.step(2, heartbeat(5, 0));
-    assert_eq!(install(&mut stage, position(4, 4)).0, Refill::Replaces);
+    assert_eq!(
+        install(&mut stage, position(4, 4)).0,
+        RefillMode::ReplacesLog
+    );
     assert_eq!(stage.replica.last_index(), index(4));
     stage.write_all();
 }
@@ -86,32 +89,36 @@ fn entries_of_a_lost_leader_do_not_survive_the_state() {
 fn a_state_that_cannot_be_used_is_named_before_it_is_installed() {
     let mut stage = follower();
     assert_eq!(
-        stage.replica.refill_at(position(6, 90)),
+        stage.replica.refill_mode_at(position(6, 90)),
         None,
         "a term to come"
     );
     install(&mut stage, position(4, 90));
-    assert_eq!(stage.replica.refill_at(position(4, 89)), None, "too old");
     assert_eq!(
-        stage.replica.refill_at(position(3, 90)),
+        stage.replica.refill_mode_at(position(4, 89)),
+        None,
+        "too old"
+    );
+    assert_eq!(
+        stage.replica.refill_mode_at(position(3, 90)),
         None,
         "another one"
     );
     let leader = Stage::settled_leader(voters(&[1, 2]), &[1]);
     assert_eq!(leader.replica.role(), Role::Leader);
-    assert_eq!(leader.replica.refill_at(position(1, 1)), None);
+    assert_eq!(leader.replica.refill_mode_at(position(1, 1)), None);
 }
 
 /// Its log is what an operator needs to decide which side is kept.
 #[test]
 fn no_state_replaces_the_log_of_a_split_group() {
     let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1, 1]);
-    stage.replica.begin_healing(&mut stage.effects);
+    stage.replica.enable_healing(&mut stage.effects);
     stage.on_append(2, append(1, position(1, 2), 2, 2), &[]);
-    assert!(stage.replica.refill_at(position(1, 90)).is_some());
+    assert!(stage.replica.refill_mode_at(position(1, 90)).is_some());
     stage.on_append(3, append(2, position(1, 1), 2, 1), &[command(2, 2)]);
     assert_eq!(stage.replica.standing(), Standing::Split);
-    assert_eq!(stage.replica.refill_at(position(1, 90)), None);
+    assert_eq!(stage.replica.refill_mode_at(position(1, 90)), None);
 }
 
 /// A member that needs entries which its leader has released waits for a state, and gets entries again behind it.
@@ -119,7 +126,7 @@ fn no_state_replaces_the_log_of_a_split_group() {
 fn a_leader_sends_entries_again_behind_the_state() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1, 1, 1, 1, 1, 1]);
     stage.replica.on_log_floor(position(1, 5));
-    stage.replica.on_new_life(number(3));
+    stage.replica.on_member_restart(number(3));
     stage.flush();
     let refused = AppendOutcome::Refused {
         previous: stage.replica.last_index(),
@@ -129,15 +136,15 @@ fn a_leader_sends_entries_again_behind_the_state() {
     stage.flush();
     let way = |stage: &Stage| {
         let mut members = stage.replica.progress();
-        members.find(|it| it.number == number(3)).map(|it| it.way)
+        members.find(|it| it.number == number(3)).map(|it| it.mode)
     };
-    assert_eq!(way(&stage), Some(crate::Way::Stream));
+    assert_eq!(way(&stage), Some(crate::ReplicationMode::Stream));
     stage.take();
     let round = crate::Round(0);
     stage.confirm(3, round, 4);
     assert_eq!(
         way(&stage),
-        Some(crate::Way::Stream),
+        Some(crate::ReplicationMode::Stream),
         "still below the floor"
     );
     stage.confirm(3, round, 5);

@@ -25,9 +25,9 @@ use crate::interface::message::{
     AppendEntries, AppendOutcome, AppendResponse, HeartbeatResponse, Round,
 };
 use crate::interface::options::Options;
-use crate::replica::{Proposed, Replica};
+use crate::replica::{ProposedEntry, Replica};
 use crate::state::log::Log;
-use crate::state::progress::{Heard, Progress, Way};
+use crate::state::progress::{Progress, ReplicationMode, ResponseHeader};
 use crate::state::quorum;
 use crate::state::role::{Leader, RoleState};
 use alloc::vec::Vec;
@@ -43,16 +43,17 @@ const LOSS_HEARTBEATS: u32 = 2;
 impl Replica {
     /// Would `flush` send anything? It may be called when not; it need not be.
     #[must_use]
-    pub fn has_to_flush(&self) -> bool {
+    pub fn needs_flush(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else {
             return false;
         };
         let last_index = self.log.last_index();
-        let is_owed = |progress: &Progress| {
-            let has_more = progress.next_index() <= last_index || progress.way() == Way::Probe;
+        let can_send_to = |progress: &Progress| {
+            let has_more =
+                progress.next_index() <= last_index || progress.mode() == ReplicationMode::Probe;
             has_more && progress.can_send(self.options.window)
         };
-        leader.reads.wants_round() || leader.members.iter().any(|(_, member)| is_owed(member))
+        leader.reads.wants_round() || leader.members.iter().any(|(_, member)| can_send_to(member))
     }
 
     /// May `flush` wait, to send more at once? It may while the last append is neither answered nor durable here.
@@ -86,7 +87,7 @@ impl Replica {
         };
         for (to, progress) in &mut leader.members {
             while let Some(range) = next_range(&self.log, &self.options, progress) {
-                let Range {
+                let EntryRange {
                     previous,
                     last,
                     may_shorten,
@@ -112,7 +113,7 @@ impl Replica {
 
     /// The member that answers, with the log and the newest round. `None` if this is no leader, or asked nothing like
     /// that in its term.
-    fn asked(
+    fn responder_progress(
         &mut self,
         from: ReplicaNumber,
         term: Term,
@@ -137,26 +138,28 @@ impl Replica {
             term,
             outcome,
             round,
-            honoured,
+            sticky_ticks,
             applies,
             fenced,
         } = response;
-        let heard = Heard {
+        let header = ResponseHeader {
             round,
-            honoured,
+            sticky_ticks,
             applies,
         };
-        if self.asked(from, term, round).is_none() || !self.see_standing(from, fenced, effects) {
+        if self.responder_progress(from, term, round).is_none()
+            || !self.update_member_standing(from, fenced, effects)
+        {
             return;
         }
-        let Some((progress, log, _)) = self.asked(from, term, round) else {
+        let Some((progress, log, _)) = self.responder_progress(from, term, round) else {
             return;
         };
         match outcome {
             AppendOutcome::Accepted { proven } if proven > log.last_index() => return,
-            AppendOutcome::Accepted { proven } => progress.on_proof(proven),
+            AppendOutcome::Accepted { proven } => progress.on_accepted(proven),
             AppendOutcome::Refused { previous, hint } => {
-                progress.on_refusal(previous, agreeable(log, hint));
+                progress.on_refused(previous, possible_match_index(log, hint));
             }
         }
         let (matched, last) = (progress.match_index(), log.last_index());
@@ -164,9 +167,9 @@ impl Replica {
             matched <= last,
             "{from} has {matched}, and {last} is last here"
         );
-        progress.on_heard(heard);
+        progress.on_response(header);
         self.on_progress(effects);
-        self.go_on_with_transfer(from, effects);
+        self.continue_transfer(from, effects);
         if fenced {
             self.offer_readmission(from, effects);
         }
@@ -182,28 +185,30 @@ impl Replica {
             term,
             round,
             proven,
-            honoured,
+            sticky_ticks,
             applies,
             wants_checkpoint: _,
             fenced,
         } = response;
-        let heard = Heard {
+        let header = ResponseHeader {
             round,
-            honoured,
+            sticky_ticks,
             applies,
         };
-        let patience_ticks = self.options.round_trip_ticks() * LOSS_HEARTBEATS;
-        if self.asked(from, term, round).is_none() || !self.see_standing(from, fenced, effects) {
+        let timeout_ticks = self.options.round_trip_ticks() * LOSS_HEARTBEATS;
+        if self.responder_progress(from, term, round).is_none()
+            || !self.update_member_standing(from, fenced, effects)
+        {
             return;
         }
-        let Some((progress, log, newest)) = self.asked(from, term, round) else {
+        let Some((progress, log, newest)) = self.responder_progress(from, term, round) else {
             return;
         };
         if proven > log.last_index() {
             return;
         }
-        progress.on_agreement(proven, patience_ticks);
-        progress.on_heard(heard);
+        progress.on_heartbeat_response(proven, timeout_ticks);
+        progress.on_response(header);
         let confirmed = progress.confirmed();
         assert!(
             confirmed <= newest,
@@ -228,15 +233,15 @@ impl Replica {
             .min();
         let own = self.all_vote || self.configuration().is_member(self.number);
         let own = own.then(|| self.durability.durable_index());
-        let everywhere = others.into_iter().chain(own).min().unwrap_or_default();
+        let on_all_members = others.into_iter().chain(own).min().unwrap_or_default();
         if self.commit_index < self.log.last_index() {
-            let committed = self.committed_by_shares(leader, everywhere);
+            let committed = self.committable_index(leader, on_all_members);
             if committed > self.commit_index {
                 self.advance_commit(committed, effects);
             }
         }
         // An entry may be everywhere before its commit is known; what is called stable is committed too.
-        let stable_index = everywhere.min(self.commit_index);
+        let stable_index = on_all_members.min(self.commit_index);
         self.stable_index = self.stable_index.max(stable_index);
         let (stable, commit) = (self.stable_index, self.commit_index);
         assert!(
@@ -244,23 +249,23 @@ impl Replica {
             "{stable} is everywhere, but only {commit} is committed"
         );
         self.confirm_reads(effects);
-        self.go_on_with_change(effects);
+        self.continue_change(effects);
     }
 
     /// The last entry that a quorum has, or that every member has, and that is committed for that reason. See the
     /// header of this file.
-    fn committed_by_shares(&self, leader: &Leader, everywhere: Index) -> Index {
+    fn committable_index(&self, leader: &Leader, on_all_members: Index) -> Index {
         let own = self.durability.durable_index();
         let reached = if self.all_vote {
             let others = leader.members.iter().map(|(_, it)| it.counted_index());
-            quorum::reached_by_most(others.chain([own]).map(Index::number))
+            quorum::reached_by_majority(others.chain([own]).map(Index::number))
         } else {
-            let share_of = |number: ReplicaNumber| match leader.progress(number) {
+            let match_index_of = |number: ReplicaNumber| match leader.progress(number) {
                 Some(progress) => progress.counted_index(),
                 None if number == self.number => own,
                 None => Index::ZERO,
             };
-            quorum::reached(self.configuration(), |it| share_of(it).number())
+            quorum::reached(self.configuration(), |it| match_index_of(it).number())
         };
         let (reached, last_index) = (Index::new(reached), self.log.last_index());
         assert!(
@@ -272,7 +277,7 @@ impl Replica {
         let is_founding = || matches!(self.configurations.as_slice(), [(Index::ZERO, _)]);
         match is_own_term {
             true => reached,
-            false if is_founding() => everywhere,
+            false if is_founding() => on_all_members,
             false => Index::ZERO,
         }
     }
@@ -283,7 +288,7 @@ impl Replica {
         kind: EntryKind,
         payload: Vec<u8>,
         effects: &mut Vec<Effect>,
-    ) -> Proposed {
+    ) -> ProposedEntry {
         assert!(
             matches!(kind, EntryKind::NoOp | EntryKind::Configuration),
             "{kind:?} is a host's to propose"
@@ -294,8 +299,8 @@ impl Replica {
             payload.len()
         );
         let payload_bytes = u32::try_from(payload.len()).expect("a configuration is small");
-        let proposed = self.append_here(RECORD_HEADER_BYTES + payload_bytes);
-        let Proposed { position, write } = proposed;
+        let proposed = self.append_as_leader(RECORD_HEADER_BYTES + payload_bytes);
+        let ProposedEntry { position, write } = proposed;
         effects.push(Effect::StoreOwn {
             write,
             position,
@@ -316,14 +321,14 @@ impl Replica {
 }
 
 /// The entries of one request.
-struct Range {
+struct EntryRange {
     previous: Position,
     last: Index,
     may_shorten: bool,
 }
 
 /// The next request to a member, if one may leave; then it counts as under way.
-fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<Range> {
+fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<EntryRange> {
     if !progress.can_send(options.window) {
         return None;
     }
@@ -336,7 +341,7 @@ fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<R
         next <= last_index.next(),
         "{next} is sent next, and {last_index} is last"
     );
-    let is_probe = progress.way() == Way::Probe;
+    let is_probe = progress.mode() == ReplicationMode::Probe;
     if next > last_index && !is_probe {
         return None;
     }
@@ -346,19 +351,20 @@ fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<R
     };
     // A member that does not answer is asked whether it is there, not sent the same bytes again and again.
     let is_absent = is_probe
-        && (progress.is_unheard || progress.silent_ticks() >= options.election_ticks_min.number());
+        && (progress.awaits_first_response
+            || progress.silent_ticks() >= options.election_ticks_min.number());
     if next > last_index || is_absent {
         progress.on_sent(previous.index, 0);
-        return Some(Range {
+        return Some(EntryRange {
             previous,
             last: previous.index,
             may_shorten: false,
         });
     }
     let bytes_max = options.append_bytes_max.min(progress.request_bytes_max());
-    if let Some((last, bytes)) = log.take_up_to(next, bytes_max) {
+    if let Some((last, bytes)) = log.batch_from(next, bytes_max) {
         progress.on_sent(last, bytes);
-        return Some(Range {
+        return Some(EntryRange {
             previous,
             last,
             may_shorten: false,
@@ -374,7 +380,7 @@ fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<R
     let may_shorten = bytes_max == options.append_bytes_max;
     let last = if may_shorten { last_index } else { next };
     progress.on_sent(last, 0);
-    Some(Range {
+    Some(EntryRange {
         previous,
         last,
         may_shorten,
@@ -383,9 +389,9 @@ fn next_range(log: &Log, options: &Options, progress: &mut Progress) -> Option<R
 
 /// The last entry up to which the logs may agree, according to the hint of a member. Below the floor, only the hint
 /// itself is known. A member that conflicts even with the floor needs a checkpoint.
-fn agreeable(log: &Log, hint: Position) -> Index {
-    let highest = log.agreeable(hint);
-    let agreeable = if hint.index < log.floor().index {
+fn possible_match_index(log: &Log, hint: Position) -> Index {
+    let highest = log.last_possible_match(hint);
+    let possible_match = if hint.index < log.floor().index {
         hint.index
     } else if highest.term > hint.term {
         highest.index.previous()
@@ -393,10 +399,10 @@ fn agreeable(log: &Log, hint: Position) -> Index {
         highest.index
     };
     assert!(
-        agreeable <= hint.index,
-        "logs agree at {agreeable}, behind the hint {hint:?}"
+        possible_match <= hint.index,
+        "logs agree at {possible_match}, behind the hint {hint:?}"
     );
-    agreeable
+    possible_match
 }
 
 #[cfg(test)]

@@ -191,7 +191,7 @@ fn conflicts_skip_whole_terms() {
 fn a_member_that_needs_what_is_gone_waits_for_its_refill() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1, 1, 1]);
     stage.replica.on_log_floor(position(1, 3));
-    stage.replica.on_new_life(number(2));
+    stage.replica.on_member_restart(number(2));
     let refused = AppendOutcome::Refused {
         previous: index(4),
         hint: Position::ZERO,
@@ -199,7 +199,7 @@ fn a_member_that_needs_what_is_gone_waits_for_its_refill() {
     assert_eq!(ranges_to_2(&mut stage), [(4, 4, false)]);
     stage.answer(2, refused);
     assert_eq!(ranges_to_2(&mut stage), []);
-    assert_eq!(progress_of(&stage, 2).way, Way::Stream);
+    assert_eq!(progress_of(&stage, 2).mode, ReplicationMode::Stream);
     stage.confirm(2, Round(0), 3);
     assert_eq!(ranges_to_2(&mut stage), [(3, 4, false)]);
 }
@@ -223,13 +223,13 @@ fn a_lost_answer_is_asked_for_again_without_the_entries() {
     stage.confirm(2, Round(1), 3);
     assert_eq!(ranges_to_2(&mut stage), [(3, 3, false)]);
     stage.prove(2, 3);
-    assert_eq!(progress_of(&stage, 2).way, Way::Replicate);
+    assert_eq!(progress_of(&stage, 2).mode, ReplicationMode::Replicate);
 }
 
 #[test]
 fn an_absent_member_is_probed_at_heartbeat_pace_without_entries() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
-    stage.replica.on_new_life(number(2));
+    stage.replica.on_member_restart(number(2));
     let mut probes = vec![];
     for _ in 0..3 * ELECTION_TICKS {
         let round = match &stage.replica.role {
@@ -347,7 +347,7 @@ fn a_member_that_takes_single_entries_is_sent_little_more_than_it_takes() {
 #[test]
 fn a_member_that_holds_entries_is_not_sent_them_again_while_its_disk_hangs() {
     let mut stage = leader_of_a_thousand(65_536);
-    stage.replica.on_new_life(number(2));
+    stage.replica.on_member_restart(number(2));
     let sent = entries_sent_to_2(&mut stage, 100, |_, append| append.last.number());
     assert!(
         sent < 1_100,
@@ -381,7 +381,7 @@ fn what_is_durable_everywhere_is_stable_and_never_goes_back() {
     assert_eq!(stage.replica.stable_index(), Index::ZERO, "learners count");
     stage.prove(3, 1);
     assert_eq!(stage.replica.stable_index(), index(1));
-    stage.replica.on_new_life(number(3));
+    stage.replica.on_member_restart(number(3));
     stage.prove(2, 2);
     assert_eq!(stage.replica.stable_index(), index(1));
 }

@@ -17,7 +17,7 @@
 //! * No learner is in `voters`. It may be in `outgoing_voters`: a voter on its way to being a learner.
 //! * Only learners have intents.
 
-use crate::interface::plan::{Intent, NO_PLAN, Plan};
+use crate::interface::plan::{LearnerIntent, NO_PLAN, Plan};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
@@ -161,9 +161,9 @@ impl Configuration {
     /// The same members with this plan. It keeps the greatest number only if no lasting member shows it.
     #[must_use]
     pub fn with_plan(self, mut plan: Plan) -> Self {
-        let mut lasting = self.voters.iter().chain(&self.learners);
-        if lasting.any(|member| member.number >= plan.greatest) {
-            plan.greatest = NO_PLAN.greatest;
+        let mut remaining = self.voters.iter().chain(&self.learners);
+        if remaining.any(|member| member.number >= plan.greatest_number) {
+            plan.greatest_number = NO_PLAN.greatest_number;
         }
         let plan = (plan != NO_PLAN).then(|| Box::new(plan));
         Self { plan, ..self }
@@ -171,14 +171,14 @@ impl Configuration {
 
     /// The greatest number that a member ever had. A new replica gets a greater one.
     #[must_use]
-    pub fn greatest(&self) -> ReplicaNumber {
+    pub fn greatest_number(&self) -> ReplicaNumber {
         let numbers = self.members().map(|member| member.number);
-        numbers.fold(self.plan().greatest, Ord::max)
+        numbers.fold(self.plan().greatest_number, Ord::max)
     }
 
     /// The intent of a learner, if it has one.
     #[must_use]
-    pub fn intent_of(&self, number: ReplicaNumber) -> Option<Intent> {
+    pub fn intent_of(&self, number: ReplicaNumber) -> Option<LearnerIntent> {
         let mut intents = self.plan().intents.iter();
         intents.find(|it| it.0 == number).map(|it| it.1)
     }
@@ -187,7 +187,7 @@ impl Configuration {
     #[must_use]
     pub fn is_passive(&self, number: ReplicaNumber) -> bool {
         let intent = self.intent_of(number);
-        intent.is_some_and(|intent| intent != Intent::Vote) && !self.is_voter(number)
+        intent.is_some_and(|intent| intent != LearnerIntent::Vote) && !self.is_voter(number)
     }
 
     /// Can version 1 say it? Binaries before rules 6 read no other.
@@ -307,16 +307,16 @@ impl Configuration {
         let counts = [voters, outgoing, learners].map(usize::from);
         let expected_bytes = counts.iter().sum::<usize>() * MEMBER_BYTES;
         let split = rest.split_at_checked(expected_bytes);
-        let (rest, behind) = split.ok_or(ConfigurationError::Length)?;
-        let (history, behind) = match version {
-            VERSION_FIRST => (History::FIRST, behind),
-            _ => History::decode(behind).ok_or(ConfigurationError::Length)?,
+        let (rest, after) = split.ok_or(ConfigurationError::Length)?;
+        let (history, after) = match version {
+            VERSION_FIRST => (History::FIRST, after),
+            _ => History::decode(after).ok_or(ConfigurationError::Length)?,
         };
-        let (plan, behind) = match version {
-            VERSION_FIRST => (Plan::default(), behind),
-            _ => Plan::decode(behind).ok_or(ConfigurationError::Length)?,
+        let (plan, after) = match version {
+            VERSION_FIRST => (Plan::default(), after),
+            _ => Plan::decode(after).ok_or(ConfigurationError::Length)?,
         };
-        if !behind.is_empty() {
+        if !after.is_empty() {
             return Err(ConfigurationError::Length);
         }
         let mut members = rest.chunks_exact(MEMBER_BYTES).filter_map(decode_member);
@@ -405,20 +405,20 @@ mod tests {
     fn version_2_is_written_only_for_what_version_1_cannot_say() {
         let number = ReplicaNumber::new;
         let plain = configuration(&[1, 2], &[], &[3]);
-        let with = |greatest, intents| {
+        let with = |greatest_number, intents| {
             plain.clone().with_plan(Plan {
-                greatest: number(greatest),
+                greatest_number: number(greatest_number),
                 intents,
                 ..Plan::default()
             })
         };
         assert_eq!(with(3, vec![]), plain);
-        assert_eq!(with(9, vec![]).greatest(), number(9));
-        let stray = with(0, vec![(number(2), Intent::Passive)]);
+        assert_eq!(with(9, vec![]).greatest_number(), number(9));
+        let stray = with(0, vec![(number(2), LearnerIntent::Passive)]);
         assert_eq!(stray.check(), Err(ConfigurationError::Contradiction));
         let many = |last| configuration(&[1], &[], &(2..=last).collect::<Vec<_>>());
         assert_eq!(many(73).check(), Err(ConfigurationError::TooMany));
-        let demoted = with(0, vec![(number(3), Intent::Demoted)]);
+        let demoted = with(0, vec![(number(3), LearnerIntent::Demoted)]);
         for it in [with(9, vec![]), demoted, many(17), many(72)] {
             let mut bytes = Vec::new();
             it.encode(&mut bytes);

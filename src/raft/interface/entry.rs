@@ -104,7 +104,7 @@ pub struct EntryView<'a> {
 pub enum Standing {
     /// Yes.
     #[default]
-    Whole = 0,
+    Intact = 0,
     /// No: it forgot what it had promised. It stores entries until it is whole again.
     Fenced = 1,
     /// No: an entry that was committed here is another one at a leader. An operator must decide which of them counts.
@@ -122,7 +122,7 @@ impl Standing {
     #[must_use]
     pub const fn from_number(number: u16) -> Option<Self> {
         Some(match number {
-            0 => Self::Whole,
+            0 => Self::Intact,
             1 => Self::Fenced,
             2 => Self::Split,
             _ => return None,
@@ -131,15 +131,15 @@ impl Standing {
 
     /// May others count on the replica?
     #[must_use]
-    pub const fn is_whole(self) -> bool {
-        matches!(self, Self::Whole)
+    pub const fn is_intact(self) -> bool {
+        matches!(self, Self::Intact)
     }
 
     /// A short name for people and for programs.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Whole => "whole",
+            Self::Intact => "whole",
             Self::Fenced => "fenced",
             Self::Split => "split",
         }
@@ -164,7 +164,7 @@ impl HardState {
     pub(crate) fn with_mutant(self) -> Self {
         match mutant::is(Mutant::FenceForgotten) {
             true => Self {
-                standing: Standing::Whole,
+                standing: Standing::Intact,
                 ..self
             },
             false => self,

@@ -18,13 +18,13 @@ use margay_types::{Index, Term};
 
 /// The most terms in a lineage that is sent or written down. Each replica repeats it in every segment of its log.
 /// Test: `a_long_lineage_keeps_the_terms_that_an_absent_member_needs`.
-const REIGNS_MAX: usize = 16;
+const TERMS_MAX: usize = 16;
 
-const REIGN_BYTES: usize = 24;
+const TERM_RECORD_BYTES: usize = 24;
 
 /// What is known of one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Reign {
+struct TermRecord {
     term: Term,
     /// Zero if it is not known.
     mark: u32,
@@ -36,7 +36,7 @@ struct Reign {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
     /// Sorted by term.
-    reigns: Vec<Reign>,
+    records: Vec<TermRecord>,
 }
 
 impl Lineage {
@@ -58,8 +58,8 @@ impl Lineage {
     /// An index at which the two logs are proven to differ, if there is one.
     #[must_use]
     pub fn contradiction(&self, other: &Self) -> Option<Index> {
-        let pairs = self.reigns.iter().flat_map(|own| {
-            let others = other.reigns.iter();
+        let pairs = self.records.iter().flat_map(|own| {
+            let others = other.records.iter();
             others.filter_map(move |other| own.contradiction(other))
         });
         pairs.min()
@@ -74,11 +74,11 @@ impl Lineage {
     /// The bytes for the disk and for other members.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.reigns.len() * REIGN_BYTES);
-        for reign in &self.reigns {
-            let (first, last) = reign.entries.unwrap_or_default();
-            bytes.extend_from_slice(&reign.term.number().to_le_bytes());
-            bytes.extend_from_slice(&reign.mark.to_le_bytes());
+        let mut bytes = Vec::with_capacity(self.records.len() * TERM_RECORD_BYTES);
+        for record in &self.records {
+            let (first, last) = record.entries.unwrap_or_default();
+            bytes.extend_from_slice(&record.term.number().to_le_bytes());
+            bytes.extend_from_slice(&record.mark.to_le_bytes());
             bytes.extend_from_slice(&first.number().to_le_bytes());
             bytes.extend_from_slice(&last.number().to_le_bytes());
         }
@@ -88,19 +88,23 @@ impl Lineage {
     /// Reads the bytes of [`Lineage::encode`]; `None` if they are not such bytes.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        if !bytes.len().is_multiple_of(REIGN_BYTES) || bytes.len() > REIGNS_MAX * REIGN_BYTES {
+        if !bytes.len().is_multiple_of(TERM_RECORD_BYTES)
+            || bytes.len() > TERMS_MAX * TERM_RECORD_BYTES
+        {
             return None;
         }
-        let reigns = bytes.chunks_exact(REIGN_BYTES).map(Reign::decode);
-        let reigns: Vec<Reign> = reigns.collect::<Option<_>>()?;
-        let is_sorted = reigns.is_sorted_by(|a, b| a.term < b.term);
-        is_sorted.then_some(Self { reigns })
+        let records = bytes
+            .chunks_exact(TERM_RECORD_BYTES)
+            .map(TermRecord::decode);
+        let records: Vec<TermRecord> = records.collect::<Option<_>>()?;
+        let is_sorted = records.is_sorted_by(|a, b| a.term < b.term);
+        is_sorted.then_some(Self { records })
     }
 
     /// The entries from `first` to `last` have this term.
     pub(crate) fn add(&mut self, term: Term, first: Index, last: Index) {
         assert!(first <= last, "term {term} has entries {first} to {last}");
-        let entries = &mut self.reign_mut(term).entries;
+        let entries = &mut self.record_mut(term).entries;
         let (known_first, known_last) = entries.unwrap_or((first, last));
         *entries = Some((first.min(known_first), last.max(known_last)));
     }
@@ -108,14 +112,14 @@ impl Lineage {
     /// The leader of this term drew this mark.
     pub(crate) fn mark(&mut self, term: Term, mark: u32) {
         if mark != 0 {
-            self.reign_mut(term).mark = mark;
+            self.record_mut(term).mark = mark;
         }
     }
 
     /// Adds what another lineage knows, whose marks count.
-    pub(crate) fn learn(&mut self, other: &Self) {
-        for reign in &other.reigns {
-            self.mark(reign.term, reign.mark);
+    pub(crate) fn merge(&mut self, other: &Self) {
+        for record in &other.records {
+            self.mark(record.term, record.mark);
         }
         for (term, first, last) in other.spans() {
             self.add(term, first, last);
@@ -124,61 +128,63 @@ impl Lineage {
 
     /// The same without the entries behind `index`. The marks of their terms stay.
     pub(crate) fn up_to(mut self, index: Index) -> Self {
-        for reign in &mut self.reigns {
-            let entries = reign.entries.filter(|(first, _)| *first <= index);
-            reign.entries = entries.map(|(first, last)| (first, last.min(index)));
+        for record in &mut self.records {
+            let entries = record.entries.filter(|(first, _)| *first <= index);
+            record.entries = entries.map(|(first, last)| (first, last.min(index)));
         }
-        self.reigns
+        self.records
             .retain(|it| it.entries.is_some() || it.mark != 0);
         self
     }
 
     /// The same without the marks of terms that have no entries here.
     pub(crate) fn without_empty_terms(mut self) -> Self {
-        self.reigns.retain(|reign| reign.entries.is_some());
+        self.records.retain(|record| record.entries.is_some());
         self
     }
 
-    /// The same with at most [`REIGNS_MAX`] terms. A member that is away has everything up to `stable`, so its log can
+    /// The same with at most [`TERMS_MAX`] terms. A member that is away has everything up to `stable`, so its log can
     /// only go another way behind that. The terms there are kept, and the newest ones.
     pub(crate) fn shortened(mut self, stable: Index) -> Self {
         let newest = self.last().term;
-        self.reigns
+        self.records
             .retain(|it| it.entries.is_some() || it.term > newest);
-        let surplus = self.reigns.len().saturating_sub(REIGNS_MAX);
+        let surplus = self.records.len().saturating_sub(TERMS_MAX);
         let old = self.spans().take_while(|(.., last)| *last < stable);
         let old = old.count().min(surplus);
-        self.reigns.drain(..old);
+        self.records.drain(..old);
         if old < surplus {
-            let middle = REIGNS_MAX / 2;
-            self.reigns.drain(middle..middle + surplus - old);
+            let middle = TERMS_MAX / 2;
+            self.records.drain(middle..middle + surplus - old);
         }
-        let count = self.reigns.len();
-        assert!(count <= REIGNS_MAX, "{count} terms are left");
+        let count = self.records.len();
+        assert!(count <= TERMS_MAX, "{count} terms are left");
         self
     }
 
     fn spans(&self) -> impl Iterator<Item = (Term, Index, Index)> + '_ {
-        let reigns = self.reigns.iter();
-        reigns.filter_map(|it| it.entries.map(|(first, last)| (it.term, first, last)))
+        let records = self.records.iter();
+        records.filter_map(|it| it.entries.map(|(first, last)| (it.term, first, last)))
     }
 
-    fn reign_mut(&mut self, term: Term) -> &mut Reign {
-        let place = self.reigns.binary_search_by_key(&term, |reign| reign.term);
-        let at = place.unwrap_or_else(|at| {
-            let unknown = Reign {
+    fn record_mut(&mut self, term: Term) -> &mut TermRecord {
+        let search = self
+            .records
+            .binary_search_by_key(&term, |record| record.term);
+        let at = search.unwrap_or_else(|at| {
+            let unknown = TermRecord {
                 term,
                 mark: 0,
                 entries: None,
             };
-            self.reigns.insert(at, unknown);
+            self.records.insert(at, unknown);
             at
         });
-        &mut self.reigns[at]
+        &mut self.records[at]
     }
 }
 
-impl Reign {
+impl TermRecord {
     /// In one log, a term has one leader, and all its entries stand before those of later terms.
     fn contradiction(&self, other: &Self) -> Option<Index> {
         if self.term > other.term {
@@ -213,14 +219,14 @@ pub struct LineageMessage {
     /// The sender's term.
     pub term: Term,
     /// What it says.
-    pub says: LineageSays,
+    pub body: LineageBody,
 }
 
 /// What a [`LineageMessage`] says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LineageSays {
+pub enum LineageBody {
     /// A follower asks for the lineage of its leader.
-    Ask,
+    Request,
     /// The lineage of the leader's whole log.
     Leader(Lineage),
     /// The lineage of what a follower has committed. It contradicts the leader's.

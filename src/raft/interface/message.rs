@@ -4,7 +4,7 @@
 //! a message from an earlier process of the sender cannot be mistaken for a new one.
 
 use crate::interface::entry::Position;
-use crate::interface::recollection::Remembered;
+use crate::interface::recollection::MemberPromises;
 use margay_types::{Index, Term, Ticks};
 
 /// Counts a leader's confirmation rounds in its term. A round that started after a read arrived proves, when a
@@ -40,7 +40,7 @@ pub enum Message {
     /// Answer to a [`Recall`].
     Recollection(Recollection),
     /// A leader tells what it has itself, so that others can remember that, too.
-    Share(Share),
+    LeaderProgress(LeaderProgress),
     /// A leader tells a member that forgot its promises when it may promise again.
     Readmission(Readmission),
     /// The leader's log contradicts what is committed at the sender.
@@ -61,7 +61,7 @@ impl Message {
                 now.granted || !before.granted
             }
             (Self::Recollection(_), Self::Recollection(_))
-            | (Self::Share(_), Self::Share(_))
+            | (Self::LeaderProgress(_), Self::LeaderProgress(_))
             | (Self::Readmission(_), Self::Readmission(_))
             | (Self::Contradiction(_), Self::Contradiction(_)) => true,
             (
@@ -77,7 +77,7 @@ impl Message {
                 | Self::ReadIndexResponse(_)
                 | Self::Recall(_)
                 | Self::Recollection(_)
-                | Self::Share(_)
+                | Self::LeaderProgress(_)
                 | Self::Readmission(_)
                 | Self::Contradiction(_),
                 _,
@@ -100,7 +100,7 @@ impl Message {
             | Self::ReadIndexResponse(_)
             | Self::Recall(_)
             | Self::Recollection(_)
-            | Self::Share(_)
+            | Self::LeaderProgress(_)
             | Self::Readmission(_)
             | Self::Contradiction(_) => false,
         }
@@ -193,7 +193,7 @@ pub struct AppendResponse {
     /// The request's round.
     pub round: Round,
     /// The election timeout that the answerer honours.
-    pub honoured: Ticks,
+    pub sticky_ticks: Ticks,
     /// Does the answerer's machine still apply?
     pub applies: bool,
     /// Did the answerer forget earlier promises? Then this answer says what it has, and counts for nothing else.
@@ -202,7 +202,7 @@ pub struct AppendResponse {
 
 impl AppendResponse {
     fn supersedes(&self, earlier: &Self) -> bool {
-        let says_as_much = match (self.outcome, earlier.outcome) {
+        let covers = match (self.outcome, earlier.outcome) {
             (
                 AppendOutcome::Accepted { proven },
                 AppendOutcome::Accepted {
@@ -218,7 +218,7 @@ impl AppendResponse {
             ) => previous == previous_before,
             (AppendOutcome::Accepted { .. } | AppendOutcome::Refused { .. }, _) => false,
         };
-        says_as_much && self.round >= earlier.round
+        covers && self.round >= earlier.round
     }
 }
 
@@ -246,7 +246,7 @@ pub struct HeartbeatResponse {
     /// sent and has no longer under way, a request was lost and must be repeated.
     pub proven: Index,
     /// The election timeout that the answerer honours.
-    pub honoured: Ticks,
+    pub sticky_ticks: Ticks,
     /// Does the answerer's machine still apply?
     pub applies: bool,
     /// Does this group keep the answerer's log from freeing room, so that a checkpoint is wanted?
@@ -295,12 +295,12 @@ pub struct Recollection {
     /// The answerer's term. It is durable, so no earlier vote for the answerer was given in a later one.
     pub term: Term,
     /// The asker's promises, as far as they were seen.
-    pub remembered: Remembered,
+    pub promises: MemberPromises,
 }
 
 /// What a leader has on its own disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Share {
+pub struct LeaderProgress {
     /// The leader's term.
     pub term: Term,
     /// The last entry that is both committed and on its disk.

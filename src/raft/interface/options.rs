@@ -26,7 +26,7 @@ pub struct Options {
     pub heartbeat_ticks: Ticks,
     /// The longest election timeout that a leader is told to rely on. The host promises that no later options, also
     /// after a restart, have a shorter `election_ticks_min` while a leader may still rely on it.
-    pub promised_ticks_max: Ticks,
+    pub sticky_ticks_max: Ticks,
     /// Bound of what is under way to one follower.
     pub window: Window,
     /// Bytes of records in one append; one entry may be larger.
@@ -34,7 +34,7 @@ pub struct Options {
     /// For how many of its newest entries the core remembers sizes; older ones are sent one request at a time.
     pub tail_entries_max: usize,
     /// What the members remember of each other is written down this often, if it changes.
-    pub remember_ticks: Ticks,
+    pub memory_write_ticks: Ticks,
 }
 
 impl Options {
@@ -52,14 +52,14 @@ impl Default for Options {
             election_ticks_max: Ticks::new(60),
             election_slot_ticks: Ticks::new(2),
             heartbeat_ticks: Ticks::new(6),
-            promised_ticks_max: Ticks::new(u32::MAX),
+            sticky_ticks_max: Ticks::new(u32::MAX),
             window: Window {
                 messages_max: 256,
                 bytes_max: 1 << 20,
             },
             append_bytes_max: 512 << 10,
             tail_entries_max: 65_536,
-            remember_ticks: Ticks::new(100),
+            memory_write_ticks: Ticks::new(100),
         }
     }
 }

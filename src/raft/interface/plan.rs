@@ -11,7 +11,7 @@ use margay_types::{History, Index, ReplicaNumber, Revision};
 /// What a learner is there for. One without an intent votes as soon as it is filled, in the place of the voter on its
 /// node if there is one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Intent {
+pub enum LearnerIntent {
     /// It votes when the host says so.
     Vote = 1,
     /// It gets all entries, but nobody waits for it.
@@ -20,7 +20,7 @@ pub enum Intent {
     Demoted = 3,
 }
 
-impl Intent {
+impl LearnerIntent {
     const ALL: [Self; 3] = [Self::Vote, Self::Passive, Self::Demoted];
 }
 
@@ -28,23 +28,23 @@ impl Intent {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// The greatest number that a member ever had. It may be 0 as long as that member stays.
-    pub greatest: ReplicaNumber,
+    pub greatest_number: ReplicaNumber,
     /// The learners that have an intent, sorted by number.
-    pub intents: Vec<(ReplicaNumber, Intent)>,
+    pub intents: Vec<(ReplicaNumber, LearnerIntent)>,
     /// The version of the last wishes that the group has taken.
     pub wanted_at: Revision,
 }
 
 /// The plan of a configuration that has none.
 pub(crate) static NO_PLAN: Plan = Plan {
-    greatest: ReplicaNumber::new(0),
+    greatest_number: ReplicaNumber::new(0),
     intents: Vec::new(),
     wanted_at: Revision::new(History::FIRST, Index::ZERO),
 };
 
 impl Plan {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
-        bytes.extend_from_slice(&self.greatest.number().to_le_bytes());
+        bytes.extend_from_slice(&self.greatest_number.number().to_le_bytes());
         bytes.push(u8::try_from(self.intents.len()).expect("checked against the learners"));
         for (number, intent) in &self.intents {
             bytes.extend_from_slice(&number.number().to_le_bytes());
@@ -60,15 +60,17 @@ impl Plan {
         let number = |low, high| ReplicaNumber::new(u16::from_le_bytes([low, high]));
         let mut intents = Vec::new();
         for _ in 0..count {
-            let (&[low, high, intent], behind) = rest.split_first_chunk()?;
-            let intent = Intent::ALL.into_iter().find(|it| *it as u8 == intent)?;
+            let (&[low, high, intent], after) = rest.split_first_chunk()?;
+            let intent = LearnerIntent::ALL
+                .into_iter()
+                .find(|it| *it as u8 == intent)?;
             intents.push((number(low, high), intent));
-            rest = behind;
+            rest = after;
         }
         let (history, rest) = History::decode(rest)?;
         let (index, rest) = rest.split_first_chunk()?;
         let plan = Self {
-            greatest: number(low, high),
+            greatest_number: number(low, high),
             intents,
             wanted_at: Revision::new(history, Index::new(u64::from_le_bytes(*index))),
         };

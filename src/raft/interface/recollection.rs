@@ -27,7 +27,7 @@ const MEMBER_BYTES: usize = 32;
 
 /// What one member promised, as far as another one has seen it. Each part may be older than the truth, never newer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Remembered {
+pub struct MemberPromises {
     /// The last committed entry that it acknowledged.
     pub committed: Position,
     /// The last entry that it acknowledged to the leader of this term, committed or not. A later leader may have
@@ -37,10 +37,10 @@ pub struct Remembered {
     pub answered: Term,
 }
 
-impl Remembered {
+impl MemberPromises {
     /// Both of these, each part as new as it is known.
     #[must_use]
-    pub(crate) fn and(self, other: Self) -> Self {
+    pub(crate) fn merge(self, other: Self) -> Self {
         let later = |a: Position, b: Position| if b.index > a.index { b } else { a };
         Self {
             committed: later(self.committed, other.committed),
@@ -65,7 +65,7 @@ pub struct Memory {
     /// The last entry that is both committed and on the own disk.
     pub committed: Position,
     /// What the others promised, sorted by number.
-    pub members: Vec<(ReplicaNumber, Remembered)>,
+    pub members: Vec<(ReplicaNumber, MemberPromises)>,
     /// The terms of the committed entries, and what may be lost. `None` before the members compare their lineages.
     pub lineage: Option<(Lineage, PossibleLosses)>,
 }
@@ -112,21 +112,21 @@ impl Memory {
         if count > MEMBERS_MAX * 2 {
             return None;
         }
-        let (rest, behind) = rest.split_at_checked(count * MEMBER_BYTES)?;
+        let (rest, after) = rest.split_at_checked(count * MEMBER_BYTES)?;
         let lineage = match header[14] {
-            VERSION if behind.is_empty() => None,
-            VERSION_WITH_LINEAGE => Some(lineage_and_losses(behind)?),
+            VERSION if after.is_empty() => None,
+            VERSION_WITH_LINEAGE => Some(lineage_and_losses(after)?),
             _ => return None,
         };
         let mut members = Vec::with_capacity(count);
         for bytes in rest.chunks_exact(MEMBER_BYTES) {
             let number = u16::from_le_bytes([*bytes.first()?, *bytes.get(1)?]);
-            let remembered = Remembered {
+            let promises = MemberPromises {
                 committed: position(bytes, 8, 16)?,
                 matched: position(bytes, 12, 24)?,
                 answered: Term::new(u32_at(bytes, 4)?),
             };
-            members.push((ReplicaNumber::new(number), remembered));
+            members.push((ReplicaNumber::new(number), promises));
         }
         Some(Self {
             committed: position(header, 8, 0)?,
@@ -167,14 +167,14 @@ mod tests {
     use alloc::vec;
 
     fn memory() -> Memory {
-        let remembered = Remembered {
+        let promises = MemberPromises {
             committed: position(3, 70),
             matched: position(4, 75),
             answered: Term::new(5),
         };
         Memory {
             committed: position(3, 71),
-            members: vec![(ReplicaNumber::new(2), remembered)],
+            members: vec![(ReplicaNumber::new(2), promises)],
             lineage: None,
         }
     }
@@ -208,21 +208,21 @@ mod tests {
 
     #[test]
     fn the_newer_of_two_memories_counts_in_each_part() {
-        let old = Remembered {
+        let old = MemberPromises {
             committed: position(3, 70),
             matched: position(3, 90),
             answered: Term::new(6),
         };
-        let new = Remembered {
+        let new = MemberPromises {
             committed: position(4, 80),
             matched: position(4, 80),
             answered: Term::new(4),
         };
-        let both = Remembered {
+        let both = MemberPromises {
             answered: Term::new(6),
             ..new
         };
-        assert_eq!(old.and(new), both);
-        assert_eq!(new.and(old), both);
+        assert_eq!(old.merge(new), both);
+        assert_eq!(new.merge(old), both);
     }
 }

@@ -32,7 +32,7 @@ use crate::interface::entry::{HardState, Position};
 use crate::interface::message::{
     Message, PreVote, PreVoteResponse, RequestVote, RequestVoteResponse, TimeoutNow,
 };
-use crate::leadership::transitions::Cause;
+use crate::leadership::transitions::ElectionCause;
 use crate::replica::{Replica, in_force};
 use crate::state::durability::STALLED_WRITE_ELECTIONS;
 use crate::state::quorum::Tally;
@@ -48,7 +48,7 @@ impl Replica {
         match message {
             Message::PreVote(_) => None,
             Message::PreVoteResponse(it) => (!it.granted).then_some(it.term),
-            Message::RequestVote(it) => (!self.turns_away(it)).then_some(it.term),
+            Message::RequestVote(it) => (!self.ignores_vote_request(it)).then_some(it.term),
             Message::RequestVoteResponse(it) => Some(it.term),
             Message::AppendResponse(it) => Some(it.term),
             Message::Heartbeat(it) => Some(it.term),
@@ -58,7 +58,7 @@ impl Replica {
             Message::ReadIndexResponse(it) => Some(it.term),
             // What is remembered must be judged by the term that this replica had before.
             Message::Recall(_) | Message::Recollection(_) => None,
-            Message::Share(it) => Some(it.term),
+            Message::LeaderProgress(it) => Some(it.term),
             Message::Readmission(it) => Some(it.term),
             Message::Contradiction(it) => Some(it.term),
         }
@@ -71,11 +71,11 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) {
         let granted = request.term > self.hard_state.term
-            && self.is_reached_by(request.last)
-            && self.is_named()
-            && !self.is_silent()
+            && self.is_up_to_date(request.last)
+            && self.is_known_member()
+            && !self.is_in_silent_start()
             && !self.is_sticky()
-            && self.is_whole();
+            && self.is_intact();
         assert!(
             !granted || !self.is_leader(),
             "a leader would vote for {from}"
@@ -109,7 +109,7 @@ impl Replica {
         );
         campaign.record(from, response.granted);
         match campaign.tally(configuration) {
-            Tally::Won => self.become_candidate(Cause::Timeout, effects),
+            Tally::Won => self.become_candidate(ElectionCause::Timeout, effects),
             Tally::Lost => self.become_follower(self.hard_state.term, effects),
             Tally::Open => {}
         }
@@ -122,7 +122,7 @@ impl Replica {
         request: RequestVote,
         effects: &mut Vec<Effect>,
     ) {
-        if self.turns_away(&request) {
+        if self.ignores_vote_request(&request) {
             return;
         }
         assert!(
@@ -135,9 +135,9 @@ impl Replica {
         };
         let is_free = is_free || mutant::is(Mutant::TwoVotesInOneTerm);
         let granted = request.term == self.hard_state.term
-            && self.is_reached_by(request.last)
-            && self.is_named()
-            && self.is_whole()
+            && self.is_up_to_date(request.last)
+            && self.is_known_member()
+            && self.is_intact()
             && is_free;
         assert!(!granted || !self.is_leader(), "a leader votes for {from}");
         if granted {
@@ -201,19 +201,19 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) {
         assert!(from != self.number, "no replica steps a message of its own");
-        let is_asked = message.term == self.hard_state.term && self.leader() == Some(from);
-        if is_asked && self.can_campaign() {
-            self.become_candidate(Cause::Transfer, effects);
+        let is_from_leader = message.term == self.hard_state.term && self.leader() == Some(from);
+        if is_from_leader && self.can_campaign() {
+            self.become_candidate(ElectionCause::Transfer, effects);
         }
     }
 
     /// A member whose vote elected this leader had forgotten earlier promises. Whether the others elect it as well is
     /// still to be seen, in a new term.
-    pub(crate) fn stand_again(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn campaign_again(&mut self, effects: &mut Vec<Effect>) {
         assert!(self.is_leader(), "only a leader was elected");
         self.become_follower(self.hard_state.term, effects);
         if self.can_campaign() {
-            self.become_candidate(Cause::Transfer, effects);
+            self.become_candidate(ElectionCause::Transfer, effects);
         }
     }
 
@@ -234,7 +234,7 @@ impl Replica {
     }
 
     /// Is a log that ends there at least as up to date as the one here (thesis 3.6.1)?
-    fn is_reached_by(&self, last: Position) -> bool {
+    fn is_up_to_date(&self, last: Position) -> bool {
         let own = self.log.last_position();
         assert!(
             own.term <= self.hard_state.term,
@@ -248,7 +248,7 @@ impl Replica {
 
     /// Does a configuration that it knows have this replica? A new one stores and acknowledges entries, but has no vote
     /// until it has the entry that added it. Nor has a former member, which knows that the others go on without it.
-    fn is_named(&self) -> bool {
+    fn is_known_member(&self) -> bool {
         if mutant::is(Mutant::UnnamedVotes) {
             return true;
         }
@@ -258,17 +258,17 @@ impl Replica {
 
     /// May this replica ask for votes now?
     pub(crate) fn can_campaign(&self) -> bool {
-        self.may_be_needed()
-            && self.is_whole()
-            && !self.is_silent()
+        self.may_be_voter()
+            && self.is_intact()
+            && !self.is_in_silent_start()
             && !self.lacks_first_state()
             && !self.is_disk_stalled()
             && self.hard_state.term < Term::new(u32::MAX)
     }
 
     /// Did it start so recently that it may have forgotten a promise?
-    pub(crate) fn is_silent(&self) -> bool {
-        self.age_ticks < self.silence_ticks && !self.is_alone()
+    pub(crate) fn is_in_silent_start(&self) -> bool {
+        self.age_ticks < self.silent_start_ticks && !self.is_alone()
     }
 
     /// Is this replica the only voter? Not while a configuration with other voters may come back, or one of them may
@@ -279,17 +279,17 @@ impl Replica {
 
     /// Was a leader heard so recently that it may rely on this replica?
     fn is_sticky(&self) -> bool {
-        let (heard, age) = (self.heard_ticks, self.age_ticks);
+        let (heard, age) = (self.since_leader_ticks, self.age_ticks);
         debug_assert!(
             heard <= age,
             "a leader was heard {heard} ticks ago, in {age} ticks"
         );
-        let heard = self.heard_ticks < self.options.election_ticks_min.number();
+        let heard = self.since_leader_ticks < self.options.election_ticks_min.number();
         self.is_leader() || heard
     }
 
-    fn turns_away(&self, request: &RequestVote) -> bool {
-        self.is_silent() || (self.is_sticky() && !request.transfer)
+    fn ignores_vote_request(&self, request: &RequestVote) -> bool {
+        self.is_in_silent_start() || (self.is_sticky() && !request.transfer)
     }
 
     /// Did writes wait longer than a leader may wait for its own disk?
@@ -305,7 +305,7 @@ impl Replica {
 
     /// Draws another timeout and starts it.
     pub(crate) fn restart_election_timer(&mut self) {
-        let (min, max) = self.timeout_ticks();
+        let (min, max) = self.election_timeout_range();
         assert!(min < max, "no timeout is in [{min}, {max})");
         let voters = &self.configuration().voters;
         let count = u32::try_from(voters.len()).expect("a configuration is small");
@@ -331,7 +331,7 @@ impl Replica {
 
     /// Sets the replica that should lead first. If each group prefers another node, leaders are spread over the nodes.
     /// This only decides which replica campaigns first in the very first election of the group.
-    pub fn prefer(&mut self, preferred: ReplicaNumber) {
+    pub fn set_preferred_leader(&mut self, preferred: ReplicaNumber) {
         let is_voter = self.configuration().is_voter(preferred);
         assert!(is_voter, "{preferred} cannot lead: it has no vote");
         self.preferred = Some(preferred);
@@ -347,14 +347,16 @@ impl Replica {
 
     /// Does it let the timeout that has just ended pass? It waits until those of all others have ended, but no longer:
     /// it may have the only log that can win.
-    pub(crate) fn is_giving_way(&self) -> bool {
-        let earlier_ticks = self.heard_ticks.saturating_sub(self.election_timeout_ticks);
+    pub(crate) fn defers_campaign(&self) -> bool {
+        let earlier_ticks = self
+            .since_leader_ticks
+            .saturating_sub(self.election_timeout_ticks);
         self.is_reluctant && earlier_ticks < self.options.election_ticks_max.number()
     }
 
     /// Timeouts are drawn from here. In a group that has had no term yet, the preferred member asks again and again,
     /// until the others are past their silent start, and the others leave it the time for that.
-    fn timeout_ticks(&self) -> (u32, u32) {
+    fn election_timeout_range(&self) -> (u32, u32) {
         let min = self.options.election_ticks_min.number();
         let max = self.options.election_ticks_max.number();
         let retry = self.options.round_trip_ticks();

@@ -2,7 +2,7 @@ use super::*;
 use crate::interface::effects::Role;
 use crate::interface::message::AppendOutcome;
 use crate::interface::options::Options;
-use crate::replica::Recovered;
+use crate::replica::RecoveredState;
 use crate::tests::stage::*;
 use alloc::vec;
 use margay_types::Index;
@@ -235,7 +235,7 @@ fn a_vote_of_an_earlier_life_does_not_count_any_more() {
     let mut stage = Stage::candidate(voters(&[1, 2, 3, 4, 5]), &[1]);
     stage.write_all();
     stage.step(2, granted(2));
-    stage.replica.on_new_life(number(2));
+    stage.replica.on_member_restart(number(2));
     stage.step(3, granted(2));
     assert_eq!(stage.replica.role(), Role::Candidate);
     stage.step(4, granted(2));
@@ -317,9 +317,9 @@ fn two_voters_never_draw_the_same_timeout() {
         let numbers: Vec<u16> = (1..=voter_count).collect();
         let mut drawn: Vec<(u32, u16)> = vec![];
         for number in &numbers {
-            let recovered = Recovered {
+            let recovered = RecoveredState {
                 configurations: vec![(Index::ZERO, voters(&numbers))],
-                ..Recovered::default()
+                ..RecoveredState::default()
             };
             let seed = u64::from(*number);
             let options = Options::default();

@@ -12,7 +12,7 @@
 use crate::interface::effects::Effect;
 use crate::interface::message::{Heartbeat, Message};
 use crate::replica::Replica;
-use crate::state::progress::Way;
+use crate::state::progress::ReplicationMode;
 use crate::state::role::RoleState;
 use alloc::vec::Vec;
 use margay_types::ReplicaNumber;
@@ -24,13 +24,13 @@ const HEARTBEAT_INTERVALS_MAX: u32 = 5;
 impl Replica {
     /// Sends the next heartbeat earlier than it is due, if this replica leads and has not just sent one: a host gathers
     /// those of many groups into one frame. A group that appends waits, because it will probably need none.
-    pub fn beat(&mut self, effects: &mut Vec<Effect>) {
+    pub fn heartbeat_early(&mut self, effects: &mut Vec<Effect>) {
         if let RoleState::Leader(leader) = &self.role
             && leader.heartbeat_ticks > 0
             && !(leader.is_round_of_append && leader.append_rounds_ticks > 0)
         {
             self.send_heartbeats(effects);
-            self.settle(effects);
+            self.finish_input(effects);
         }
     }
 
@@ -48,14 +48,14 @@ impl Replica {
         let reaches_all = leader.members.iter().all(|(_, member)| {
             member.counted_round() == leader.round
                 && member.applies
-                && member.way() == Way::Replicate
+                && member.mode() == ReplicationMode::Replicate
                 && sendable.contains(&member.next_index())
                 && member.can_send(self.options.window)
         });
         if reaches_all {
             leader.start_round();
             leader.is_round_of_append = true;
-            self.remember(effects);
+            self.write_memory_if_due(effects);
         }
     }
 
@@ -92,11 +92,11 @@ impl Replica {
                 message: Message::Heartbeat(heartbeat),
             });
         }
-        self.remember(effects);
+        self.write_memory_if_due(effects);
     }
 
     /// Tells one member the commit index now, because clients read there. It repeats the last round's heartbeat.
-    pub fn tell_commit(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
+    pub fn send_commit_index(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &self.role else {
             return;
         };

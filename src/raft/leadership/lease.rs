@@ -24,9 +24,9 @@ impl Replica {
     }
 
     /// The time on the host's clock before which a linearizable read may be served at the commit index; 0 without a
-    /// lease. `promise_end` says when the promise of a member ends that confirmed a round with an election timeout.
+    /// lease. `stickiness_end` says when the promise of a member ends that confirmed a round with an election timeout.
     #[must_use]
-    pub fn lease_end(&self, promise_end: impl Fn(Round, Ticks) -> u64) -> u64 {
+    pub fn lease_end(&self, stickiness_end: impl Fn(Round, Ticks) -> u64) -> u64 {
         let RoleState::Leader(leader) = &self.role else {
             return 0;
         };
@@ -41,9 +41,9 @@ impl Replica {
             return 0;
         }
         quorum::reached(configuration, |number| match leader.progress(number) {
-            Some(member) => match (member.counted_round(), member.honoured) {
+            Some(member) => match (member.counted_round(), member.sticky_ticks) {
                 (Round(0), _) | (_, None) => 0,
-                (round, Some(honoured)) => promise_end(round, honoured),
+                (round, Some(sticky_ticks)) => stickiness_end(round, sticky_ticks),
             },
             None if number == self.number => u64::MAX,
             None => 0,
@@ -53,7 +53,7 @@ impl Replica {
     /// May a leader's lease rest on this replica now? Whoever overrides its votes must wait until it does not.
     #[must_use]
     pub fn may_back_lease(&self) -> bool {
-        self.heard_ticks < self.options.election_ticks_min.number() && !self.is_alone()
+        self.since_leader_ticks < self.options.election_ticks_min.number() && !self.is_alone()
     }
 }
 

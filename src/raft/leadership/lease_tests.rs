@@ -1,5 +1,5 @@
 use super::*;
-use crate::agreement::membership::Target;
+use crate::agreement::membership::TargetMembers;
 use crate::interface::effects::Role;
 use crate::interface::message::{Heartbeat, Message};
 use crate::interface::options::Options;
@@ -9,7 +9,8 @@ use margay_types::{Index, Term};
 
 /// Round `r` starts at time `100 r`, and a tick takes 1.
 fn end(stage: &Stage) -> u64 {
-    let promise_end = |round: Round, honoured: Ticks| 100 * round.0 + u64::from(honoured.number());
+    let promise_end =
+        |round: Round, sticky_ticks: Ticks| 100 * round.0 + u64::from(sticky_ticks.number());
     stage.replica.lease_end(promise_end)
 }
 
@@ -39,7 +40,7 @@ fn answer_to_heartbeat(stage: &mut Stage, term: u32) -> (Round, u32) {
     };
     stage.step(2, Message::Heartbeat(heartbeat));
     match stage.take_sent().pop() {
-        Some((2, Message::HeartbeatResponse(it))) => (it.round, it.honoured.number()),
+        Some((2, Message::HeartbeatResponse(it))) => (it.round, it.sticky_ticks.number()),
         other => panic!("{other:?}"),
     }
 }
@@ -79,7 +80,7 @@ fn a_transfer_that_was_given_up_leaves_no_lease_for_the_term() {
 #[test]
 fn waking_from_rest_renews_no_lease() {
     let mut stage = leased();
-    stage.replica.on_rested();
+    stage.replica.on_quiescence_ended();
     round(&mut stage, &[]);
     assert_eq!(end(&stage), 110);
 }
@@ -95,9 +96,9 @@ fn members_that_forgot_back_no_lease() {
 #[test]
 fn there_is_no_lease_while_the_members_change() {
     let mut stage = leased();
-    let target = Target {
+    let target = TargetMembers {
         voters: members(&[1, 2]),
-        ..Target::default()
+        ..TargetMembers::default()
     };
     let effects = &mut stage.effects;
     let changed = stage.replica.change_members(Index::ZERO, target, effects);
@@ -127,7 +128,7 @@ fn a_follower_keeps_a_longer_timeout_at_once_and_promises_what_its_host_allows()
         stage.replica.set_options(Arc::new(Options {
             election_ticks_min: Ticks::new(100),
             election_ticks_max: Ticks::new(200),
-            promised_ticks_max: Ticks::new(promised),
+            sticky_ticks_max: Ticks::new(promised),
             ..*stage.replica.options
         }));
         assert_eq!(answer_to_heartbeat(&mut stage, 1).1, promised);

@@ -11,8 +11,8 @@ pub(crate) mod transfer;
 pub(crate) mod transitions;
 
 mod election;
+mod forced_recovery;
 mod heartbeats;
 mod lease;
-mod rest;
-mod taking_over;
+mod quiescence;
 mod ticking;

@@ -14,7 +14,7 @@
 //! Invariants:
 //! * `advance(n)` is `tick` n times, whatever n is.
 //! * Between two inputs `ticks_until_due` only falls, by one per tick. An input may move it either way, but only
-//!   forward while `is_due_later_by_inputs` says so.
+//!   forward while `inputs_only_postpone_due` says so.
 
 use crate::interface::effects::Effect;
 use crate::interface::options::Options;
@@ -30,12 +30,12 @@ impl Replica {
     pub fn tick(&mut self, effects: &mut Vec<Effect>) {
         self.count_ticks(1);
         match self.role {
-            RoleState::Leader(_) => self.act_as_leader(effects),
+            RoleState::Leader(_) => self.on_leader_tick(effects),
             RoleState::Follower(_) | RoleState::PreCandidate(_) | RoleState::Candidate(_) => {
-                self.act_as_elector(effects);
+                self.on_non_leader_tick(effects);
             }
         }
-        self.settle(effects);
+        self.finish_input(effects);
     }
 
     /// Counts the ticks since the last input. This is equal to as many calls of `tick`, but cheaper.
@@ -60,9 +60,9 @@ impl Replica {
         let due = match &self.role {
             RoleState::Leader(leader) => self.leader_due(leader),
             RoleState::Follower(follower) => {
-                let patience_ticks = self.options.election_ticks_max.number();
-                let oldest = follower.asked.oldest_ticks();
-                let reads = oldest.map(|waited| patience_ticks.saturating_sub(waited));
+                let timeout_ticks = self.options.election_ticks_max.number();
+                let oldest = follower.forwarded_reads.oldest_ticks();
+                let reads = oldest.map(|waited| timeout_ticks.saturating_sub(waited));
                 self.election_due().min(reads.unwrap_or(u32::MAX))
             }
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => self.election_due(),
@@ -74,7 +74,7 @@ impl Replica {
     /// where it is, or put it off? So it is while somebody leads: word of a leader puts off an election, and answers
     /// put off the loss of the quorum.
     #[must_use]
-    pub fn is_due_later_by_inputs(&self) -> bool {
+    pub fn inputs_only_postpone_due(&self) -> bool {
         match &self.role {
             // A member that says that it is fenced stops counting for the quorum at once.
             RoleState::Leader(leader) => leader.members.iter().all(|(_, it)| !it.is_fenced()),
@@ -85,9 +85,9 @@ impl Replica {
 
     /// Goes on with other timeouts. Ticks that have passed must be counted first, and it may be due earlier afterwards.
     pub fn set_options(&mut self, options: Arc<Options>) {
-        let is_drawn_anew = options.election_ticks_min != self.options.election_ticks_min;
+        let restarts_timer = options.election_ticks_min != self.options.election_ticks_min;
         self.options = options;
-        if is_drawn_anew {
+        if restarts_timer {
             self.restart_election_timer();
         }
     }
@@ -106,8 +106,8 @@ impl Replica {
             self.ticks_until_due()
         );
         self.age_ticks = self.age_ticks.saturating_add(ticks);
-        self.heard_ticks = self.heard_ticks.saturating_add(ticks);
-        self.memory.ticks = self.memory.ticks.saturating_add(ticks);
+        self.since_leader_ticks = self.since_leader_ticks.saturating_add(ticks);
+        self.memory.since_write_ticks = self.memory.since_write_ticks.saturating_add(ticks);
         self.durability.count_ticks(ticks);
         match &mut self.role {
             RoleState::Leader(leader) => {
@@ -120,7 +120,7 @@ impl Replica {
                 leader.transfer = leader.transfer.and_then(|transfer| transfer.after(ticks));
             }
             RoleState::Follower(follower) => {
-                follower.asked.count_ticks(ticks);
+                follower.forwarded_reads.count_ticks(ticks);
                 self.election_ticks = self.election_ticks.saturating_add(ticks);
             }
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => {
@@ -130,7 +130,7 @@ impl Replica {
     }
 
     /// A tick of a leader was counted.
-    fn act_as_leader(&mut self, effects: &mut Vec<Effect>) {
+    fn on_leader_tick(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &self.role else {
             return;
         };
@@ -151,9 +151,9 @@ impl Replica {
     }
 
     /// A tick of a replica that does not lead was counted.
-    fn act_as_elector(&mut self, effects: &mut Vec<Effect>) {
+    fn on_non_leader_tick(&mut self, effects: &mut Vec<Effect>) {
         assert!(!self.is_leader(), "a leader waits for a leader");
-        self.expire_asked_reads(effects);
+        self.expire_forwarded_reads(effects);
         let alone = self.is_alone();
         let waits_for_own_vote = matches!(self.role, RoleState::Candidate(_));
         if alone && !waits_for_own_vote && self.can_campaign() {
@@ -163,7 +163,7 @@ impl Replica {
         if self.election_ticks < self.election_timeout_ticks || self.waits_for_disk() {
             return;
         }
-        if self.can_campaign() && self.is_hard_state_durable() && !self.is_giving_way() {
+        if self.can_campaign() && self.is_hard_state_durable() && !self.defers_campaign() {
             self.become_pre_candidate(effects);
         } else if self.leader().is_some() {
             self.become_follower(self.hard_state.term, effects);
@@ -211,16 +211,16 @@ impl Replica {
     /// a lower bound when that is further away than a heartbeat. It waits for an election timeout, and only answers
     /// count: a leader that hears questions but no answers is not heard itself.
     fn quorum_ticks(&self, leader: &Leader) -> u32 {
-        let patience_ticks = self.options.election_ticks_min.number();
+        let timeout_ticks = self.options.election_ticks_min.number();
         let all = leader.members.iter();
-        let all = all.map(|(_, member)| member.left_ticks(patience_ticks));
+        let all = all.map(|(_, member)| member.ticks_until_timeout(timeout_ticks));
         let first = all.min().unwrap_or(u32::MAX);
         if first >= self.options.heartbeat_ticks.number() {
             // Nobody is missed: no need to count.
             return first;
         }
         let left_ticks = |number: ReplicaNumber| match leader.progress(number) {
-            Some(member) => u64::from(member.left_ticks(patience_ticks)),
+            Some(member) => u64::from(member.ticks_until_timeout(timeout_ticks)),
             None => u64::from(u32::MAX),
         };
         let left_ticks = quorum::reached(self.configuration(), left_ticks);

@@ -102,10 +102,10 @@ fn an_early_heartbeat_takes_the_place_of_the_next() {
     let left = stage.replica.ticks_until_due();
     stage.tick(left);
     stage.take();
-    stage.replica.beat(&mut stage.effects);
+    stage.replica.heartbeat_early(&mut stage.effects);
     assert_eq!(stage.take(), [], "it has just sent one");
     stage.tick(1);
-    stage.replica.beat(&mut stage.effects);
+    stage.replica.heartbeat_early(&mut stage.effects);
     let sent = stage.take_sent();
     assert!(matches!(
         sent[..],
@@ -119,7 +119,7 @@ fn who_does_not_lead_sends_no_early_heartbeat() {
     let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1]);
     stage.step(2, request_vote(2, stage.replica.last_position()));
     stage.take();
-    stage.replica.beat(&mut stage.effects);
+    stage.replica.heartbeat_early(&mut stage.effects);
     assert_eq!(stage.take(), []);
     assert_eq!(stage.replica.role(), Role::Follower);
 }

@@ -82,10 +82,10 @@ impl Replica {
         leader.transfer = Some(Transfer {
             to,
             left_ticks,
-            is_asked: false,
+            is_timeout_now_sent: false,
         });
-        self.go_on_with_transfer(to, effects);
-        self.settle(effects);
+        self.continue_transfer(to, effects);
+        self.finish_input(effects);
         assert!(
             self.is_transferring(),
             "a transfer to {to} ended as it began"
@@ -103,7 +103,7 @@ impl Replica {
     }
 
     /// Asks the transferee to campaign as soon as it has the whole log.
-    pub(crate) fn go_on_with_transfer(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) {
+    pub(crate) fn continue_transfer(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) {
         let message = Message::TimeoutNow(TimeoutNow {
             term: self.hard_state.term,
         });
@@ -116,26 +116,26 @@ impl Replica {
             .is_some_and(|progress| progress.match_index() == last_index);
         if let Some(transfer) = &mut leader.transfer
             && transfer.to == from
-            && !transfer.is_asked
+            && !transfer.is_timeout_now_sent
             && has_all
         {
             assert!(
                 transfer.left_ticks > 0,
                 "a transfer to {from} goes on that was given up"
             );
-            transfer.is_asked = true;
+            transfer.is_timeout_now_sent = true;
             leader.has_sent_timeout_now = true;
             self.send(from, message, effects);
         }
     }
 
-    /// The disk of the host has completed no write for `silent`. Leadership is transferred to a member whose disk
+    /// The disk of the host has completed no write for `stalled`. Leadership is transferred to a member whose disk
     /// works, even if this group has written nothing: otherwise its next command would have to wait.
-    pub fn on_silent_disk(&mut self, silent: Ticks, effects: &mut Vec<Effect>) {
-        if self.is_leader() && !self.is_alone() && silent.number() >= self.stall_ticks() {
+    pub fn on_stalled_disk(&mut self, stalled: Ticks, effects: &mut Vec<Effect>) {
+        if self.is_leader() && !self.is_alone() && stalled.number() >= self.stall_ticks() {
             self.hand_over(effects);
         }
-        self.settle(effects);
+        self.finish_input(effects);
     }
 
     /// Gives leadership up at once, and asks a voter that is there and has the whole log, if one does, to campaign.
@@ -153,7 +153,7 @@ impl Replica {
             .voters
             .iter()
             .filter_map(|voter| Some((leader.progress(voter.number)?, voter.number)))
-            .filter(|(progress, _)| progress.left_ticks(heard_ticks) > 0)
+            .filter(|(progress, _)| progress.ticks_until_timeout(heard_ticks) > 0)
             .find(|(progress, _)| progress.match_index() == last_index)
             .map(|(_, number)| number);
         assert!(

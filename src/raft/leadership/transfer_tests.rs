@@ -1,5 +1,5 @@
 use super::*;
-use crate::agreement::membership::{ChangeError, Target};
+use crate::agreement::membership::{ChangeError, TargetMembers};
 use crate::interface::effects::Role;
 use crate::interface::entry::EntryKind;
 use crate::replica::ProposeError;
@@ -37,9 +37,10 @@ fn nothing_is_proposed_meanwhile_and_everything_again_after_an_election_timeout(
     transfer(&mut stage, 2).unwrap();
     let refused = stage.replica.propose(EntryKind::CommandPlain, 40);
     assert_eq!(refused, Err(ProposeError::Transferring));
-    let refused = stage
-        .replica
-        .change_members(Index::ZERO, Target::default(), &mut stage.effects);
+    let refused =
+        stage
+            .replica
+            .change_members(Index::ZERO, TargetMembers::default(), &mut stage.effects);
     assert_eq!(refused, Err(ChangeError::Transferring));
     assert_eq!(transfer(&mut stage, 3), Err(TransferError::UnderWay));
     for round in 1.. {
@@ -104,10 +105,10 @@ fn a_leader_without_writes_hands_over_when_its_host_finds_the_disk_silent() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
     let stall_ticks = stage.replica.stall_ticks();
     let early = Ticks::new(stall_ticks - 1);
-    stage.replica.on_silent_disk(early, &mut stage.effects);
+    stage.replica.on_stalled_disk(early, &mut stage.effects);
     assert_eq!(stage.replica.role(), Role::Leader);
     let silent = Ticks::new(stall_ticks);
-    stage.replica.on_silent_disk(silent, &mut stage.effects);
+    stage.replica.on_stalled_disk(silent, &mut stage.effects);
     assert_eq!(stage.replica.role(), Role::Follower);
     assert_eq!(stage.take_sent(), [(2, timeout_now(2))]);
 }
@@ -119,6 +120,6 @@ fn an_only_voter_leads_on_behind_a_silent_disk() {
     stage.tick(1);
     stage.write_all();
     let silent = Ticks::new(u32::MAX);
-    stage.replica.on_silent_disk(silent, &mut stage.effects);
+    stage.replica.on_stalled_disk(silent, &mut stage.effects);
     assert_eq!(stage.replica.role(), Role::Leader);
 }

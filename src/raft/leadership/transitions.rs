@@ -41,7 +41,7 @@ impl Replica {
             "term {} -> {term}",
             self.hard_state.term
         );
-        self.keep_all_in_mind();
+        self.record_all_promises();
         if term > self.hard_state.term {
             self.enter_term(term, None);
         }
@@ -65,7 +65,7 @@ impl Replica {
     pub(crate) fn become_pre_candidate(&mut self, effects: &mut Vec<Effect>) {
         assert!(!self.is_leader(), "a leader does not campaign");
         assert!(
-            self.may_be_needed(),
+            self.may_be_voter(),
             "{} campaigns, and never votes",
             self.number
         );
@@ -77,7 +77,7 @@ impl Replica {
         self.report_role(effects);
         self.refuse_reads_of(previous, effects);
         if won {
-            self.become_candidate(Cause::Timeout, effects);
+            self.become_candidate(ElectionCause::Timeout, effects);
         } else {
             let term = self.hard_state.term.next();
             let last = self.log.last_position();
@@ -86,7 +86,7 @@ impl Replica {
     }
 
     /// Asks for votes in the next term. Its own counts when it is durable; so do the messages wait for that.
-    pub(crate) fn become_candidate(&mut self, cause: Cause, effects: &mut Vec<Effect>) {
+    pub(crate) fn become_candidate(&mut self, cause: ElectionCause, effects: &mut Vec<Effect>) {
         assert!(!self.is_leader(), "a leader does not campaign");
         self.enter_term(self.hard_state.term.next(), Some(self.number));
         let previous = mem::replace(&mut self.role, RoleState::Candidate(Campaign::default()));
@@ -96,7 +96,7 @@ impl Replica {
         let request = RequestVote {
             term: self.hard_state.term,
             last: self.log.last_position(),
-            transfer: cause == Cause::Transfer,
+            transfer: cause == ElectionCause::Transfer,
         };
         self.send_to_voters(Message::RequestVote(request), effects);
         self.save_hard_state(effects);
@@ -130,7 +130,7 @@ impl Replica {
             has_sent_timeout_now: false,
             elected_by,
         };
-        leader.follow_configuration(self.configuration(), self.number, last_index);
+        leader.sync_members(self.configuration(), self.number, last_index);
         let term_start = leader.term_start;
         self.role = RoleState::Leader(Box::new(leader));
         self.report_role(effects);
@@ -143,7 +143,7 @@ impl Replica {
         );
         self.mark_term(effects);
         // If another leader came first, it had a quorum after all.
-        let taken_over = self.memory.taken_over.take();
+        let taken_over = self.memory.takeover_configuration.take();
         if let Some(members) = taken_over.filter(|_| self.alone) {
             self.append_configuration(*members, effects);
         }
@@ -186,7 +186,7 @@ impl Replica {
 
     fn refuse_reads_of(&mut self, previous: RoleState, effects: &mut Vec<Effect>) {
         match previous {
-            RoleState::Follower(follower) => follower.asked.refuse_all(effects),
+            RoleState::Follower(follower) => follower.forwarded_reads.refuse_all(effects),
             RoleState::Leader(leader) => self.refuse_leader_reads(leader.reads, effects),
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => {}
         }
@@ -195,7 +195,7 @@ impl Replica {
 
 /// Why an election starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum ElectionCause {
     /// No leader was heard from.
     Timeout,
     /// The leader hands over (thesis 3.10).

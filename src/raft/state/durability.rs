@@ -118,7 +118,7 @@ impl Durability {
         assert_eq!(first, expected, "entry writes leave a gap");
         let write = self.issue();
         match self.pending.back_mut() {
-            Some(run) if first == last && run.takes(write) => {
+            Some(run) if first == last && run.can_extend_with(write) => {
                 run.last_write = write;
                 run.last = last;
             }
@@ -234,7 +234,7 @@ impl Durability {
 
 impl EntryWrites {
     /// Is `write` the next of a run with one entry per write?
-    fn takes(&self, write: WriteId) -> bool {
+    fn can_extend_with(&self, write: WriteId) -> bool {
         assert!(write > self.last_write, "{write:?} is not behind {self:?}");
         let writes = self.last_write.0 - self.first_write.0;
         self.last_write.0 + 1 == write.0 && self.last.since(self.first) == writes

@@ -109,8 +109,8 @@ impl Log {
         if self.newest.first <= index {
             return Some(self.newest.term);
         }
-        let behind = self.runs.partition_point(|run| run.first <= index);
-        self.runs.get(behind.checked_sub(1)?).map(|run| run.term)
+        let after = self.runs.partition_point(|run| run.first <= index);
+        self.runs.get(after.checked_sub(1)?).map(|run| run.term)
     }
 
     /// Adds the terms of the floor and of all entries.
@@ -143,7 +143,7 @@ impl Log {
     /// The highest position whose index and term are not greater than those of `other`. This log may still agree up to
     /// there with a log that contains `other`. Both sides use it, so a conflict costs one round trip per term, not per
     /// entry.
-    pub(crate) fn agreeable(&self, other: Position) -> Position {
+    pub(crate) fn last_possible_match(&self, other: Position) -> Position {
         let mut index = other.index.min(self.last_index);
         for run in self
             .runs
@@ -243,7 +243,7 @@ impl Log {
 
     /// The last of the entries from `first` on that fit into one request, and their size: up to `bytes_max`, but at
     /// least one entry. `None` if there are none, or if their sizes are not known.
-    pub(crate) fn take_up_to(&self, first: Index, bytes_max: u64) -> Option<(Index, u64)> {
+    pub(crate) fn batch_from(&self, first: Index, bytes_max: u64) -> Option<(Index, u64)> {
         assert!(
             first > self.floor.index,
             "{first} is not above the floor {:?}",
@@ -349,7 +349,7 @@ mod tests {
         log.truncate(Index::new(4));
         assert_eq!(log.last_position(), position(3, 3));
         assert_eq!(
-            log.take_up_to(Index::new(3), 100),
+            log.batch_from(Index::new(3), 100),
             Some((Index::new(3), 10))
         );
         log.truncate(Index::new(3));
@@ -361,11 +361,11 @@ mod tests {
     #[test]
     fn where_logs_may_agree_skips_whole_terms() {
         let log = log(&[1, 1, 3, 3, 3, 7]);
-        assert_eq!(log.agreeable(position(7, 9)), position(7, 6));
-        assert_eq!(log.agreeable(position(6, 9)), position(3, 5));
-        assert_eq!(log.agreeable(position(2, 5)), position(1, 2));
-        assert_eq!(log.agreeable(position(3, 4)), position(3, 4));
-        assert_eq!(log.agreeable(position(0, 4)), Position::ZERO);
+        assert_eq!(log.last_possible_match(position(7, 9)), position(7, 6));
+        assert_eq!(log.last_possible_match(position(6, 9)), position(3, 5));
+        assert_eq!(log.last_possible_match(position(2, 5)), position(1, 2));
+        assert_eq!(log.last_possible_match(position(3, 4)), position(3, 4));
+        assert_eq!(log.last_possible_match(position(0, 4)), Position::ZERO);
     }
 
     #[test]
@@ -386,13 +386,13 @@ mod tests {
     fn a_request_takes_what_fits_and_at_least_one() {
         let log = log(&[1, 1, 3, 3, 3, 7]);
         assert_eq!(log.tail_first(), Index::new(3));
-        assert_eq!(log.take_up_to(Index::new(2), 100), None);
-        assert_eq!(log.take_up_to(Index::new(3), 5), Some((Index::new(3), 10)));
-        assert_eq!(log.take_up_to(Index::new(3), 25), Some((Index::new(4), 20)));
+        assert_eq!(log.batch_from(Index::new(2), 100), None);
+        assert_eq!(log.batch_from(Index::new(3), 5), Some((Index::new(3), 10)));
+        assert_eq!(log.batch_from(Index::new(3), 25), Some((Index::new(4), 20)));
         assert_eq!(
-            log.take_up_to(Index::new(3), 500),
+            log.batch_from(Index::new(3), 500),
             Some((Index::new(6), 40))
         );
-        assert_eq!(log.take_up_to(Index::new(7), 500), None);
+        assert_eq!(log.batch_from(Index::new(7), 500), None);
     }
 }

@@ -11,13 +11,13 @@
 //!
 //! `quorum` finds majorities for all of them, and `queue` is the list type that most of them use.
 
-pub(crate) mod appetite;
 pub(crate) mod durability;
-pub(crate) mod held;
+pub(crate) mod held_messages;
 pub(crate) mod log;
 pub(crate) mod memory;
 pub(crate) mod progress;
 pub(crate) mod queue;
 pub(crate) mod quorum;
 pub(crate) mod role;
+pub(crate) mod send_limit;
 pub(crate) mod waiting_reads;

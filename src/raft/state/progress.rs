@@ -25,13 +25,13 @@
 
 use crate::interface::message::Round;
 use crate::interface::options::Window;
-use crate::state::appetite::Appetite;
 use crate::state::queue::Queue;
+use crate::state::send_limit::SendLimit;
 use margay_types::{Index, ReplicaNumber, Ticks};
 
 /// How a leader sends entries to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum ReplicationMode {
     /// Looks for where the logs agree.
     Probe,
     /// Several requests at a time.
@@ -50,15 +50,15 @@ pub struct MemberProgress {
     /// The next entry to send.
     pub next_index: Index,
     /// How the leader sends to it.
-    pub way: Way,
+    pub mode: ReplicationMode,
     /// Requests sent and not answered.
-    pub under_way_messages: usize,
+    pub in_flight_messages: usize,
     /// Bytes of records in them.
-    pub under_way_bytes: u64,
+    pub in_flight_bytes: u64,
     /// For how long nothing new was heard from it.
     pub silent: Ticks,
     /// The election timeout that it honours, as far as it told.
-    pub honoured: Option<Ticks>,
+    pub sticky_ticks: Option<Ticks>,
     /// Does its machine apply, as far as it told?
     pub applies: bool,
     /// Did it forget earlier promises? Then it counts for nothing until it is whole again.
@@ -67,14 +67,14 @@ pub struct MemberProgress {
 
 /// One request under way: its last index and its size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Sent {
+struct InFlightAppend {
     last: Index,
     bytes: u64,
 }
 
-/// [`Way`] with the data that only one way needs.
+/// [`ReplicationMode`] with the data that only one way needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum State {
+enum ModeState {
     Probe {
         waited_ticks: Option<u32>,
         /// Did entries come with the last request?
@@ -83,14 +83,14 @@ enum State {
         is_held: bool,
     },
     Replicate {
-        sent: Queue<Sent>,
-        sent_bytes: u64,
+        in_flight: Queue<InFlightAppend>,
+        in_flight_bytes: u64,
         quiet_ticks: u32,
     },
     Stream,
 }
 
-const NEW_PROBE: State = State::Probe {
+const NEW_PROBE: ModeState = ModeState::Probe {
     waited_ticks: None,
     has_entries: false,
     is_held: false,
@@ -101,27 +101,27 @@ const NEW_PROBE: State = State::Probe {
 pub(crate) struct Progress {
     match_index: Index,
     next_index: Index,
-    state: State,
+    state: ModeState,
     confirmed: Round,
     silent_ticks: u32,
-    pub(crate) honoured: Option<Ticks>,
+    pub(crate) sticky_ticks: Option<Ticks>,
     pub(crate) applies: bool,
     /// Did it forget earlier promises? Then it is sent entries, and counts for nothing.
     is_fenced: bool,
     /// Does nobody wait for it?
     pub(crate) is_passive: bool,
     /// Has it yet to answer on a new connection? It may know that this leader has forgotten entries.
-    pub(crate) is_unheard: bool,
+    pub(crate) awaits_first_response: bool,
     /// Up to where a fenced member must hold the log to count again. It stays, however fast the log grows.
     readmission: Option<Index>,
-    appetite: Appetite,
+    send_limit: SendLimit,
 }
 
 /// The fields that every answer has.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Heard {
+pub(crate) struct ResponseHeader {
     pub(crate) round: Round,
-    pub(crate) honoured: Ticks,
+    pub(crate) sticky_ticks: Ticks,
     pub(crate) applies: bool,
 }
 
@@ -135,13 +135,13 @@ impl Progress {
             state: NEW_PROBE,
             confirmed: Round(0),
             silent_ticks: 0,
-            honoured: None,
+            sticky_ticks: None,
             applies: false,
             is_fenced: false,
             is_passive: false,
-            is_unheard: false,
+            awaits_first_response: false,
             readmission: None,
-            appetite: Appetite::FULL,
+            send_limit: SendLimit::UNLIMITED,
         }
     }
 
@@ -196,10 +196,10 @@ impl Progress {
     }
 
     /// In how many ticks a leader that hears no more from it can no longer count on it.
-    pub(crate) fn left_ticks(&self, patience_ticks: u32) -> u32 {
+    pub(crate) fn ticks_until_timeout(&self, timeout_ticks: u32) -> u32 {
         match self.is_fenced {
             true => 0,
-            false => patience_ticks.saturating_sub(self.silent_ticks),
+            false => timeout_ticks.saturating_sub(self.silent_ticks),
         }
     }
 
@@ -209,50 +209,52 @@ impl Progress {
     }
 
     /// There is word of it now.
-    pub(crate) fn on_rested(&mut self) {
+    pub(crate) fn on_quiescence_ended(&mut self) {
         self.silent_ticks = 0;
     }
 
-    pub(crate) fn way(&self) -> Way {
+    pub(crate) fn mode(&self) -> ReplicationMode {
         match &self.state {
-            State::Probe { .. } => Way::Probe,
-            State::Replicate { .. } => Way::Replicate,
-            State::Stream => Way::Stream,
+            ModeState::Probe { .. } => ReplicationMode::Probe,
+            ModeState::Replicate { .. } => ReplicationMode::Replicate,
+            ModeState::Stream => ReplicationMode::Stream,
         }
     }
 
     /// May another request leave now?
     pub(crate) fn can_send(&self, window: Window) -> bool {
         match &self.state {
-            State::Probe { waited_ticks, .. } => waited_ticks.is_none(),
-            State::Replicate {
-                sent, sent_bytes, ..
+            ModeState::Probe { waited_ticks, .. } => waited_ticks.is_none(),
+            ModeState::Replicate {
+                in_flight,
+                in_flight_bytes,
+                ..
             } => {
-                let bytes_max = window.bytes_max.min(self.appetite.bytes_max());
-                sent.len() < window.messages_max && *sent_bytes < bytes_max
+                let bytes_max = window.bytes_max.min(self.send_limit.bytes_max());
+                in_flight.len() < window.messages_max && *in_flight_bytes < bytes_max
             }
-            State::Stream => false,
+            ModeState::Stream => false,
         }
     }
 
     /// The size limit of the next request. A single entry may exceed it.
     pub(crate) fn request_bytes_max(&self) -> u64 {
-        self.appetite.bytes_max()
+        self.send_limit.bytes_max()
     }
 
     /// Is nothing under way?
     pub(crate) fn is_idle(&self) -> bool {
         match &self.state {
-            State::Probe { waited_ticks, .. } => waited_ticks.is_none(),
-            State::Replicate { sent, .. } => sent.is_empty(),
-            State::Stream => true,
+            ModeState::Probe { waited_ticks, .. } => waited_ticks.is_none(),
+            ModeState::Replicate { in_flight, .. } => in_flight.is_empty(),
+            ModeState::Stream => true,
         }
     }
 
     /// A request that ends at `last` and carries `bytes` of records has left.
     pub(crate) fn on_sent(&mut self, last: Index, bytes: u64) {
         match &mut self.state {
-            State::Probe {
+            ModeState::Probe {
                 waited_ticks,
                 has_entries,
                 is_held: _,
@@ -264,9 +266,9 @@ impl Progress {
                 *waited_ticks = Some(0);
                 *has_entries = last >= self.next_index;
             }
-            State::Replicate {
-                sent,
-                sent_bytes,
+            ModeState::Replicate {
+                in_flight,
+                in_flight_bytes,
                 quiet_ticks,
             } => {
                 assert!(
@@ -274,130 +276,134 @@ impl Progress {
                     "sent {last}, but {} is next",
                     self.next_index
                 );
-                if sent.is_empty() {
+                if in_flight.is_empty() {
                     *quiet_ticks = 0;
                 }
-                sent.push_back(Sent { last, bytes });
-                *sent_bytes += bytes;
+                in_flight.push_back(InFlightAppend { last, bytes });
+                *in_flight_bytes += bytes;
                 self.next_index = last.next();
             }
-            State::Stream => unreachable!("a request left for a member that needs a refill"),
+            ModeState::Stream => unreachable!("a request left for a member that needs a refill"),
         }
     }
 
     /// An answer of this term arrived. Only a newer round than before is news of the member: a duplicate or a late
     /// answer confirms nothing.
-    pub(crate) fn on_heard(&mut self, heard: Heard) {
-        self.is_unheard = false;
-        if heard.round > self.confirmed {
-            self.confirmed = heard.round;
+    pub(crate) fn on_response(&mut self, header: ResponseHeader) {
+        self.awaits_first_response = false;
+        if header.round > self.confirmed {
+            self.confirmed = header.round;
             self.silent_ticks = 0;
-            self.honoured = Some(heard.honoured);
-            self.applies = heard.applies;
+            self.sticky_ticks = Some(header.sticky_ticks);
+            self.applies = header.applies;
         }
     }
 
     /// It holds our log up to `proven`, durably. Answers may come twice or late; nothing moves back.
-    pub(crate) fn on_proof(&mut self, proven: Index) {
-        let is_news = proven > self.match_index;
+    pub(crate) fn on_accepted(&mut self, proven: Index) {
+        let has_advanced = proven > self.match_index;
         self.match_index = self.match_index.max(proven);
         let agrees_before_next = proven.next() >= self.next_index;
         let took_entries = proven >= self.next_index;
         self.next_index = self.next_index.max(proven.next());
         if took_entries {
-            self.appetite.grow();
+            self.send_limit.grow();
         }
         match &mut self.state {
             // It took what an earlier request brought, and its disk was slower than heartbeats are.
-            State::Probe { is_held: true, .. } if is_news => self.become_replicate(),
+            ModeState::Probe { is_held: true, .. } if has_advanced => self.become_replicate(),
             // Entries came with the request, and none is there: sending ahead would send in vain.
-            State::Probe { has_entries, .. } if *has_entries && !took_entries => {
-                self.appetite = Appetite::NONE;
+            ModeState::Probe { has_entries, .. } if *has_entries && !took_entries => {
+                self.send_limit = SendLimit::ONE_ENTRY;
             }
-            State::Probe { .. } if agrees_before_next => self.become_replicate(),
-            State::Stream if agrees_before_next => self.become_probe(self.next_index),
-            State::Replicate {
-                sent,
-                sent_bytes,
+            ModeState::Probe { .. } if agrees_before_next => self.become_replicate(),
+            ModeState::Stream if agrees_before_next => self.become_probe(self.next_index),
+            ModeState::Replicate {
+                in_flight,
+                in_flight_bytes,
                 quiet_ticks,
             } => {
                 // What was sent in pieces is answered in pieces.
-                if is_news {
+                if has_advanced {
                     *quiet_ticks = 0;
-                    self.appetite.grow();
+                    self.send_limit.grow();
                 }
-                while let Some(oldest) = sent.pop_front_if(|it| it.last <= proven) {
-                    *sent_bytes -= oldest.bytes;
+                while let Some(oldest) = in_flight.pop_front_if(|it| it.last <= proven) {
+                    *in_flight_bytes -= oldest.bytes;
                 }
-                let (sent, bytes) = (sent.len(), *sent_bytes);
+                let (in_flight, bytes) = (in_flight.len(), *in_flight_bytes);
                 assert!(
-                    sent > 0 || bytes == 0,
+                    in_flight > 0 || bytes == 0,
                     "{bytes} bytes are under way in no request"
                 );
             }
-            State::Probe { .. } | State::Stream => {}
+            ModeState::Probe { .. } | ModeState::Stream => {}
         }
         self.check();
     }
 
-    /// The member refused the request that starts after `previous`. The logs agree up to `agreeable` at most. A refusal
-    /// of a request that is no longer under way is late and changes nothing.
-    pub(crate) fn on_refusal(&mut self, previous: Index, agreeable: Index) {
-        let next = agreeable.max(self.match_index).next();
+    /// The member refused the request that starts after `previous`. The logs agree up to `possible_match` at most. A
+    /// refusal of a request that is no longer under way is late and changes nothing.
+    pub(crate) fn on_refused(&mut self, previous: Index, possible_match: Index) {
+        let next = possible_match.max(self.match_index).next();
         match &mut self.state {
-            State::Probe { .. } if previous != self.next_index.previous() => {}
+            ModeState::Probe { .. } if previous != self.next_index.previous() => {}
             // Asking the same again at once would only go in circles; it is repeated at heartbeat pace.
-            State::Probe { .. } if next == self.next_index => {}
-            State::Probe { .. } => self.become_probe(next),
-            State::Replicate { .. } if previous <= self.match_index => {}
-            State::Replicate { .. } => self.become_probe(next),
-            State::Stream => {}
+            ModeState::Probe { .. } if next == self.next_index => {}
+            ModeState::Probe { .. } => self.become_probe(next),
+            ModeState::Replicate { .. } if previous <= self.match_index => {}
+            ModeState::Replicate { .. } => self.become_probe(next),
+            ModeState::Stream => {}
         }
         self.check();
     }
 
     /// A heartbeat's answer says up to where the member's log agrees with ours, durable or not. When requests had no
     /// answer for a while, they or their answers were lost: ask again from there.
-    pub(crate) fn on_agreement(&mut self, agreed: Index, patience_ticks: u32) {
+    pub(crate) fn on_heartbeat_response(&mut self, agreed: Index, timeout_ticks: u32) {
         match &mut self.state {
-            State::Replicate {
-                sent, quiet_ticks, ..
+            ModeState::Replicate {
+                in_flight,
+                quiet_ticks,
+                ..
             } => {
-                if sent.is_empty() && agreed < self.match_index {
+                if in_flight.is_empty() && agreed < self.match_index {
                     // It forgot what it proved, with the leader that it lost sight of, and commits nothing more.
                     self.become_probe(self.match_index.next());
-                } else if !sent.is_empty() && *quiet_ticks >= patience_ticks {
+                } else if !in_flight.is_empty() && *quiet_ticks >= timeout_ticks {
                     let agreed = agreed.min(self.next_index.previous()).max(self.match_index);
                     self.become_probe(agreed.next());
                     self.note_held();
                 }
             }
-            State::Stream if agreed.next() >= self.next_index => self.become_probe(agreed.next()),
+            ModeState::Stream if agreed.next() >= self.next_index => {
+                self.become_probe(agreed.next())
+            }
             // What the probe brought is there, and waits for the disk: the same need not come again.
-            State::Probe { has_entries, .. } if agreed >= self.next_index => {
+            ModeState::Probe { has_entries, .. } if agreed >= self.next_index => {
                 *has_entries = false;
                 self.next_index = agreed.next();
                 self.note_held();
             }
-            State::Probe { .. } | State::Stream => {}
+            ModeState::Probe { .. } | ModeState::Stream => {}
         }
         self.check();
     }
 
     /// All before the next request is there, as the member said.
     fn note_held(&mut self) {
-        if let State::Probe { is_held, .. } = &mut self.state {
+        if let ModeState::Probe { is_held, .. } = &mut self.state {
             *is_held = true;
         }
     }
 
     /// It was restarted, or has connected again: nothing is known to be durable there but by new proof.
-    pub(crate) fn on_new_life(&mut self) {
+    pub(crate) fn on_member_restart(&mut self) {
         // Where to ask next stays the best guess, however often the process restarts: a guess that starts from nothing
         // would ask for entries below the floor.
         let next = match &self.state {
-            State::Replicate { .. } => self.match_index.next(),
-            State::Probe { .. } | State::Stream => self.next_index,
+            ModeState::Replicate { .. } => self.match_index.next(),
+            ModeState::Probe { .. } | ModeState::Stream => self.next_index,
         };
         self.check();
         self.match_index = Index::ZERO;
@@ -408,15 +414,15 @@ impl Progress {
     pub(crate) fn count_ticks(&mut self, passed: u32, repeat_ticks: u32) {
         self.silent_ticks = self.silent_ticks.saturating_add(passed);
         match &mut self.state {
-            State::Probe { waited_ticks, .. } => {
+            ModeState::Probe { waited_ticks, .. } => {
                 *waited_ticks = waited_ticks
                     .map(|ticks| ticks.saturating_add(passed))
                     .filter(|ticks| *ticks < repeat_ticks);
             }
-            State::Replicate { quiet_ticks, .. } => {
+            ModeState::Replicate { quiet_ticks, .. } => {
                 *quiet_ticks = quiet_ticks.saturating_add(passed);
             }
-            State::Stream => {}
+            ModeState::Stream => {}
         }
     }
 
@@ -436,7 +442,7 @@ impl Progress {
             "{next} is next, and entries are held from {first_held} on"
         );
         self.next_index = self.next_index.max(first_held);
-        self.state = State::Stream;
+        self.state = ModeState::Stream;
         self.check();
     }
 
@@ -444,39 +450,41 @@ impl Progress {
     /// asks again.
     fn become_replicate(&mut self) {
         let (matched, last) = (self.match_index, self.next_index.previous());
-        let is_held = matches!(self.state, State::Probe { is_held: true, .. });
+        let is_held = matches!(self.state, ModeState::Probe { is_held: true, .. });
         assert!(
             matched == last || (is_held && matched < last),
             "sends ahead behind {last}, and only {matched} is proven"
         );
-        let mut sent = Queue::new();
+        let mut in_flight = Queue::new();
         if matched < last {
-            sent.push_back(Sent { last, bytes: 0 });
+            in_flight.push_back(InFlightAppend { last, bytes: 0 });
         }
-        self.state = State::Replicate {
-            sent,
-            sent_bytes: 0,
+        self.state = ModeState::Replicate {
+            in_flight,
+            in_flight_bytes: 0,
             quiet_ticks: 0,
         };
     }
 
     pub(crate) fn status(&self, number: ReplicaNumber) -> MemberProgress {
-        let (under_way_messages, under_way_bytes) = match &self.state {
-            State::Probe { waited_ticks, .. } => (usize::from(waited_ticks.is_some()), 0),
-            State::Replicate {
-                sent, sent_bytes, ..
-            } => (sent.len(), *sent_bytes),
-            State::Stream => (0, 0),
+        let (in_flight_messages, in_flight_bytes) = match &self.state {
+            ModeState::Probe { waited_ticks, .. } => (usize::from(waited_ticks.is_some()), 0),
+            ModeState::Replicate {
+                in_flight,
+                in_flight_bytes: bytes,
+                ..
+            } => (in_flight.len(), *bytes),
+            ModeState::Stream => (0, 0),
         };
         MemberProgress {
             number,
             match_index: self.match_index,
             next_index: self.next_index,
-            way: self.way(),
-            under_way_messages,
-            under_way_bytes,
+            mode: self.mode(),
+            in_flight_messages,
+            in_flight_bytes,
             silent: Ticks::new(self.silent_ticks),
-            honoured: self.honoured,
+            sticky_ticks: self.sticky_ticks,
             applies: self.applies,
             is_fenced: self.is_fenced,
         }

@@ -82,7 +82,7 @@ impl<T> Queue<T> {
     }
 
     /// Inserts an item after all items for which `before` is true. Those must come first in the queue.
-    pub(crate) fn insert_behind(&mut self, item: T, before: impl Fn(&T) -> bool) {
+    pub(crate) fn insert_after(&mut self, item: T, before: impl Fn(&T) -> bool) {
         match &mut self.first {
             Some(first) if !before(first) => {
                 let first = mem::replace(first, item);
@@ -138,7 +138,7 @@ mod tests {
                 3 => {
                     let smaller = list.iter().take_while(|it| **it < number / 2).count();
                     if list.iter().skip(smaller).all(|it| *it >= number / 2) {
-                        queue.insert_behind(number / 2, |it| *it < number / 2);
+                        queue.insert_after(number / 2, |it| *it < number / 2);
                         list.insert(smaller, number / 2);
                     }
                 }

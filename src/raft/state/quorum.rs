@@ -55,15 +55,15 @@ fn reached_by(voters: &[Member], number_of: &impl Fn(ReplicaNumber) -> u64) -> u
         voters.is_sorted_by(|a, b| a.number < b.number),
         "a voter counts twice in {voters:?}"
     );
-    reached_by_most(voters.iter().map(|voter| number_of(voter.number)))
+    reached_by_majority(voters.iter().map(|voter| number_of(voter.number)))
 }
 
 /// The greatest number that more than half of these have reached, one of each voter; 0 of none.
-pub(crate) fn reached_by_most(each: impl Iterator<Item = u64>) -> u64 {
+pub(crate) fn reached_by_majority(each: impl Iterator<Item = u64>) -> u64 {
     let (mut numbers, mut count) = ([0; VOTERS_MAX], 0);
     for number in each {
-        let place = numbers.get_mut(count);
-        *place.unwrap_or_else(|| panic!("more than {VOTERS_MAX} voters in one half")) = number;
+        let slot = numbers.get_mut(count);
+        *slot.unwrap_or_else(|| panic!("more than {VOTERS_MAX} voters in one half")) = number;
         count += 1;
     }
     let numbers = &mut numbers[..count];

@@ -5,7 +5,7 @@ use crate::interface::effects::Role;
 use crate::interface::message::Round;
 use crate::state::progress::Progress;
 use crate::state::quorum::{self, Tally};
-use crate::state::waiting_reads::{AskedReads, LeaderReads};
+use crate::state::waiting_reads::{ForwardedReads, LeaderReads};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber};
@@ -28,7 +28,7 @@ pub(crate) struct Follower {
     pub(crate) proven: Index,
     /// The newest round that it has heard of.
     pub(crate) round: Round,
-    pub(crate) asked: AskedReads,
+    pub(crate) forwarded_reads: ForwardedReads,
 }
 
 /// The answers to a candidate or a pre-candidate.
@@ -78,7 +78,7 @@ impl Follower {
             leader: None,
             proven: commit_index,
             round: Round(0),
-            asked: AskedReads::default(),
+            forwarded_reads: ForwardedReads::default(),
         }
     }
 }
@@ -123,7 +123,7 @@ impl Leader {
         self.reads.forget(member);
         self.append_rounds_ticks = 0;
         if let Some(progress) = self.progress_mut(member) {
-            progress.on_new_life();
+            progress.on_member_restart();
         }
     }
 
@@ -148,7 +148,7 @@ impl Leader {
     }
 
     /// One entry of progress for each member but `own`; what is known of those that stay is kept.
-    pub(crate) fn follow_configuration(
+    pub(crate) fn sync_members(
         &mut self,
         configuration: &Configuration,
         own: ReplicaNumber,
@@ -189,7 +189,7 @@ pub(crate) struct Transfer {
     /// In how many ticks it is given up.
     pub(crate) left_ticks: u32,
     /// Was the member told to campaign?
-    pub(crate) is_asked: bool,
+    pub(crate) is_timeout_now_sent: bool,
 }
 
 impl Transfer {

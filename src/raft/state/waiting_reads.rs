@@ -13,14 +13,14 @@ pub(crate) const READS_WAITING_MAX: usize = 16_384;
 
 /// Where a read came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asker {
+pub(crate) enum Requester {
     Host(ReadId),
     Follower { number: ReplicaNumber, request: u64 },
 }
 
 /// Reads whose round is on its way.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct UnderWay {
+pub(crate) struct ReadRound {
     pub(crate) round: Round,
     /// The reads may be served at this index once the round is confirmed.
     pub(crate) index: Index,
@@ -29,14 +29,14 @@ pub(crate) struct UnderWay {
 /// Reads for which a leader has to find an index.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderReads {
-    arrived: Vec<Asker>,
-    confirming: Vec<Asker>,
-    under_way: Option<UnderWay>,
+    arrived: Vec<Requester>,
+    confirming: Vec<Requester>,
+    current_round: Option<ReadRound>,
 }
 
 /// A read that was passed on to the leader.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct ForwardedRead {
     pub(crate) request: u64,
     pub(crate) read: ReadId,
     waited_ticks: u32,
@@ -44,8 +44,8 @@ pub(crate) struct Asked {
 
 /// Reads for which a follower has asked its leader.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AskedReads {
-    waiting: VecDeque<Asked>,
+pub(crate) struct ForwardedReads {
+    waiting: VecDeque<ForwardedRead>,
 }
 
 impl LeaderReads {
@@ -59,13 +59,13 @@ impl LeaderReads {
     }
 
     /// Adds a read, which waits for the next round.
-    pub(crate) fn push(&mut self, asker: Asker) {
-        self.arrived.push(asker);
+    pub(crate) fn push(&mut self, requester: Requester) {
+        self.arrived.push(requester);
     }
 
     /// Does a round wait to be started?
     pub(crate) fn wants_round(&self) -> bool {
-        self.under_way.is_none() && !self.arrived.is_empty()
+        self.current_round.is_none() && !self.arrived.is_empty()
     }
 
     /// Starts a round for all reads that have arrived so far.
@@ -75,54 +75,54 @@ impl LeaderReads {
             "reads are confirmed without a round"
         );
         mem::swap(&mut self.arrived, &mut self.confirming);
-        self.under_way = Some(UnderWay { round, index });
+        self.current_round = Some(ReadRound { round, index });
     }
 
     /// The round in progress.
-    pub(crate) fn under_way(&self) -> Option<UnderWay> {
-        self.under_way
+    pub(crate) fn current_round(&self) -> Option<ReadRound> {
+        self.current_round
     }
 
     /// Ends a confirmed round, and returns its reads, which can now be served.
-    pub(crate) fn end_round(&mut self) -> Vec<Asker> {
-        self.under_way = None;
+    pub(crate) fn end_round(&mut self) -> Vec<Requester> {
+        self.current_round = None;
         mem::take(&mut self.confirming)
     }
 
     /// Takes back the empty list of a round that ended, so that the next one allocates nothing.
-    pub(crate) fn reuse(&mut self, served: Vec<Asker>) {
+    pub(crate) fn reuse(&mut self, served: Vec<Requester>) {
         self.confirming = served;
     }
 
     /// All waiting reads, the oldest first.
-    pub(crate) fn into_askers(self) -> impl Iterator<Item = Asker> {
+    pub(crate) fn into_requesters(self) -> impl Iterator<Item = Requester> {
         self.confirming.into_iter().chain(self.arrived)
     }
 
     /// Questions of an earlier life of that member: its new life may use their numbers again.
     pub(crate) fn forget(&mut self, member: ReplicaNumber) {
-        let is_other = |asker: &Asker| match asker {
-            Asker::Host(_) => true,
-            Asker::Follower { number, .. } => *number != member,
+        let is_other = |requester: &Requester| match requester {
+            Requester::Host(_) => true,
+            Requester::Follower { number, .. } => *number != member,
         };
         self.arrived.retain(is_other);
         self.confirming.retain(is_other);
     }
 }
 
-impl AskedReads {
+impl ForwardedReads {
     pub(crate) fn is_full(&self) -> bool {
         self.waiting.len() >= READS_WAITING_MAX
     }
 
     /// Adds a read that is passed on to the leader.
     pub(crate) fn push(&mut self, request: u64, read: ReadId) {
-        let newest = self.waiting.back().map(|asked| asked.request);
+        let newest = self.waiting.back().map(|forwarded| forwarded.request);
         assert!(
             newest < Some(request),
             "request {request} follows {newest:?}"
         );
-        self.waiting.push_back(Asked {
+        self.waiting.push_back(ForwardedRead {
             request,
             read,
             waited_ticks: 0,
@@ -133,27 +133,29 @@ impl AskedReads {
     pub(crate) fn take(&mut self, request: u64) -> Option<ReadId> {
         let at = self
             .waiting
-            .binary_search_by_key(&request, |asked| asked.request);
-        self.waiting.remove(at.ok()?).map(|asked| asked.read)
+            .binary_search_by_key(&request, |forwarded| forwarded.request);
+        self.waiting
+            .remove(at.ok()?)
+            .map(|forwarded| forwarded.read)
     }
 
     /// Takes the oldest read, if it has waited that long.
-    pub(crate) fn pop_expired(&mut self, patience_ticks: u32) -> Option<Asked> {
+    pub(crate) fn pop_expired(&mut self, timeout_ticks: u32) -> Option<ForwardedRead> {
         self.waiting
-            .pop_front_if(|asked| asked.waited_ticks >= patience_ticks)
+            .pop_front_if(|forwarded| forwarded.waited_ticks >= timeout_ticks)
     }
 
     /// Counts ticks that passed.
     pub(crate) fn count_ticks(&mut self, ticks: u32) {
-        for asked in &mut self.waiting {
-            asked.waited_ticks = asked.waited_ticks.saturating_add(ticks);
+        for forwarded in &mut self.waiting {
+            forwarded.waited_ticks = forwarded.waited_ticks.saturating_add(ticks);
         }
     }
 
     /// For how long the oldest question has waited.
     pub(crate) fn oldest_ticks(&self) -> Option<u32> {
-        let oldest = self.waiting.front().map(|asked| asked.waited_ticks);
-        let newest = self.waiting.back().map(|asked| asked.waited_ticks);
+        let oldest = self.waiting.front().map(|forwarded| forwarded.waited_ticks);
+        let newest = self.waiting.back().map(|forwarded| forwarded.waited_ticks);
         assert!(
             oldest >= newest,
             "questions of {oldest:?} and {newest:?} ticks lost their order"
@@ -162,8 +164,8 @@ impl AskedReads {
     }
 
     pub(crate) fn refuse_all(self, effects: &mut Vec<Effect>) {
-        for asked in self.waiting {
-            effects.push(refused(asked.read, ReadRefusal::LeadershipLost));
+        for forwarded in self.waiting {
+            effects.push(refused(forwarded.read, ReadRefusal::LeadershipLost));
         }
     }
 }

@@ -6,13 +6,13 @@
     reason = "indexes, counts and numbers of nodes are small here"
 )]
 
-use crate::agreement::membership::Target;
+use crate::agreement::membership::TargetMembers;
 use crate::interface::configuration::{Configuration, Member};
 use crate::interface::effects::{Effect, ReadId, Role, WriteId};
 use crate::interface::entry::{EntryKind, EntryView, HardState, Position};
 use crate::interface::message::{AppendEntries, Message};
 use crate::interface::options::Options;
-use crate::replica::{Recovered, Replica};
+use crate::replica::{RecoveredState, Replica};
 use crate::state::log::TermRun;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
@@ -110,7 +110,12 @@ impl Disk {
         }
     }
 
-    fn restore(&self, initial: &Configuration, floor: Index, commit_index: Index) -> Recovered {
+    fn restore(
+        &self,
+        initial: &Configuration,
+        floor: Index,
+        commit_index: Index,
+    ) -> RecoveredState {
         let mut term_runs: Vec<TermRun> = vec![];
         let mut configurations = vec![(Index::ZERO, initial.clone())];
         for entry in &self.entries {
@@ -122,7 +127,7 @@ impl Disk {
                 configurations.push((index, Configuration::decode(&entry.payload).unwrap()));
             }
         }
-        Recovered {
+        RecoveredState {
             hard_state: self.hard_state,
             floor: floor
                 .number()
@@ -401,7 +406,7 @@ impl Group {
         self.packets.retain(|it| it.from != own && it.to != own);
         self.reads.retain(|(reader, _), _| *reader != own);
         for other in (0..self.nodes.len()).filter(|other| *other != at) {
-            self.turn(other, |replica, _| replica.on_new_life(own));
+            self.turn(other, |replica, _| replica.on_member_restart(own));
         }
     }
 
@@ -456,10 +461,10 @@ impl Group {
                 _ => {}
             }
         }
-        let target = Target {
+        let target = TargetMembers {
             voters: members(&voters),
             learners: members(&learners),
-            ..Target::default()
+            ..TargetMembers::default()
         };
         let expected = self.nodes[at].replica.configuration_index();
         self.turn(at, |replica, effects| {
@@ -612,7 +617,7 @@ fn the_preferred_member_wins_the_first_election() {
         for preferred in 1..=3 {
             let mut group = Group::new(seed, &[1, 2, 3]);
             for (late, node) in group.nodes.iter_mut().enumerate() {
-                node.replica.prefer(number(preferred));
+                node.replica.set_preferred_leader(number(preferred));
                 // The others start up to an election timeout earlier or later.
                 let ticks = (seed as u32 * 7 + late as u32 * 5) % 10;
                 node.replica.advance(ticks, &mut vec![]);
@@ -631,7 +636,7 @@ fn a_group_whose_preferred_member_is_dead_elects_another() {
     for seed in 0..30 {
         let mut group = Group::new(seed, &[1, 2, 3]);
         for node in &mut group.nodes {
-            node.replica.prefer(number(3));
+            node.replica.set_preferred_leader(number(3));
         }
         group.cut = vec![
             (number(1), number(3)),
@@ -653,7 +658,7 @@ fn the_first_failover_takes_no_longer_than_later_ones() {
     for seed in 0..30 {
         let mut group = Group::new(seed, &[1, 2, 3]);
         for node in &mut group.nodes {
-            node.replica.prefer(number(1));
+            node.replica.set_preferred_leader(number(1));
         }
         group.run_calmly(40);
         group.isolate_leader();

@@ -8,7 +8,7 @@ use crate::interface::message::{
     PreVoteResponse, RequestVote, RequestVoteResponse, Round,
 };
 use crate::interface::options::Options;
-use crate::replica::{Recovered, Replica};
+use crate::replica::{RecoveredState, Replica};
 use crate::state::log::TermRun;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -119,7 +119,7 @@ impl Stage {
             }
         }
         let term = Term::new(terms.last().copied().unwrap_or(0));
-        let recovered = Recovered {
+        let recovered = RecoveredState {
             hard_state: HardState {
                 term,
                 ..HardState::default()
@@ -128,7 +128,7 @@ impl Stage {
             last_index: index(terms.len() as u64),
             configurations: vec![(Index::ZERO, configuration)],
             memory,
-            ..Recovered::default()
+            ..RecoveredState::default()
         };
         let options = Options {
             election_ticks_min: Ticks::new(ELECTION_TICKS),
@@ -149,7 +149,7 @@ impl Stage {
     pub(crate) fn follower(configuration: Configuration, terms: &[u32]) -> Self {
         let mut stage = Self::started(configuration, terms);
         stage.replica.age_ticks = u32::MAX;
-        stage.replica.heard_ticks = u32::MAX;
+        stage.replica.since_leader_ticks = u32::MAX;
         stage
     }
 
@@ -307,7 +307,7 @@ impl Stage {
             term: self.replica.term(),
             outcome,
             round: Round(0),
-            honoured: Ticks::new(ELECTION_TICKS),
+            sticky_ticks: Ticks::new(ELECTION_TICKS),
             applies: true,
             fenced,
         };
@@ -319,7 +319,7 @@ impl Stage {
             term: self.replica.term(),
             round,
             proven: index(proven),
-            honoured: Ticks::new(ELECTION_TICKS),
+            sticky_ticks: Ticks::new(ELECTION_TICKS),
             applies: true,
             wants_checkpoint: false,
             fenced: false,

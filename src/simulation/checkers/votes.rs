@@ -61,7 +61,7 @@ impl Votes {
             | Message::ReadIndexResponse(_)
             | Message::Recall(_)
             | Message::Recollection(_)
-            | Message::Share(_)
+            | Message::LeaderProgress(_)
             | Message::Readmission(_)
             | Message::Contradiction(_) => Ok(()),
         }

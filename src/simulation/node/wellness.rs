@@ -16,7 +16,7 @@ impl Node {
     pub fn is_well(&self) -> bool {
         let votes = |view: ReplicaView<'_>| {
             let (replica, configuration) = (view.replica, view.replica.configuration());
-            replica.standing().is_whole()
+            replica.standing().is_intact()
                 && configuration.is_member(replica.number())
                 && configuration
                     .learners

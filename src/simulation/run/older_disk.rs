@@ -142,7 +142,7 @@ impl World {
         };
         had.iter().all(is_back)
             && node.shards().all(Shard::repairs)
-            && replicas.all(|it| it.has_asked_all() || it.standing() == Standing::Fenced)
+            && replicas.all(|it| it.is_recall_complete() || it.standing() == Standing::Fenced)
     }
 
     /// Returns whether the state was reached in time.

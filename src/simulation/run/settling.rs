@@ -282,7 +282,7 @@ impl World {
             let stays_fenced = has_full
                 && self
                     .replica(**place, group)
-                    .is_some_and(|it| it.replica.standing() != Standing::Whole);
+                    .is_some_and(|it| it.replica.standing() != Standing::Intact);
             !self.limping.contains(place)
                 && !may_stop
                 && !self.is_full_for_good(**place)

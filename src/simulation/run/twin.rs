@@ -119,7 +119,7 @@ impl World {
             self.step(end_ns)?;
             let is_whole = |it| {
                 self.replica(place, it)
-                    .is_some_and(|it| it.replica.standing() == Standing::Whole)
+                    .is_some_and(|it| it.replica.standing() == Standing::Intact)
             };
             groups.retain(|it| is_whole(*it));
         }
@@ -160,7 +160,7 @@ impl Twin {
         let whole = self
             .node
             .replicas()
-            .filter(|it| it.replica.standing() == Standing::Whole);
+            .filter(|it| it.replica.standing() == Standing::Intact);
         let whole: BTreeMap<_, _> = whole.map(|it| (it.group, it.replica.number())).collect();
         let others = world.nodes.iter().filter(|it| it.place != place);
         let counted = others.flat_map(Node::replicas).filter(|leader| {

@@ -7,7 +7,7 @@ use crate::layout::{flag, take, zeros};
 use margay_raft::message::{
     AppendOutcome, AppendResponse, Heartbeat, HeartbeatResponse, ReadIndexResponse, Recollection,
 };
-use margay_raft::{Message, Position, Remembered, Round};
+use margay_raft::{MemberPromises, Message, Position, Round};
 use margay_types::{Index, Term, Ticks};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -85,7 +85,7 @@ pub(super) fn accepted(response: &AppendResponse, proven: Index) -> Accepted {
     Accepted {
         proven: U64::new(proven.number()),
         round: U64::new(response.round.0),
-        honoured: U32::new(response.honoured.number()),
+        honoured: U32::new(response.sticky_ticks.number()),
         applies: u8::from(response.applies),
         fenced: u8::from(response.fenced),
         zero: [0; 2],
@@ -98,7 +98,7 @@ pub(super) fn refused(response: &AppendResponse, previous: Index, hint: Position
         hint_index: U64::new(hint.index.number()),
         round: U64::new(response.round.0),
         hint_term: U32::new(hint.term.number()),
-        honoured: U32::new(response.honoured.number()),
+        honoured: U32::new(response.sticky_ticks.number()),
         applies: u8::from(response.applies),
         fenced: u8::from(response.fenced),
         zero: [0; 6],
@@ -120,7 +120,7 @@ impl From<&HeartbeatResponse> for BeatAnswer {
         Self {
             round: U64::new(answer.round.0),
             proven: U64::new(answer.proven.number()),
-            honoured: U32::new(answer.honoured.number()),
+            honoured: U32::new(answer.sticky_ticks.number()),
             applies: u8::from(answer.applies),
             wants_checkpoint: u8::from(answer.wants_checkpoint),
             fenced: u8::from(answer.fenced),
@@ -140,8 +140,8 @@ impl From<&ReadIndexResponse> for ReadAnswer {
     }
 }
 
-impl From<&Remembered> for Remembrance {
-    fn from(it: &Remembered) -> Self {
+impl From<&MemberPromises> for Remembrance {
+    fn from(it: &MemberPromises) -> Self {
         Self {
             committed_index: U64::new(it.committed.index.number()),
             matched_index: U64::new(it.matched.index.number()),
@@ -169,12 +169,12 @@ pub(super) fn position(term: U32, index: U64) -> Position {
 pub(super) fn read_recollection(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
     let (it, behind) = take::<Remembrance>("recollection", body)?;
     zeros("recollection", &it.zero)?;
-    let remembered = Remembered {
+    let promises = MemberPromises {
         committed: position(it.committed_term, it.committed_index),
         matched: position(it.matched_term, it.matched_index),
         answered: Term::new(it.answered.get()),
     };
-    let recollection = Recollection { term, remembered };
+    let recollection = Recollection { term, promises };
     Ok((Message::Recollection(recollection), behind))
 }
 
@@ -203,7 +203,7 @@ pub(super) fn read_accepted(term: Term, body: &[u8]) -> Result<(Message, &[u8]),
             proven: Index::new(accepted.proven.get()),
         },
         round: Round(accepted.round.get()),
-        honoured: Ticks::new(accepted.honoured.get()),
+        sticky_ticks: Ticks::new(accepted.honoured.get()),
         applies: flag("append accepted applies", accepted.applies)?,
         fenced: flag("append accepted fenced", accepted.fenced)?,
     };
@@ -224,7 +224,7 @@ pub(super) fn read_refused(term: Term, body: &[u8]) -> Result<(Message, &[u8]), 
             hint,
         },
         round: Round(refused.round.get()),
-        honoured: Ticks::new(refused.honoured.get()),
+        sticky_ticks: Ticks::new(refused.honoured.get()),
         applies: flag("append refused applies", refused.applies)?,
         fenced: flag("append refused fenced", refused.fenced)?,
     };
@@ -252,7 +252,7 @@ pub(super) fn read_heartbeat_response(
         term,
         round: Round(answer.round.get()),
         proven: Index::new(answer.proven.get()),
-        honoured: Ticks::new(answer.honoured.get()),
+        sticky_ticks: Ticks::new(answer.honoured.get()),
         applies: flag("heartbeat response applies", answer.applies)?,
         wants_checkpoint: flag(
             "heartbeat response wants checkpoint",

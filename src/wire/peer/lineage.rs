@@ -9,7 +9,7 @@ use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
 use crate::frame::{AnyKind, FrameWriter};
 use crate::layout;
-use margay_raft::{Lineage, LineageMessage, LineageSays, Position};
+use margay_raft::{Lineage, LineageBody, LineageMessage, Position};
 use margay_types::{Index, Term};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -42,11 +42,11 @@ const STARTED: u8 = 4;
 
 /// Appends a frame with this message.
 pub fn write_lineage(out: &mut Vec<u8>, envelope: Envelope, message: &LineageMessage) {
-    let (says, rest) = match &message.says {
-        LineageSays::Ask => (ASK, Vec::new()),
-        LineageSays::Leader(lineage) => (LEADER, lineage.encode()),
-        LineageSays::Committed(lineage) => (COMMITTED, lineage.encode()),
-        LineageSays::Started(found) => {
+    let (says, rest) = match &message.body {
+        LineageBody::Request => (ASK, Vec::new()),
+        LineageBody::Leader(lineage) => (LEADER, lineage.encode()),
+        LineageBody::Committed(lineage) => (COMMITTED, lineage.encode()),
+        LineageBody::Started(found) => {
             let start = StartLayout {
                 index: found.index.number().into(),
                 term: found.term.number().into(),
@@ -74,11 +74,11 @@ pub fn lineage(body: &[u8]) -> Result<(Envelope, LineageMessage), WireError> {
     let (head, rest) = layout::take::<Layout>(WHAT, body)?;
     layout::zeros(WHAT, &head.zero)?;
     let says = match head.says {
-        ASK => rest.is_empty().then_some(LineageSays::Ask),
-        LEADER => Lineage::decode(rest).map(LineageSays::Leader),
-        COMMITTED => Lineage::decode(rest).map(LineageSays::Committed),
+        ASK => rest.is_empty().then_some(LineageBody::Request),
+        LEADER => Lineage::decode(rest).map(LineageBody::Leader),
+        COMMITTED => Lineage::decode(rest).map(LineageBody::Committed),
         STARTED => StartLayout::ref_from_bytes(rest).ok().map(|start| {
-            LineageSays::Started(Position {
+            LineageBody::Started(Position {
                 term: Term::new(start.term.get()),
                 index: Index::new(start.index.get()),
             })
@@ -87,7 +87,7 @@ pub fn lineage(body: &[u8]) -> Result<(Envelope, LineageMessage), WireError> {
     };
     let message = LineageMessage {
         term: Term::new(head.term.get()),
-        says: says.ok_or(WireError::BadBody { what: WHAT })?,
+        body: says.ok_or(WireError::BadBody { what: WHAT })?,
     };
     Ok((head.envelope.into(), message))
 }
@@ -108,12 +108,12 @@ mod tests {
         let (term, index) = (Term::new(3), Index::new(9));
         let terms = Lineage::decode(&[1; 24]).expect("one term with one entry");
         for says in [
-            LineageSays::Ask,
-            LineageSays::Leader(terms.clone()),
-            LineageSays::Committed(terms),
-            LineageSays::Started(Position { term, index }),
+            LineageBody::Request,
+            LineageBody::Leader(terms.clone()),
+            LineageBody::Committed(terms),
+            LineageBody::Started(Position { term, index }),
         ] {
-            let (mut bytes, message) = (Vec::new(), LineageMessage { term, says });
+            let (mut bytes, message) = (Vec::new(), LineageMessage { term, body: says });
             write_lineage(&mut bytes, envelope, &message);
             let mut splitter = Splitter::default();
             let frame = splitter.split_any(&bytes).next().expect("a frame");

@@ -19,8 +19,8 @@ use crate::error::WireError;
 use crate::frame::{self, FRAME_BYTES_MAX, FrameKind, HEADER_BYTES};
 use crate::layout::{take, zeros};
 use margay_raft::message::{
-    AppendOutcome, AppendResponse, Contradiction, PreVote, PreVoteResponse, ReadIndex, Readmission,
-    Recall, RequestVote, RequestVoteResponse, Share, TimeoutNow,
+    AppendOutcome, AppendResponse, Contradiction, LeaderProgress, PreVote, PreVoteResponse,
+    ReadIndex, Readmission, Recall, RequestVote, RequestVoteResponse, TimeoutNow,
 };
 use margay_raft::{Message, Position};
 use margay_types::Term;
@@ -196,7 +196,7 @@ fn write(out: &mut Vec<u8>, envelope: Envelope, message: &Message) {
         }
         Message::Recall(_)
         | Message::Recollection(_)
-        | Message::Share(_)
+        | Message::LeaderProgress(_)
         | Message::Readmission(_)
         | Message::Contradiction(_) => write_healing(message, &mut put),
     }
@@ -220,10 +220,10 @@ fn write_healing(message: &Message, put: &mut impl FnMut(Kind, Term, &[u8])) {
     match message {
         Message::Recall(asked) => put(Kind::Recall, asked.term, &[]),
         Message::Recollection(it) => {
-            let body = Remembrance::from(&it.remembered);
+            let body = Remembrance::from(&it.promises);
             put(Kind::Recollection, it.term, body.as_bytes());
         }
-        Message::Share(it) => put(Kind::Share, it.term, place(it.committed).as_bytes()),
+        Message::LeaderProgress(it) => put(Kind::Share, it.term, place(it.committed).as_bytes()),
         Message::Readmission(it) => {
             let at = Position {
                 term: it.term,
@@ -352,7 +352,10 @@ fn read_body(kind: Kind, term: Term, body: &[u8]) -> Result<(Message, &[u8]), Wi
         Kind::Recollection => read_recollection(term, body),
         Kind::Share => {
             let (committed, behind) = read_place(body)?;
-            Ok((Message::Share(Share { term, committed }), behind))
+            Ok((
+                Message::LeaderProgress(LeaderProgress { term, committed }),
+                behind,
+            ))
         }
         Kind::Readmission => {
             let (at, behind) = read_place(body)?;

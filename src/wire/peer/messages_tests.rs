@@ -1,7 +1,7 @@
 use super::*;
 use crate::splitter::Splitter;
 use margay_raft::message::{Heartbeat, HeartbeatResponse, ReadIndexResponse, Recollection};
-use margay_raft::{Remembered, Round};
+use margay_raft::{MemberPromises, Round};
 use margay_types::{GroupId, Index, ReplicaNumber, Ticks};
 use proptest::prelude::*;
 
@@ -37,16 +37,17 @@ fn recollections() -> impl Strategy<Value = Message> {
         term().prop_map(|term| Message::Recall(Recall { term })),
         (term(), position(), position(), term()).prop_map(
             |(term, committed, matched, answered)| {
-                let remembered = Remembered {
+                let promises = MemberPromises {
                     committed,
                     matched,
                     answered,
                 };
-                Message::Recollection(Recollection { term, remembered })
+                Message::Recollection(Recollection { term, promises })
             }
         ),
-        (term(), position())
-            .prop_map(|(term, committed)| Message::Share(Share { term, committed })),
+        (term(), position()).prop_map(|(term, committed)| Message::LeaderProgress(
+            LeaderProgress { term, committed }
+        )),
         (term(), index())
             .prop_map(|(term, index)| Message::Readmission(Readmission { term, index })),
         (term(), position()).prop_map(|(term, committed)| {
@@ -76,12 +77,12 @@ fn message() -> impl Strategy<Value = Message> {
             RequestVoteResponse { term, granted }
         )),
         (term(), outcome(), round(), ticks(), any::<bool>()).prop_map(
-            |(term, outcome, round, honoured, applies)| {
+            |(term, outcome, round, sticky_ticks, applies)| {
                 Message::AppendResponse(AppendResponse {
                     term,
                     outcome,
                     round,
-                    honoured,
+                    sticky_ticks,
                     applies,
                     fenced: false,
                 })
@@ -101,7 +102,7 @@ fn message() -> impl Strategy<Value = Message> {
                     term,
                     round,
                     proven,
-                    honoured,
+                    sticky_ticks: honoured,
                     applies,
                     wants_checkpoint,
                     fenced,
@@ -178,7 +179,7 @@ fn every_kind_has_the_bytes_it_always_had() {
             term,
             outcome,
             round: Round(3),
-            honoured: Ticks::new(30),
+            sticky_ticks: Ticks::new(30),
             applies: true,
             fenced: false,
         })
@@ -222,7 +223,7 @@ fn heartbeats_and_reads_have_the_bytes_they_always_had() {
         term,
         round: Round(3),
         proven: Index::new(9),
-        honoured: Ticks::new(30),
+        sticky_ticks: Ticks::new(30),
         applies: false,
         wants_checkpoint: true,
         fenced: false,
@@ -334,17 +335,21 @@ fn recollections_have_the_bytes_they_always_had() {
     };
     let n = |number: u64| number.to_le_bytes();
     golden(&Message::Recall(Recall { term }), 12, &[]);
-    let remembered = Remembered {
+    let promises = MemberPromises {
         committed: at(3, 8),
         matched: at(4, 9),
         answered: Term::new(5),
     };
-    let recollection = Message::Recollection(Recollection { term, remembered });
+    let recollection = Message::Recollection(Recollection { term, promises });
     let terms = [3, 0, 0, 0, 4, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0];
     golden(&recollection, 13, &[&n(8), &n(9), &terms]);
     let committed = at(3, 8);
     let place: [&[u8]; 2] = [&n(8), &[3, 0, 0, 0, 0, 0, 0, 0]];
-    golden(&Message::Share(Share { term, committed }), 14, &place);
+    golden(
+        &Message::LeaderProgress(LeaderProgress { term, committed }),
+        14,
+        &place,
+    );
     let contradiction = Contradiction { term, committed };
     golden(&Message::Contradiction(contradiction), 16, &place);
     let index = Index::new(8);

@@ -2,7 +2,7 @@
 
 use super::log::{At, Record};
 use margay_raft::message::{AppendOutcome, Recollection};
-use margay_raft::{AppendEntries, Message, Remembered};
+use margay_raft::{AppendEntries, MemberPromises, Message};
 use margay_types::ReplicaNumber;
 use std::fmt;
 
@@ -44,7 +44,7 @@ impl Content {
                 Message::ReadIndexResponse(_) => "read-index-response",
                 Message::Recall(_) => "recall",
                 Message::Recollection(_) => "recollection",
-                Message::Share(_) => "share",
+                Message::LeaderProgress(_) => "share",
                 Message::Readmission(_) => "readmission",
                 Message::Contradiction(_) => "contradiction",
             },
@@ -147,7 +147,12 @@ fn show_message(formatter: &mut fmt::Formatter<'_>, message: &Message) -> fmt::R
         }
         Message::Recall(it) => write!(formatter, "Recall @{}", it.term),
         Message::Recollection(it) => show_recollection(formatter, it),
-        Message::Share(it) => write!(formatter, "Share @{} {}", it.term, At(it.committed)),
+        Message::LeaderProgress(it) => write!(
+            formatter,
+            "LeaderProgress @{} {}",
+            it.term,
+            At(it.committed)
+        ),
         Message::Readmission(it) => write!(formatter, "Readmission @{} {}", it.term, it.index),
         Message::Contradiction(it) => {
             write!(formatter, "Contradiction @{} {}", it.term, At(it.committed))
@@ -156,11 +161,11 @@ fn show_message(formatter: &mut fmt::Formatter<'_>, message: &Message) -> fmt::R
 }
 
 fn show_recollection(formatter: &mut fmt::Formatter<'_>, it: &Recollection) -> fmt::Result {
-    let Remembered {
+    let MemberPromises {
         committed,
         matched,
         answered,
-    } = it.remembered;
+    } = it.promises;
     write!(formatter, "Recollection @{} ", it.term)?;
     write!(formatter, "committed={} ", At(committed))?;
     write!(formatter, "matched={} answered=@{answered}", At(matched))

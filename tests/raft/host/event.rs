@@ -82,7 +82,7 @@ impl fmt::Display for Event {
                     None => write!(formatter, "no vote")?,
                 }
                 match standing {
-                    Standing::Whole => Ok(()),
+                    Standing::Intact => Ok(()),
                     Standing::Fenced => write!(formatter, " fenced"),
                     Standing::Split => write!(formatter, " split"),
                 }

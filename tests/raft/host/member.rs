@@ -6,7 +6,7 @@ use super::log::{At, Log, Record};
 use super::twin::Twin;
 use margay_raft::configuration::Configuration;
 use margay_raft::{
-    EntryKind, Options, Position, ReadId, Recovered, Replica, Role, Standing, TermRun,
+    EntryKind, Options, Position, ReadId, RecoveredState, Replica, Role, Standing, TermRun,
 };
 use margay_types::{Index, ReplicaNumber, Term};
 use std::collections::BTreeMap;
@@ -76,7 +76,7 @@ impl fmt::Display for Member {
             Members(core.configuration()),
         )?;
         match core.standing() {
-            Standing::Whole => Ok(()),
+            Standing::Intact => Ok(()),
             Standing::Fenced => write!(formatter, " Fenced"),
             Standing::Split => write!(formatter, " Split"),
         }
@@ -222,14 +222,14 @@ impl Member {
         self.checkpointed = configurations;
     }
 
-    fn recovered(&self) -> Recovered {
+    fn recovered(&self) -> RecoveredState {
         let log = self.disk.log();
         let term_runs = log.term_firsts().into_iter();
         let commit_index = log.floor().index;
         let mut configurations = self.configurations_up_to(log.last().index);
         let newest_committed = configurations.partition_point(|(index, _)| *index <= commit_index);
         configurations.drain(..newest_committed.saturating_sub(1));
-        Recovered {
+        RecoveredState {
             hard_state: self.disk.hard_state(),
             floor: log.floor(),
             term_runs: term_runs

@@ -28,7 +28,7 @@ use log::Record;
 use margay_raft::configuration::{self, Configuration};
 use margay_raft::{
     AppendEntries, ChangeError, Effect, EntryKind, EntryView, HardState, Message, Options,
-    Position, ProposeError, ReadId, Replica, Role, Standing, Target, TransferError, WriteId,
+    Position, ProposeError, ReadId, Replica, Role, Standing, TargetMembers, TransferError, WriteId,
 };
 use margay_types::{Index, NodeId, ReplicaNumber, Term};
 use member::Member;
@@ -108,7 +108,7 @@ impl Cluster {
         let (options, seed) = (self.options, self.seed);
         self.member_mut(number).start(options, seed);
         if self.heals {
-            self.input(number, &[], Replica::begin_healing);
+            self.input(number, &[], Replica::enable_healing);
         }
         self.inspect(number);
     }
@@ -146,7 +146,7 @@ impl Cluster {
         let (core, twin) = member.cores_mut();
         let mut effects = Vec::new();
         core.tick(&mut effects);
-        let had_to_flush = core.has_to_flush();
+        let had_to_flush = core.needs_flush();
         core.flush(&mut effects);
         twin.on_tick(core, had_to_flush, &effects);
         self.execute_all(number, &[], effects);
@@ -232,7 +232,7 @@ impl Cluster {
         &mut self,
         number: ReplicaNumber,
         expected: Index,
-        target: Target,
+        target: TargetMembers,
     ) -> Result<(), ChangeError> {
         let answer = self.input(number, &[], |core, effects| {
             core.change_members(expected, target.clone(), effects)
@@ -314,7 +314,7 @@ impl Cluster {
         let known = member.lives.insert(other, life);
         let is_new = known.is_some_and(|known| known != life);
         if is_new {
-            self.give(number, |core, _| core.on_new_life(other));
+            self.give(number, |core, _| core.on_member_restart(other));
         }
         if self.heals && known != Some(life) {
             self.input(number, &[], |core, effects| {
@@ -442,7 +442,7 @@ impl Cluster {
     }
 
     fn change_standing(&mut self, number: ReplicaNumber, standing: Standing) {
-        if standing == Standing::Whole {
+        if standing == Standing::Intact {
             self.member_mut(number).went_back = false;
         }
         self.events.push((number, Event::Standing(standing)));

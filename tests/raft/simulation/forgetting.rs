@@ -45,7 +45,7 @@ impl World {
         for _ in 0..PATIENCE_TICKS {
             self.step();
             let core = self.cluster.core(number);
-            if core.standing() != Standing::Whole || core.has_asked_all() {
+            if core.standing() != Standing::Intact || core.is_recall_complete() {
                 break;
             }
         }

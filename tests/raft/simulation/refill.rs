@@ -1,7 +1,7 @@
 //! Refills of members that need what is below the leader's log floor.
 
 use super::world::World;
-use margay_raft::Way;
+use margay_raft::ReplicationMode;
 use margay_types::ReplicaNumber;
 
 /// A refill takes a while: so likely is it to be done in a tick, in thousandths.
@@ -28,7 +28,7 @@ impl World {
             .cluster
             .core(leader)
             .progress()
-            .filter(|it| it.way == Way::Stream);
+            .filter(|it| it.mode == ReplicationMode::Stream);
         let mut numbers: Vec<ReplicaNumber> = streams.map(|it| it.number).collect();
         numbers.retain(|number| {
             self.cluster.is_up(*number)

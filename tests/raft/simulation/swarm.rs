@@ -75,7 +75,7 @@ impl Swarm {
                 election_ticks_min: Ticks::new(10),
                 election_ticks_max: Ticks::new(20),
                 election_slot_ticks: Ticks::new(random.pick(&[0, 1, 2]).unwrap_or(0)),
-                promised_ticks_max: Ticks::new(u32::MAX),
+                sticky_ticks_max: Ticks::new(u32::MAX),
                 heartbeat_ticks: Ticks::new(2),
                 window: Window {
                     messages_max: random.pick(&[1, 2, 16, 256]).unwrap_or(16),
@@ -83,7 +83,7 @@ impl Swarm {
                 },
                 append_bytes_max: random.pick(&[1, 80, 200, 4096]).unwrap_or(4096),
                 tail_entries_max: random.pick(&[1, 3, 16, 1024]).unwrap_or(1024),
-                remember_ticks: Ticks::new(REMEMBER_TICKS),
+                memory_write_ticks: Ticks::new(REMEMBER_TICKS),
             },
             safety_ticks: random.between(200, 900),
             loss,

@@ -3,7 +3,7 @@
 use super::world::World;
 use crate::host::members;
 use margay_raft::configuration::{Configuration, Member};
-use margay_raft::{Role, Target};
+use margay_raft::{Role, TargetMembers};
 use margay_types::{Index, ReplicaNumber};
 
 /// Commands of one run: a log that catches up entry by entry must do so within the bound of the healed phase.
@@ -88,11 +88,11 @@ impl World {
     }
 
     /// Other members than now: one learner more, a learner promoted, a voter demoted or removed, or a replacement.
-    fn draw_target(&mut self, now: &Configuration) -> Option<Target> {
-        let mut target = Target {
+    fn draw_target(&mut self, now: &Configuration) -> Option<TargetMembers> {
+        let mut target = TargetMembers {
             voters: now.voters.clone(),
             learners: now.learners.clone(),
-            ..Target::default()
+            ..TargetMembers::default()
         };
         let (voters, learners) = (target.voters.clone(), target.learners.clone());
         let (voter, learner) = (self.random.pick(&voters), self.random.pick(&learners));
@@ -148,12 +148,12 @@ impl World {
     }
 }
 
-fn promote(target: &mut Target, learner: Member) {
+fn promote(target: &mut TargetMembers, learner: Member) {
     target.learners.retain(|it| *it != learner);
     target.voters.push(learner);
 }
 
-fn remove(target: &mut Target, member: Member) {
+fn remove(target: &mut TargetMembers, member: Member) {
     target.voters.retain(|it| *it != member);
     target.learners.retain(|it| *it != member);
 }

@@ -64,7 +64,7 @@ fn forge(arguments: &mut Arguments) -> Answer<Content> {
 fn forge_message(kind: &str, term: Term, arguments: &mut Arguments) -> Answer<Message> {
     let granted = arguments.take_word("granted");
     let round = Round(arguments.number("round")?.unwrap_or(0));
-    let (honoured, applies) = (HONOURED, true);
+    let (sticky_ticks, applies) = (HONOURED, true);
     Ok(match kind {
         "prevote" => Message::PreVote(PreVote {
             term,
@@ -83,7 +83,7 @@ fn forge_message(kind: &str, term: Term, arguments: &mut Arguments) -> Answer<Me
                 proven: arguments.index("proven")?,
             },
             round,
-            honoured,
+            sticky_ticks,
             applies,
             fenced: false,
         }),
@@ -97,7 +97,7 @@ fn forge_message(kind: &str, term: Term, arguments: &mut Arguments) -> Answer<Me
             term,
             round,
             proven: arguments.index("proven")?,
-            honoured,
+            sticky_ticks,
             applies,
             wants_checkpoint: false,
             fenced: false,

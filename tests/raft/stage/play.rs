@@ -5,7 +5,7 @@ use super::{Detail, Stage};
 use crate::host::{Cluster, members};
 use margay_raft::configuration::Configuration;
 use margay_raft::options::Window;
-use margay_raft::{Intent, Options, Role, Target};
+use margay_raft::{LearnerIntent, Options, Role, TargetMembers};
 use margay_types::{Index, ReplicaNumber, Ticks};
 
 /// Ticks in scripts: few, so that a script can count them; a wide range, so that one waits while another asks.
@@ -57,7 +57,7 @@ impl Stage {
             election_ticks_min: Ticks::new(ELECTION_TICKS_MIN),
             election_ticks_max: Ticks::new(ELECTION_TICKS_MAX),
             election_slot_ticks: Ticks::new(0),
-            promised_ticks_max: Ticks::new(u32::MAX),
+            sticky_ticks_max: Ticks::new(u32::MAX),
             heartbeat_ticks: Ticks::new(HEARTBEAT_TICKS),
             window: Window {
                 messages_max: arguments.number("window")?.unwrap_or(16),
@@ -65,7 +65,7 @@ impl Stage {
             },
             append_bytes_max: arguments.number("append_bytes")?.unwrap_or(1024),
             tail_entries_max: arguments.number("tail")?.unwrap_or(1024),
-            remember_ticks: Ticks::new(REMEMBER_TICKS),
+            memory_write_ticks: Ticks::new(REMEMBER_TICKS),
         };
         let seed = arguments.number("seed")?.unwrap_or(1);
         let mut cluster = Cluster::new(options, seed, created);
@@ -192,12 +192,12 @@ impl Stage {
             }
             _ => {
                 let passive = arguments.numbers("passive")?.into_iter();
-                let passive = passive.map(|it| (ReplicaNumber::new(it), Intent::Passive));
-                let target = Target {
+                let passive = passive.map(|it| (ReplicaNumber::new(it), LearnerIntent::Passive));
+                let target = TargetMembers {
                     intents: passive.collect(),
                     voters: members(&arguments.numbers("voters")?),
                     learners: members(&arguments.numbers("learners")?),
-                    ..Target::default()
+                    ..TargetMembers::default()
                 };
                 let expected = match arguments.number("expected")? {
                     Some(index) => Index::new(index),

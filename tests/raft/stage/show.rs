@@ -35,7 +35,7 @@ impl Stage {
                 let number = arguments.member()?;
                 let mut lines = Vec::new();
                 for it in self.cluster()?.core(number).progress() {
-                    let (number, way, sent) = (it.number, it.way, it.under_way_messages);
+                    let (number, way, sent) = (it.number, it.mode, it.in_flight_messages);
                     lines.push(format!(
                         "n{number} {way:?} match={} next={} under way={sent}",
                         it.match_index, it.next_index

@@ -209,7 +209,7 @@ fn detail(content: &Content) -> String {
                 Some(replica) => format!("voted for replica {replica}"),
                 None => "no vote".to_owned(),
             };
-            match hard_state.standing.is_whole() {
+            match hard_state.standing.is_intact() {
                 true => vote,
                 false => format!("{vote}, {}", hard_state.standing.name()),
             }

@@ -197,7 +197,7 @@ impl News {
         by: Option<NodeId>,
     ) -> Option<Self> {
         let code = match replica.standing() {
-            Standing::Whole => return None,
+            Standing::Intact => return None,
             Standing::Fenced => Code::ReplicaForgot,
             Standing::Split => Code::GroupSplit,
         };
@@ -205,14 +205,14 @@ impl News {
         let last = replica.last_index();
         let evidence = replica.evidence();
         // Members remember no term of one that has left, only how far they have come without it.
-        let has_left = evidence.is_some_and(|it| it.remembered.answered.number() == 0);
+        let has_left = evidence.is_some_and(|it| it.promises.answered.number() == 0);
         if code == Code::ReplicaForgot && has_left {
             let (code, group) = (Code::ReplicasLeft, Some(group));
             let text = format!("{by} says that the group goes on without this replica");
             return Some(Self { code, group, text });
         }
-        let is_in_doubt = evidence.is_some_and(|it| it.remembered.matched.index > Index::ZERO);
-        let text = match evidence.map(|it| it.remembered.committed.index) {
+        let is_in_doubt = evidence.is_some_and(|it| it.promises.matched.index > Index::ZERO);
+        let text = match evidence.map(|it| it.promises.committed.index) {
             Some(_) if code == Code::GroupSplit && is_in_doubt => format!(
                 "{by} forgot what it had acknowledged, and the group went on without entries {} to {last}, which may \
                  have been answered; this replica keeps them, and takes no part",

@@ -73,7 +73,7 @@ impl Timing {
                 leases: Leases::NotYet,
             },
             options: Arc::new(Options {
-                promised_ticks_max: timeout.min(durable),
+                sticky_ticks_max: timeout.min(durable),
                 ..with_timeout(facts.raft, timeout, heartbeat_for(timeout))
             }),
             usual,
@@ -101,7 +101,7 @@ impl Timing {
         let timeout = before.election_ticks_min.max(order.timeout);
         let heartbeat = before.heartbeat_ticks.min(heartbeat_for(order.timeout));
         Options {
-            promised_ticks_max: order.timeout.min(order.durable),
+            sticky_ticks_max: order.timeout.min(order.durable),
             ..with_timeout(before, timeout, heartbeat)
         }
     }
@@ -160,7 +160,7 @@ impl Timing {
     /// Leases of other nodes rest on what this node promises. `kept` is the timeout in the manifest, if that is known.
     pub(crate) fn check_invariants(&self, kept: Option<Ticks>) {
         let (promised, waited) = (
-            self.options.promised_ticks_max,
+            self.options.sticky_ticks_max,
             self.options.election_ticks_min,
         );
         assert!(

@@ -3,7 +3,7 @@
 //! * By default it depends only on the group's id, its voters and their shards, so all members agree on it.
 //! * That formula is even only for the first members of groups. After replicas have moved, `group rebalance` stores
 //!   other choices in group 0, of which every node has a replica. Such a choice counts while its node has a voter.
-//! * In the first election of a group, it campaigns first (`Replica::prefer`).
+//! * In the first election of a group, it campaigns first (`Replica::set_preferred_leader`).
 //! * Any member can win later elections. Another leader hands over once the group has been stable for a while:
 //!
 //! ```text
@@ -19,7 +19,7 @@
 use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, NOT_READY_RETRY_MS};
 use crate::shard::parts::{Seams, Word};
 use crate::shard::replica::{Group, Groups, ShardContext};
-use margay_raft::{Member, Way};
+use margay_raft::{Member, ReplicationMode};
 use margay_types::{GroupId, ReplicaNumber, Rules};
 use margay_wire::admin::placement::PoliciesRead;
 use margay_wire::admin::{GroupTransfer, Intent, Transferred};
@@ -146,13 +146,14 @@ impl Group {
         if member.silent >= leader.replica.election_timeout() {
             return Ok(Transferred::Silent);
         }
-        if member.is_fenced || (member.honoured.is_some() && !member.applies) {
+        if member.is_fenced || (member.sticky_ticks.is_some() && !member.applies) {
             return Ok(Transferred::Unfit);
         }
         if asked.intent == Intent::Plan {
             return Ok(Transferred::Possible(context.node));
         }
-        let is_close = member.way == Way::Replicate && !leader.state.is_behind(member.match_index);
+        let is_close = member.mode == ReplicationMode::Replicate
+            && !leader.state.is_behind(member.match_index);
         if is_close
             && self.can_serve(&member, context.now_ns)
             && context.peers.is_up(asked.to, asked.group)
@@ -217,8 +218,8 @@ impl Group {
             self.tenure.restart(tick);
             return false;
         }
-        let is_close =
-            member.way == Way::Replicate && member.match_index >= self.replica.commit_index();
+        let is_close = member.mode == ReplicationMode::Replicate
+            && member.match_index >= self.replica.commit_index();
         if !is_close {
             return false;
         }

@@ -127,12 +127,12 @@ pub(crate) fn tend<S: Seams>(
 ) {
     if !have_all_started && context.alarms.tick() < SIBLINGS_WAIT_TICKS {
         for group in groups.values_mut() {
-            group.step(context, |replica, _| replica.stay_silent());
+            group.step(context, |replica, _| replica.extend_silent_start());
         }
     }
     if context.older_disk.doubted_up_to == ALL_CREATIONS
         && let Some(system) = groups.get(&GroupId::SYSTEM)
-        && system.replica.standing() == Standing::Whole
+        && system.replica.standing() == Standing::Intact
         && system.replica.leader().is_some()
     {
         doubt_creations(
@@ -148,7 +148,7 @@ fn doubt_creations<S: Seams>(context: &mut ShardContext<S>, up_to: Index) {
 }
 
 fn fence<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
-    if !group.step(context, Replica::on_older_disk) {
+    if !group.step(context, Replica::on_disk_rollback) {
         // That reason is durable, and stays after a restart.
         group.step(context, Replica::note_tail_lost);
         context.older_disk.unfenced.insert(group.id());

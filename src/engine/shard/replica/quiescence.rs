@@ -7,7 +7,7 @@
 //! ```
 //!
 //! If a replica is quiescent although it should not be, it only notices changes late; see
-//! `src/raft/leadership/rest.rs`. So a lost or crossing message costs at most the time after which beats count as
+//! `src/raft/leadership/quiescence.rs`. So a lost or crossing message costs at most the time after which beats count as
 //! missed.
 
 use crate::limits::REST_AFTER_TICKS;
@@ -49,14 +49,16 @@ impl Group {
             self.quiescence.idle_since = (last, tick);
         }
         let is_long_idle = tick - self.quiescence.idle_since.1 >= REST_AFTER_TICKS;
-        if !is_long_idle || context.versions.rules() == Rules::FIRST || !self.replica.may_rest() {
+        if !is_long_idle || context.versions.rules() == Rules::FIRST || !self.replica.can_quiesce()
+        {
             return false;
         }
         let nodes: Vec<NodeId> = self.relied_on().map(|(_, node)| node).collect();
         let group = self.id();
         // Only a new connection wakes the group for a member that it rests without.
-        let is_missed =
-            |it: Member| self.replica.is_left_out(it.number) && context.peers.is_up(it.node, group);
+        let is_missed = |it: Member| {
+            self.replica.is_absent_passive(it.number) && context.peers.is_up(it.node, group)
+        };
         let is_due = self.is_settled()
             && !self.is_busy(context)
             && !self.replica.configuration().members().any(is_missed);
@@ -81,7 +83,7 @@ impl Group {
         let others = members.filter(move |member| {
             member.number != own && (leader == Some(own) || leader == Some(member.number))
         });
-        let others = others.filter(|member| !self.replica.is_left_out(member.number));
+        let others = others.filter(|member| !self.replica.is_absent_passive(member.number));
         others.map(|member| (member.number, member.node))
     }
 
@@ -119,7 +121,7 @@ impl Group {
             is_quiescent: false,
             idle_since: (self.replica.last_index(), tick),
         };
-        self.replica.on_rested();
+        self.replica.on_quiescence_ended();
         self.send_quiescence(context, RestSays::Wake);
         // The end of the turn sets the alarm.
         self.will_send(context);
@@ -140,7 +142,7 @@ impl Group {
         }
         self.advance_ticks(context);
         let from = word.envelope.from;
-        let is_same_here = self.replica.may_rest_under(from, word.term, word.last);
+        let is_same_here = self.replica.can_quiesce_under(from, word.term, word.last);
         if is_same_here && !self.is_busy(context) && context.rely_on(&[node], self.id()) {
             self.quiescence.is_quiescent = true;
             self.clear_alarm();

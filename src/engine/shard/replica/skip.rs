@@ -265,9 +265,9 @@ impl Leader<'_> {
         let others = self
             .replica
             .progress()
-            .filter(|it| !self.replica.is_left_out(it.number));
+            .filter(|it| !self.replica.is_absent_passive(it.number));
         let unsure = others.filter(|it| {
-            it.applies || it.honoured.is_none() || it.is_fenced || it.match_index < index
+            it.applies || it.sticky_ticks.is_none() || it.is_fenced || it.match_index < index
         });
         unsure
             .filter_map(|it| self.routing().node_of(it.number))

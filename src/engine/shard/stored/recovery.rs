@@ -77,7 +77,7 @@ pub struct RecoveredReplica {
     pub(crate) group: GroupId,
     pub(crate) created: Created,
     pub(crate) description: Description,
-    pub(crate) raft: margay_raft::Recovered,
+    pub(crate) raft: margay_raft::RecoveredState,
     /// The machine's host part of the checkpoint. `None` if the group has only its birth.
     pub(crate) host: Option<VecDeque<Vec<u8>>>,
     /// `host` has only the beginning of the checkpoint: there was no memory for the rest, or that is read later.
@@ -244,7 +244,7 @@ pub(crate) fn read_group<D: Disk>(
         first: run.first,
         term: run.term,
     });
-    let raft = margay_raft::Recovered {
+    let raft = margay_raft::RecoveredState {
         hard_state: found.hard_state,
         floor: found.floor,
         term_runs: term_runs.collect(),
@@ -264,7 +264,7 @@ pub(crate) fn read_group<D: Disk>(
             group,
             created: base.created,
             description: base.description,
-            raft: margay_raft::Recovered {
+            raft: margay_raft::RecoveredState {
                 configurations,
                 ..raft
             },

@@ -105,7 +105,7 @@ impl<D: Disk> NodeCopy<D> {
             self.update_peers(system, manifest, repairs);
             // After a start, the nodes find each other by what is known to be committed.
             if let Some(group) = system.replica_mut() {
-                group.replica.remember_soon();
+                group.replica.write_memory_soon();
             }
         }
     }

@@ -68,7 +68,7 @@ fn pairs(members: &[Member]) -> Vec<(ReplicaNumber, NodeId)> {
 
 /// A new replica may lack the entry that names it.
 fn greatest(configuration: &Configuration, own: ReplicaNumber) -> ReplicaNumber {
-    configuration.greatest().max(own)
+    configuration.greatest_number().max(own)
 }
 
 fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
@@ -78,7 +78,7 @@ fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
         node,
         replica: Some(replica.number()),
         state: match replica.standing() {
-            Standing::Whole => RemainsState::Whole,
+            Standing::Intact => RemainsState::Whole,
             Standing::Fenced => RemainsState::Forgot,
             Standing::Split => RemainsState::Split,
         },

@@ -414,7 +414,7 @@ fn successors(group: &Group, own: NodeId, greatest: ReplicaNumber) -> Vec<Member
     nodes.dedup();
     nodes.retain(|node| *node != own);
     let free = greatest
-        .max(group.replica.configuration().greatest())
+        .max(group.replica.configuration().greatest_number())
         .number();
     let free = free.saturating_add(1)..;
     let new = free.zip(nodes).map(|(number, node)| Member {

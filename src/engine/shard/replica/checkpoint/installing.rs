@@ -4,7 +4,7 @@ use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::payload::{CheckpointPointer, Tail};
-use margay_raft::{Configuration, Refill, Role};
+use margay_raft::{Configuration, RefillMode, Role};
 use margay_types::{Index, Rules};
 
 impl Group {
@@ -69,8 +69,8 @@ impl Group {
             chunks: incoming.offer.chunks,
             replica: self.identity.created().replica,
             tail: match refill {
-                Refill::Keeps => Tail::Keep,
-                Refill::Replaces => Tail::Cut,
+                RefillMode::KeepsLog => Tail::Keep,
+                RefillMode::ReplacesLog => Tail::Cut,
             },
             stream_hash: incoming.offer.hash,
             live_hash: [0; 16],

@@ -9,7 +9,7 @@ use crate::shard::replica::{ColdDone, Group, ShardContext};
 use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
 use crate::storage::{Room, record, room_for_states};
 use margay_machine::StopReason;
-use margay_raft::{Position, Refill};
+use margay_raft::{Position, RefillMode};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 
@@ -43,9 +43,9 @@ impl Group {
         // A new replica may wait for nothing but the state.
         let is_refused = self.machine.state.is_unsupported_by_binary() && !self.awaits_state();
         let is_refused = is_refused || self.has_mixed_histories();
-        match self.replica.refill_at(at) {
-            Some(Refill::Replaces) => !is_refused,
-            Some(Refill::Keeps) => {
+        match self.replica.refill_mode_at(at) {
+            Some(RefillMode::ReplacesLog) => !is_refused,
+            Some(RefillMode::KeepsLog) => {
                 let is_behind = stopped.is_some_and(|stopped| at.index >= stopped.index);
                 !is_refused
                     && is_behind
@@ -78,7 +78,7 @@ impl Group {
         if self.replica.leader() != Some(from) || offer.chunks == 0 || !is_time {
             return;
         }
-        if !self.replica.may_take_state() {
+        if !self.replica.may_install_state() {
             return;
         }
         self.replica.on_state_offered(at);
@@ -148,7 +148,7 @@ impl Group {
         if must_unload && !self.unload(context) {
             return false;
         }
-        if self.replica.refill_at(at) == Some(Refill::Replaces) {
+        if self.replica.refill_mode_at(at) == Some(RefillMode::ReplacesLog) {
             self.delay_reload(context);
         }
         let may_fit = self.may_offered_state_fit(context, bytes);

@@ -12,7 +12,7 @@ use crate::shard::replica::group::members::Routing;
 use crate::shard::replica::{ColdDone, Group, Leader, ShardContext};
 use crate::storage::{Disk, Loaded, Room, StorageError};
 use margay_machine::StopReason;
-use margay_raft::{Member, MemberProgress, Position, Replica, Way};
+use margay_raft::{Member, MemberProgress, Position, Replica, ReplicationMode};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, ReplicaNumber, Rules};
 use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
@@ -316,7 +316,9 @@ pub(crate) fn waits_for_stream(replica: &Replica) -> bool {
         let progress = replica.progress().find(|it| it.number == voter.number);
         // The leader has no progress of its own.
         progress.is_none_or(|it| {
-            it.way != Way::Stream && !it.is_fenced && it.silent < replica.election_timeout()
+            it.mode != ReplicationMode::Stream
+                && !it.is_fenced
+                && it.silent < replica.election_timeout()
         })
     };
     let is_short = |voters: &[Member]| {
@@ -328,7 +330,7 @@ pub(crate) fn waits_for_stream(replica: &Replica) -> bool {
 
 /// Does this member need the state instead of entries?
 fn needs_state(member: &MemberProgress) -> bool {
-    member.way == Way::Stream || (!member.applies && member.honoured.is_some())
+    member.mode == ReplicationMode::Stream || (!member.applies && member.sticky_ticks.is_some())
 }
 
 /// Does a stream end here? Behind the checkpoint, the log is kept until the member has nearly all of it.

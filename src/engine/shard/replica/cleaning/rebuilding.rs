@@ -19,7 +19,7 @@ use crate::shard::replica::group::machine_state::MachineState;
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::{LoadedKept, Sequence, record};
 use margay_machine::{StopReason, Stopped};
-use margay_raft::Applies;
+use margay_raft::ApplyStatus;
 use margay_types::{GroupId, Index};
 use margay_wire::peer::KeptSays;
 use std::collections::VecDeque;
@@ -109,7 +109,7 @@ impl Group {
         });
         self.suspend_applying(self.is_rebuilding());
         if self.is_rebuilding() {
-            self.replica.set_applies(Applies::Stopped);
+            self.replica.set_applies(ApplyStatus::Stopped);
             context.clean(self.id());
         }
     }
@@ -177,7 +177,7 @@ impl Group {
         self.suspend_applying(false);
         self.resume_log_time(context);
         if self.machine.state.is_running() {
-            self.replica.set_applies(Applies::Yes);
+            self.replica.set_applies(ApplyStatus::Running);
         }
         self.touch(context);
         // Another group may wait for its turn.

@@ -136,7 +136,7 @@ impl Group {
         context: &mut ShardContext<S>,
         effects: &[Effect],
     ) -> bool {
-        let (mut sends, mut applies) = (self.replica.has_to_flush(), false);
+        let (mut sends, mut applies) = (self.replica.needs_flush(), false);
         for effect in effects {
             match effect {
                 Effect::Send { .. }

@@ -51,7 +51,7 @@ impl Group {
     /// The process of that member's node was restarted.
     fn on_new_life<S: Seams>(&mut self, context: &mut ShardContext<S>, member: ReplicaNumber) {
         self.advance_ticks(context);
-        self.replica.on_new_life(member);
+        self.replica.on_member_restart(member);
         if self.preferred_leader(context) == Some(member) {
             self.tenure.restart(context.alarms.tick());
         }
@@ -64,7 +64,7 @@ impl Group {
         context: &mut ShardContext<S>,
         member: ReplicaNumber,
     ) {
-        if !self.replica.has_asked_all() || self.replica.is_leader() {
+        if !self.replica.is_recall_complete() || self.replica.is_leader() {
             self.step(context, |core, effects| core.on_connected(member, effects));
         }
     }

@@ -11,7 +11,7 @@ use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::record::{self, RecordView};
 use crate::storage::{Entries, Lent, NewEntry};
 use margay_raft::{
-    AppendEntries, Effect, EntryKind, EntryView, Message, Proposed, Replica, Standing, WriteId,
+    AppendEntries, Effect, EntryKind, EntryView, Message, ProposedEntry, Replica, Standing, WriteId,
 };
 use margay_types::{Index, ReplicaNumber, Rules, Ticks};
 use smallvec::SmallVec;
@@ -80,7 +80,7 @@ impl Group {
         self.prepare_lease(context);
         self.advance_ticks(context);
         if context.alarms.is_beat() {
-            self.step(context, Replica::beat);
+            self.step(context, Replica::heartbeat_early);
         }
         self.set_alarm(context);
     }
@@ -111,7 +111,7 @@ impl Group {
     pub(crate) fn count_ticks_from(&mut self, tick: u64) {
         let rested = tick.saturating_sub(self.counted_tick);
         self.replica
-            .count_rest(rested.try_into().unwrap_or(u32::MAX));
+            .count_quiescent_ticks(rested.try_into().unwrap_or(u32::MAX));
         self.counted_tick += rested;
     }
 
@@ -123,9 +123,9 @@ impl Group {
     /// All nodes know how to find out who forgot something. They do from now on.
     pub(crate) fn begin_healing<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         if context.versions.rules() >= Rules::MEMBERS {
-            self.step(context, Replica::begin_comparing);
+            self.step(context, Replica::enable_lineages);
         } else if context.versions.rules() >= Rules::HEALING {
-            self.step(context, Replica::begin_healing);
+            self.step(context, Replica::enable_healing);
         }
     }
 
@@ -138,7 +138,7 @@ impl Group {
     ) {
         self.restart_round(&message, context.now_ns);
         let may_prove = matches!(&message, Message::Recollection(_));
-        let was_whole = may_prove && self.replica.standing() == Standing::Whole;
+        let was_whole = may_prove && self.replica.standing() == Standing::Intact;
         if let Message::Heartbeat(heartbeat) = &message {
             self.on_leader_commit(context, heartbeat.commit_index);
         }
@@ -190,7 +190,7 @@ impl Group {
         silent: Ticks,
     ) {
         self.step(context, |core, effects| {
-            core.on_silent_disk(silent, effects)
+            core.on_stalled_disk(silent, effects)
         });
     }
 
@@ -229,7 +229,7 @@ impl Group {
             self.execute(context, effects, received);
         }
         // If the role changed earlier in this turn, the alarm may not be set yet.
-        let may_be_nearer = self.on_agenda.sends() || !self.replica.is_due_later_by_inputs();
+        let may_be_nearer = self.on_agenda.sends() || !self.replica.inputs_only_postpone_due();
         if !sends && may_be_nearer {
             self.set_alarm(context);
         }
@@ -311,7 +311,7 @@ impl Group {
                 ref payload,
             } => {
                 let mut leader = self.as_leader().expect("only a leader makes entries");
-                leader.store(context, Proposed { position, write }, kind, &[payload]);
+                leader.store(context, ProposedEntry { position, write }, kind, &[payload]);
                 context.hurry_write();
             }
             Effect::Send { to, ref message } => {
@@ -429,11 +429,11 @@ impl Leader<'_> {
     pub(crate) fn store<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        proposed: Proposed,
+        proposed: ProposedEntry,
         kind: EntryKind,
         payload: &[&[u8]],
     ) {
-        let Proposed { position, write } = proposed;
+        let ProposedEntry { position, write } = proposed;
         assert!(
             position.index == self.tail.last.next(),
             "entry {} follows {} in the log",

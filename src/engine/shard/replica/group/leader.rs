@@ -37,7 +37,7 @@ use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::identity::Identity;
 use crate::storage::{Lent, record};
 use margay_machine::{CommandView, KeepAlives};
-use margay_raft::{EntryKind, MemberProgress, ProposeError, Proposed, Replica};
+use margay_raft::{EntryKind, MemberProgress, ProposeError, ProposedEntry, Replica};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, LogTime, NodeId, SequenceNumber, SessionId, Term};
 use margay_wire::client::ResponseHead;
@@ -76,7 +76,7 @@ impl LeadingCore<'_> {
         &mut self,
         kind: EntryKind,
         size_bytes: u32,
-    ) -> Result<Proposed, ProposeError> {
+    ) -> Result<ProposedEntry, ProposeError> {
         self.0.propose(kind, size_bytes)
     }
 }

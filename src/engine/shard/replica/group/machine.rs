@@ -16,7 +16,7 @@ use crate::shard::replica::slow_machine::SlowEntries;
 use crate::shard::replica::{Group, ShardContext, Task};
 use crate::storage::{Disk, StorageError};
 use margay_machine::{Host, Outcome, StopReason, Stopped};
-use margay_raft::{Applies, Configuration};
+use margay_raft::{ApplyStatus, Configuration};
 use margay_types::{Index, SequenceNumber, SessionId, Term};
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
@@ -127,7 +127,7 @@ impl Group {
         context.attachments.keep_open(self.id, is_open);
         self.look_at_listeners(context);
         self.skips.announce(&mut self.machine.host);
-        self.replica.set_applies(Applies::Yes);
+        self.replica.set_applies(ApplyStatus::Running);
         self.on_new_machine(context);
         context.memory.on_new_machine(self);
         self.time_pause(context);
@@ -170,7 +170,7 @@ impl Group {
         }
         self.machine.state = state;
         self.time_pause(context);
-        self.replica.set_applies(Applies::Stopped);
+        self.replica.set_applies(ApplyStatus::Stopped);
         if let Some(mut leader) = self.as_leader() {
             leader.refuse_all(context, &Refusal::StoppedMachine);
         }

@@ -59,7 +59,7 @@ impl Group {
             context.refuse(to, self.head(), &refusal);
             return;
         }
-        if self.replica.standing() != Standing::Whole {
+        if self.replica.standing() != Standing::Intact {
             // What this replica has applied may be older than what was answered here before.
             let refusal = self.routing().not_leader();
             context.refuse(to, self.head(), &refusal);

@@ -52,7 +52,7 @@ impl Group {
     /// Whether sessions may read and listen here.
     pub(super) fn check_readers(&self) -> Result<(), Refusal> {
         self.machine.state.demand_running()?;
-        if self.replica.standing() != Standing::Whole || self.replica.leader().is_none() {
+        if self.replica.standing() != Standing::Intact || self.replica.leader().is_none() {
             return Err(self.routing().not_leader());
         }
         let is_behind = self
@@ -102,7 +102,7 @@ impl Group {
         let members = self.replica.configuration().members();
         let members = members.filter(|member| self.listeners.are_at(member.node));
         for to in members.map(|it| it.number).collect::<Vec<ReplicaNumber>>() {
-            self.step(context, |core, effects| core.tell_commit(to, effects));
+            self.step(context, |core, effects| core.send_commit_index(to, effects));
         }
     }
 }

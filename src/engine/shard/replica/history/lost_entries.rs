@@ -24,7 +24,7 @@ impl Group {
         step: RecoverStep,
     ) -> bool {
         let runs = |member: MemberProgress| {
-            let is_heard = member.honoured.is_some()
+            let is_heard = member.sticky_ticks.is_some()
                 && u64::from(member.silent.number()) < context.timing.election_ticks();
             is_heard && member.applies && member.match_index >= entry
         };

@@ -11,7 +11,7 @@
 //! No voter goes before the one that takes its place is filled, and most of the next voters must be up to date.
 
 use margay_raft::configuration::{MEMBERS_MAX, VOTERS_MAX};
-use margay_raft::{Configuration, Intent, Member, Target};
+use margay_raft::{Configuration, LearnerIntent, Member, TargetMembers};
 use margay_types::{NodeId, ReplicaNumber};
 use margay_wire::peer::{Hold, Wishes};
 
@@ -34,7 +34,7 @@ pub(super) enum Next {
     /// Nothing yet. With a reason if that may not pass by itself.
     Wait(Option<Hold>),
     /// It changes the members.
-    Change(Target),
+    Change(TargetMembers),
     /// It lets one of these lead.
     HandOver(Vec<ReplicaNumber>),
 }
@@ -68,7 +68,7 @@ impl Situation<'_> {
         };
         match self.with_learners_for(wishes) {
             Err(hold) => Next::Wait(Some(hold)),
-            Ok(target) if target != Target::of(self.configuration) => Next::Change(target),
+            Ok(target) if target != TargetMembers::of(self.configuration) => Next::Change(target),
             Ok(_) => self.replacement().unwrap_or_else(|| self.voters(wishes)),
         }
     }
@@ -90,25 +90,31 @@ impl Situation<'_> {
     /// The member on a node that has made promises. Unlike other learners, it cannot be created again.
     fn promiser_at(&self, node: NodeId) -> Option<Member> {
         let has_voted =
-            |it: &Member| self.configuration.intent_of(it.number) == Some(Intent::Demoted);
+            |it: &Member| self.configuration.intent_of(it.number) == Some(LearnerIntent::Demoted);
         match self.learner_at(node) {
             Some(learner) => Some(learner).filter(has_voted),
             None => self.voter_at(node),
         }
     }
 
-    fn with_learners_for(&self, wishes: &Wishes) -> Result<Target, Hold> {
-        let mut target = Target::of(self.configuration);
+    fn with_learners_for(&self, wishes: &Wishes) -> Result<TargetMembers, Hold> {
+        let mut target = TargetMembers::of(self.configuration);
         target.wanted_at = wishes.wanted_at.clone();
-        let voting = wishes.voters.iter().map(|node| (*node, Intent::Vote));
-        let passive = wishes.passive.iter().map(|node| (*node, Intent::Passive));
-        let wanted: Vec<(NodeId, Intent)> = voting.chain(passive).collect();
+        let voting = wishes
+            .voters
+            .iter()
+            .map(|node| (*node, LearnerIntent::Vote));
+        let passive = wishes
+            .passive
+            .iter()
+            .map(|node| (*node, LearnerIntent::Passive));
+        let wanted: Vec<(NodeId, LearnerIntent)> = voting.chain(passive).collect();
         for learner in &self.configuration.learners {
             if wanted.iter().all(|(node, _)| *node != learner.node) {
                 target.remove(learner.number);
             }
         }
-        let mut greatest = self.configuration.greatest();
+        let mut greatest = self.configuration.greatest_number();
         for (node, intent) in wanted {
             let (voter, learner) = (self.voter_at(node), self.learner_at(node));
             let is_lost =
@@ -124,7 +130,7 @@ impl Situation<'_> {
             } else if let (None, Some(learner)) = (voter, learner) {
                 // A passive member that shall vote needs no other intent: it is promoted once it is up to date.
                 let known = self.configuration.intent_of(learner.number);
-                if intent == Intent::Passive && known != Some(Intent::Demoted) {
+                if intent == LearnerIntent::Passive && known != Some(LearnerIntent::Demoted) {
                     target.set_learner(learner, Some(intent));
                 }
             }
@@ -144,7 +150,7 @@ impl Situation<'_> {
             return Some(Next::HandOver(voters.map(|it| it.number).collect()));
         }
         let ready = new.find(|it| self.is(*it, Fitness::UpToDate))?;
-        let mut target = Target::of(self.configuration);
+        let mut target = TargetMembers::of(self.configuration);
         if let Some(old) = self.voter_at(ready.node) {
             target.remove(old.number);
         }
@@ -190,11 +196,11 @@ impl Situation<'_> {
         if joining.is_empty() && leaving.is_empty() {
             return self.wait(wishes);
         }
-        let mut target = Target::of(self.configuration);
+        let mut target = TargetMembers::of(self.configuration);
         for member in leaving {
             target.remove(member.number);
             if wishes.passive.contains(&member.node) && self.learner_at(member.node).is_none() {
-                target.set_learner(*member, Some(Intent::Demoted));
+                target.set_learner(*member, Some(LearnerIntent::Demoted));
             }
         }
         let fit = target.voters.iter();

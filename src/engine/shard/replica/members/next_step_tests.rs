@@ -64,7 +64,7 @@ impl Walk {
         panic!("it goes in circles: {way:?}");
     }
 
-    fn change(&mut self, target: Target) -> String {
+    fn change(&mut self, target: TargetMembers) -> String {
         let text = |members: &[Member]| -> String {
             members
                 .iter()
@@ -73,7 +73,7 @@ impl Walk {
         };
         let text = format!("{}|{}", text(&target.voters), text(&target.learners));
         let plan = Plan {
-            greatest: self.configuration.greatest(),
+            greatest_number: self.configuration.greatest_number(),
             intents: target.intents,
             wanted_at: target.wanted_at,
         };
@@ -166,7 +166,7 @@ fn only_a_silent_member_is_renewed() {
     walk.demand(&renewed, &["123|4"], Next::Done);
     walk.unfit = vec![(3, Fitness::Silent), (4, Fitness::Silent)];
     assert_eq!(walk.towards(&renewed).0, ["123|34"]);
-    assert_eq!(walk.configuration.greatest(), ReplicaNumber::new(6));
+    assert_eq!(walk.configuration.greatest_number(), ReplicaNumber::new(6));
     walk.unfit.clear();
     walk.demand(&renewed, &["123|4"], Next::Done);
 }
@@ -183,7 +183,7 @@ fn what_cannot_be_is_named() {
     }
     let mut walk = Walk::of(1);
     walk.configuration = walk.configuration.with_plan(Plan {
-        greatest: ReplicaNumber::new(u16::MAX),
+        greatest_number: ReplicaNumber::new(u16::MAX),
         ..Plan::default()
     });
     let end = Next::Wait(Some(Hold::NoNumbers));

@@ -20,7 +20,7 @@ impl Leader<'_> {
             proof.origin = self.identity.description().origin();
             proof.history = committed.history.clone();
             proof.recovery_number = self.identity.created().recovery_number;
-            proof.greatest = committed.greatest();
+            proof.greatest = committed.greatest_number();
             proof.lineage = self.replica.committed_lineage().encode();
             proof
         })

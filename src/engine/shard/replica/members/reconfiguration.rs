@@ -12,7 +12,7 @@ use crate::limits::{INVITATION_PAUSE_NS, TICK_NS};
 use crate::shard::parts::Seams;
 use crate::shard::replica::members::next_step::{Fitness, Next, Situation, are_valid};
 use crate::shard::replica::{Group, Leader, ShardContext, Task};
-use margay_raft::{ChangeError, Intent, Member, MemberProgress, Target};
+use margay_raft::{ChangeError, LearnerIntent, Member, MemberProgress, TargetMembers};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Revision, Rules};
 use margay_wire::peer::{Filling, Hold, Report, StepWord, Wishes};
@@ -155,7 +155,7 @@ impl Group {
         self.advance_ticks(context);
         if has_wishes {
             if invited_ns.is_some_and(|it| context.now_ns < it + NEWBORN_HURRY_NS) {
-                self.ask_core(context, margay_raft::Replica::call_newcomers);
+                self.ask_core(context, margay_raft::Replica::probe_new_learners);
             }
             self.advance_change(context, None);
         } else if let Some(mut leader) = self.as_leader().filter(|it| it.is_report_due(context)) {
@@ -209,7 +209,7 @@ impl Group {
     pub(super) fn change_to<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        target: Target,
+        target: TargetMembers,
     ) -> Result<(), ChangeError> {
         if self.is_holding(context) {
             return Err(ChangeError::TooEarly);
@@ -369,9 +369,9 @@ impl Leader<'_> {
     fn has_change_left<S: Seams>(&self, context: &ShardContext<S>) -> bool {
         let configuration = self.replica.configuration();
         let is_awaited = |learner: &Member| match configuration.intent_of(learner.number) {
-            None | Some(Intent::Vote) => true,
-            Some(Intent::Demoted) => false,
-            Some(Intent::Passive) => {
+            None | Some(LearnerIntent::Vote) => true,
+            Some(LearnerIntent::Demoted) => false,
+            Some(LearnerIntent::Passive) => {
                 let is_unproven = |it: MemberProgress| {
                     it.number == learner.number && it.match_index == Index::ZERO
                 };

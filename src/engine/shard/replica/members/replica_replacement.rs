@@ -18,7 +18,8 @@ use crate::shard::parts::Seams;
 use crate::shard::replica::members::next_step::number_after;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_raft::{
-    ChangeError, Configuration, Intent as Purpose, Member, MemberProgress, Target, Way,
+    ChangeError, Configuration, LearnerIntent as Purpose, Member, MemberProgress, ReplicationMode,
+    TargetMembers,
 };
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, NodeId, ReplicaNumber, Rules};
@@ -128,7 +129,7 @@ impl Group {
             return Err(NOT_READY);
         }
         let configuration = self.replica.configuration();
-        let (mut target, old) = (Target::of(configuration), exchange.old_number());
+        let (mut target, old) = (TargetMembers::of(configuration), exchange.old_number());
         if !configuration.is_voter(old) {
             target.remove(old);
         }
@@ -181,7 +182,7 @@ impl Leader<'_> {
         if let Err(refusal) = self.check_replaceable(context, asked.node)? {
             return Ok(Plan::Answer(Replacement::Refused(refusal)));
         }
-        let Some(number) = number_after(configuration.greatest()) else {
+        let Some(number) = number_after(configuration.greatest_number()) else {
             return Ok(Plan::Answer(Replacement::Refused(
                 ReplaceRefusal::TooManyMembers,
             )));
@@ -241,7 +242,7 @@ impl Leader<'_> {
         }
         // A leader that has just been elected does not know yet who answers.
         let is_unheard = |member: MemberProgress| {
-            member.honoured.is_none()
+            member.sticky_ticks.is_none()
                 && member.silent < self.replica.election_timeout()
                 && configuration.intent_of(member.number).is_none()
         };
@@ -294,9 +295,9 @@ impl Leader<'_> {
 
     /// Does this member answer, and has it everything but the newest entries?
     pub(super) fn is_up_to_date(&self, member: &MemberProgress) -> bool {
-        member.honoured.is_some()
+        member.sticky_ticks.is_some()
             && member.silent < self.replica.election_timeout()
-            && member.way == Way::Replicate
+            && member.mode == ReplicationMode::Replicate
             && !self.state.is_behind(member.match_index)
     }
 
@@ -336,7 +337,7 @@ impl Leader<'_> {
         let mut progress = self.replica.progress();
         let found = progress.find(|member| member.number == exchange.new.number);
         let is_there = |member: &MemberProgress| {
-            member.honoured.is_some() && member.silent < self.replica.election_timeout()
+            member.sticky_ticks.is_some() && member.silent < self.replica.election_timeout()
         };
         let has_entry =
             |member: &MemberProgress| member.match_index >= self.replica.configuration_index();

@@ -142,7 +142,7 @@ fn group_status<S: Seams>(context: &ShardContext<S>, group: &Group) -> GroupStat
         replica: replica.number(),
         keyspace: group.identity.description().keyspace().to_owned(),
         shard: context.facts.shard,
-        role: if group.machine.has_stopped() || replica.standing() != Standing::Whole {
+        role: if group.machine.has_stopped() || replica.standing() != Standing::Intact {
             ReplicaRole::Inactive
         } else {
             role(replica.role(), is_voter)

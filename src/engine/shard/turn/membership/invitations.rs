@@ -109,7 +109,7 @@ impl<S: Seams> Shard<S> {
         if let Some(group) = intact
             && group.recovery_number() == new_replica.created.recovery_number
             && !group.replica.configuration().is_member(number)
-            && group.replica.configuration().greatest() >= number
+            && group.replica.configuration().greatest_number() >= number
         {
             return false;
         }

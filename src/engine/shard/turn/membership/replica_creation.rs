@@ -199,9 +199,9 @@ impl<S: Seams> Shard<S> {
         let host = host.unwrap_or_else(|error| {
             Host::refused(&new_replica.created.machine, Index::ZERO, &error)
         });
-        let recovered = margay_raft::Recovered {
+        let recovered = margay_raft::RecoveredState {
             configurations: vec![(Index::ZERO, configuration.clone())],
-            ..margay_raft::Recovered::default()
+            ..margay_raft::RecoveredState::default()
         };
         let mut replica = Replica::new(
             new_replica.created.replica,
@@ -209,7 +209,7 @@ impl<S: Seams> Shard<S> {
             recovered,
             seed_of(&self.context, id),
         );
-        replica.note_birth();
+        replica.note_created();
         let group = Group::new(
             new_replica.identity(),
             replica,

@@ -83,7 +83,7 @@ impl<S: Seams> Shard<S> {
         }
         group.count_ticks_from(self.context.alarms.tick());
         if let Some(preferred) = group.preferred_leader(&self.context) {
-            group.replica.prefer(preferred);
+            group.replica.set_preferred_leader(preferred);
         }
         group.begin_healing(&mut self.context);
         group.set_alarm(&mut self.context);

@@ -282,7 +282,7 @@ fn has_no_machine(leader: &Replica, number: ReplicaNumber) -> bool {
     number != leader.number()
         && leader
             .progress()
-            .any(|it| it.number == number && !it.applies && it.honoured.is_some())
+            .any(|it| it.number == number && !it.applies && it.sticky_ticks.is_some())
 }
 
 /// Each tick: looks at the memory, and acts on its marks.
@@ -393,7 +393,7 @@ fn note_size<S: Seams>(group: &mut Group, context: &mut ShardContext<S>, usage: 
         && group
             .replica
             .progress()
-            .any(|it| !it.applies && it.honoured.is_some());
+            .any(|it| !it.applies && it.sticky_ticks.is_some());
     let worth_bytes = if is_awaited {
         1
     } else {

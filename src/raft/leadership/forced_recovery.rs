@@ -13,7 +13,7 @@
 use crate::interface::configuration::{Configuration, Member};
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
-use crate::interface::plan::{Intent, Plan};
+use crate::interface::plan::{LearnerIntent, Plan};
 use crate::replica::Replica;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -40,14 +40,14 @@ impl Replica {
             ..Configuration::default()
         };
         drop(members);
-        let lasting = Configuration {
+        let new_configuration = Configuration {
             learners,
             history,
             ..alone.clone()
         };
-        self.memory.taken_over = Some(Box::new(self.with_plan_kept(lasting)));
+        self.memory.takeover_configuration = Some(Box::new(self.with_plan_kept(new_configuration)));
         self.memory.evidence = None;
-        self.memory.asked = None;
+        self.memory.recall = None;
         self.become_follower(self.hard_state.term, effects);
         // Of those that are kept, the first one is committed.
         self.configurations.truncate(1);
@@ -55,53 +55,59 @@ impl Replica {
             *configuration = alone;
             effects.push(Effect::ConfigurationChanged { index: *index });
         }
-        self.note_who_votes();
-        if !self.hard_state.standing.is_whole() {
+        self.update_voter_flags();
+        if !self.hard_state.standing.is_intact() {
             self.memory.stored_standing = Some(self.hard_state.standing);
-            self.hard_state.standing = Standing::Whole;
-            let standing = Standing::Whole;
+            self.hard_state.standing = Standing::Intact;
+            let standing = Standing::Intact;
             effects.push(Effect::StandingChanged { standing });
         }
-        self.settle(effects);
+        self.finish_input(effects);
     }
 
     /// Has it accepted to take over, and does not lead yet?
     #[must_use]
     pub fn is_taking_over(&self) -> bool {
-        self.memory.taken_over.is_some() && self.alone
+        self.memory.takeover_configuration.is_some() && self.alone
     }
 
     /// Each successor has the intent of the learner on its node, and no earlier number comes back.
-    fn with_plan_kept(&self, lasting: Configuration) -> Configuration {
+    fn with_plan_kept(&self, new_configuration: Configuration) -> Configuration {
         let before = self.configuration();
-        if before.is_plain() && lasting.is_plain() {
-            return lasting;
+        if before.is_plain() && new_configuration.is_plain() {
+            return new_configuration;
         }
         let intent_of = |new: &Member| {
             let old = before.members().find(|old| old.node == new.node)?;
             match before.intent_of(old.number)? {
-                Intent::Vote => Some((new.number, Intent::Vote)),
-                Intent::Passive | Intent::Demoted => Some((new.number, Intent::Passive)),
+                LearnerIntent::Vote => Some((new.number, LearnerIntent::Vote)),
+                LearnerIntent::Passive | LearnerIntent::Demoted => {
+                    Some((new.number, LearnerIntent::Passive))
+                }
             }
         };
         let plan = Plan {
-            greatest: before.greatest(),
-            intents: lasting.learners.iter().filter_map(intent_of).collect(),
+            greatest_number: before.greatest_number(),
+            intents: new_configuration
+                .learners
+                .iter()
+                .filter_map(intent_of)
+                .collect(),
             ..Plan::default()
         };
-        lasting.with_plan(plan)
+        new_configuration.with_plan(plan)
     }
 
     /// Neither leads nor knows a leader any more, because the host will pass it nothing from now on.
     pub fn resign(&mut self, effects: &mut Vec<Effect>) {
         self.become_follower(self.hard_state.term, effects);
-        self.settle(effects);
+        self.finish_input(effects);
     }
 
     /// Stands aside for good, because an operator lets the group continue with the log of replica `kept`.
     pub fn stand_aside(&mut self, kept: ReplicaNumber, effects: &mut Vec<Effect>) {
         self.split(kept, Position::ZERO, effects);
-        self.settle(effects);
+        self.finish_input(effects);
     }
 }
 
@@ -165,13 +171,13 @@ mod tests {
         stage.tick(1);
         stage.write_all();
         assert_eq!(stage.replica.role(), Role::Leader);
-        let is_whole = |it: &Effect| {
+        let is_intact = |it: &Effect| {
             matches!(it, Effect::SaveHardState { hard_state, .. }
-                if hard_state.standing.is_whole() && hard_state.term.number() > 1)
+                if hard_state.standing.is_intact() && hard_state.term.number() > 1)
         };
         let is_members = |it: &Effect| matches!(it, Effect::ConfigurationChanged { .. });
         let members = stage.effects.iter().rposition(is_members).unwrap();
-        assert!(stage.effects.iter().position(is_whole).unwrap() > members);
+        assert!(stage.effects.iter().position(is_intact).unwrap() > members);
     }
 
     /// Their leader is heard before this one leads, and changes the members. Much later, this one is elected.

@@ -14,13 +14,13 @@ pub(crate) const HELD_MESSAGES_MAX: usize = 4_096;
 
 /// A message that waits for a write.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Held {
+pub(crate) struct HeldMessage {
     pub(crate) write: WriteId,
     pub(crate) to: ReplicaNumber,
     pub(crate) message: Message,
 }
 
-impl Held {
+impl HeldMessage {
     pub(crate) fn is_vote(&self) -> bool {
         matches!(
             self.message,
@@ -31,7 +31,7 @@ impl Held {
 
 /// The messages of a replica that wait for a write, in the order of the writes.
 #[derive(Clone, Debug)]
-pub(crate) struct HeldMessages(Queue<Held>);
+pub(crate) struct HeldMessages(Queue<HeldMessage>);
 
 impl HeldMessages {
     pub(crate) const fn new() -> Self {
@@ -42,11 +42,11 @@ impl HeldMessages {
         self.0.len()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Held> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &HeldMessage> {
         self.0.iter()
     }
 
-    pub(crate) fn retain(&mut self, is_kept: impl Fn(&Held) -> bool) {
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&HeldMessage) -> bool) {
         self.0.retain(is_kept);
     }
 
@@ -55,14 +55,14 @@ impl HeldMessages {
     }
 
     /// Adds a message, or drops it if too many are waiting already.
-    pub(crate) fn push(&mut self, held: Held) {
+    pub(crate) fn push(&mut self, held: HeldMessage) {
         if self.replace(&held) || self.len() >= HELD_MESSAGES_MAX {
             return;
         }
         let write = held.write;
         match self.0.back() {
             Some(back) if back.write > write => {
-                self.0.insert_behind(held, |it| it.write <= write);
+                self.0.insert_after(held, |it| it.write <= write);
             }
             Some(_) | None => self.0.push_back(held),
         }
@@ -70,7 +70,7 @@ impl HeldMessages {
 
     /// Takes the place of an earlier answer that waits for the same write, if there is one. While a disk hangs, others
     /// go on asking, and only the newest answer to each of them is worth a place.
-    fn replace(&mut self, held: &Held) -> bool {
+    fn replace(&mut self, held: &HeldMessage) -> bool {
         let newest_first = self.0.iter_mut_from_back();
         let mut same_write = newest_first
             .skip_while(|it| it.write > held.write)
@@ -86,7 +86,7 @@ impl HeldMessages {
 
     /// Takes the next message whose write is durable. Of several answers to appends, only the last is sent, because it
     /// covers the others.
-    pub(crate) fn pop_durable(&mut self, durability: &Durability) -> Option<Held> {
+    pub(crate) fn pop_durable(&mut self, durability: &Durability) -> Option<HeldMessage> {
         loop {
             let first = self.0.pop_front_if(|it| durability.is_durable(it.write))?;
             let is_superseded = self.0.front().is_some_and(|next| {

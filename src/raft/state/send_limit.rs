@@ -19,13 +19,13 @@ const STEPS: u8 = 16;
 
 /// Counts the proofs since the member took nothing, up to [`STEPS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Appetite(u8);
+pub(crate) struct SendLimit(u8);
 
-impl Appetite {
+impl SendLimit {
     /// No limit: the member accepts everything, as far as the leader knows.
-    pub(crate) const FULL: Self = Self(STEPS);
+    pub(crate) const UNLIMITED: Self = Self(STEPS);
     /// It took nothing of what it was sent last.
-    pub(crate) const NONE: Self = Self(0);
+    pub(crate) const ONE_ENTRY: Self = Self(0);
 
     /// The bytes that may be under way to the member. A single entry may exceed this.
     pub(crate) fn bytes_max(self) -> u64 {
@@ -48,9 +48,9 @@ mod tests {
 
     #[test]
     fn it_grows_by_proof_from_one_entry_to_no_limit() {
-        let mut appetite = Appetite::NONE;
+        let mut appetite = SendLimit::ONE_ENTRY;
         let mut limits = alloc::vec![];
-        while appetite != Appetite::FULL {
+        while appetite != SendLimit::UNLIMITED {
             limits.push(appetite.bytes_max());
             appetite.grow();
         }

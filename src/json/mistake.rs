@@ -27,7 +27,7 @@ impl Mistake {
     /// `typed` is none of the `known` names of its kind. The reason has the nearest one, or all.
     pub fn unknown<'a>(kind: &str, typed: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
         let known: Vec<&str> = known.into_iter().collect();
-        let typed = cut(typed).to_lowercase();
+        let typed = abbreviate(typed).to_lowercase();
         let distance = |name: &str| strsim::damerau_levenshtein(&typed, &name.to_lowercase());
         let nearest = known.iter().min_by_key(|name| distance(name));
         Self::new(match nearest {
@@ -42,14 +42,14 @@ impl Mistake {
     /// The same mistake, seen from the object that has the value in this field.
     #[must_use]
     pub fn in_field(self, name: &str) -> Self {
-        self.behind(cut(name))
+        self.with_path_prefix(abbreviate(name))
     }
 
     pub(crate) fn in_item(self, index: usize) -> Self {
-        self.behind(format!("[{index}]"))
+        self.with_path_prefix(format!("[{index}]"))
     }
 
-    fn behind(mut self, mut step: String) -> Self {
+    fn with_path_prefix(mut self, mut step: String) -> Self {
         if !self.field.is_empty() && !self.field.starts_with('[') {
             step.push('.');
         }
@@ -59,7 +59,7 @@ impl Mistake {
 }
 
 /// The beginning of a text.
-pub(crate) fn cut(text: &str) -> String {
+pub(crate) fn abbreviate(text: &str) -> String {
     match text.char_indices().nth(QUOTED_CHARACTERS_MAX) {
         Some((end, _)) => format!("{}..", &text[..end]),
         None => text.to_owned(),

@@ -1,13 +1,13 @@
 //! Checks an input against its schema, so that a mistake is told with its field and its cause.
 
-use crate::mistake::{Mistake, cut};
+use crate::mistake::{Mistake, abbreviate};
 use crate::schema::{self, BASE64, BYTES, Definitions, SAFE_MAX, has_type, names};
 use crate::tree::Tree;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Map, Value};
 
-type Read<'a> = Result<Tree<'a>, Mistake>;
+type ReadResult<'a> = Result<Tree<'a>, Mistake>;
 
 /// Parses JSON that is nested at most 127 deep. An empty text is `null`.
 ///
@@ -21,13 +21,19 @@ pub fn parse(text: &[u8]) -> Result<Value, Mistake> {
     serde_json::from_slice(text).map_err(|error| {
         let reason = error.to_string();
         match reason.strip_prefix("recursion limit exceeded") {
-            Some(place) => Mistake::new(format!("the JSON is nested more than 127 deep{place}")),
+            Some(location) => {
+                Mistake::new(format!("the JSON is nested more than 127 deep{location}"))
+            }
             None => Mistake::new(format!("not JSON: {reason}")),
         }
     })
 }
 
-pub(crate) fn read<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> Read<'a> {
+pub(crate) fn read<'a>(
+    definitions: &Definitions,
+    schema: &Value,
+    value: &'a Value,
+) -> ReadResult<'a> {
     let schema = schema::resolve(definitions, schema);
     let some = schema::optional(schema);
     if value.is_null() && (some.is_some() || has_type(schema, "null")) {
@@ -52,7 +58,7 @@ pub(crate) fn read<'a>(definitions: &Definitions, schema: &Value, value: &'a Val
         Value::Number(_) if takes("number") => float(schema, value),
         Value::String(text) if takes("string") => {
             let bounds = (&schema["minLength"], &schema["maxLength"]);
-            demand_count(bounds, "characters", text.chars().count())?;
+            check_count(bounds, "characters", text.chars().count())?;
             Ok(Tree::Text(text))
         }
         Value::Array(items) if takes("array") => list(definitions, schema, items),
@@ -87,14 +93,14 @@ pub(crate) fn read<'a>(definitions: &Definitions, schema: &Value, value: &'a Val
 fn expected(what: &str, value: &Value) -> Mistake {
     let found = match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => value.to_string(),
-        Value::String(text) => format!("the string {:?}", cut(text)),
+        Value::String(text) => format!("the string {:?}", abbreviate(text)),
         Value::Array(_) => "a list".to_owned(),
         Value::Object(_) => "an object".to_owned(),
     };
     Mistake::new(format!("expected {what}, found {found}"))
 }
 
-fn demand_count((least, most): (&Value, &Value), unit: &str, count: usize) -> Result<(), Mistake> {
+fn check_count((least, most): (&Value, &Value), unit: &str, count: usize) -> Result<(), Mistake> {
     let (least, most) = (least.as_u64(), most.as_u64());
     let wanted = match (least, most) {
         (Some(least), _) if Some(least) == most && least != count as u64 => least.to_string(),
@@ -107,10 +113,10 @@ fn demand_count((least, most): (&Value, &Value), unit: &str, count: usize) -> Re
     )))
 }
 
-fn integer<'a>(schema: &Value, value: &Value) -> Read<'a> {
+fn integer<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
     let (least, most) = schema::range(schema);
     let out_of_range = || {
-        let value = cut(&value.to_string());
+        let value = abbreviate(&value.to_string());
         Mistake::new(format!("{value} is out of the range {least} to {most}"))
     };
     let number = value.as_f64().filter(|it| it.fract() == 0.0);
@@ -149,7 +155,7 @@ fn signed<'a>(number: i128) -> Tree<'a> {
     u128::try_from(number).map_or(Tree::Negative(number), Tree::Natural)
 }
 
-fn float<'a>(schema: &Value, value: &Value) -> Read<'a> {
+fn float<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
     let widest = match schema["format"] == "float" {
         true => f32::MAX.into(),
         false => f64::MAX,
@@ -163,7 +169,7 @@ fn float<'a>(schema: &Value, value: &Value) -> Read<'a> {
         .ok_or_else(|| Mistake::new(reason()))
 }
 
-pub(crate) fn bytes<'a>(schema: &Value, value: &'a Value) -> Read<'a> {
+pub(crate) fn bytes<'a>(schema: &Value, value: &'a Value) -> ReadResult<'a> {
     let only = value.as_object().filter(|fields| fields.len() == 1);
     let encoded = only.and_then(|fields| fields.get(BASE64)?.as_str());
     let bytes: std::borrow::Cow<'a, [u8]> = match (value.as_str(), encoded) {
@@ -175,11 +181,11 @@ pub(crate) fn bytes<'a>(schema: &Value, value: &'a Value) -> Read<'a> {
         _ => return Err(expected(r#"bytes: a string, or {"base64": ".."}"#, value)),
     };
     let bounds = (&schema["x-minBytes"], &schema["x-maxBytes"]);
-    demand_count(bounds, "bytes", bytes.len())?;
+    check_count(bounds, "bytes", bytes.len())?;
     Ok(Tree::Bytes(bytes))
 }
 
-fn variant<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> Read<'a> {
+fn variant<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> ReadResult<'a> {
     let variants = schema::variants(schema);
     let names = || variants.iter().map(|(name, _)| *name);
     let only = value.as_object().filter(|fields| fields.len() == 1);
@@ -205,9 +211,9 @@ fn variant<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> R
     }
 }
 
-fn list<'a>(definitions: &Definitions, schema: &Value, items: &'a [Value]) -> Read<'a> {
+fn list<'a>(definitions: &Definitions, schema: &Value, items: &'a [Value]) -> ReadResult<'a> {
     let bounds = (&schema["minItems"], &schema["maxItems"]);
-    demand_count(bounds, "items", items.len())?;
+    check_count(bounds, "items", items.len())?;
     let read = |(index, item)| {
         read(definitions, schema::item(schema, index), item).map_err(|it| it.in_item(index))
     };
@@ -219,7 +225,7 @@ fn object<'a>(
     definitions: &Definitions,
     schema: &Value,
     fields: &'a Map<String, Value>,
-) -> Read<'a> {
+) -> ReadResult<'a> {
     let known = &schema["properties"];
     let pair = |name: &'a str, value: &'a Value| {
         let Some(inner) = known.get(name).or_else(|| schema::values(schema)) else {

@@ -18,7 +18,7 @@ pub struct Written {
 }
 
 /// Writes large integers and bytes in their forms.
-struct Forms<'a> {
+struct JsonFormatter<'a> {
     /// A number that is the key of a map has its quotes already.
     is_in_string: bool,
     has_list: &'a mut bool,
@@ -26,11 +26,11 @@ struct Forms<'a> {
 
 pub(crate) fn write(value: &impl Serialize) -> Result<Written, Mistake> {
     let (mut text, mut has_list) = (Vec::new(), false);
-    let forms = Forms {
+    let formatter = JsonFormatter {
         is_in_string: false,
         has_list: &mut has_list,
     };
-    let written = value.serialize(&mut Serializer::with_formatter(&mut text, forms));
+    let written = value.serialize(&mut Serializer::with_formatter(&mut text, formatter));
     written.map_err(|error| Mistake::new(format!("it has no JSON form: {error}")))?;
     let text = String::from_utf8(text).map_err(Mistake::new)?;
     Ok(Written { text, has_list })
@@ -90,7 +90,7 @@ fn bytes(bytes: &[u8]) -> Value {
     }
 }
 
-impl Forms<'_> {
+impl JsonFormatter<'_> {
     fn integer<W: Write + ?Sized>(
         &self,
         out: &mut W,
@@ -104,7 +104,7 @@ impl Forms<'_> {
     }
 }
 
-impl Formatter for Forms<'_> {
+impl Formatter for JsonFormatter<'_> {
     fn write_u64<W: Write + ?Sized>(&mut self, out: &mut W, number: u64) -> io::Result<()> {
         self.integer(out, number, number.into())
     }

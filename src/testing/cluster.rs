@@ -1,9 +1,9 @@
 //! A cluster that belongs to a test.
 
-use super::node::{ANSWER_TIME, Node};
-use super::place::{self, Place};
-use super::process::{PATIENCE, PAUSE};
+use super::node::{Node, REQUEST_TIMEOUT};
+use super::process::{POLL_INTERVAL, WAIT_TIMEOUT};
 use super::program::Program;
+use super::test_folder::{self, TestFolder};
 use margay_client::operator::{self, Deadline};
 use margay_types::GroupId;
 use margay_wire::admin::{ReplicaRole, StatusRequest};
@@ -16,7 +16,7 @@ use std::path::PathBuf;
 /// What each cluster is called.
 const NAME: &str = "test";
 /// Succeeds once nothing is wrong.
-const WELL: [&str; 2] = ["health", "--wait"];
+const HEALTH_WAIT_ARGUMENTS: [&str; 2] = ["health", "--wait"];
 /// How long a command of an operator may take: the machine may be busy with other tests.
 const TIMEOUT: &str = "60s";
 
@@ -29,7 +29,7 @@ pub struct Cluster {
     nodes: Vec<Node>,
     program: Program,
     // Removed after the nodes have ended: fields are dropped in this order.
-    place: Place,
+    folder: TestFolder,
 }
 
 impl Cluster {
@@ -76,7 +76,7 @@ impl Cluster {
     /// Waits until nothing is wrong: all nodes run, and each group has a leader and all of its members.
     #[track_caller]
     pub fn wait_until_healthy(&self) {
-        self.margay(&WELL);
+        self.margay(&HEALTH_WAIT_ARGUMENTS);
     }
 
     /// Runs a command of `margay` against the cluster, such as `["group", "list"]`, and gives what it prints.
@@ -139,9 +139,9 @@ impl Cluster {
     #[must_use]
     #[track_caller]
     pub fn leader(&self, keyspace: &str) -> usize {
-        let deadline = Deadline::after(PATIENCE);
+        let deadline = Deadline::after(WAIT_TIMEOUT);
         loop {
-            let map = operator::map(&self.addresses(), ANSWER_TIME);
+            let map = operator::map(&self.addresses(), REQUEST_TIMEOUT);
             let known = map.as_ref().ok().map(|map| map.keyspace(keyspace));
             assert!(known != Some(None), "there is no keyspace {keyspace}");
             let group = known.flatten().and_then(|known| known.groups.first());
@@ -149,7 +149,7 @@ impl Cluster {
                 return leader;
             }
             assert!(
-                deadline.pause(PAUSE),
+                deadline.pause(POLL_INTERVAL),
                 "nobody leads the keyspace {keyspace}"
             );
         }
@@ -168,15 +168,15 @@ impl Cluster {
             (1..=NODES_MAX).contains(&usize::from(count)),
             "a cluster has 1 to {NODES_MAX} nodes, not {count}"
         );
-        let parent = place::parent();
-        let place = match Place::make(&parent) {
-            Ok(place) => place,
+        let parent = test_folder::parent();
+        let folder = match TestFolder::make(&parent) {
+            Ok(folder) => folder,
             Err(error) => panic!("no folder in {}: {error}", parent.display()),
         };
         let mut cluster = Self {
             nodes: Vec::new(),
             program,
-            place,
+            folder,
         };
         cluster.format(count);
         cluster.nodes.iter_mut().for_each(Node::spawn);
@@ -192,7 +192,7 @@ impl Cluster {
     fn format(&mut self, count: u16) {
         let mut blank = Vec::new();
         for number in 1..=count {
-            let data = self.place.path().join(format!("blank-{number}"));
+            let data = self.folder.path().join(format!("blank-{number}"));
             let words = ["format", "-o", "json", "--data"].map(OsStr::new);
             let report = self
                 .program
@@ -211,7 +211,7 @@ impl Cluster {
     #[track_caller]
     fn next_node(&self) -> Node {
         let name = format!("n{}", self.nodes.len() + 1);
-        Node::of(self.program.clone(), self.place.path().join(name))
+        Node::of(self.program.clone(), self.folder.path().join(name))
     }
 
     #[track_caller]
@@ -235,7 +235,7 @@ impl Cluster {
             groups_max: 1,
         };
         let leads = |(number, node): (usize, &Node)| {
-            let status = operator::status(&node.address(), &request, ANSWER_TIME).ok()?;
+            let status = operator::status(&node.address(), &request, REQUEST_TIMEOUT).ok()?;
             let replica = status.groups.first().filter(|it| it.group == group)?;
             (replica.role == ReplicaRole::Leader).then_some((replica.term, number))
         };

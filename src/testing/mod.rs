@@ -75,11 +75,11 @@
 mod cluster;
 mod left_over;
 mod node;
-mod place;
 mod port;
 mod process;
 mod program;
 mod starter;
+mod test_folder;
 
 #[doc(inline)]
 pub use crate::testing_server as server;

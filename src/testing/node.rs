@@ -1,7 +1,7 @@
 //! One node: its directory as long as it lives, its process for now.
 
 use super::port::Port;
-use super::process::{self, PATIENCE, PAUSE, Process};
+use super::process::{self, POLL_INTERVAL, Process, WAIT_TIMEOUT};
 use super::program::Program;
 use margay_client::operator::{self, Deadline};
 use margay_types::{GroupId, NodeId};
@@ -17,10 +17,10 @@ use std::thread;
 use std::time::Duration;
 
 /// How long a pause waits for all threads to stop. One that hangs in the kernel never does.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One question to a node.
-pub(super) const ANSWER_TIME: Duration = Duration::from_secs(2);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Replicas in one answer.
 const PAGE_GROUPS: u32 = 1_000;
 /// Lines of a log that a failing test shows.
@@ -170,13 +170,13 @@ impl Node {
     /// Waits until it answers, after [`spawn`](Self::spawn).
     #[track_caller]
     pub fn wait_until_it_answers(&self) {
-        let (deadline, name) = (Deadline::after(PATIENCE), self.name());
-        while let Err(error) = operator::node_info(&self.address, ANSWER_TIME) {
+        let (deadline, name) = (Deadline::after(WAIT_TIMEOUT), self.name());
+        while let Err(error) = operator::node_info(&self.address, REQUEST_TIMEOUT) {
             if let Some(status) = self.process().ended() {
                 panic!("node {name} ended with {status}");
             }
             assert!(
-                deadline.pause(PAUSE),
+                deadline.pause(POLL_INTERVAL),
                 "node {name} does not answer: {error}"
             );
         }
@@ -187,8 +187,8 @@ impl Node {
     pub fn pause(&self) {
         self.process().send(Signal::STOP);
         // The signal reaches one thread, and the others go on until that one gets a processor.
-        let deadline = Deadline::after(STOP_PATIENCE);
-        while self.process().has_running_thread() && deadline.pause(PAUSE) {}
+        let deadline = Deadline::after(STOP_TIMEOUT);
+        while self.process().has_running_thread() && deadline.pause(POLL_INTERVAL) {}
     }
 
     /// Lets it go on after a [`pause`](Self::pause).
@@ -244,7 +244,7 @@ impl Node {
                 from_group,
                 groups_max: PAGE_GROUPS,
             };
-            operator::status(&self.address, &request, ANSWER_TIME).map_err(|it| it.to_string())
+            operator::status(&self.address, &request, REQUEST_TIMEOUT).map_err(|it| it.to_string())
         };
         let mut status = page(GroupId::SYSTEM)?;
         while let Some(from_group) = status.more_from {
@@ -259,7 +259,7 @@ impl Node {
     #[must_use]
     #[track_caller]
     pub fn number(&self) -> NodeId {
-        match operator::node_info(&self.address, PATIENCE).map(|info| info.formation) {
+        match operator::node_info(&self.address, WAIT_TIMEOUT).map(|info| info.formation) {
             Ok(Formation::Member { node, .. }) => node,
             Ok(Formation::Blank) => panic!("node {} belongs to no cluster", self.name()),
             Err(error) => panic!("node {} does not answer: {error}", self.name()),

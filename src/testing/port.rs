@@ -33,7 +33,7 @@ impl Port {
     pub fn draw(count: u16) -> io::Result<Vec<Self>> {
         let mut last = io::Error::other("none was tried");
         for _ in 0..DRAWS_MAX {
-            let first = drawn(count)?;
+            let first = random_first_port(count)?;
             match (first..first + count).map(Self::claim).collect() {
                 Ok(row) => return Ok(row),
                 Err(error) => last = error,
@@ -73,7 +73,7 @@ fn probe(number: u16) -> io::Result<()> {
 }
 
 /// The first of so many ports.
-fn drawn(count: u16) -> io::Result<u16> {
+fn random_first_port(count: u16) -> io::Result<u16> {
     let choices = (PORT_END - PORT_MIN).saturating_sub(count);
     if choices == 0 {
         return Err(io::Error::other("there are not so many ports"));

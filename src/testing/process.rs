@@ -11,9 +11,9 @@ use std::process::{Child, ExitStatus};
 use std::time::Duration;
 
 /// How long anything may take that a healthy node does within a second: the machine may be busy with other tests.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two looks at a process.
-pub(super) const PAUSE: Duration = Duration::from_millis(10);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The bit of a wait status that says that a core was dumped.
 const CORE_DUMPED: i32 = 0x80;
 
@@ -67,13 +67,16 @@ impl Process {
     /// If it has not after a minute.
     #[track_caller]
     pub fn wait(&self) -> ExitStatus {
-        let deadline = Deadline::after(PATIENCE);
+        let deadline = Deadline::after(WAIT_TIMEOUT);
         loop {
             if let Some(status) = self.ended() {
                 return status;
             }
             let log = self.log.display();
-            assert!(deadline.pause(PAUSE), "the process of {log} does not end");
+            assert!(
+                deadline.pause(POLL_INTERVAL),
+                "the process of {log} does not end"
+            );
         }
     }
 

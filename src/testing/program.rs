@@ -15,7 +15,7 @@ const VARIABLE: &str = "BECOME_MARGAY";
 /// Stands between the words of that command line.
 const SEPARATOR: u8 = 0x1f;
 /// Ends what the harness of the tests prints before the server begins.
-const BEGINNING: &str = "\u{2}";
+const START_MARKER: &str = "\u{2}";
 /// What the variables begin with that a server reads.
 const SETTINGS: &[u8] = b"MARGAY_";
 /// What is wrong when the program of the tests did not become a server.
@@ -69,8 +69,8 @@ impl Program {
         }
         let words = arguments.iter().map(|word| word.as_ref().to_string_lossy());
         let words = words.collect::<Vec<_>>().join(" ");
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        panic!("margay {words}\n{}\n{printed}{complaint}", output.status)
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        panic!("margay {words}\n{}\n{printed}{stderr}", output.status)
     }
 
     /// What starts its nodes.
@@ -92,7 +92,7 @@ impl Program {
     fn printed<'a>(&self, all: &'a str) -> Option<&'a str> {
         match self {
             Self::Built(_) => Some(all),
-            Self::OfTests => all.split_once(BEGINNING).map(|(_, own)| own),
+            Self::OfTests => all.split_once(START_MARKER).map(|(_, own)| own),
         }
     }
 }
@@ -104,7 +104,7 @@ pub fn become_server(server: impl FnOnce() -> Server) {
     };
     let mut output = io::stdout();
     // Whoever started this process sees that it is not there.
-    let _ = write!(output, "{BEGINNING}").and_then(|()| output.flush());
+    let _ = write!(output, "{START_MARKER}").and_then(|()| output.flush());
     let words = arguments.as_bytes().split(|byte| *byte == SEPARATOR);
     let words = words.map(|word| OsString::from_vec(word.to_vec()));
     let exit = server().execute(std::iter::once("margay".into()).chain(words));

@@ -42,7 +42,7 @@ impl Failure {
         Self(if let Error::InvalidCertificate(fault) = error {
             format!("the certificate of the other side {}", fault_of(fault))
         } else if let Error::AlertReceived(alert) = error {
-            objection(*alert, own)
+            explain_alert(*alert, own)
         } else if *error == Error::NoCertificatesPresented {
             "the other side has shown no certificate".to_owned()
         } else if *error == Error::InvalidMessage(InvalidMessage::InvalidContentType) {
@@ -77,17 +77,17 @@ pub(crate) fn fault_of(fault: &CertificateError) -> String {
         let name = text.split(['{', '[']).next().unwrap_or_default().trim();
         known.map_or_else(
             || format!("is not valid: {name}"),
-            |(_, words)| (*words).to_owned(),
+            |(_, explanation)| (*explanation).to_owned(),
         )
     }
 }
 
 /// An alert has no details, so this side adds what it knows.
-fn objection(alert: AlertDescription, own: &Certificate) -> String {
+fn explain_alert(alert: AlertDescription, own: &Certificate) -> String {
     use AlertDescription as Alert;
     let refuses = "the other side refuses the certificate of this one";
     if alert == Alert::CertificateExpired {
-        match own.lapse() {
+        match own.validity_fault() {
             Some(lapse) => format!("{refuses}, which {lapse}"),
             None => {
                 format!("{refuses} as expired or not yet valid; check its chain and the clocks")

@@ -195,7 +195,7 @@ impl Certificate {
     }
 
     /// What is wrong with its dates at present, if anything.
-    pub(crate) fn lapse(&self) -> Option<String> {
+    pub(crate) fn validity_fault(&self) -> Option<String> {
         let (now, (from, until)) = (unix_seconds(), self.valid);
         if now < from {
             Some(format!("is not valid before {}", date(from)))

@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 pub struct Chain {
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     /// The dates are checked for this time: a certificate that expires closes no open connection.
-    pub(crate) shown: UnixTime,
+    pub(crate) presented_at: UnixTime,
 }
 
 impl Chain {
@@ -18,7 +18,7 @@ impl Chain {
     pub fn of(connection: &CommonState) -> Self {
         Self {
             certificates: connection.peer_certificates().unwrap_or_default().to_vec(),
-            shown: UnixTime::now(),
+            presented_at: UnixTime::now(),
         }
     }
 

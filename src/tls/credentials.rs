@@ -16,10 +16,10 @@ use rustls::{ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocol
 use std::path::Path;
 use std::sync::Arc;
 
-/// An expiry is told so long before. But at most one part in [`NOTICE_SHARE`] of the certificate's life is left by
+/// An expiry is told so long before. But at most one part in [`NOTICE_DIVISOR`] of the certificate's life is left by
 /// then: one for a day, which is renewed twice a day, is no problem.
 const NOTICE_SECONDS: u64 = 14 * 24 * 3_600;
-const NOTICE_SHARE: u64 = 4;
+const NOTICE_DIVISOR: u64 = 4;
 
 /// What credentials are for. It says how much is checked when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,9 +51,9 @@ pub struct Credentials {
     authorities: Vec<Certificate>,
     pub(crate) client: Arc<ClientConfig>,
     pub(crate) server: Arc<ServerConfig>,
-    open_server: Arc<ServerConfig>,
+    no_client_auth_server: Arc<ServerConfig>,
     /// Like `server`, and it speaks TLS 1.2, too.
-    older_server: Arc<ServerConfig>,
+    tls12_server: Arc<ServerConfig>,
     trust: Trust,
     pub(crate) epoch: u64,
 }
@@ -108,8 +108,8 @@ impl Credentials {
             authorities,
             client: Arc::new(client),
             server: server(Arc::clone(&trust.verifier), &[&TLS13]),
-            open_server: server(WebPkiClientVerifier::no_client_auth(), &[&TLS13]),
-            older_server: server(Arc::clone(&trust.verifier), &[&TLS13, &TLS12]),
+            no_client_auth_server: server(WebPkiClientVerifier::no_client_auth(), &[&TLS13]),
+            tls12_server: server(Arc::clone(&trust.verifier), &[&TLS13, &TLS12]),
             trust,
             epoch: 0,
         })
@@ -150,7 +150,7 @@ impl Credentials {
     pub fn expiry_warning(&self) -> Option<String> {
         let first = self.first_to_expire();
         let (name, date) = (first.name().unwrap_or("an authority"), first.expiry());
-        let notice_seconds = NOTICE_SECONDS.min(first.lifetime_seconds() / NOTICE_SHARE);
+        let notice_seconds = NOTICE_SECONDS.min(first.lifetime_seconds() / NOTICE_DIVISOR);
         match first.expiry_seconds().checked_sub(unix_seconds()) {
             None => Some(format!("the certificate of {name} has expired on {date}")),
             Some(left) if left < notice_seconds => {
@@ -178,20 +178,20 @@ impl Credentials {
     /// Do these authorities vouch for the other side of a connection that earlier ones have let in?
     #[must_use]
     pub fn trusts(&self, chain: &Chain) -> bool {
-        let Some((own, between)) = chain.certificates.split_first() else {
+        let Some((own, intermediates)) = chain.certificates.split_first() else {
             return true;
         };
         let Trust { roots, verifier } = &self.trust;
         let algorithms = provider().signature_verification_algorithms.all;
         verifier
-            .verify_client_cert(own, between, chain.shown)
+            .verify_client_cert(own, intermediates, chain.presented_at)
             .is_ok()
             || ParsedCertificate::try_from(own).is_ok_and(|own| {
                 verify_server_cert_signed_by_trust_anchor(
                     &own,
                     roots,
-                    between,
-                    chain.shown,
+                    intermediates,
+                    chain.presented_at,
                     algorithms,
                 )
                 .is_ok()
@@ -210,19 +210,19 @@ impl Credentials {
     pub fn server(&self, clients: ClientCertificates, protocols: &[&str]) -> Arc<ServerConfig> {
         let server = match clients {
             ClientCertificates::Required => &self.server,
-            ClientCertificates::Ignored => &self.open_server,
+            ClientCertificates::Ignored => &self.no_client_auth_server,
         };
-        speaking(server, protocols)
+        with_alpn(server, protocols)
     }
 
     /// The same with [`ClientCertificates::Required`], also for clients that have only TLS 1.2.
     #[must_use]
     pub fn server_from_tls12(&self, protocols: &[&str]) -> Arc<ServerConfig> {
-        speaking(&self.older_server, protocols)
+        with_alpn(&self.tls12_server, protocols)
     }
 }
 
-fn speaking(server: &ServerConfig, protocols: &[&str]) -> Arc<ServerConfig> {
+fn with_alpn(server: &ServerConfig, protocols: &[&str]) -> Arc<ServerConfig> {
     let mut server = server.clone();
     server.alpn_protocols = protocols.iter().map(|it| it.as_bytes().to_vec()).collect();
     Arc::new(server)
@@ -260,7 +260,7 @@ fn read_chain(
     let key = load(der.clone_key()).or_else(|| {
         chain
             .iter()
-            .find_map(|it| load(keys::completed(secret?, it)?))
+            .find_map(|it| load(keys::with_public_key(secret?, it)?))
     });
     let kinds = "the key must be RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519";
     let also = secret.map_or("", |_| ", and match its certificate");
@@ -293,7 +293,7 @@ fn check(chain: &[Certificate], trust: &Trust, usage: Usage) -> Result<(), Strin
     if usage == Usage::Client {
         return Ok(());
     }
-    own.lapse().map_or(Ok(()), Err)?;
+    own.validity_fault().map_or(Ok(()), Err)?;
     if usage == Usage::Server {
         return Ok(());
     }
@@ -362,13 +362,20 @@ impl Trust {
         Ok(Self { roots, verifier })
     }
 
-    fn verify(&self, own: &Certificate, between: &[CertificateDer<'_>]) -> Result<(), Error> {
+    fn verify(&self, own: &Certificate, intermediates: &[CertificateDer<'_>]) -> Result<(), Error> {
         let (now, algorithms) = (
             UnixTime::now(),
             provider().signature_verification_algorithms,
         );
-        self.verifier.verify_client_cert(own.der(), between, now)?;
+        self.verifier
+            .verify_client_cert(own.der(), intermediates, now)?;
         let own = ParsedCertificate::try_from(own.der())?;
-        verify_server_cert_signed_by_trust_anchor(&own, &self.roots, between, now, algorithms.all)
+        verify_server_cert_signed_by_trust_anchor(
+            &own,
+            &self.roots,
+            intermediates,
+            now,
+            algorithms.all,
+        )
     }
 }

@@ -34,7 +34,7 @@ impl HostRule {
     }
 
     /// Judges the header `Host` of a request.
-    pub fn judge(&self, host: Option<&[u8]>) -> HostVerdict {
+    pub fn evaluate(&self, host: Option<&[u8]>) -> HostVerdict {
         if (!self.refuses && !self.must_warn.load(Relaxed)) || host.is_none_or(is_local) {
             HostVerdict::Serve
         } else if self.refuses {
@@ -74,11 +74,11 @@ mod tests {
         let rule = |refuses| HostRule::new("127.0.0.1:1".parse().unwrap(), false, refuses);
         let (open, strict) = (rule(false), rule(true));
         for host in ["LocalHost:1", "a.localhost", "10.0.0.1:1", "[::1]:1"] {
-            assert_eq!(strict.judge(Some(host.as_bytes())), HostVerdict::Serve);
+            assert_eq!(strict.evaluate(Some(host.as_bytes())), HostVerdict::Serve);
         }
         let foreign = Some(&b"localhost.example:1"[..]);
         assert_eq!(
-            [&open, &open, &strict].map(|it| it.judge(foreign)),
+            [&open, &open, &strict].map(|it| it.evaluate(foreign)),
             [HostVerdict::Warn, HostVerdict::Serve, HostVerdict::Refuse]
         );
     }

@@ -22,7 +22,7 @@ pub struct IssueError(#[from] rcgen::Error);
 
 /// A new certificate.
 #[non_exhaustive]
-pub struct Issued {
+pub struct IssuedCertificate {
     /// What it says.
     pub certificate: Certificate,
     /// The text of its file.
@@ -49,18 +49,21 @@ impl Authority {
     ///
     /// # Errors
     /// If the kernel has no random bytes.
-    pub fn create(cluster: &str, valid: RangeInclusive<u64>) -> Result<(Self, Issued), IssueError> {
+    pub fn create(
+        cluster: &str,
+        valid: RangeInclusive<u64>,
+    ) -> Result<(Self, IssuedCertificate), IssueError> {
         // The time tells it from the one that it replaces.
         let name = format!("Margay authority of {}", date(unix_seconds()));
         let unit = format!("{AUTHORITY_UNIT}{cluster}");
-        let mut wanted = subject(CertificateParams::default(), (&name, &unit), &valid);
-        wanted.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        wanted.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let mut params = subject(CertificateParams::default(), (&name, &unit), &valid);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate()?;
-        let issued = issued(&wanted.self_signed(&key)?, &key);
+        let issued = issued(&params.self_signed(&key)?, &key);
         let authority = Self {
             certificate: issued.certificate.clone(),
-            issuer: Issuer::new(wanted, key),
+            issuer: Issuer::new(params, key),
         };
         Ok((authority, issued))
     }
@@ -81,7 +84,7 @@ impl Authority {
         let other = format!("the key does not match {}", certificate.display());
         let own = all.into_iter().find(has_key);
         let own = own.ok_or_else(|| FileError::new(key, other))?;
-        if let Some(lapse) = own.lapse() {
+        if let Some(lapse) = own.validity_fault() {
             return Err(FileError::new(
                 certificate,
                 format!("the authority {lapse}"),
@@ -115,7 +118,7 @@ impl Authority {
         (cluster, name): (&str, &str),
         hosts: &[String],
         valid: RangeInclusive<u64>,
-    ) -> Result<Issued, IssueError> {
+    ) -> Result<IssuedCertificate, IssueError> {
         let unit = format!("{NODE_UNIT}{cluster}");
         self.sign(subject(
             CertificateParams::new(hosts)?,
@@ -133,41 +136,41 @@ impl Authority {
         name: &str,
         hosts: &[String],
         valid: RangeInclusive<u64>,
-    ) -> Result<Issued, IssueError> {
-        let wanted = CertificateParams::new(hosts)?;
-        self.sign(subject(wanted, (name, "margay-client"), &valid))
+    ) -> Result<IssuedCertificate, IssueError> {
+        let params = CertificateParams::new(hosts)?;
+        self.sign(subject(params, (name, "margay-client"), &valid))
     }
 
-    fn sign(&self, mut wanted: CertificateParams) -> Result<Issued, IssueError> {
-        wanted.is_ca = IsCa::ExplicitNoCa;
-        wanted.use_authority_key_identifier_extension = true;
-        wanted.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        wanted.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if !wanted.subject_alt_names.is_empty() {
+    fn sign(&self, mut params: CertificateParams) -> Result<IssuedCertificate, IssueError> {
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        if !params.subject_alt_names.is_empty() {
             let usage = ExtendedKeyUsagePurpose::ServerAuth;
-            wanted.extended_key_usages.push(usage);
+            params.extended_key_usages.push(usage);
         }
         let key = KeyPair::generate()?;
-        Ok(issued(&wanted.signed_by(&key, &self.issuer)?, &key))
+        Ok(issued(&params.signed_by(&key, &self.issuer)?, &key))
     }
 }
 
 fn subject(
-    mut wanted: CertificateParams,
+    mut params: CertificateParams,
     (name, unit): (&str, &str),
     valid: &RangeInclusive<u64>,
 ) -> CertificateParams {
     let time = |seconds: u64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
-    (wanted.not_before, wanted.not_after) = (time(*valid.start()), time(*valid.end()));
+    (params.not_before, params.not_after) = (time(*valid.start()), time(*valid.end()));
     let mut names = DistinguishedName::new();
     names.push(DnType::OrganizationalUnitName, unit);
     names.push(DnType::CommonName, name);
-    wanted.distinguished_name = names;
-    wanted
+    params.distinguished_name = names;
+    params
 }
 
-fn issued(certificate: &rcgen::Certificate, key: &KeyPair) -> Issued {
-    Issued {
+fn issued(certificate: &rcgen::Certificate, key: &KeyPair) -> IssuedCertificate {
+    IssuedCertificate {
         certificate: Certificate::read(certificate.der().clone()).expect("it was just made"),
         certificate_pem: certificate.pem(),
         key_pem: key.serialize_pem(),

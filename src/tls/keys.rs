@@ -33,21 +33,21 @@ pub(crate) fn curve_secret<'a>(key: &'a PrivateKeyDer<'_>) -> Option<&'a [u8]> {
 
 /// A key of that secret, with the public half from a certificate. Java leaves that half out, and the provider needs it.
 /// The provider also checks that both belong together.
-pub(crate) fn completed(
+pub(crate) fn with_public_key(
     secret: &[u8],
     certificate: &Certificate,
 ) -> Option<PrivateKeyDer<'static>> {
     let (_, parsed) = X509Certificate::from_der(certificate.der()).ok()?;
-    let bits = tagged(
+    let bits = der_value(
         0x03,
         &[&[0], &*parsed.public_key().subject_public_key.data].concat(),
     )?;
-    let key = tagged(0x30, &[secret, &tagged(0xa1, &bits)?].concat())?;
+    let key = der_value(0x30, &[secret, &der_value(0xa1, &bits)?].concat())?;
     Some(PrivateKeyDer::Sec1(key.into()))
 }
 
 /// A short value of DER.
-fn tagged(tag: u8, value: &[u8]) -> Option<Vec<u8>> {
+fn der_value(tag: u8, value: &[u8]) -> Option<Vec<u8>> {
     Some(match u8::try_from(value.len()).ok()? {
         length @ ..0x80 => [&[tag, length], value].concat(),
         length => [&[tag, 0x81, length], value].concat(),

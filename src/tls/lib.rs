@@ -26,7 +26,7 @@ pub use chain::Chain;
 pub use credentials::{ClientCertificates, Credentials, Usage, client_fault};
 pub use files::{FileError, Files};
 pub use hosts::{HostRule, HostVerdict, unmapped};
-pub use store::{Reload, Store};
+pub use store::{ReloadResult, Store};
 pub use stream::{Stream, begins_handshake};
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// What came of a look at the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Reload {
+pub enum ReloadResult {
     /// Nothing is new.
     Unchanged,
     /// New credentials are in use.
@@ -23,13 +23,13 @@ pub struct Store {
     files: Files,
     usage: Usage,
     /// Held while files are read, so nobody who needs the credentials waits for it.
-    reading: Mutex<Reading>,
+    file_state: Mutex<FileState>,
     state: Mutex<(Arc<Credentials>, Option<FileError>)>,
     /// Where others reach this side.
     addresses: Mutex<Vec<String>>,
 }
 
-struct Reading {
+struct FileState {
     in_use: Contents,
     last: Result<Contents, FileError>,
 }
@@ -56,7 +56,7 @@ impl Store {
         Ok(Self {
             files,
             usage,
-            reading: Mutex::new(Reading { in_use, last }),
+            file_state: Mutex::new(FileState { in_use, last }),
             state: Mutex::new((Arc::new(credentials), None)),
             addresses: Mutex::default(),
         })
@@ -85,37 +85,37 @@ impl Store {
     }
 
     /// Reads the files, and uses them if they are fit.
-    pub fn reload(&self) -> Reload {
-        let mut reading = lock(&self.reading);
-        reading.last = self.files.read();
-        self.take(&mut reading)
+    pub fn reload(&self) -> ReloadResult {
+        let mut file_state = lock(&self.file_state);
+        file_state.last = self.files.read();
+        self.apply_last_read(&mut file_state)
     }
 
     /// The same, if they are as at the last look. Otherwise somebody may be writing them.
-    pub fn reload_if_settled(&self) -> Reload {
-        let mut reading = lock(&self.reading);
-        let before = std::mem::replace(&mut reading.last, self.files.read());
-        if before != reading.last {
-            return Reload::Unchanged;
+    pub fn reload_if_settled(&self) -> ReloadResult {
+        let mut file_state = lock(&self.file_state);
+        let before = std::mem::replace(&mut file_state.last, self.files.read());
+        if before != file_state.last {
+            return ReloadResult::Unchanged;
         }
-        self.take(&mut reading)
+        self.apply_last_read(&mut file_state)
     }
 
-    fn take(&self, reading: &mut Reading) -> Reload {
-        if reading.last.as_ref() == Ok(&reading.in_use) {
+    fn apply_last_read(&self, file_state: &mut FileState) -> ReloadResult {
+        if file_state.last.as_ref() == Ok(&file_state.in_use) {
             lock(&self.state).1 = None;
-            return Reload::Unchanged;
+            return ReloadResult::Unchanged;
         }
-        let read = reading.last.clone();
+        let read = file_state.last.clone();
         match read.and_then(|contents| Ok((self.successor(&contents)?, contents))) {
             Ok((credentials, contents)) => {
-                reading.in_use = contents;
+                file_state.in_use = contents;
                 *lock(&self.state) = (Arc::new(credentials), None);
-                Reload::Changed
+                ReloadResult::Changed
             }
             Err(error) => match lock(&self.state).1.replace(error.clone()) {
-                Some(known) if known == error => Reload::Unchanged,
-                Some(_) | None => Reload::Refused(error),
+                Some(known) if known == error => ReloadResult::Unchanged,
+                Some(_) | None => ReloadResult::Refused(error),
             },
         }
     }
@@ -128,10 +128,10 @@ impl Store {
             let reason = format!("the certificate is for cluster {other}, not for {own}");
             return Err(FileError::new(&self.files.certificate, reason));
         }
-        if let Some(loss) = self.loss(old.certificate(), new.certificate()) {
+        if let Some(regression) = self.regression(old.certificate(), new.certificate()) {
             return Err(FileError::new(
                 &self.files.certificate,
-                format!("the certificate {loss}"),
+                format!("the certificate {regression}"),
             ));
         }
         let mut before = old.authorities().iter();
@@ -140,7 +140,7 @@ impl Store {
     }
 
     /// What clients would miss in a renewed certificate, as the rest of a sentence about it.
-    fn loss(&self, old: &Certificate, new: &Certificate) -> Option<String> {
+    fn regression(&self, old: &Certificate, new: &Certificate) -> Option<String> {
         let addresses = lock(&self.addresses).clone();
         let named: Vec<&String> = addresses.iter().filter(|it| old.is_for(it)).collect();
         if let Some(address) = named.iter().find(|it| !new.is_for(it)) {

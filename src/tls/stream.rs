@@ -24,7 +24,7 @@ pub const fn begins_handshake(bytes: &[u8]) -> bool {
 pub struct Stream {
     connection: Connection,
     credentials: Arc<Credentials>,
-    has_heard: bool,
+    has_received: bool,
     began: UnixTime,
 }
 
@@ -60,7 +60,7 @@ impl Stream {
         Ok(Self {
             connection,
             credentials,
-            has_heard: false,
+            has_received: false,
             began: UnixTime::now(),
         })
     }
@@ -70,14 +70,14 @@ impl Stream {
     /// # Errors
     /// The connection is over. [`Self::send`] may still have an alert, which tells the other side why.
     pub fn receive(&mut self, mut bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), Failure> {
-        if !self.has_heard && !matches!(bytes, [] | [HANDSHAKE | ALERT, ..]) {
+        if !self.has_received && !matches!(bytes, [] | [HANDSHAKE | ALERT, ..]) {
             let text = match bytes.first() {
                 Some(b'M') => "the other side answers in plain text: its `security.mode` is off",
                 _ => "the other side speaks neither TLS nor the protocol of Margay",
             };
             return Err(Failure(text.to_owned()));
         }
-        self.has_heard |= !bytes.is_empty();
+        self.has_received |= !bytes.is_empty();
         while !bytes.is_empty() {
             let read = self.connection.read_tls(&mut bytes);
             if read.map_err(|error| Failure(error.to_string()))? == 0 {
@@ -117,8 +117,8 @@ impl Stream {
 
     /// Whether the other side has sent anything of TLS.
     #[must_use]
-    pub const fn has_heard(&self) -> bool {
-        self.has_heard
+    pub const fn has_received(&self) -> bool {
+        self.has_received
     }
 
     /// The credentials that it began with.
@@ -131,7 +131,7 @@ impl Stream {
     #[must_use]
     pub fn is_trusted_by(&self, credentials: &Credentials) -> bool {
         let chain = Chain {
-            shown: self.began,
+            presented_at: self.began,
             ..Chain::of(&self.connection)
         };
         !self.is_handshaking() && credentials.trusts(&chain)

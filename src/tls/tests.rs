@@ -1,6 +1,6 @@
 //! Handshakes in memory, between sides whose files are in a temporary folder.
 
-use crate::issue::{Authority, Issued, valid_for};
+use crate::issue::{Authority, IssuedCertificate, valid_for};
 use crate::*;
 use proptest::prelude::*;
 use std::fs;
@@ -29,7 +29,7 @@ impl Office {
         }
     }
 
-    fn save(&self, name: &str, issued: &Issued) -> Files {
+    fn save(&self, name: &str, issued: &IssuedCertificate) -> Files {
         let [ca, certificate, key] =
             ["ca", "crt", "key"].map(|end| self.folder.path().join(format!("{name}.{end}")));
         fs::write(&ca, &self.pem).unwrap();
@@ -38,14 +38,14 @@ impl Office {
         Files::new(Some(ca), certificate, key)
     }
 
-    fn node(&self, cluster: &str) -> Issued {
+    fn node(&self, cluster: &str) -> IssuedCertificate {
         let hosts = ["n1".to_owned(), "::1".to_owned()];
         self.authority
             .node((cluster, "n1"), &hosts, year())
             .unwrap()
     }
 
-    fn side(&self, issued: &Issued) -> Arc<Credentials> {
+    fn side(&self, issued: &IssuedCertificate) -> Arc<Credentials> {
         Arc::new(Credentials::read(&self.save("side", issued), Usage::Client).unwrap())
     }
 }
@@ -184,17 +184,20 @@ fn a_file_that_is_not_fit_leaves_the_old_credentials_in_use_and_says_why_once() 
     let files = office.save("n1", &good);
     let store = Store::open(files.clone(), Usage::Node).unwrap();
     let is_refused = |cause: &str| {
-        let Reload::Refused(error) = store.reload() else {
+        let ReloadResult::Refused(error) = store.reload() else {
             panic!("{cause}");
         };
         assert!(error.reason.contains(cause), "{cause}: {error}");
         assert_eq!(
             (store.reload(), store.refusal()),
-            (Reload::Unchanged, Some(error))
+            (ReloadResult::Unchanged, Some(error))
         );
         assert_eq!(*store.current().certificate(), good.certificate);
         office.save("n1", &good);
-        assert_eq!((store.reload(), store.refusal()), (Reload::Unchanged, None));
+        assert_eq!(
+            (store.reload(), store.refusal()),
+            (ReloadResult::Unchanged, None)
+        );
     };
     let hosts = ["n1".to_owned()];
     for (issued, cause) in [
@@ -263,7 +266,11 @@ fn two_authorities_work_side_by_side_and_losing_one_begins_an_epoch() {
     let looks = [(); 3].map(|()| store.reload_if_settled());
     assert_eq!(
         looks,
-        [Reload::Unchanged, Reload::Changed, Reload::Unchanged]
+        [
+            ReloadResult::Unchanged,
+            ReloadResult::Changed,
+            ReloadResult::Unchanged
+        ]
     );
     assert!(is_welcome(&old) && is_welcome(&new));
     assert_eq!(store.current().epoch(), 0);
@@ -271,7 +278,7 @@ fn two_authorities_work_side_by_side_and_losing_one_begins_an_epoch() {
     trust(&new.pem);
     assert_eq!(
         (store.reload(), store.current().epoch()),
-        (Reload::Changed, 1)
+        (ReloadResult::Changed, 1)
     );
 }
 
@@ -311,7 +318,7 @@ fn a_server_takes_no_certificate_that_its_clients_would_refuse() {
     let refuses = |hosts: &[&str], words: &str| {
         save(hosts);
         assert!(
-            matches!(store.reload(), Reload::Refused(it) if it.reason.contains(words)),
+            matches!(store.reload(), ReloadResult::Refused(it) if it.reason.contains(words)),
             "{words}"
         );
     };
@@ -320,7 +327,7 @@ fn a_server_takes_no_certificate_that_its_clients_would_refuse() {
     store.keep_hosts_of(vec!["0.0.0.0:1".to_owned(), "10.0.0.1:1".to_owned()]);
     refuses(&["door.example"], "10.0.0.1:1");
     save(&["10.0.0.1"]);
-    assert_eq!(store.reload(), Reload::Changed);
+    assert_eq!(store.reload(), ReloadResult::Changed);
 }
 
 #[test]

@@ -42,25 +42,25 @@ fn in_one_stream(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
     let mut wide = lines
         .iter()
         .fold(u64::from(!before), |sum, line| add(sum, line));
-    if let Some((part, behind)) = rest.split_first_chunk::<32>() {
-        (wide, rest) = (add(wide, part), behind);
+    if let Some((part, remainder)) = rest.split_first_chunk::<32>() {
+        (wide, rest) = (add(wide, part), remainder);
     }
-    if let Some((part, behind)) = rest.split_first_chunk::<16>() {
-        (wide, rest) = (add(wide, part), behind);
+    if let Some((part, remainder)) = rest.split_first_chunk::<16>() {
+        (wide, rest) = (add(wide, part), remainder);
     }
-    if let Some((part, behind)) = rest.split_first_chunk::<8>() {
-        (wide, rest) = (add(wide, part), behind);
+    if let Some((part, remainder)) = rest.split_first_chunk::<8>() {
+        (wide, rest) = (add(wide, part), remainder);
     }
     #[expect(clippy::cast_possible_truncation, reason = "the upper half is zero")]
     let mut sum = wide as u32;
     if rest.is_empty() {
         return !sum;
     }
-    if let Some((part, behind)) = rest.split_first_chunk() {
-        (sum, rest) = (_mm_crc32_u32(sum, u32::from_le_bytes(*part)), behind);
+    if let Some((part, remainder)) = rest.split_first_chunk() {
+        (sum, rest) = (_mm_crc32_u32(sum, u32::from_le_bytes(*part)), remainder);
     }
-    if let Some((part, behind)) = rest.split_first_chunk() {
-        (sum, rest) = (_mm_crc32_u16(sum, u16::from_le_bytes(*part)), behind);
+    if let Some((part, remainder)) = rest.split_first_chunk() {
+        (sum, rest) = (_mm_crc32_u16(sum, u16::from_le_bytes(*part)), remainder);
     }
     !rest.first().map_or(sum, |byte| _mm_crc32_u8(sum, *byte))
 }

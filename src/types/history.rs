@@ -174,8 +174,8 @@ impl History {
     pub fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
         let (count, mut rest) = bytes.split_first()?;
         let mut number = || {
-            let (first, behind) = rest.split_first_chunk()?;
-            rest = behind;
+            let (first, remainder) = rest.split_first_chunk()?;
+            rest = remainder;
             Some(u64::from_le_bytes(*first))
         };
         let recoveries = (0..*count).map(|_| {

@@ -67,11 +67,11 @@ impl Checksums {
         let (mut at, end) = (self.rest_bytes, bytes.len());
         while at < end {
             let frame = bytes.get_mut(at..).unwrap_or_default();
-            let (header, behind) =
+            let (header, remainder) =
                 Header::mut_from_prefix(frame).expect("a header is in one piece");
             debug_assert!(header.flags == U16::ZERO, "a frame leaves once");
             let length = header.length.get() as usize;
-            let covered = behind.get(..covered_bytes(header, length - HEADER_BYTES));
+            let covered = remainder.get(..covered_bytes(header, length - HEADER_BYTES));
             header.body_crc = U32::new(crc32c(covered.expect("a body is in one piece")));
             header.flags = U16::new(HAS_CHECKSUM);
             header.crc ^= FLAG_IN_CHECKSUM;

@@ -126,8 +126,8 @@ pub(crate) fn close(out: &mut [u8], start: usize, kind: AnyKind, request: u64) {
         .len()
         .checked_sub(HEADER_BYTES)
         .expect("the frame has its header");
-    let place = frame.first_chunk_mut().expect("the frame has its header");
-    *place = header(kind, request, body_bytes);
+    let header_bytes = frame.first_chunk_mut().expect("the frame has its header");
+    *header_bytes = header(kind, request, body_bytes);
 }
 
 /// A whole frame, lent from what arrived.

@@ -217,14 +217,14 @@ impl Genesis {
         let (name, mut rest) = text("genesis name", rest, head.name_bytes)?;
         let mut nodes = Vec::new();
         for _ in 0..head.node_count.get() {
-            let (node, behind) = layout::take::<NodeHead>("genesis node", rest)?;
-            let (address, behind) = text("genesis address", behind, node.address_bytes)?;
+            let (node, remainder) = layout::take::<NodeHead>("genesis node", rest)?;
+            let (address, remainder) = text("genesis address", remainder, node.address_bytes)?;
             nodes.push(GenesisNode {
                 incarnation: Incarnation::new(node.incarnation),
                 address,
                 shards: node.shards.get(),
             });
-            rest = behind;
+            rest = remainder;
         }
         layout::end(WHAT, rest)?;
         let genesis = Self { name, rules, nodes };
@@ -322,13 +322,13 @@ fn text<'a>(
     length: U16,
 ) -> Result<(String, &'a [u8]), WireError> {
     let need = usize::from(length.get());
-    let (text, behind) = bytes.split_at_checked(need).ok_or(WireError::Short {
+    let (text, remainder) = bytes.split_at_checked(need).ok_or(WireError::Short {
         what,
         need,
         have: bytes.len(),
     })?;
     let text = core::str::from_utf8(text).map_err(|_| WireError::BadText { what })?;
-    Ok((text.to_owned(), behind))
+    Ok((text.to_owned(), remainder))
 }
 
 fn length(bytes: usize) -> U16 {

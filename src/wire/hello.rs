@@ -214,11 +214,11 @@ impl Hello {
         let layout: &Layout = layout::exactly(WHAT, bytes)?;
         let (stored, computed) = (layout.crc.get(), layout.checksum());
         // A hello whose magic was damaged is not that of a stranger, or of another version.
-        let mended = Layout {
+        let with_our_magic = Layout {
             magic: MAGIC,
             ..*layout
         };
-        if layout.magic != MAGIC && mended.checksum() != stored {
+        if layout.magic != MAGIC && with_our_magic.checksum() != stored {
             let [name @ .., high, low] = layout.magic;
             let version = u16::from_be_bytes([high, low]);
             return Err(match MAGIC.starts_with(&name) {

@@ -23,19 +23,19 @@ pub(crate) fn exactly<'a, T>(what: &'static str, bytes: &'a [u8]) -> Result<&'a 
 where
     T: FromBytes + KnownLayout + Immutable + Unaligned,
 {
-    let (layout, behind) = take::<T>(what, bytes)?;
-    end(what, behind)?;
+    let (layout, remainder) = take::<T>(what, bytes)?;
+    end(what, remainder)?;
     Ok(layout)
 }
 
 /// Demands that nothing is left.
-pub(crate) fn end(what: &'static str, behind: &[u8]) -> Result<(), WireError> {
-    if behind.is_empty() {
+pub(crate) fn end(what: &'static str, remainder: &[u8]) -> Result<(), WireError> {
+    if remainder.is_empty() {
         Ok(())
     } else {
         Err(WireError::Trailing {
             what,
-            bytes: behind.len(),
+            bytes: remainder.len(),
         })
     }
 }

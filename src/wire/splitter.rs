@@ -66,7 +66,7 @@ pub struct FrameError {
 
 /// A header that passed every check.
 #[derive(Clone, Copy)]
-struct Checked<K> {
+struct ValidHeader<K> {
     length: usize,
     kind: K,
     request: u64,
@@ -76,7 +76,7 @@ struct Checked<K> {
     covered_bytes: usize,
 }
 
-impl<K: TryFrom<u16>> Checked<K> {
+impl<K: TryFrom<u16>> ValidHeader<K> {
     #[inline(always)]
     fn new(header: &Header, max: usize) -> Result<Self, FrameFault> {
         let computed = header.checksum();
@@ -125,7 +125,7 @@ impl<K: TryFrom<u16>> Checked<K> {
     }
 }
 
-impl<K: core::fmt::Debug> core::fmt::Debug for Checked<K> {
+impl<K: core::fmt::Debug> core::fmt::Debug for ValidHeader<K> {
     fn fmt(&self, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(formatter, "{:?} of {} bytes", self.kind, self.length)
     }
@@ -137,7 +137,7 @@ pub struct Splitter {
     /// The frame that a piece ended in; shorter than its length.
     partial: Vec<u8>,
     /// The frame that the last piece completed, lent to its taker.
-    whole: Vec<u8>,
+    completed: Vec<u8>,
     frame_bytes_max: usize,
     /// Bytes of the connection before the next frame.
     at: u64,
@@ -157,7 +157,7 @@ impl Splitter {
     pub const fn new(frame_bytes_max: usize) -> Self {
         Self {
             partial: Vec::new(),
-            whole: Vec::new(),
+            completed: Vec::new(),
             frame_bytes_max,
             at: 0,
             broken: false,
@@ -182,9 +182,9 @@ impl Splitter {
     }
 
     fn split_as<'a, K: TryFrom<u16>>(&'a mut self, piece: &'a [u8]) -> Frames<'a, K> {
-        self.whole.clear();
-        if self.whole.capacity() > KEPT_BYTES_MAX {
-            self.whole = Vec::new();
+        self.completed.clear();
+        if self.completed.capacity() > KEPT_BYTES_MAX {
+            self.completed = Vec::new();
         }
         let mut rest = piece;
         let first = if self.partial.is_empty() {
@@ -193,7 +193,7 @@ impl Splitter {
             self.complete(&mut rest)
         };
         Frames {
-            first: first.map(|done| done.map(|checked| (checked, self.whole.as_slice()))),
+            first: first.map(|done| done.map(|checked| (checked, self.completed.as_slice()))),
             rest,
             partial: &mut self.partial,
             frame_bytes_max: self.frame_bytes_max,
@@ -210,20 +210,20 @@ impl Splitter {
 
     /// Gives back memory that is kept for the next frame: on a connection that is silent it would wait for long.
     pub fn shrink(&mut self) {
-        self.whole = Vec::new();
+        self.completed = Vec::new();
         if self.partial.is_empty() {
             self.partial = Vec::new();
         }
     }
 
-    /// Moves bytes from `rest` to the kept frame; when it is whole, it is in `whole`.
+    /// Moves bytes from `rest` to the kept frame; when it is whole, it is in `completed`.
     fn complete<K: TryFrom<u16>>(
         &mut self,
         rest: &mut &[u8],
-    ) -> Option<Result<Checked<K>, FrameError>> {
+    ) -> Option<Result<ValidHeader<K>, FrameError>> {
         fill(&mut self.partial, HEADER_BYTES, rest);
         let (header, _) = Header::ref_from_prefix(&self.partial).ok()?;
-        let checked = match Checked::new(header, self.frame_bytes_max) {
+        let checked = match ValidHeader::new(header, self.frame_bytes_max) {
             Ok(checked) => checked,
             Err(fault) => return Some(Err(FrameError { at: self.at, fault })),
         };
@@ -234,7 +234,7 @@ impl Splitter {
         if self.partial.len() < checked.length {
             return None;
         }
-        core::mem::swap(&mut self.partial, &mut self.whole);
+        core::mem::swap(&mut self.partial, &mut self.completed);
         Some(Ok(checked))
     }
 }
@@ -242,18 +242,18 @@ impl Splitter {
 /// Appends bytes of `rest` until `kept` has `want` of them, or `rest` is used up.
 fn fill(kept: &mut Vec<u8>, want: usize, rest: &mut &[u8]) {
     let missing = want.saturating_sub(kept.len()).min(rest.len());
-    let (taken, behind) = rest.split_at(missing);
+    let (taken, remainder) = rest.split_at(missing);
     kept.extend_from_slice(taken);
-    *rest = behind;
+    *rest = remainder;
 }
 
 /// A frame that began in an earlier piece, with all its bytes.
-type Completed<'a, K> = (Checked<K>, &'a [u8]);
+type CompletedFrame<'a, K> = (ValidHeader<K>, &'a [u8]);
 
 /// The frames of one piece, in order.
 #[derive(Debug)]
 pub struct Frames<'a, K = FrameKind> {
-    first: Option<Result<Completed<'a, K>, FrameError>>,
+    first: Option<Result<CompletedFrame<'a, K>, FrameError>>,
     rest: &'a [u8],
     partial: &'a mut Vec<u8>,
     frame_bytes_max: usize,
@@ -263,18 +263,18 @@ pub struct Frames<'a, K = FrameKind> {
 
 impl<'a, K: TryFrom<u16>> Frames<'a, K> {
     #[inline(always)]
-    fn take_whole(
+    fn take_frame(
         &mut self,
-        checked: Checked<K>,
+        checked: ValidHeader<K>,
         bytes: &'a [u8],
     ) -> Result<Frame<'a, K>, FrameError> {
         let at = *self.at;
         *self.at += checked.length as u64;
         let frame = checked.frame(bytes.get(HEADER_BYTES..).unwrap_or_default());
-        frame.map_err(|fault| self.break_off(FrameError { at, fault }))
+        frame.map_err(|fault| self.fail(FrameError { at, fault }))
     }
 
-    fn break_off(&mut self, error: FrameError) -> FrameError {
+    fn fail(&mut self, error: FrameError) -> FrameError {
         *self.broken = true;
         self.rest = &[];
         self.partial.clear();
@@ -291,8 +291,8 @@ impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
             return None;
         }
         match self.first.take() {
-            Some(Ok((checked, bytes))) => return Some(self.take_whole(checked, bytes)),
-            Some(Err(error)) => return Some(Err(self.break_off(error))),
+            Some(Ok((checked, bytes))) => return Some(self.take_frame(checked, bytes)),
+            Some(Err(error)) => return Some(Err(self.fail(error))),
             None => {}
         }
         let Ok((header, _)) = Header::ref_from_prefix(self.rest) else {
@@ -300,22 +300,22 @@ impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
                 .extend_from_slice(core::mem::take(&mut self.rest));
             return None;
         };
-        let checked = match Checked::new(header, self.frame_bytes_max) {
+        let checked = match ValidHeader::new(header, self.frame_bytes_max) {
             Ok(checked) => checked,
             Err(fault) => {
-                return Some(Err(self.break_off(FrameError {
+                return Some(Err(self.fail(FrameError {
                     at: *self.at,
                     fault,
                 })));
             }
         };
-        let Some((bytes, behind)) = self.rest.split_at_checked(checked.length) else {
+        let Some((bytes, remainder)) = self.rest.split_at_checked(checked.length) else {
             self.partial
                 .extend_from_slice(core::mem::take(&mut self.rest));
             return None;
         };
-        self.rest = behind;
-        Some(self.take_whole(checked, bytes))
+        self.rest = remainder;
+        Some(self.take_frame(checked, bytes))
     }
 }
 

@@ -130,8 +130,8 @@ proptest! {
             if rest.is_empty() {
                 break;
             }
-            let (piece, behind) = rest.split_at((*piece).min(rest.len()));
-            rest = behind;
+            let (piece, remainder) = rest.split_at((*piece).min(rest.len()));
+            rest = remainder;
             for frame in splitter.split(piece) {
                 let frame = frame.expect("a good stream");
                 prop_assert_eq!(frame.request, taken.len() as u64);
@@ -167,7 +167,7 @@ fn a_splitter_that_shrinks_keeps_no_memory_and_loses_nothing() {
     assert_eq!(splitter.split(second).count(), 1);
     splitter.shrink();
     assert_eq!(
-        (splitter.whole.capacity(), splitter.partial.capacity()),
+        (splitter.completed.capacity(), splitter.partial.capacity()),
         (0, 0)
     );
 }

@@ -132,6 +132,6 @@ impl Channel {
 
     /// Whether the node, having ended this connection, is to be tried in plain text.
     pub(crate) const fn may_fall_back(&self) -> bool {
-        self.is_optional && !self.stream.has_heard()
+        self.is_optional && !self.stream.has_received()
     }
 }

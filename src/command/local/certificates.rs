@@ -8,7 +8,7 @@
 use crate::terminal::file_failure;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::Config;
-use margay_tls::issue::{Authority, IssueError, Issued, valid_for};
+use margay_tls::issue::{Authority, IssueError, IssuedCertificate, valid_for};
 use std::fs::{DirBuilder, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -73,7 +73,7 @@ impl CertificateFolder {
     }
 
     /// Makes the folder if it is missing, and an authority in it.
-    pub(crate) fn init(&self, cluster: &str, time: Duration) -> Result<Issued, Failure> {
+    pub(crate) fn init(&self, cluster: &str, time: Duration) -> Result<IssuedCertificate, Failure> {
         let made = DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -91,7 +91,7 @@ impl CertificateFolder {
         name: &str,
         hosts: &[String],
         time: Duration,
-    ) -> Result<Issued, Failure> {
+    ) -> Result<IssuedCertificate, Failure> {
         let [certificate, key] = self.files(AUTHORITY);
         let authority = Authority::read(&certificate, &key).map_err(|error| {
             file_failure(&error).remedy("margay certs init DIR --cluster NAME   makes an authority")
@@ -114,7 +114,7 @@ impl CertificateFolder {
     }
 
     /// Both files are whole before either gets its name, and the key is never readable by others.
-    fn save(&self, name: &str, issued: &Issued) -> Result<(), Failure> {
+    fn save(&self, name: &str, issued: &IssuedCertificate) -> Result<(), Failure> {
         let write = |text: &str, mode: u32| -> io::Result<NamedTempFile> {
             let mut file = NamedTempFile::new_in(&self.0)?;
             file.write_all(text.as_bytes())?;

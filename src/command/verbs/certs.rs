@@ -5,7 +5,7 @@ use crate::terminal::shell_word::quoted;
 use crate::terminal::{Console, Globals, Outcome, file_failure};
 use clap::{Args, Subcommand, value_parser};
 use margay_engine::codes::{Code, Exit, Failure, program};
-use margay_tls::issue::{Authority, Issued};
+use margay_tls::issue::{Authority, IssuedCertificate};
 use margay_tls::{Credentials, Files, Usage, client_fault};
 use serde::Serialize;
 use std::net::IpAddr;
@@ -276,7 +276,7 @@ impl Wanted {
 }
 
 impl Report {
-    fn new(folder: &CertificateFolder, name: &str, issued: &Issued) -> Self {
+    fn new(folder: &CertificateFolder, name: &str, issued: &IssuedCertificate) -> Self {
         let whole = |path: PathBuf| absolute(&path).unwrap_or(path).display().to_string();
         let ([cert, key], [ca, _]) = (
             folder.files(name).map(whole),

@@ -109,7 +109,7 @@ impl Routes {
         let verdict = self
             .hosts
             .get()
-            .map(|it| it.judge(host.map(HeaderValue::as_bytes)));
+            .map(|it| it.evaluate(host.map(HeaderValue::as_bytes)));
         if verdict == Some(HostVerdict::Refuse) {
             return refusal(
                 Cause::Forbidden

@@ -103,7 +103,7 @@ impl Routes {
             head.uri.path(),
             head.headers.get(header::HOST),
         );
-        let verdict = self.hosts.judge(host.map(HeaderValue::as_bytes));
+        let verdict = self.hosts.evaluate(host.map(HeaderValue::as_bytes));
         if verdict == HostVerdict::Refuse {
             return response(
                 StatusCode::FORBIDDEN,

@@ -228,9 +228,9 @@ impl Serialize for Blob {
 
 impl<'a> Deserialize<'a> for Blob {
     fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Whole;
+        struct BlobVisitor;
 
-        impl Visitor<'_> for Whole {
+        impl Visitor<'_> for BlobVisitor {
             type Value = Blob;
 
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -242,7 +242,7 @@ impl<'a> Deserialize<'a> for Blob {
             }
         }
 
-        deserializer.deserialize_bytes(Whole)
+        deserializer.deserialize_bytes(BlobVisitor)
     }
 }
 

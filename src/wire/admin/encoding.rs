@@ -22,8 +22,8 @@ pub fn encode<T: Serialize>(out: &mut Vec<u8>, value: &T) -> Result<(), WireErro
 /// # Errors
 /// `BadBody` when the bytes do not decode, `Trailing` when other bytes follow.
 pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, WireError> {
-    let (value, behind) = take(what, bytes)?;
-    layout::end(what, behind)?;
+    let (value, remainder) = take(what, bytes)?;
+    layout::end(what, remainder)?;
     Ok(value)
 }
 

@@ -30,8 +30,8 @@ impl KeptNodes {
     /// Reads the body of a copy. `None` if it does not decode.
     #[must_use]
     pub fn decode(body: &[u8]) -> Option<Self> {
-        let (kept, behind): (Self, _) = postcard::take_from_bytes(body).ok()?;
-        let moves = postcard::from_bytes(behind).unwrap_or_default();
+        let (kept, remainder): (Self, _) = postcard::take_from_bytes(body).ok()?;
+        let moves = postcard::from_bytes(remainder).unwrap_or_default();
         Some(Self { moves, ..kept })
     }
 

@@ -30,11 +30,11 @@ mod map;
 mod members;
 mod moves;
 mod node;
+mod node_replacement;
 mod node_requests;
 mod node_table;
 mod options;
 pub mod placement;
-mod places;
 mod quorums;
 mod recovery;
 mod requests;
@@ -77,6 +77,7 @@ pub use map::{LeaderHint, Map, MapGroup, MapNode, MapRequest};
 pub use members::{Intent, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 pub use moves::{ConfirmedMove, MoveCounts, MovesConfirm};
 pub use node::{Bootstrap, BootstrapAnswer, Formation, NodeInfo, NodeInfoRequest};
+pub use node_replacement::{NodeReplace, NodeReplaced, Welcome};
 pub use node_requests::{
     AddressesSet, KnownNodes, KnownNodesRequest, NodeChangeAnswer, NodeChangeRequest, NodeChanged,
 };
@@ -84,7 +85,6 @@ pub use node_table::{
     CLUSTER_NODES_MAX, NodeAddress, NodeChange, NodeEnd, NodeRefusal, NodeRow, NodeState, NodeTable,
 };
 pub use options::{GroupOptions, OptionsAnswer, OptionsChange, OptionsRequest};
-pub use places::{NodeReplace, NodeReplaced, Welcome};
 pub use quorums::{JointVoters, QuorumsReport, QuorumsRequest};
 pub use recovery::{LogEnd, RecoverStep, Remains, RemainsState, ReplicaRecover, ReplicaRecovered};
 #[cfg(test)]

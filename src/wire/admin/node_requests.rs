@@ -7,8 +7,8 @@
 //! ```
 
 use super::changes::Move;
+use super::node_replacement::Welcome;
 use super::node_table::{NodeAddress, NodeChange, NodeRefusal, NodeRow, NodeTable};
-use super::places::Welcome;
 use super::upgrade::MachineOffer;
 use margay_types::{ClusterId, Incarnation, Rules};
 use serde::{Deserialize, Serialize};

@@ -168,10 +168,10 @@ impl NodeTable {
     /// Are the rows by number, with a member among them, and no number twice among the members?
     #[must_use]
     pub fn is_well_formed(&self) -> bool {
-        let is_whole =
+        let is_valid_row =
             |row: &NodeRow| row.is_gone() == row.end.is_some() && row.shards <= SHARDS_MAX;
         self.rows.is_sorted_by_key(|row| row.node)
-            && self.rows.iter().all(is_whole)
+            && self.rows.iter().all(is_valid_row)
             && self.members().is_sorted_by(|a, b| a.node < b.node)
             && (1..=CLUSTER_NODES_MAX).contains(&self.members().count())
     }

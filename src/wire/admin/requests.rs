@@ -32,12 +32,12 @@ use super::map::{Map, MapRequest};
 use super::members::{Replacement, ReplicaReplace};
 use super::moves::{MoveCounts, MovesConfirm};
 use super::node::{Bootstrap, BootstrapAnswer, NodeInfo, NodeInfoRequest};
+use super::node_replacement::{NodeReplace, NodeReplaced};
 use super::node_requests::{
     AddressesSet, KnownNodes, KnownNodesRequest, NodeChangeAnswer, NodeChangeRequest,
 };
 use super::node_table::NodeRefusal;
 use super::options::{OptionsAnswer, OptionsRequest};
-use super::places::{NodeReplace, NodeReplaced};
 use super::quorums::{QuorumsReport, QuorumsRequest};
 use super::recovery::{ReplicaRecover, ReplicaRecovered};
 use super::security::{SecurityReport, SecurityRequest};

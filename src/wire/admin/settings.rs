@@ -5,7 +5,7 @@ use margay_types::Rules;
 use serde::{Deserialize, Serialize};
 
 /// The values of the setting `leases`. Each is stored as its place in this list.
-const LEASE_WORDS: &[&str] = &["auto", "on", "off"];
+const LEASE_LABELS: &[&str] = &["auto", "on", "off"];
 
 /// A setting of the cluster. Its value is a time in milliseconds, [`Self::NEVER`], or the place of one of its words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +55,8 @@ impl ClusterSetting {
         name: "leases",
         default_ms: 0,
         least_ms: 0,
-        greatest_ms: LEASE_WORDS.len() as u64 - 1,
-        words: LEASE_WORDS,
+        greatest_ms: LEASE_LABELS.len() as u64 - 1,
+        words: LEASE_LABELS,
         since: Rules::READERS,
         meaning: "bounded reads rely on the leader's clock; auto: not on virtual machines",
     };
@@ -100,8 +100,8 @@ impl ClusterSetting {
     /// The value for one of its words.
     #[must_use]
     pub fn value_of(&self, word: &str) -> Option<u64> {
-        let place = self.words.iter().position(|it| *it == word)?;
-        u64::try_from(place).ok()
+        let position = self.words.iter().position(|it| *it == word)?;
+        u64::try_from(position).ok()
     }
 
     /// Its value among those that are set, if it is one of them.

@@ -74,8 +74,8 @@ impl Slots {
     /// The group that has a slot.
     #[must_use]
     pub fn group(&self, slot: Slot) -> GroupId {
-        let behind = self.0.partition_point(|range| range.first <= slot.0);
-        let range = behind.checked_sub(1).and_then(|at| self.0.get(at));
+        let after = self.0.partition_point(|range| range.first <= slot.0);
+        let range = after.checked_sub(1).and_then(|at| self.0.get(at));
         range.expect("the first range begins with slot 0").group
     }
 

@@ -458,9 +458,9 @@ pub fn keep_alive(body: &[u8]) -> impl Iterator<Item = Result<KeepAliveItem, Wir
 /// # Errors
 /// If the body has another length.
 pub fn close(body: &[u8]) -> Result<Close, WireError> {
-    let (layout, behind) = take::<AttachmentLayout>("close", body)?;
+    let (layout, remainder) = take::<AttachmentLayout>("close", body)?;
     zeros("close", layout.zero.as_bytes())?;
-    end("close", behind)?;
+    end("close", remainder)?;
     Ok(Close {
         attachment: Attachment(layout.attachment.get()),
     })

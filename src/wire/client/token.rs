@@ -109,8 +109,8 @@ impl FromStr for Token {
 fn parse(text: &str) -> Option<Token> {
     let (text, checksum) = text.rsplit_once('-')?;
     let mut parts = text.split('-');
-    let is_whole = checksum == format!("{:08x}", crc32c::crc32c(text.as_bytes()));
-    if !is_whole || parts.next()? != PREFIX {
+    let is_intact = checksum == format!("{:08x}", crc32c::crc32c(text.as_bytes()));
+    if !is_intact || parts.next()? != PREFIX {
         return None;
     }
     let cluster = u128::from_str_radix(parts.next()?, 16).ok()?;

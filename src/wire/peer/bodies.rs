@@ -27,46 +27,48 @@ macro_rules! layouts {
 
 layouts! {
     /// Of both kinds of vote request.
-    VoteAsked(16) { last_index: U64, last_term: U32, transfer: u8, zero: [u8; 3], }
+    VoteRequestBody(16) { last_index: U64, last_term: U32, transfer: u8, zero: [u8; 3], }
     /// Of both kinds of vote.
-    VoteGiven(8) { granted: u8, zero: [u8; 7], }
+    VoteResponseBody(8) { granted: u8, zero: [u8; 7], }
     /// An append that proved something.
-    Accepted(24) { proven: U64, round: U64, honoured: U32, applies: u8, fenced: u8, zero: [u8; 2], }
+    AppendAcceptedBody(24) {
+        proven: U64, round: U64, sticky_ticks: U32, applies: u8, fenced: u8, zero: [u8; 2],
+    }
     /// An append that did not fit.
-    Refused(40) {
-        previous: U64, hint_index: U64, round: U64, hint_term: U32, honoured: U32,
+    AppendRefusedBody(40) {
+        previous: U64, hint_index: U64, round: U64, hint_term: U32, sticky_ticks: U32,
         applies: u8, fenced: u8, zero: [u8; 6],
     }
     /// The leader is alive.
-    Beat(24) { commit_index: U64, stable_index: U64, round: U64, }
+    HeartbeatBody(24) { commit_index: U64, stable_index: U64, round: U64, }
     /// The follower is, too.
-    BeatAnswer(24) {
-        round: U64, proven: U64, honoured: U32, applies: u8, wants_checkpoint: u8, fenced: u8,
+    HeartbeatResponseBody(24) {
+        round: U64, proven: U64, sticky_ticks: U32, applies: u8, wants_checkpoint: u8, fenced: u8,
         zero: u8,
     }
     /// A follower's question.
-    ReadAsked(8) { request: U64, }
+    ReadIndexBody(8) { request: U64, }
     /// The leader's answer.
-    ReadAnswer(24) { request: U64, index: U64, known: u8, zero: [u8; 7], }
+    ReadIndexResponseBody(24) { request: U64, index: U64, known: u8, zero: [u8; 7], }
     /// What is remembered of the receiver.
-    Remembrance(32) {
+    RecollectionBody(32) {
         committed_index: U64, matched_index: U64, committed_term: U32, matched_term: U32,
         answered: U32, zero: [u8; 4],
     }
     /// One entry.
-    Place(16) { index: U64, term: U32, zero: [u8; 4], }
+    PositionBody(16) { index: U64, term: U32, zero: [u8; 4], }
 }
 
-pub(super) fn place(at: Position) -> Place {
-    Place {
+pub(super) fn position_body(at: Position) -> PositionBody {
+    PositionBody {
         index: U64::new(at.index.number()),
         term: U32::new(at.term.number()),
         zero: [0; 4],
     }
 }
 
-pub(super) fn vote_asked(last: Position, transfer: bool) -> VoteAsked {
-    VoteAsked {
+pub(super) fn vote_request_body(last: Position, transfer: bool) -> VoteRequestBody {
+    VoteRequestBody {
         last_index: U64::new(last.index.number()),
         last_term: U32::new(last.term.number()),
         transfer: u8::from(transfer),
@@ -74,53 +76,57 @@ pub(super) fn vote_asked(last: Position, transfer: bool) -> VoteAsked {
     }
 }
 
-pub(super) fn vote_given(granted: bool) -> VoteGiven {
-    VoteGiven {
+pub(super) fn vote_response_body(granted: bool) -> VoteResponseBody {
+    VoteResponseBody {
         granted: u8::from(granted),
         zero: [0; 7],
     }
 }
 
-pub(super) fn accepted(response: &AppendResponse, proven: Index) -> Accepted {
-    Accepted {
+pub(super) fn accepted(response: &AppendResponse, proven: Index) -> AppendAcceptedBody {
+    AppendAcceptedBody {
         proven: U64::new(proven.number()),
         round: U64::new(response.round.0),
-        honoured: U32::new(response.sticky_ticks.number()),
+        sticky_ticks: U32::new(response.sticky_ticks.number()),
         applies: u8::from(response.applies),
         fenced: u8::from(response.fenced),
         zero: [0; 2],
     }
 }
 
-pub(super) fn refused(response: &AppendResponse, previous: Index, hint: Position) -> Refused {
-    Refused {
+pub(super) fn refused(
+    response: &AppendResponse,
+    previous: Index,
+    hint: Position,
+) -> AppendRefusedBody {
+    AppendRefusedBody {
         previous: U64::new(previous.number()),
         hint_index: U64::new(hint.index.number()),
         round: U64::new(response.round.0),
         hint_term: U32::new(hint.term.number()),
-        honoured: U32::new(response.sticky_ticks.number()),
+        sticky_ticks: U32::new(response.sticky_ticks.number()),
         applies: u8::from(response.applies),
         fenced: u8::from(response.fenced),
         zero: [0; 6],
     }
 }
 
-impl From<&Heartbeat> for Beat {
-    fn from(beat: &Heartbeat) -> Self {
+impl From<&Heartbeat> for HeartbeatBody {
+    fn from(heartbeat: &Heartbeat) -> Self {
         Self {
-            commit_index: U64::new(beat.commit_index.number()),
-            stable_index: U64::new(beat.stable_index.number()),
-            round: U64::new(beat.round.0),
+            commit_index: U64::new(heartbeat.commit_index.number()),
+            stable_index: U64::new(heartbeat.stable_index.number()),
+            round: U64::new(heartbeat.round.0),
         }
     }
 }
 
-impl From<&HeartbeatResponse> for BeatAnswer {
+impl From<&HeartbeatResponse> for HeartbeatResponseBody {
     fn from(answer: &HeartbeatResponse) -> Self {
         Self {
             round: U64::new(answer.round.0),
             proven: U64::new(answer.proven.number()),
-            honoured: U32::new(answer.sticky_ticks.number()),
+            sticky_ticks: U32::new(answer.sticky_ticks.number()),
             applies: u8::from(answer.applies),
             wants_checkpoint: u8::from(answer.wants_checkpoint),
             fenced: u8::from(answer.fenced),
@@ -129,7 +135,7 @@ impl From<&HeartbeatResponse> for BeatAnswer {
     }
 }
 
-impl From<&ReadIndexResponse> for ReadAnswer {
+impl From<&ReadIndexResponse> for ReadIndexResponseBody {
     fn from(answer: &ReadIndexResponse) -> Self {
         Self {
             request: U64::new(answer.request),
@@ -140,7 +146,7 @@ impl From<&ReadIndexResponse> for ReadAnswer {
     }
 }
 
-impl From<&MemberPromises> for Remembrance {
+impl From<&MemberPromises> for RecollectionBody {
     fn from(it: &MemberPromises) -> Self {
         Self {
             committed_index: U64::new(it.committed.index.number()),
@@ -153,10 +159,10 @@ impl From<&MemberPromises> for Remembrance {
     }
 }
 
-pub(super) fn read_place(body: &[u8]) -> Result<(Position, &[u8]), WireError> {
-    let (place, behind) = take::<Place>("entry", body)?;
-    zeros("entry", &place.zero)?;
-    Ok((position(place.term, place.index), behind))
+pub(super) fn read_position(body: &[u8]) -> Result<(Position, &[u8]), WireError> {
+    let (layout, remainder) = take::<PositionBody>("entry", body)?;
+    zeros("entry", &layout.zero)?;
+    Ok((position(layout.term, layout.index), remainder))
 }
 
 pub(super) fn position(term: U32, index: U64) -> Position {
@@ -167,7 +173,7 @@ pub(super) fn position(term: U32, index: U64) -> Position {
 }
 
 pub(super) fn read_recollection(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
-    let (it, behind) = take::<Remembrance>("recollection", body)?;
+    let (it, remainder) = take::<RecollectionBody>("recollection", body)?;
     zeros("recollection", &it.zero)?;
     let promises = MemberPromises {
         committed: position(it.committed_term, it.committed_index),
@@ -175,27 +181,31 @@ pub(super) fn read_recollection(term: Term, body: &[u8]) -> Result<(Message, &[u
         answered: Term::new(it.answered.get()),
     };
     let recollection = Recollection { term, promises };
-    Ok((Message::Recollection(recollection), behind))
+    Ok((Message::Recollection(recollection), remainder))
 }
 
-pub(super) fn read_vote_asked(body: &[u8]) -> Result<(Position, bool, &[u8]), WireError> {
-    let (asked, behind) = take::<VoteAsked>("vote request", body)?;
-    zeros("vote request", &asked.zero)?;
+pub(super) fn read_vote_request(body: &[u8]) -> Result<(Position, bool, &[u8]), WireError> {
+    let (request, remainder) = take::<VoteRequestBody>("vote request", body)?;
+    zeros("vote request", &request.zero)?;
     let last = Position {
-        term: Term::new(asked.last_term.get()),
-        index: Index::new(asked.last_index.get()),
+        term: Term::new(request.last_term.get()),
+        index: Index::new(request.last_index.get()),
     };
-    Ok((last, flag("vote request transfer", asked.transfer)?, behind))
+    Ok((
+        last,
+        flag("vote request transfer", request.transfer)?,
+        remainder,
+    ))
 }
 
-pub(super) fn read_vote_given(body: &[u8]) -> Result<(bool, &[u8]), WireError> {
-    let (given, behind) = take::<VoteGiven>("vote", body)?;
-    zeros("vote", &given.zero)?;
-    Ok((flag("vote granted", given.granted)?, behind))
+pub(super) fn read_vote_response(body: &[u8]) -> Result<(bool, &[u8]), WireError> {
+    let (response, remainder) = take::<VoteResponseBody>("vote", body)?;
+    zeros("vote", &response.zero)?;
+    Ok((flag("vote granted", response.granted)?, remainder))
 }
 
 pub(super) fn read_accepted(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
-    let (accepted, behind) = take::<Accepted>("append accepted", body)?;
+    let (accepted, remainder) = take::<AppendAcceptedBody>("append accepted", body)?;
     zeros("append accepted", &accepted.zero)?;
     let response = AppendResponse {
         term,
@@ -203,15 +213,15 @@ pub(super) fn read_accepted(term: Term, body: &[u8]) -> Result<(Message, &[u8]),
             proven: Index::new(accepted.proven.get()),
         },
         round: Round(accepted.round.get()),
-        sticky_ticks: Ticks::new(accepted.honoured.get()),
+        sticky_ticks: Ticks::new(accepted.sticky_ticks.get()),
         applies: flag("append accepted applies", accepted.applies)?,
         fenced: flag("append accepted fenced", accepted.fenced)?,
     };
-    Ok((Message::AppendResponse(response), behind))
+    Ok((Message::AppendResponse(response), remainder))
 }
 
 pub(super) fn read_refused(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
-    let (refused, behind) = take::<Refused>("append refused", body)?;
+    let (refused, remainder) = take::<AppendRefusedBody>("append refused", body)?;
     zeros("append refused", &refused.zero)?;
     let hint = Position {
         term: Term::new(refused.hint_term.get()),
@@ -224,35 +234,35 @@ pub(super) fn read_refused(term: Term, body: &[u8]) -> Result<(Message, &[u8]), 
             hint,
         },
         round: Round(refused.round.get()),
-        sticky_ticks: Ticks::new(refused.honoured.get()),
+        sticky_ticks: Ticks::new(refused.sticky_ticks.get()),
         applies: flag("append refused applies", refused.applies)?,
         fenced: flag("append refused fenced", refused.fenced)?,
     };
-    Ok((Message::AppendResponse(response), behind))
+    Ok((Message::AppendResponse(response), remainder))
 }
 
 pub(super) fn read_heartbeat(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
-    let (beat, behind) = take::<Beat>("heartbeat", body)?;
+    let (layout, remainder) = take::<HeartbeatBody>("heartbeat", body)?;
     let heartbeat = Heartbeat {
         term,
-        commit_index: Index::new(beat.commit_index.get()),
-        stable_index: Index::new(beat.stable_index.get()),
-        round: Round(beat.round.get()),
+        commit_index: Index::new(layout.commit_index.get()),
+        stable_index: Index::new(layout.stable_index.get()),
+        round: Round(layout.round.get()),
     };
-    Ok((Message::Heartbeat(heartbeat), behind))
+    Ok((Message::Heartbeat(heartbeat), remainder))
 }
 
 pub(super) fn read_heartbeat_response(
     term: Term,
     body: &[u8],
 ) -> Result<(Message, &[u8]), WireError> {
-    let (answer, behind) = take::<BeatAnswer>("heartbeat response", body)?;
+    let (answer, remainder) = take::<HeartbeatResponseBody>("heartbeat response", body)?;
     zeros("heartbeat response", &[answer.zero])?;
     let response = HeartbeatResponse {
         term,
         round: Round(answer.round.get()),
         proven: Index::new(answer.proven.get()),
-        sticky_ticks: Ticks::new(answer.honoured.get()),
+        sticky_ticks: Ticks::new(answer.sticky_ticks.get()),
         applies: flag("heartbeat response applies", answer.applies)?,
         wants_checkpoint: flag(
             "heartbeat response wants checkpoint",
@@ -260,14 +270,14 @@ pub(super) fn read_heartbeat_response(
         )?,
         fenced: flag("heartbeat response fenced", answer.fenced)?,
     };
-    Ok((Message::HeartbeatResponse(response), behind))
+    Ok((Message::HeartbeatResponse(response), remainder))
 }
 
 pub(super) fn read_read_index_response(
     term: Term,
     body: &[u8],
 ) -> Result<(Message, &[u8]), WireError> {
-    let (answer, behind) = take::<ReadAnswer>("read index response", body)?;
+    let (answer, remainder) = take::<ReadIndexResponseBody>("read index response", body)?;
     zeros("read index response", &answer.zero)?;
     let known = flag("read index response known", answer.known)?;
     let response = ReadIndexResponse {
@@ -275,5 +285,5 @@ pub(super) fn read_read_index_response(
         request: answer.request.get(),
         index: known.then(|| Index::new(answer.index.get())),
     };
-    Ok((Message::ReadIndexResponse(response), behind))
+    Ok((Message::ReadIndexResponse(response), remainder))
 }

@@ -54,14 +54,14 @@ struct Layout {
 const _: () = assert!(size_of::<Layout>() == 40, "as drawn above");
 
 /// Appends a frame with these words.
-pub fn write_chains(out: &mut Vec<u8>, words: &[ChainWord]) {
+pub fn write_chains(out: &mut Vec<u8>, messages: &[ChainWord]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerChains, 0);
-    for word in words {
+    for message in messages {
         let layout = Layout {
-            envelope: word.envelope.into(),
-            index: word.index.number().into(),
-            chain: word.chain,
-            says: word.says as u8,
+            envelope: message.envelope.into(),
+            index: message.index.number().into(),
+            chain: message.chain,
+            says: message.says as u8,
             zero: [0; 7],
         };
         frame.body().extend_from_slice(layout.as_bytes());
@@ -74,11 +74,11 @@ pub fn write_chains(out: &mut Vec<u8>, words: &[ChainWord]) {
 /// # Errors
 /// When it holds no whole number of them. A word that says what this version does not know is left out.
 pub fn chains(body: &[u8]) -> Result<impl Iterator<Item = ChainWord>, WireError> {
-    let words = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
+    let messages = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
         what: "words about effect chains",
     })?;
-    Ok(words.iter().filter_map(|word| {
-        let says = match word.says {
+    Ok(messages.iter().filter_map(|message| {
+        let says = match message.says {
             1 => ChainSays::Mine,
             2 => ChainSays::NotYours,
             3 => ChainSays::WhatIsYours,
@@ -86,9 +86,9 @@ pub fn chains(body: &[u8]) -> Result<impl Iterator<Item = ChainWord>, WireError>
             _ => return None,
         };
         Some(ChainWord {
-            envelope: word.envelope.into(),
-            index: Index::new(word.index.get()),
-            chain: word.chain,
+            envelope: message.envelope.into(),
+            index: Index::new(message.index.get()),
+            chain: message.chain,
             says,
         })
     }))
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn words_are_read_as_they_were_written() {
-        let word = |number: u16, says| ChainWord {
+        let message = |number: u16, says| ChainWord {
             envelope: Envelope {
                 group: GroupId::new(7),
                 from: ReplicaNumber::new(number),
@@ -112,14 +112,14 @@ mod tests {
             chain: [9; 16],
             says,
         };
-        let words = [
-            word(1, ChainSays::Mine),
-            word(3, ChainSays::NotYours),
-            word(3, ChainSays::WhatIsYours),
-            word(4, ChainSays::Nobodys),
+        let messages = [
+            message(1, ChainSays::Mine),
+            message(3, ChainSays::NotYours),
+            message(3, ChainSays::WhatIsYours),
+            message(4, ChainSays::Nobodys),
         ];
         let mut bytes = Vec::new();
-        write_chains(&mut bytes, &words);
+        write_chains(&mut bytes, &messages);
         let mut splitter = Splitter::default();
         let frame = splitter
             .split(&bytes)
@@ -128,7 +128,7 @@ mod tests {
             .expect("whole");
         assert_eq!(frame.kind, FrameKind::PeerChains);
         let read: Vec<ChainWord> = chains(frame.body).expect("words").collect();
-        assert_eq!(read, words);
+        assert_eq!(read, messages);
         assert!(chains(&frame.body[1..]).is_err());
     }
 }

@@ -28,9 +28,9 @@ pub struct HistoryWord {
 ///
 /// # Errors
 /// `BadBody` when serde refuses a value, which does not happen for these types.
-pub fn write_history(out: &mut Vec<u8>, word: &HistoryWord) -> Result<(), WireError> {
+pub fn write_history(out: &mut Vec<u8>, message: &HistoryWord) -> Result<(), WireError> {
     let mut frame = FrameWriter::begin(out, AnyKind::PeerHistory, 0);
-    encode(frame.body(), word)?;
+    encode(frame.body(), message)?;
     frame.finish();
     Ok(())
 }

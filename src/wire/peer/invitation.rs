@@ -79,9 +79,9 @@ pub fn write_invitation(out: &mut Vec<u8>, invitation: &Invitation<'_>) -> Resul
 /// When it is cut off, or the machine has no name in UTF-8.
 pub fn invitation(body: &[u8]) -> Result<Invitation<'_>, WireError> {
     let bad = || WireError::BadBody { what: WHAT };
-    let (layout, behind) = layout::take::<Layout>(WHAT, body)?;
+    let (layout, remainder) = layout::take::<Layout>(WHAT, body)?;
     let length = usize::try_from(layout.machine_length.get()).map_err(|_| bad())?;
-    let (machine, description) = behind.split_at_checked(length).ok_or_else(bad)?;
+    let (machine, description) = remainder.split_at_checked(length).ok_or_else(bad)?;
     Ok(Invitation {
         envelope: layout.envelope.into(),
         recovery_number: layout.recovery_number.get(),

@@ -61,7 +61,7 @@ struct Layout {
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
-struct Wanted {
+struct EntryIdLayout {
     index: U64,
     checksum: U32,
 }
@@ -86,7 +86,7 @@ pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
         KeptSays::Wants(entries) => {
             for (index, checksum) in entries {
                 let (index, checksum) = (U64::new(index.number()), U32::new(*checksum));
-                let wanted = Wanted { index, checksum };
+                let wanted = EntryIdLayout { index, checksum };
                 frame.body().extend_from_slice(wanted.as_bytes());
             }
         }
@@ -105,16 +105,16 @@ pub fn write_kept(out: &mut Vec<u8>, envelope: Envelope, says: &KeptSays<'_>) {
 /// # Errors
 /// When it is cut off, or says what this version does not know.
 pub fn kept(body: &[u8]) -> Result<(Envelope, KeptSays<'_>), WireError> {
-    let (head, behind) = layout::take::<Layout>(WHAT, body)?;
-    let number = U64::read_from_bytes(behind)
+    let (head, remainder) = layout::take::<Layout>(WHAT, body)?;
+    let number = U64::read_from_bytes(remainder)
         .map(U64::get)
         .map_err(|_| WireError::BadBody { what: WHAT });
-    let says = match (head.says, <[Wanted]>::ref_from_bytes(behind)) {
+    let says = match (head.says, <[EntryIdLayout]>::ref_from_bytes(remainder)) {
         (WANTS, Ok(wanted)) => {
-            let id = |it: &Wanted| (Index::new(it.index.get()), it.checksum.get());
+            let id = |it: &EntryIdLayout| (Index::new(it.index.get()), it.checksum.get());
             KeptSays::Wants(wanted.iter().map(id).collect())
         }
-        (SENDS, _) => KeptSays::Sends(behind),
+        (SENDS, _) => KeptSays::Sends(remainder),
         (REBUILDS, _) => KeptSays::Rebuilds(number?),
         (REPACK_ASKED, _) => KeptSays::Repack(Repack::Asks(number?)),
         (REPACK_ADMITTED, _) => KeptSays::Repack(Repack::Admitted(number?)),

@@ -9,10 +9,11 @@
 //! connection, which cannot happen between versions that agreed on a protocol.
 
 use super::bodies::{
-    Beat, BeatAnswer, ReadAnswer, ReadAsked, Refused, Remembrance, accepted, place, read_accepted,
-    read_heartbeat, read_heartbeat_response, read_place, read_read_index_response,
-    read_recollection, read_refused, read_vote_asked, read_vote_given, refused, vote_asked,
-    vote_given,
+    AppendRefusedBody, HeartbeatBody, HeartbeatResponseBody, ReadIndexBody, ReadIndexResponseBody,
+    RecollectionBody, accepted, position_body, read_accepted, read_heartbeat,
+    read_heartbeat_response, read_position, read_read_index_response, read_recollection,
+    read_refused, read_vote_request, read_vote_response, refused, vote_request_body,
+    vote_response_body,
 };
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -40,7 +41,7 @@ struct Head {
 const _: () = assert!(size_of::<Head>() == 16, "bodies begin at a multiple of 8");
 
 /// Largest message: its head and the largest struct.
-const MESSAGE_BYTES_MAX: usize = size_of::<Head>() + size_of::<Refused>();
+const MESSAGE_BYTES_MAX: usize = size_of::<Head>() + size_of::<AppendRefusedBody>();
 
 /// What an item of the frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +60,7 @@ enum Kind {
     ReadIndexResponse = 11,
     Recall = 12,
     Recollection = 13,
-    Share = 14,
+    LeaderProgress = 14,
     Readmission = 15,
     Contradiction = 16,
 }
@@ -80,7 +81,7 @@ impl Kind {
             11 => Self::ReadIndexResponse,
             12 => Self::Recall,
             13 => Self::Recollection,
-            14 => Self::Share,
+            14 => Self::LeaderProgress,
             15 => Self::Readmission,
             16 => Self::Contradiction,
             _ => {
@@ -141,57 +142,61 @@ impl MessagesWriter {
 fn write(out: &mut Vec<u8>, envelope: Envelope, message: &Message) {
     let mut put = |kind, term, body: &[u8]| put(out, Head::new(envelope, kind, term), body);
     match message {
-        Message::PreVote(asked) => {
+        Message::PreVote(it) => {
             put(
                 Kind::PreVote,
-                asked.term,
-                vote_asked(asked.last, false).as_bytes(),
+                it.term,
+                vote_request_body(it.last, false).as_bytes(),
             );
         }
-        Message::PreVoteResponse(given) => {
+        Message::PreVoteResponse(response) => {
             put(
                 Kind::PreVoteResponse,
-                given.term,
-                vote_given(given.granted).as_bytes(),
+                response.term,
+                vote_response_body(response.granted).as_bytes(),
             );
         }
-        Message::RequestVote(asked) => {
+        Message::RequestVote(it) => {
             put(
                 Kind::RequestVote,
-                asked.term,
-                vote_asked(asked.last, asked.transfer).as_bytes(),
+                it.term,
+                vote_request_body(it.last, it.transfer).as_bytes(),
             );
         }
-        Message::RequestVoteResponse(given) => {
+        Message::RequestVoteResponse(response) => {
             put(
                 Kind::RequestVoteResponse,
-                given.term,
-                vote_given(given.granted).as_bytes(),
+                response.term,
+                vote_response_body(response.granted).as_bytes(),
             );
         }
         Message::AppendResponse(response) => write_append_response(response, &mut put),
-        Message::Heartbeat(beat) => put(Kind::Heartbeat, beat.term, Beat::from(beat).as_bytes()),
+        Message::Heartbeat(heartbeat) => put(
+            Kind::Heartbeat,
+            heartbeat.term,
+            HeartbeatBody::from(heartbeat).as_bytes(),
+        ),
         Message::HeartbeatResponse(answer) => {
             put(
                 Kind::HeartbeatResponse,
                 answer.term,
-                BeatAnswer::from(answer).as_bytes(),
+                HeartbeatResponseBody::from(answer).as_bytes(),
             );
         }
         Message::TimeoutNow(now) => put(Kind::TimeoutNow, now.term, &[]),
-        Message::ReadIndex(asked) => {
-            let request = U64::new(asked.request);
+        Message::ReadIndex(it) => {
+            let request = U64::new(it.request);
             put(
                 Kind::ReadIndex,
-                asked.term,
-                ReadAsked { request }.as_bytes(),
+                it.term,
+                ReadIndexBody { request }.as_bytes(),
             );
         }
         Message::ReadIndexResponse(answer) => {
             put(
                 Kind::ReadIndexResponse,
                 answer.term,
-                ReadAnswer::from(answer).as_bytes(),
+                ReadIndexResponseBody::from(answer).as_bytes(),
             );
         }
         Message::Recall(_)
@@ -218,21 +223,29 @@ fn write_append_response(response: &AppendResponse, put: &mut impl FnMut(Kind, T
 /// The messages by which members find out who forgot something.
 fn write_healing(message: &Message, put: &mut impl FnMut(Kind, Term, &[u8])) {
     match message {
-        Message::Recall(asked) => put(Kind::Recall, asked.term, &[]),
+        Message::Recall(it) => put(Kind::Recall, it.term, &[]),
         Message::Recollection(it) => {
-            let body = Remembrance::from(&it.promises);
+            let body = RecollectionBody::from(&it.promises);
             put(Kind::Recollection, it.term, body.as_bytes());
         }
-        Message::LeaderProgress(it) => put(Kind::Share, it.term, place(it.committed).as_bytes()),
+        Message::LeaderProgress(it) => put(
+            Kind::LeaderProgress,
+            it.term,
+            position_body(it.committed).as_bytes(),
+        ),
         Message::Readmission(it) => {
             let at = Position {
                 term: it.term,
                 index: it.index,
             };
-            put(Kind::Readmission, it.term, place(at).as_bytes());
+            put(Kind::Readmission, it.term, position_body(at).as_bytes());
         }
         Message::Contradiction(it) => {
-            put(Kind::Contradiction, it.term, place(it.committed).as_bytes());
+            put(
+                Kind::Contradiction,
+                it.term,
+                position_body(it.committed).as_bytes(),
+            );
         }
         Message::PreVote(_)
         | Message::PreVoteResponse(_)
@@ -283,7 +296,7 @@ impl Iterator for Messages<'_> {
             return None;
         }
         let read = read(self.rest);
-        self.rest = read.as_ref().map_or(&[], |(_, _, behind)| *behind);
+        self.rest = read.as_ref().map_or(&[], |(_, _, remainder)| *remainder);
         Some(read.map(|(envelope, message, _)| (envelope, message)))
     }
 }
@@ -292,49 +305,49 @@ fn read(bytes: &[u8]) -> Result<(Envelope, Message, &[u8]), WireError> {
     let (head, body) = take::<Head>("message head", bytes)?;
     zeros("message head", &head.zero)?;
     let envelope = head.envelope.into();
-    let (message, behind) = read_body(
+    let (message, remainder) = read_body(
         Kind::from_number(head.kind)?,
         Term::new(head.term.get()),
         body,
     )?;
-    Ok((envelope, message, behind))
+    Ok((envelope, message, remainder))
 }
 
 fn read_body(kind: Kind, term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
     match kind {
         Kind::PreVote => {
-            let (last, transfer, behind) = read_vote_asked(body)?;
+            let (last, transfer, remainder) = read_vote_request(body)?;
             if transfer {
                 return Err(WireError::BadNumber {
                     what: "pre-vote transfer",
                     number: 1,
                 });
             }
-            Ok((Message::PreVote(PreVote { term, last }), behind))
+            Ok((Message::PreVote(PreVote { term, last }), remainder))
         }
         Kind::PreVoteResponse => {
-            let (granted, behind) = read_vote_given(body)?;
+            let (granted, remainder) = read_vote_response(body)?;
             Ok((
                 Message::PreVoteResponse(PreVoteResponse { term, granted }),
-                behind,
+                remainder,
             ))
         }
         Kind::RequestVote => {
-            let (last, transfer, behind) = read_vote_asked(body)?;
+            let (last, transfer, remainder) = read_vote_request(body)?;
             Ok((
                 Message::RequestVote(RequestVote {
                     term,
                     last,
                     transfer,
                 }),
-                behind,
+                remainder,
             ))
         }
         Kind::RequestVoteResponse => {
-            let (granted, behind) = read_vote_given(body)?;
+            let (granted, remainder) = read_vote_response(body)?;
             Ok((
                 Message::RequestVoteResponse(RequestVoteResponse { term, granted }),
-                behind,
+                remainder,
             ))
         }
         Kind::AppendAccepted => read_accepted(term, body),
@@ -343,29 +356,29 @@ fn read_body(kind: Kind, term: Term, body: &[u8]) -> Result<(Message, &[u8]), Wi
         Kind::HeartbeatResponse => read_heartbeat_response(term, body),
         Kind::TimeoutNow => Ok((Message::TimeoutNow(TimeoutNow { term }), body)),
         Kind::ReadIndex => {
-            let (asked, behind) = take::<ReadAsked>("read index", body)?;
-            let request = asked.request.get();
-            Ok((Message::ReadIndex(ReadIndex { term, request }), behind))
+            let (it, remainder) = take::<ReadIndexBody>("read index", body)?;
+            let request = it.request.get();
+            Ok((Message::ReadIndex(ReadIndex { term, request }), remainder))
         }
         Kind::ReadIndexResponse => read_read_index_response(term, body),
         Kind::Recall => Ok((Message::Recall(Recall { term }), body)),
         Kind::Recollection => read_recollection(term, body),
-        Kind::Share => {
-            let (committed, behind) = read_place(body)?;
+        Kind::LeaderProgress => {
+            let (committed, remainder) = read_position(body)?;
             Ok((
                 Message::LeaderProgress(LeaderProgress { term, committed }),
-                behind,
+                remainder,
             ))
         }
         Kind::Readmission => {
-            let (at, behind) = read_place(body)?;
+            let (at, remainder) = read_position(body)?;
             let index = at.index;
-            Ok((Message::Readmission(Readmission { term, index }), behind))
+            Ok((Message::Readmission(Readmission { term, index }), remainder))
         }
         Kind::Contradiction => {
-            let (committed, behind) = read_place(body)?;
+            let (committed, remainder) = read_position(body)?;
             let it = Contradiction { term, committed };
-            Ok((Message::Contradiction(it), behind))
+            Ok((Message::Contradiction(it), remainder))
         }
     }
 }

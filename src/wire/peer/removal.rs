@@ -38,8 +38,8 @@ pub enum RemovalWord {
 ///
 /// # Errors
 /// When it cannot be encoded. Nothing is appended then.
-pub fn write_removal_word(out: &mut Vec<u8>, word: &RemovalWord) -> Result<(), WireError> {
-    super::steps::write_encoded(out, AnyKind::PeerRemovals, word)
+pub fn write_removal_word(out: &mut Vec<u8>, message: &RemovalWord) -> Result<(), WireError> {
+    super::steps::write_encoded(out, AnyKind::PeerRemovals, message)
 }
 
 /// Reads the body of a frame.

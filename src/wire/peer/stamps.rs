@@ -35,13 +35,13 @@ struct Layout {
 const _: () = assert!(size_of::<Layout>() == 16, "as drawn above");
 
 /// Appends a frame with these words. The caller limits their number.
-pub fn write_stamps(out: &mut Vec<u8>, words: &[StampWord]) {
+pub fn write_stamps(out: &mut Vec<u8>, messages: &[StampWord]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerStamps, 0);
-    for word in words {
+    for message in messages {
         let layout = Layout {
-            group: word.group.number().into(),
-            asks: u32::from(word.asks).into(),
-            stamp: word.stamp.number().into(),
+            group: message.group.number().into(),
+            asks: u32::from(message.asks).into(),
+            stamp: message.stamp.number().into(),
         };
         frame.body().extend_from_slice(layout.as_bytes());
     }
@@ -53,13 +53,13 @@ pub fn write_stamps(out: &mut Vec<u8>, words: &[StampWord]) {
 /// # Errors
 /// When it holds no whole number of them.
 pub fn stamps(body: &[u8]) -> Result<impl Iterator<Item = StampWord>, WireError> {
-    let words = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
+    let messages = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
         what: "stamps of groups",
     })?;
-    Ok(words.iter().map(|word| StampWord {
-        group: GroupId::new(word.group.get()),
-        stamp: Stamp::new(word.stamp.get()),
-        asks: word.asks.get() != 0,
+    Ok(messages.iter().map(|message| StampWord {
+        group: GroupId::new(message.group.get()),
+        stamp: Stamp::new(message.stamp.get()),
+        asks: message.asks.get() != 0,
     }))
 }
 
@@ -70,20 +70,20 @@ mod tests {
 
     #[test]
     fn stamps_are_read_as_they_were_written() {
-        let word = |group, asks| StampWord {
+        let message = |group, asks| StampWord {
             group: GroupId::new(group),
             stamp: Stamp::new(u64::from(group) << 40),
             asks,
         };
-        let words = [word(1, true), word(70_000, false)];
+        let messages = [message(1, true), message(70_000, false)];
         let mut bytes = Vec::new();
-        write_stamps(&mut bytes, &words);
+        write_stamps(&mut bytes, &messages);
         let mut splitter = Splitter::default();
         let frame = splitter.split(&bytes).next().expect("a frame");
         let frame = frame.expect("whole");
         assert_eq!(frame.kind, FrameKind::PeerStamps);
         let read: Vec<StampWord> = stamps(frame.body).expect("words").collect();
-        assert_eq!(read, words);
+        assert_eq!(read, messages);
         assert!(stamps(&[0; 17]).is_err());
     }
 }

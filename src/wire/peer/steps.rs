@@ -188,17 +188,17 @@ pub enum StepWord {
 ///
 /// # Errors
 /// When it cannot be encoded. Nothing is appended then.
-pub fn write_step_word(out: &mut Vec<u8>, word: &StepWord) -> Result<(), WireError> {
-    write_encoded(out, AnyKind::PeerSteps, word)
+pub fn write_step_word(out: &mut Vec<u8>, message: &StepWord) -> Result<(), WireError> {
+    write_encoded(out, AnyKind::PeerSteps, message)
 }
 
 pub(super) fn write_encoded(
     out: &mut Vec<u8>,
     kind: AnyKind,
-    word: &impl Serialize,
+    message: &impl Serialize,
 ) -> Result<(), WireError> {
     let mut frame = FrameWriter::begin(out, kind, 0);
-    match encode(frame.body(), word) {
+    match encode(frame.body(), message) {
         Ok(()) => frame.finish(),
         Err(error) => {
             frame.abandon();

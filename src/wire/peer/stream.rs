@@ -95,14 +95,14 @@ const ASK: u8 = 2;
 const CHUNK: u8 = 3;
 
 /// Appends a frame with this word.
-pub fn write_stream(out: &mut Vec<u8>, word: &StreamWord<'_>) {
+pub fn write_stream(out: &mut Vec<u8>, message: &StreamWord<'_>) {
     let mut layout = Layout {
-        envelope: word.envelope.into(),
-        term: word.term.number().into(),
+        envelope: message.envelope.into(),
+        term: message.term.number().into(),
         says: OFFER,
         zero: [0; 3],
-        at_index: word.at.index.number().into(),
-        at_term: word.at.term.number().into(),
+        at_index: message.at.index.number().into(),
+        at_term: message.at.term.number().into(),
         first: U32::ZERO,
         count: U32::ZERO,
         crc: U32::ZERO,
@@ -111,7 +111,7 @@ pub fn write_stream(out: &mut Vec<u8>, word: &StreamWord<'_>) {
         effect_chain: [0; 16],
     };
     let mut chunk: &[u8] = &[];
-    match word.says {
+    match message.says {
         StreamSays::Offer(offer) => {
             layout.count = offer.chunks.into();
             layout.bytes = offer.bytes.into();
@@ -141,7 +141,7 @@ pub fn write_stream(out: &mut Vec<u8>, word: &StreamWord<'_>) {
 /// # Errors
 /// When it is cut off or damaged, or says what this version does not know.
 pub fn stream(body: &[u8]) -> Result<StreamWord<'_>, WireError> {
-    let (head, behind) = layout::take::<Layout>(WHAT, body)?;
+    let (head, remainder) = layout::take::<Layout>(WHAT, body)?;
     let says = match head.says {
         OFFER => StreamSays::Offer(StreamOffer {
             chunks: head.count.get(),
@@ -154,7 +154,7 @@ pub fn stream(body: &[u8]) -> Result<StreamWord<'_>, WireError> {
             count: head.count.get(),
         },
         CHUNK => {
-            let (stored, computed) = (head.crc.get(), crc32c::crc32c(behind));
+            let (stored, computed) = (head.crc.get(), crc32c::crc32c(remainder));
             if stored != computed {
                 return Err(WireError::BadChecksum {
                     what: WHAT,
@@ -164,7 +164,7 @@ pub fn stream(body: &[u8]) -> Result<StreamWord<'_>, WireError> {
             }
             StreamSays::Chunk {
                 number: head.first.get(),
-                bytes: behind,
+                bytes: remainder,
             }
         }
         number => {
@@ -175,7 +175,7 @@ pub fn stream(body: &[u8]) -> Result<StreamWord<'_>, WireError> {
         }
     };
     if head.says != CHUNK {
-        layout::end(WHAT, behind)?;
+        layout::end(WHAT, remainder)?;
     }
     Ok(StreamWord {
         envelope: head.envelope.into(),
@@ -194,7 +194,7 @@ mod tests {
     use crate::splitter::Splitter;
     use margay_types::{GroupId, ReplicaNumber};
 
-    fn word(says: StreamSays<'_>) -> StreamWord<'_> {
+    fn message(says: StreamSays<'_>) -> StreamWord<'_> {
         StreamWord {
             envelope: Envelope {
                 group: GroupId::new(7),
@@ -225,12 +225,12 @@ mod tests {
         };
         for says in [StreamSays::Offer(offer), ask, chunk] {
             let mut bytes = Vec::new();
-            write_stream(&mut bytes, &word(says));
+            write_stream(&mut bytes, &message(says));
             let mut splitter = Splitter::default();
             let frame = splitter.split(&bytes).next().expect("a frame");
             let frame = frame.expect("whole");
             assert_eq!(frame.kind, FrameKind::PeerStream);
-            assert_eq!(stream(frame.body), Ok(word(says)));
+            assert_eq!(stream(frame.body), Ok(message(says)));
             assert!(stream(&frame.body[..70]).is_err(), "cut off");
             let mut damaged = frame.body.to_vec();
             damaged.push(0);

@@ -5,7 +5,7 @@ use crate::harness::{
     Cluster, Node, PATIENCE, demand_hangup, demand_printed, margay, take_turn_alone,
 };
 use margay_client::{ClientError, Options, sync::Client};
-use margay_tls::issue::{Authority, Issued};
+use margay_tls::issue::{Authority, IssuedCertificate};
 use margay_tls::{Credentials, Files, Stream, Usage, unix_seconds};
 use margay_types::{ClusterId, GroupId, ShardId};
 use margay_wire::admin::{MapRequest, read_answer, write_request};
@@ -26,7 +26,7 @@ impl Certs {
             .expect("it works")
     }
 
-    fn save(&self, name: &str, issued: &Issued) {
+    fn save(&self, name: &str, issued: &IssuedCertificate) {
         self.write(&format!("{name}.crt"), &issued.certificate_pem);
         self.write(&format!("{name}.key"), &issued.key_pem);
     }

@@ -9,7 +9,7 @@ use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{CERTIFICATES_PAUSE, EXPIRY_WARNING_PAUSE};
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
-use margay_tls::{Reload, Store};
+use margay_tls::{ReloadResult, Store};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::thread;
@@ -75,7 +75,7 @@ fn look(store: &Store, is_asked: bool) {
         true => store.reload(),
         false => store.reload_if_settled(),
     };
-    if reload == Reload::Unchanged && !is_asked {
+    if reload == ReloadResult::Unchanged && !is_asked {
         return;
     }
     if let Some(error) = store.refusal() {

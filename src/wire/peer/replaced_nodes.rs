@@ -12,9 +12,9 @@ use crate::frame::{FrameKind, FrameWriter};
 ///
 /// # Errors
 /// When they cannot be encoded. Nothing is appended then.
-pub fn write_places(out: &mut Vec<u8>, places: &[Placed]) -> Result<(), WireError> {
+pub fn write_places(out: &mut Vec<u8>, replacements: &[Placed]) -> Result<(), WireError> {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerPlaces, 0);
-    match encode(frame.body(), &places) {
+    match encode(frame.body(), &replacements) {
         Ok(()) => frame.finish(),
         Err(error) => {
             frame.abandon();

@@ -50,15 +50,15 @@ struct Layout {
 const _: () = assert!(size_of::<Layout>() == 24, "as drawn above");
 
 /// Appends a frame with these words; without any it is a beat.
-pub fn write_rest(out: &mut Vec<u8>, words: &[RestWord]) {
+pub fn write_rest(out: &mut Vec<u8>, messages: &[RestWord]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerRest, 0);
-    for word in words {
+    for message in messages {
         let layout = Layout {
-            envelope: word.envelope.into(),
-            term: word.term.number().into(),
-            says: word.says as u8,
+            envelope: message.envelope.into(),
+            term: message.term.number().into(),
+            says: message.says as u8,
             zero: [0; 3],
-            last: word.last.number().into(),
+            last: message.last.number().into(),
         };
         frame.body().extend_from_slice(layout.as_bytes());
     }
@@ -70,19 +70,19 @@ pub fn write_rest(out: &mut Vec<u8>, words: &[RestWord]) {
 /// # Errors
 /// When it holds no whole number of them. A word that says what this version does not know is left out.
 pub fn rest(body: &[u8]) -> Result<impl Iterator<Item = RestWord>, WireError> {
-    let words = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
+    let messages = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
         what: "words about rest",
     })?;
-    Ok(words.iter().filter_map(|word| {
-        let says = match word.says {
+    Ok(messages.iter().filter_map(|message| {
+        let says = match message.says {
             1 => RestSays::Rest,
             2 => RestSays::Wake,
             _ => return None,
         };
         Some(RestWord {
-            envelope: word.envelope.into(),
-            term: Term::new(word.term.get()),
-            last: Index::new(word.last.get()),
+            envelope: message.envelope.into(),
+            term: Term::new(message.term.get()),
+            last: Index::new(message.last.get()),
             says,
         })
     }))
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn words_are_read_as_they_were_written() {
-        let word = |number, says| RestWord {
+        let message = |number, says| RestWord {
             envelope: Envelope {
                 group: GroupId::new(7),
                 from: ReplicaNumber::new(number),
@@ -106,10 +106,10 @@ mod tests {
             last: Index::new(4_096),
             says,
         };
-        let words = [word(1, RestSays::Rest), word(3, RestSays::Wake)];
-        for words in [&words[..], &[]] {
+        let messages = [message(1, RestSays::Rest), message(3, RestSays::Wake)];
+        for messages in [&messages[..], &[]] {
             let mut bytes = Vec::new();
-            write_rest(&mut bytes, words);
+            write_rest(&mut bytes, messages);
             let mut splitter = Splitter::default();
             let frame = splitter
                 .split(&bytes)
@@ -118,7 +118,7 @@ mod tests {
                 .expect("whole");
             assert_eq!(frame.kind, FrameKind::PeerRest);
             let read: Vec<RestWord> = rest(frame.body).expect("words").collect();
-            assert_eq!(read, words);
+            assert_eq!(read, messages);
         }
         assert!(rest(&[0; 25]).is_err());
     }

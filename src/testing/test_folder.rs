@@ -13,12 +13,12 @@ const PROGRAMS: &str = "deps";
 
 /// A folder that is removed when this is dropped, or by a later test if this process is killed.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct TestFolder {
     folder: TempDir,
     _owner: File,
 }
 
-impl Place {
+impl TestFolder {
     /// Makes a folder below `parent`.
     ///
     /// # Errors

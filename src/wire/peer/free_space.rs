@@ -9,9 +9,9 @@ use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};
 
 /// Appends a frame that says whether the sender's log has room for commands.
-pub fn write_room(out: &mut Vec<u8>, has_room: bool) {
+pub fn write_room(out: &mut Vec<u8>, has_space: bool) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerRoom, 0);
-    let body = [u8::from(has_room), 0, 0, 0, 0, 0, 0, 0];
+    let body = [u8::from(has_space), 0, 0, 0, 0, 0, 0, 0];
     frame.body().extend_from_slice(&body);
     frame.finish();
 }
@@ -37,14 +37,14 @@ mod tests {
 
     #[test]
     fn room_is_read_as_it_was_written() {
-        for has_room in [true, false] {
+        for has_space in [true, false] {
             let mut bytes = Vec::new();
-            write_room(&mut bytes, has_room);
+            write_room(&mut bytes, has_space);
             let mut splitter = Splitter::default();
             let frame = splitter.split(&bytes).next().expect("a frame");
             let frame = frame.expect("whole");
             assert_eq!(frame.kind, FrameKind::PeerRoom);
-            assert_eq!(room(frame.body), Ok(has_room));
+            assert_eq!(room(frame.body), Ok(has_space));
         }
         assert!(room(&[]).is_err());
         assert!(room(&[7; 8]).is_err());

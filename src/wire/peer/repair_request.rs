@@ -33,12 +33,12 @@ struct Layout {
 const _: () = assert!(size_of::<Layout>() == 8, "as drawn above");
 
 /// Appends a frame with these pleas.
-pub fn write_pleas(out: &mut Vec<u8>, pleas: &[Plea]) {
+pub fn write_pleas(out: &mut Vec<u8>, requests: &[Plea]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerPleas, 0);
-    for plea in pleas {
+    for request in requests {
         let layout = Layout {
-            group: plea.group.number().into(),
-            replica: plea.replica.map_or(0, ReplicaNumber::number).into(),
+            group: request.group.number().into(),
+            replica: request.replica.map_or(0, ReplicaNumber::number).into(),
             zero: U16::ZERO,
         };
         frame.body().extend_from_slice(layout.as_bytes());
@@ -51,12 +51,12 @@ pub fn write_pleas(out: &mut Vec<u8>, pleas: &[Plea]) {
 /// # Errors
 /// When it holds no whole number of them.
 pub fn pleas(body: &[u8]) -> Result<impl Iterator<Item = Plea>, WireError> {
-    let pleas = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
+    let requests = <[Layout]>::ref_from_bytes(body).map_err(|_| WireError::BadBody {
         what: "pleas for new replicas",
     })?;
-    Ok(pleas.iter().map(|plea| Plea {
-        group: GroupId::new(plea.group.get()),
-        replica: Some(ReplicaNumber::new(plea.replica.get())).filter(|it| it.number() > 0),
+    Ok(requests.iter().map(|request| Plea {
+        group: GroupId::new(request.group.get()),
+        replica: Some(ReplicaNumber::new(request.replica.get())).filter(|it| it.number() > 0),
     }))
 }
 
@@ -67,11 +67,11 @@ mod tests {
 
     #[test]
     fn pleas_are_read_as_they_were_written() {
-        let plea = |group, replica| Plea {
+        let request = |group, replica| Plea {
             group: GroupId::new(group),
             replica,
         };
-        let written = [plea(7, Some(ReplicaNumber::new(3))), plea(0, None)];
+        let written = [request(7, Some(ReplicaNumber::new(3))), request(0, None)];
         let mut bytes = Vec::new();
         write_pleas(&mut bytes, &written);
         let mut splitter = Splitter::default();

@@ -66,6 +66,7 @@ pub use host::registry::{Registry, UnknownMachine};
 pub use host::revoking::ListedSession;
 pub use host::stopped::{StopReason, Stopped};
 pub use host::thawed::ThawedHost;
+pub use interface::callback_scope::{PublishError, TimerError};
 pub use interface::context::{Commit, Context, Place, SessionChange, View};
 pub use interface::fullness::{Cleanup, Fullness, Shortage};
 pub use interface::machine::{
@@ -74,7 +75,6 @@ pub use interface::machine::{
 pub use interface::operations::{
     Call, Command, Frozen, OPERATION_ID_RESERVED, Operations, Query, SKIP, Thawed, Unfit,
 };
-pub use interface::surroundings::{PublishError, TimerError};
 pub use interface::timers::TimerKey;
 pub use interface::upcoming::{NextCommand, Upcoming};
 pub use kept::entry::{KeepingEntry, Live};

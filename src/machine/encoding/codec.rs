@@ -93,11 +93,11 @@ mod through_serde {
     use postcard::ser_flavors::Flavor;
 
     /// Bytes gather up to this size before a sink gets them.
-    const GATHERED_BYTES: usize = 4096;
+    const BUFFER_BYTES: usize = 4096;
 
-    struct Append<'a>(&'a mut Vec<u8>);
+    struct AppendFlavor<'a>(&'a mut Vec<u8>);
 
-    impl Flavor for Append<'_> {
+    impl Flavor for AppendFlavor<'_> {
         type Output = ();
 
         #[inline]
@@ -117,23 +117,23 @@ mod through_serde {
         }
     }
 
-    struct Gather<'a> {
+    struct SinkFlavor<'a> {
         sink: &'a mut dyn Sink,
-        gathered: Vec<u8>,
+        buffer: Vec<u8>,
     }
 
-    impl Flavor for Gather<'_> {
+    impl Flavor for SinkFlavor<'_> {
         type Output = ();
 
         fn try_extend(&mut self, data: &[u8]) -> postcard::Result<()> {
-            if self.gathered.len() + data.len() > GATHERED_BYTES {
-                self.sink.put(&self.gathered);
-                self.gathered.clear();
+            if self.buffer.len() + data.len() > BUFFER_BYTES {
+                self.sink.put(&self.buffer);
+                self.buffer.clear();
             }
-            if data.len() > GATHERED_BYTES {
+            if data.len() > BUFFER_BYTES {
                 self.sink.put(data);
             } else {
-                self.gathered.extend_from_slice(data);
+                self.buffer.extend_from_slice(data);
             }
             Ok(())
         }
@@ -143,18 +143,18 @@ mod through_serde {
         }
 
         fn finalize(self) -> postcard::Result<()> {
-            self.sink.put(&self.gathered);
+            self.sink.put(&self.buffer);
             Ok(())
         }
     }
 
     /// Lends what a type borrows from an arena, and all else from the piece at hand.
-    struct Pieces<'de> {
+    struct StreamFlavor<'de> {
         stream: &'de mut Stream,
-        place: &'de Arena,
+        arena: &'de Arena,
     }
 
-    impl<'de> de_flavors::Flavor<'de> for Pieces<'de> {
+    impl<'de> de_flavors::Flavor<'de> for StreamFlavor<'de> {
         type Remainder = ();
         type Source = ();
 
@@ -166,8 +166,8 @@ mod through_serde {
 
         fn try_take_n(&mut self, count: usize) -> postcard::Result<&'de [u8]> {
             let bytes = self.try_take_n_temp(count)?.to_vec();
-            let (kept, next) = self.place.keep(bytes);
-            self.place = next;
+            let (kept, next) = self.arena.keep(bytes);
+            self.arena = next;
             Ok(kept)
         }
 
@@ -193,7 +193,7 @@ mod through_serde {
     const NESTING_STACK_BYTES_MAX: usize = 512 << 10;
 
     /// Gives no bytes beyond that. Each level of a recursive type begins with a byte: a variant, a length or an option.
-    struct Shallow<'de> {
+    struct DepthLimitFlavor<'de> {
         bytes: de_flavors::Slice<'de>,
         stack_top: usize,
     }
@@ -203,7 +203,7 @@ mod through_serde {
         core::ptr::from_ref(core::hint::black_box(&here)).addr()
     }
 
-    impl<'de> de_flavors::Flavor<'de> for Shallow<'de> {
+    impl<'de> de_flavors::Flavor<'de> for DepthLimitFlavor<'de> {
         type Remainder = ();
         type Source = ();
 
@@ -228,12 +228,12 @@ mod through_serde {
 
     impl<T: serde::Serialize> Encode for T {
         fn encode(&self, out: &mut Vec<u8>) {
-            postcard::serialize_with_flavor(self, Append(out)).expect(FAILED);
+            postcard::serialize_with_flavor(self, AppendFlavor(out)).expect(FAILED);
         }
 
         fn encode_to(&self, sink: &mut dyn Sink) {
-            let gathered = Vec::with_capacity(GATHERED_BYTES);
-            postcard::serialize_with_flavor(self, Gather { sink, gathered }).expect(FAILED);
+            let buffer = Vec::with_capacity(BUFFER_BYTES);
+            postcard::serialize_with_flavor(self, SinkFlavor { sink, buffer }).expect(FAILED);
             // Such bytes may read back as another state. This comes last: a sink may give up early on a large one.
             if trial::run(|| self.retrace(&mut Trace::allowing_short_end())).is_err()
                 && let Err(flaw) = self.retrace(&mut Trace::default())
@@ -257,10 +257,7 @@ mod through_serde {
         }
 
         fn decode_from(stream: &'a mut Stream, arena: &'a Arena) -> Result<Self, DecodeError> {
-            let pieces = Pieces {
-                stream,
-                place: arena,
-            };
+            let pieces = StreamFlavor { stream, arena };
             let mut deserializer = postcard::Deserializer::from_flavor(pieces);
             let value = T::deserialize(&mut deserializer).map_err(|_| DecodeError)?;
             deserializer.finalize().map_err(|_| DecodeError)?;
@@ -272,11 +269,11 @@ mod through_serde {
         }
 
         fn is_shallow(bytes: &'a [u8]) -> bool {
-            let shallow = Shallow {
+            let flavor = DepthLimitFlavor {
                 bytes: de_flavors::Slice::new(bytes),
                 stack_top: stack_address(),
             };
-            T::deserialize(&mut postcard::Deserializer::from_flavor(shallow)).is_ok()
+            T::deserialize(&mut postcard::Deserializer::from_flavor(flavor)).is_ok()
         }
     }
 }

@@ -34,9 +34,9 @@ impl Sink for Vec<u8> {
 
 /// Counts what it is given.
 #[derive(Default)]
-pub(crate) struct Count(pub(crate) u64);
+pub(crate) struct CountingSink(pub(crate) u64);
 
-impl Sink for Count {
+impl Sink for CountingSink {
     fn put(&mut self, bytes: &[u8]) {
         self.0 += bytes.len() as u64;
     }
@@ -192,9 +192,9 @@ impl Stream {
 
 /// Keeps bytes alive while a value that borrows from them is read. Each link keeps one piece and refers to the next.
 #[derive(Default)]
-pub struct Arena(OnceCell<Box<Kept>>);
+pub struct Arena(OnceCell<Box<ArenaNode>>);
 
-struct Kept {
+struct ArenaNode {
     bytes: Vec<u8>,
     next: Arena,
 }
@@ -207,7 +207,7 @@ impl Arena {
     pub fn keep(&self, bytes: Vec<u8>) -> (&[u8], &Self) {
         assert!(self.0.get().is_none(), "a place is taken twice");
         let next = Self::default();
-        let kept = self.0.get_or_init(|| Box::new(Kept { bytes, next }));
+        let kept = self.0.get_or_init(|| Box::new(ArenaNode { bytes, next }));
         (&kept.bytes, &kept.next)
     }
 }

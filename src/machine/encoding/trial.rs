@@ -5,7 +5,7 @@
 //! drop each entry as soon as it was read, so that a large state is not in memory twice.
 
 #[cfg(feature = "std")]
-pub(crate) use flag::{is_under_way, run};
+pub(crate) use flag::{is_active, run};
 
 #[cfg(feature = "std")]
 mod flag {
@@ -14,34 +14,34 @@ mod flag {
     use std::cell::Cell;
 
     std::thread_local! {
-        static IS_UNDER_WAY: Cell<bool> = const { Cell::new(false) };
+        static IS_ACTIVE: Cell<bool> = const { Cell::new(false) };
     }
 
     /// Takes the flag down, also when a decoder panics.
-    struct Flag;
+    struct TrialGuard;
 
-    impl Drop for Flag {
+    impl Drop for TrialGuard {
         fn drop(&mut self) {
-            IS_UNDER_WAY.set(false);
+            IS_ACTIVE.set(false);
         }
     }
 
     /// Does this thread decode only to see that it can?
-    pub(crate) fn is_under_way() -> bool {
-        IS_UNDER_WAY.get()
+    pub(crate) fn is_active() -> bool {
+        IS_ACTIVE.get()
     }
 
     /// Decodes without keeping.
     pub(crate) fn run<T>(decode: impl FnOnce() -> T) -> T {
-        IS_UNDER_WAY.set(true);
-        let _flag = Flag;
+        IS_ACTIVE.set(true);
+        let _guard = TrialGuard;
         decode()
     }
 }
 
 /// Without `std` there are no threads, so no check runs beside the machine.
 #[cfg(not(feature = "std"))]
-pub(crate) const fn is_under_way() -> bool {
+pub(crate) const fn is_active() -> bool {
     false
 }
 

@@ -79,29 +79,29 @@ impl OutputLimit {
 /// The layout of the fields before the outputs.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
-struct Head {
+struct SettingsHeader {
     limits: LimitsLayout,
     rules: U16,
     outputs: U16,
     machine_version: U32,
 }
 
-const _: () = assert!(size_of::<Head>() == 40, "decided layout");
+const _: () = assert!(size_of::<SettingsHeader>() == 40, "decided layout");
 const _: () = assert!(size_of::<OutputLimit>() == 8, "decided layout");
 
 impl<'a> Settings<'a> {
     /// Reads settings; `None` when the bytes are none, or make no sense.
     #[must_use]
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (head, rest) = Head::ref_from_prefix(bytes).ok()?;
+        let (head, rest) = SettingsHeader::ref_from_prefix(bytes).ok()?;
         let outputs = usize::from(head.outputs.get());
         let (outputs, options) = <[OutputLimit]>::ref_from_prefix_with_elems(rest, outputs).ok()?;
         let (listed, shaped) = split_off_shape(outputs);
         let are_sorted = listed.is_sorted_by(|a, b| a.operation() < b.operation());
-        let is_whole = shaped
+        let is_complete = shaped
             .split_first()
-            .is_none_or(|(size, words)| size.bytes_max() <= size_of_val(words));
-        let are_legal = is_whole && listed.iter().all(|output| output.zero == U16::ZERO);
+            .is_none_or(|(size, chunks)| size.bytes_max() <= size_of_val(chunks));
+        let are_legal = is_complete && listed.iter().all(|output| output.zero == U16::ZERO);
         (are_sorted && are_legal).then_some(())?;
         Some(Self {
             rules: Rules::new(head.rules.get()),
@@ -163,8 +163,8 @@ impl<'a> Settings<'a> {
 
     /// The shape of the machine's types, if these settings have one.
     pub(crate) fn shape(&self) -> Option<&'a [u8]> {
-        let (size, words) = split_off_shape(self.outputs).1.split_first()?;
-        words.as_bytes().get(..size.bytes_max())
+        let (size, chunks) = split_off_shape(self.outputs).1.split_first()?;
+        chunks.as_bytes().get(..size.bytes_max())
     }
 
     /// The bytes of the same settings with this shape, or with none.
@@ -172,9 +172,9 @@ impl<'a> Settings<'a> {
         let mut outputs = split_off_shape(self.outputs).0.to_vec();
         outputs.extend(shape.map(|it| OutputLimit::new(SHAPE, it.len())));
         for piece in shape.unwrap_or_default().chunks(size_of::<OutputLimit>()) {
-            let mut word = OutputLimit::new_zeroed();
-            word.as_mut_bytes()[..piece.len()].copy_from_slice(piece);
-            outputs.push(word);
+            let mut chunk = OutputLimit::new_zeroed();
+            chunk.as_mut_bytes()[..piece.len()].copy_from_slice(piece);
+            outputs.push(chunk);
         }
         Settings {
             outputs: &outputs,
@@ -185,7 +185,7 @@ impl<'a> Settings<'a> {
 
     fn write(&self) -> Vec<u8> {
         let outputs = u16::try_from(self.outputs.len()).expect("commands and shapes have limits");
-        let head = Head {
+        let head = SettingsHeader {
             limits: self.limits.into(),
             rules: self.rules.number().into(),
             outputs: outputs.into(),

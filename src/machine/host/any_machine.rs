@@ -3,12 +3,12 @@
 use crate::encoding::codec::Decode;
 use crate::encoding::digest::Digest;
 use crate::encoding::pieces::DecodeError;
+use crate::interface::callback_scope::CallbackScope;
 use crate::interface::context::{Context, SessionChange, View};
 use crate::interface::fullness::{Fullness, Shortage};
 use crate::interface::gauges::Gauges;
 use crate::interface::machine::Machine;
 use crate::interface::operations::{Call, Frozen, Operations, Unfit};
-use crate::interface::surroundings::Surroundings;
 use crate::interface::timers::TimerKey;
 use crate::interface::upcoming::{NextCommand, Upcoming};
 use crate::kept::entry::Live;
@@ -22,13 +22,13 @@ pub(crate) trait AnyMachine: core::any::Any {
     fn apply(
         &mut self,
         call: Call<'_>,
-        around: Surroundings<'_>,
+        scope: CallbackScope<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Unfit>;
     fn apply_kept(
         &mut self,
         call: (Call<'_>, Keep<'_>),
-        around: Surroundings<'_>,
+        scope: CallbackScope<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Unfit>;
     fn reinstate<'a>(
@@ -37,8 +37,8 @@ pub(crate) trait AnyMachine: core::any::Any {
         live: Live<'a, &'a [u8]>,
         keep: Keep<'_>,
     ) -> Result<(), Unfit>;
-    fn on_session(&mut self, session: SessionId, change: SessionChange, around: Surroundings<'_>);
-    fn on_timer(&mut self, key: TimerKey, around: Surroundings<'_>);
+    fn on_session(&mut self, session: SessionId, change: SessionChange, scope: CallbackScope<'_>);
+    fn on_timer(&mut self, key: TimerKey, scope: CallbackScope<'_>);
     fn answer(
         &self,
         operation: OperationId,
@@ -52,8 +52,8 @@ pub(crate) trait AnyMachine: core::any::Any {
     fn cleanup(&self) -> Option<(OperationId, Vec<u8>)>;
     fn gauges(&self, gauges: &mut Gauges);
     fn look_ahead(&self, next: NextCommand<'_>);
-    fn raise(self: Box<Self>, version: u32, options: &[u8]) -> Made;
-    fn alter(self: Box<Self>, version: u32, options: &[u8]) -> Made;
+    fn raise(self: Box<Self>, version: u32, options: &[u8]) -> MachineResult;
+    fn alter(self: Box<Self>, version: u32, options: &[u8]) -> MachineResult;
     fn needs_room(&self, operation: OperationId, bytes: &[u8], shortage: Shortage) -> bool;
     fn growth_bytes(&self, operation: OperationId, bytes: &[u8]) -> Result<usize, Unfit>;
 }
@@ -62,19 +62,19 @@ impl<M: Operations> AnyMachine for M {
     fn apply(
         &mut self,
         call: Call<'_>,
-        around: Surroundings<'_>,
+        scope: CallbackScope<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Unfit> {
-        self.apply_operation(call, &mut Context::new(around), out)
+        self.apply_operation(call, &mut Context::new(scope), out)
     }
 
     fn apply_kept(
         &mut self,
         call: (Call<'_>, Keep<'_>),
-        around: Surroundings<'_>,
+        scope: CallbackScope<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Unfit> {
-        self.apply_kept_operation(call, &mut Context::new(around), out)
+        self.apply_kept_operation(call, &mut Context::new(scope), out)
     }
 
     fn reinstate<'a>(
@@ -86,12 +86,12 @@ impl<M: Operations> AnyMachine for M {
         self.reinstate_operation(operation, live, keep)
     }
 
-    fn on_session(&mut self, session: SessionId, change: SessionChange, around: Surroundings<'_>) {
-        Machine::on_session(self, session, change, &mut Context::new(around));
+    fn on_session(&mut self, session: SessionId, change: SessionChange, scope: CallbackScope<'_>) {
+        Machine::on_session(self, session, change, &mut Context::new(scope));
     }
 
-    fn on_timer(&mut self, key: TimerKey, around: Surroundings<'_>) {
-        Machine::on_timer(self, key, &mut Context::new(around));
+    fn on_timer(&mut self, key: TimerKey, scope: CallbackScope<'_>) {
+        Machine::on_timer(self, key, &mut Context::new(scope));
     }
 
     fn answer(
@@ -128,12 +128,12 @@ impl<M: Operations> AnyMachine for M {
         Machine::gauges(self, gauges);
     }
 
-    fn raise(self: Box<Self>, version: u32, options_bytes: &[u8]) -> Made {
+    fn raise(self: Box<Self>, version: u32, options_bytes: &[u8]) -> MachineResult {
         let options = options::<M>(version, options_bytes)?;
         Ok(Box::new(self.raise_state(options)))
     }
 
-    fn alter(self: Box<Self>, version: u32, options_bytes: &[u8]) -> Made {
+    fn alter(self: Box<Self>, version: u32, options_bytes: &[u8]) -> MachineResult {
         Ok(Box::new(
             self.alter_state(options::<M>(version, options_bytes)?),
         ))
@@ -149,7 +149,7 @@ impl<M: Operations> AnyMachine for M {
 }
 
 /// A machine made from bytes.
-pub(crate) type Made = Result<Box<dyn AnyMachine>, DecodeError>;
+pub(crate) type MachineResult = Result<Box<dyn AnyMachine>, DecodeError>;
 
 /// No bytes mean the default. New groups write it down, where its type can be written.
 pub(super) fn options<M: Machine>(version: u32, bytes: &[u8]) -> Result<M::Options, DecodeError> {

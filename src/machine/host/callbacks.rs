@@ -5,13 +5,13 @@ use crate::entries::limits::TIMERS_PER_ENTRY_MAX;
 use crate::entries::payload::Callback;
 use crate::host::any_machine::AnyMachine;
 use crate::host::host::{Entry, Host};
-use crate::host::pause::{Cause, Pause};
+use crate::host::pause::{CallbackCause, PausedCallback};
 use crate::host::stopped::{StopReason, Stopped};
-use crate::interface::surroundings::Surroundings;
+use crate::interface::callback_scope::CallbackScope;
 use crate::results::code::Code;
 use crate::results::effects::{Effects, SideEffects, TimerChange};
 use crate::results::event::Event;
-use crate::results::publications::Waiting;
+use crate::results::publications::QueuedEvent;
 use crate::shared::session_map::Slot;
 use alloc::format;
 use alloc::string::String;
@@ -34,7 +34,7 @@ impl Host {
     pub fn has_skipped(&self, callback: Callback) -> bool {
         self.skips
             .as_ref()
-            .is_some_and(|it| it.passed.contains(&callback))
+            .is_some_and(|it| it.skipped.contains(&callback))
     }
 
     /// A committed entry skips this callback. The host must know that before it applies the entry of the callback.
@@ -54,22 +54,22 @@ impl Host {
     pub(crate) fn call<T>(
         &mut self,
         entry: Entry,
-        cause: Cause,
+        cause: CallbackCause,
         effects: &mut Effects,
-        mut work: impl FnMut(&mut dyn AnyMachine, Surroundings<'_>, &mut Vec<u8>) -> T,
+        mut work: impl FnMut(&mut dyn AnyMachine, CallbackScope<'_>, &mut Vec<u8>) -> T,
     ) -> Result<Option<T>, Stopped> {
         effects.callbacks += 1;
         let callback = Callback::new(entry.index, effects.callbacks);
         if let Some(skips) = &mut self.skips
             && skips.announced.remove(&callback)
         {
-            skips.passed.insert(callback);
+            skips.skipped.insert(callback);
             return Ok(None);
         }
         let mut result = None;
         let guarded = (self.guard)(&mut || {
             let (out, effects) = effects.parts_mut();
-            let around = Surroundings {
+            let scope = CallbackScope {
                 index: entry.index,
                 serial_base: self.serial_base,
                 time: entry.time,
@@ -77,49 +77,55 @@ impl Host {
                 version: self.version,
                 callback: callback.number(),
                 periods: match cause {
-                    Cause::Timer(_, periods) => periods,
-                    Cause::Command(_) | Cause::Session(..) => 0,
+                    CallbackCause::Timer(_, periods) => periods,
+                    CallbackCause::Command(_) | CallbackCause::Session(..) => 0,
                 },
-                may_pause: self.keeping.is_none() && !matches!(cause, Cause::Session(..)),
-                drawn: 0,
-                chain: self.chain.lent(),
+                may_pause: self.kept_state.is_none()
+                    && !matches!(cause, CallbackCause::Session(..)),
+                random_count: 0,
+                chain: self.chain.value_ref(),
                 sessions: &self.sessions,
                 timers: &mut self.timers,
                 effects,
             };
             let machine = self.machine.as_deref_mut();
             let machine = machine.expect("a host that has not stopped has its machine");
-            result = Some(work(machine, around, out));
+            result = Some(work(machine, scope, out));
         });
         if let Err(message) = guarded {
             return Err(self.fail(callback, cause, message));
         }
         if effects.side.is_used {
-            self.number_events(entry, &mut effects.side);
+            self.deliver_events(entry, &mut effects.side);
         }
         if effects.side.is_paused {
-            self.pause = Some(Pause::begin(callback, cause, effects));
+            self.pause = Some(PausedCallback::begin(callback, cause, effects));
         }
         Ok(result)
     }
 
     /// Stops the host, and names the callback.
     #[cold]
-    pub(crate) fn fail(&mut self, callback: Callback, cause: Cause, message: String) -> Stopped {
+    pub(crate) fn fail(
+        &mut self,
+        callback: Callback,
+        cause: CallbackCause,
+        message: String,
+    ) -> Stopped {
         self.skips.get_or_insert_default().failed = Some(callback);
         let (operation, message) = match cause {
-            Cause::Command(operation) => (Some(operation), message),
-            Cause::Session(session, change) => (
+            CallbackCause::Command(operation) => (Some(operation), message),
+            CallbackCause::Session(session, change) => (
                 None,
                 format!("{message} (in on_session: {session}, {change:?})"),
             ),
-            Cause::Timer(key, _) => (None, format!("{message} (in on_timer: {key:?})")),
+            CallbackCause::Timer(key, _) => (None, format!("{message} (in on_timer: {key:?})")),
         };
         self.stop(callback.index(), operation, StopReason::Panicked, message)
     }
 
     /// Hands the events of a callback to their sessions.
-    fn number_events(&mut self, entry: Entry, effects: &mut SideEffects) {
+    fn deliver_events(&mut self, entry: Entry, effects: &mut SideEffects) {
         let mut waiting = core::mem::take(&mut effects.publications.waiting);
         for receivers in waiting.chunk_by(|one, next| one.ordinal == next.ordinal) {
             let bytes = &effects.events[receivers[0].payload.clone()];
@@ -131,10 +137,12 @@ impl Host {
             };
             let is_shared = receivers.len() > 1 || bytes.len() > COPIED_BYTES_MAX;
             let shared = is_shared.then(|| Arc::from(bytes));
-            for &Waiting { session, slot, .. } in receivers {
+            for &QueuedEvent { session, slot, .. } in receivers {
                 let number = self.sessions.publish(slot, &event, shared.as_ref());
-                effects.publications.numbered.push((session, number));
-                if !self.sessions.try_bound_events(slot, entry.time) && self.ends_by_bounds() {
+                effects.publications.delivered.push((session, number));
+                if !self.sessions.try_bound_events(slot, entry.time)
+                    && self.ends_overflowed_sessions()
+                {
                     effects.publications.note_overflow(session);
                 }
             }
@@ -145,13 +153,13 @@ impl Host {
 
     /// Does the host itself carry out `Overflow::EndSession`? It cannot know what a client has received since its last
     /// logged receipt. So later rules leave that to those who see a gap.
-    pub(crate) fn ends_by_bounds(&self) -> bool {
+    pub(crate) fn ends_overflowed_sessions(&self) -> bool {
         self.rules < Rules::READERS
     }
 
     /// Brings the pending events of a session within their bounds.
     pub(crate) fn bound_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
-        if !self.sessions.try_bound_events(slot, entry.time) && self.ends_by_bounds() {
+        if !self.sessions.try_bound_events(slot, entry.time) && self.ends_overflowed_sessions() {
             let session = self.sessions.id_at(slot);
             effects.publications.note_overflow(session);
             effects.is_used = true;
@@ -172,9 +180,9 @@ impl Host {
             let key = timer.key;
             let numbers = [key.0, key.1, timer.deadline.number(), periods];
             effects.side.note_timer(TimerChange::Fired, numbers);
-            let cause = Cause::Timer(key, periods);
-            let called = self.call(entry, cause, effects, |machine, around, _| {
-                machine.on_timer(key, around)
+            let cause = CallbackCause::Timer(key, periods);
+            let called = self.call(entry, cause, effects, |machine, scope, _| {
+                machine.on_timer(key, scope)
             })?;
             if let (None, Some(timers)) = (called, &mut self.timers) {
                 timers.cancel(key);
@@ -192,8 +200,8 @@ impl Host {
     ) -> Result<Code, Stopped> {
         let skips = self.skips.get_or_insert_default();
         // If it is still announced, its entry had no such callback.
-        if skips.announced.remove(&callback) || skips.passed.contains(&callback) {
-            skips.passed.insert(callback);
+        if skips.announced.remove(&callback) || skips.skipped.contains(&callback) {
+            skips.skipped.insert(callback);
             self.sessions.floors_mut().refresh_all(entry.time);
             return Ok(Code::Skipped);
         }

@@ -17,7 +17,7 @@
 //! copies counts and pointers; encoding is for another thread, and goes piece by piece, because the state may be large.
 //! What is written here is the same on every replica, byte for byte.
 
-use crate::encoding::pieces::{Count, Sink};
+use crate::encoding::pieces::{CountingSink, Sink};
 use crate::entries::limits::{Limits, LimitsLayout};
 use crate::host::host::Host;
 use crate::host::registry::Registry;
@@ -50,7 +50,7 @@ pub(super) const FORMAT_5: u16 = 5;
 /// A host as it was at one index, to be encoded wherever there is time for it.
 pub struct FrozenHost {
     name: Arc<str>,
-    in_force: InForce,
+    in_force: StoredSettings,
     position: Position,
     chain: [u8; 16],
     history: VecDeque<(Index, [u8; 16])>,
@@ -66,7 +66,7 @@ pub struct FrozenHost {
 }
 
 /// The settings in force, as each format stores them.
-pub(super) enum InForce {
+pub(super) enum StoredSettings {
     First {
         version: u32,
         options: Arc<[u8]>,
@@ -122,13 +122,13 @@ impl Host {
         })?;
         self.check_readable("`freeze`")?;
         let in_force = if self.rules == Rules::FIRST {
-            InForce::First {
+            StoredSettings::First {
                 version: self.version,
                 options: self.options.clone(),
                 limits: self.limits,
             }
         } else {
-            InForce::Settings(self.settings())
+            StoredSettings::Settings(self.settings())
         };
         Ok(FrozenHost {
             name: self.name.clone(),
@@ -174,7 +174,7 @@ impl FrozenHost {
     pub fn encode_to(&self, sink: &mut dyn Sink) {
         sink.put(&MAGIC);
         match &self.in_force {
-            InForce::First {
+            StoredSettings::First {
                 version,
                 options,
                 limits,
@@ -185,7 +185,7 @@ impl FrozenHost {
                 put_bytes(sink, options);
                 sink.put(LimitsLayout::from(*limits).as_bytes());
             }
-            InForce::Settings(settings) => {
+            StoredSettings::Settings(settings) => {
                 let format = self.supplement.as_ref().map_or(FORMAT_2, |_| FORMAT_3);
                 let format = self.serial_base.map_or(format, |_| FORMAT_4);
                 let format = self.live.as_ref().map_or(format, |_| FORMAT_5);
@@ -219,8 +219,8 @@ impl FrozenHost {
             put_u64(sink, self.sessions.floors().extended.number());
             put_u64(sink, serial_base);
         }
-        if let InForce::First { .. } = self.in_force {
-            let mut length = Count::default();
+        if let StoredSettings::First { .. } = self.in_force {
+            let mut length = CountingSink::default();
             self.residual.write_to(&mut length);
             put_u64(sink, length.0);
         }
@@ -269,7 +269,7 @@ fn encode_sessions(sessions: &SessionTable, mut events: Option<KnownEvents>, sin
             sink.put(&output.code.number().to_le_bytes());
             put_bytes(sink, output.bytes());
             if events.is_some() {
-                supplement::write_behind_output(output, sink);
+                supplement::write_output_trailer(output, sink);
             }
         }
         if let Some(events) = &mut events {

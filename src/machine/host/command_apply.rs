@@ -10,15 +10,15 @@ use crate::entries::command_digest::CommandDigest;
 use crate::entries::command_header::{CommandView, Level};
 use crate::entries::limits::OUTPUT_OVERHEAD_BYTES;
 use crate::entries::payload::Callback;
-use crate::host::host::{Entry, Host, Mode};
-use crate::host::pause::Cause;
+use crate::host::host::{ApplyMode, Entry, Host};
+use crate::host::pause::CallbackCause;
 use crate::host::stopped::{StopReason, Stopped};
 use crate::interface::operations::{Call, SKIP, Unfit};
 use crate::results::answers::{Answers, HostAnswer, Recipient};
 use crate::results::code::Code;
 use crate::results::effects::Effects;
 use crate::results::event::Awaited;
-use crate::sessions::session::{CachedOutput, Standing};
+use crate::sessions::session::{CachedOutput, SequenceStatus};
 use crate::shared::session_map::Slot;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -55,23 +55,23 @@ impl Host {
         if self.sessions.at(slot).event_counter > 0 {
             self.bound_events(entry, slot, &mut answers.effects.side);
         }
-        match self.sessions.at(slot).standing(command.sequence) {
-            Standing::Duplicate if mutant::is(Mutant::DuplicateExecuted) => {
+        match self.sessions.at(slot).sequence_status(command.sequence) {
+            SequenceStatus::Duplicate if mutant::is(Mutant::DuplicateExecuted) => {
                 let event_counter = self.sessions.at(slot).event_counter;
                 let code =
                     self.execute(entry, (command, output_bytes_max), &mut answers.effects)?;
                 answers.push_applied(recipient, entry.index, event_counter, code);
                 Ok(code)
             }
-            Standing::Duplicate => Ok(self.repeat(entry, slot, command, answers)),
-            Standing::Ahead => {
+            SequenceStatus::Duplicate => Ok(self.answer_duplicate(entry, slot, command, answers)),
+            SequenceStatus::Ahead => {
                 let next = self.sessions.at(slot).applied().next();
                 let output = answers.effects.output_mut();
                 output.extend_from_slice(&next.number().to_le_bytes());
                 refuse(entry, recipient, Code::NotNext, answers);
                 Ok(Code::NotNext)
             }
-            Standing::Next => {
+            SequenceStatus::Next => {
                 if let Err(code) = self.admit(slot, (command, output_bytes_max)) {
                     refuse(entry, recipient, code, answers);
                     return Ok(code);
@@ -96,7 +96,7 @@ impl Host {
             sequence == applied.next(),
             "command {sequence} of session {session} is applied behind {applied}"
         );
-        let of_timers = answers.events().len();
+        let timer_event_count = answers.events().len();
         let code = self.execute(entry, (command, output_bytes_max), &mut answers.effects)?;
         if self.pause.is_some() {
             return Ok(code);
@@ -108,10 +108,10 @@ impl Host {
         if self.rules >= Rules::GRACE {
             cached.digest = CommandDigest::of(command);
         }
-        if command.level == Level::Linearizable && answers.events().len() > of_timers {
-            cached = cached.awaiting(awaited(entry, &answers.events()[of_timers..]));
+        if command.level == Level::Linearizable && answers.events().len() > timer_event_count {
+            cached = cached.awaiting(awaited(entry, &answers.events()[timer_event_count..]));
         }
-        self.sessions.keep(slot, cached);
+        self.sessions.cache_output(slot, cached);
         Ok(code)
     }
 
@@ -143,7 +143,7 @@ impl Host {
         (command, output_bytes_max): (&CommandView<'_>, usize),
         effects: &mut Effects,
     ) -> Result<Code, Stopped> {
-        if entry.mode == Mode::Skip {
+        if entry.mode == ApplyMode::Skip {
             return Ok(Code::Skipped);
         }
         if command.operation == SKIP {
@@ -154,10 +154,10 @@ impl Host {
             bytes: command.bytes,
             place: entry.place(command.session),
         };
-        let cause = Cause::Command(command.operation);
-        let called = match self.keeping {
-            None => self.call(entry, cause, effects, |machine, around, out| {
-                machine.apply(call, around, out)
+        let cause = CallbackCause::Command(command.operation);
+        let called = match self.kept_state {
+            None => self.call(entry, cause, effects, |machine, scope, out| {
+                machine.apply(call, scope, out)
             }),
             Some(_) => self.call_keeping(entry, call, effects),
         };
@@ -227,7 +227,7 @@ impl Host {
     /// A number that was applied already: what came of it then.
     #[cold]
     #[inline(never)]
-    fn repeat(
+    fn answer_duplicate(
         &self,
         entry: Entry,
         slot: Slot,

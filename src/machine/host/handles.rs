@@ -1,11 +1,11 @@
-//! What a host knows of the handles that its machine owns. `keeping.rs` drives it.
+//! What a host knows of the handles that its machine owns. `kept_state.rs` drives it.
 //!
 //! Invariant: between two entries, the live set has exactly the parts for which the machine has a handle. While it is
 //! rebuilt, that holds below `next`.
 
 use crate::guard::Guard;
 use crate::host::any_machine::AnyMachine;
-use crate::kept::handle::{Changes, Drops, Leftover, PartId};
+use crate::kept::handle::{DropMode, HandleChanges, Leftover, PartId};
 use crate::kept::live_set::{LiveEntry, LiveSet};
 use crate::results::effects::SideEffects;
 use alloc::boxed::Box;
@@ -18,8 +18,8 @@ use margay_types::Index;
 
 /// The state of a host whose machine can keep entries.
 #[derive(Default)]
-pub(crate) struct Keeping {
-    pub(super) changes: Rc<Changes>,
+pub(crate) struct KeptState {
+    pub(super) changes: Rc<HandleChanges>,
     pub(super) live: LiveSet,
     /// The entry that is being applied, if it may be kept.
     pub(super) offered: Option<LiveEntry>,
@@ -33,41 +33,45 @@ pub(crate) struct Keeping {
     pub(super) leftovers: Vec<Leftover>,
 }
 
-impl Keeping {
+impl KeptState {
     /// The state of a machine that has its residual, and lacks these entries.
     pub(crate) fn restored(live: LiveSet) -> Self {
-        let mut keeping = Self::default();
-        keeping.next = live.from(Index::ZERO).next();
-        keeping.live = live;
-        keeping
+        let mut kept_state = Self::default();
+        kept_state.next = live.from(Index::ZERO).next();
+        kept_state.live = live;
+        kept_state
     }
 
-    /// The machine was only to be read in `place`. Returns what is wrong if it has dropped a handle there or before.
-    pub(super) fn check_unchanged(&self, place: &'static str) -> Result<(), String> {
+    /// The machine was only to be read in `context`. Returns what is wrong if it has dropped a handle there or before.
+    pub(super) fn check_unchanged(&self, context: &'static str) -> Result<(), String> {
         if self.misuse.get().is_none() && !self.changes.dropped.borrow().is_empty() {
-            self.misuse.set(Some(place));
+            self.misuse.set(Some(context));
         }
         self.check_use()
     }
 
     fn check_use(&self) -> Result<(), String> {
-        self.misuse.get().map_or(Ok(()), |place| {
+        self.misuse.get().map_or(Ok(()), |context| {
             Err(format!(
-                "a kept entry was dropped in {place}; only `apply`, `on_session` and `on_timer` may release"
+                "a kept entry was dropped in {context}; only `apply`, `on_session` and `on_timer` may release"
             ))
         })
     }
 
     /// Drops the machine. Its handles release nothing, and its large collections are left for later.
     pub(crate) fn tear_down(&mut self, guard: Guard, mut machine: Option<Box<dyn AnyMachine>>) {
-        self.changes.drops.set(Drops::Deferred);
+        self.changes.drop_mode.set(DropMode::Deferred);
         let _ = guard(&mut || drop(machine.take()));
-        self.changes.drops.set(Drops::Ignored);
+        self.changes.drop_mode.set(DropMode::Ignored);
         self.leftovers.append(&mut self.changes.leftovers.take());
     }
 
     /// Enters what the handles have done at one entry.
-    pub(super) fn settle(&mut self, version: u32, effects: &mut SideEffects) -> Result<(), String> {
+    pub(super) fn apply_changes(
+        &mut self,
+        version: u32,
+        effects: &mut SideEffects,
+    ) -> Result<(), String> {
         self.check_use()?;
         let offered = self.offered.take();
         let mut kept = self.changes.kept.borrow_mut();
@@ -115,15 +119,15 @@ impl Keeping {
         Ok(())
     }
 
-    pub(super) fn pass(&mut self, index: Index) {
+    pub(super) fn advance_past(&mut self, index: Index) {
         self.next = self.live.from(index.next()).next();
     }
 }
 
 /// The host drops this before its machine.
-impl Drop for Keeping {
+impl Drop for KeptState {
     fn drop(&mut self) {
-        self.changes.drops.set(Drops::Ignored);
+        self.changes.drop_mode.set(DropMode::Ignored);
     }
 }
 

@@ -18,13 +18,13 @@ use crate::entries::limits::Limits;
 use crate::entries::settings::OutputLimit;
 use crate::guard::Guard;
 use crate::host::any_machine::AnyMachine;
-use crate::host::handles::Keeping;
+use crate::host::handles::KeptState;
 use crate::host::host_error::HostError;
-use crate::host::pause::Pause;
+use crate::host::pause::PausedCallback;
 use crate::host::registry::{MachineType, Registry};
 use crate::host::skips::Skips;
 use crate::host::stopped::{AWAITS_STATE, LACKS_MEMORY, StopReason, Stopped};
-use crate::host::typing::Typing;
+use crate::host::type_state::TypeState;
 use crate::interface::context::Place;
 use crate::interface::timers::Timers;
 use crate::results::answers::Answers;
@@ -53,9 +53,9 @@ pub struct Host {
     pub(crate) term: Term,
     pub(crate) guard: Guard,
     /// `None` unless the machine has kept commands. It is dropped before the machine, to disarm its handles.
-    pub(crate) keeping: Option<Box<Keeping>>,
+    pub(crate) kept_state: Option<Box<KeptState>>,
     pub(crate) machine: Option<Box<dyn AnyMachine>>,
-    pub(crate) kind: &'static MachineType,
+    pub(crate) machine_type: &'static MachineType,
     pub(crate) limits: Limits,
     /// The largest output of each command, where that is not what this binary declares.
     pub(crate) outputs: Option<Box<[OutputLimit]>>,
@@ -65,7 +65,7 @@ pub struct Host {
     /// `None` until the machine sets one.
     pub(crate) timers: Option<Box<Timers>>,
     /// `None` between entries.
-    pub(crate) pause: Option<Box<Pause>>,
+    pub(crate) pause: Option<Box<PausedCallback>>,
     /// `None` until a callback fails.
     pub(crate) skips: Option<Box<Skips>>,
     /// What [`Context::serial`](crate::Context::serial) adds to an index.
@@ -79,7 +79,7 @@ pub struct Host {
     pub(crate) skipped: shared::Map<u64, ()>,
     pub(crate) name: Arc<str>,
     pub(crate) options: Arc<[u8]>,
-    pub(crate) typing: Typing,
+    pub(crate) type_state: TypeState,
 }
 
 /// The entry that is being applied.
@@ -88,7 +88,7 @@ pub(crate) struct Entry {
     pub(crate) index: Index,
     pub(crate) time: LogTime,
     pub(crate) term: Term,
-    pub(crate) mode: Mode,
+    pub(crate) mode: ApplyMode,
 }
 
 impl Entry {
@@ -116,7 +116,7 @@ impl Entry {
 
 /// Is an entry applied, or was it put out of the way?
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum ApplyMode {
     Apply,
     Skip,
 }
@@ -146,12 +146,12 @@ impl Host {
         options: &[u8],
         limits: Limits,
     ) -> Result<Self, HostError> {
-        let kind = registry.lookup(machine)?;
+        let machine_type = registry.lookup(machine)?;
         if !limits.is_legal() {
             return Err(HostError::Limits);
         }
         let mut made = None;
-        (registry.guard)(&mut || made = Some((kind.new)(version, options)))
+        (registry.guard)(&mut || made = Some((machine_type.new)(version, options)))
             .map_err(|message| HostError::Panicked { message })?;
         let made = made
             .expect("a guard calls what it is given")
@@ -209,22 +209,22 @@ impl Host {
     /// A host that has no machine yet.
     pub(crate) fn of_registered(registry: &Registry, name: &str) -> Result<Self, HostError> {
         let mut host = Self::without_machine(name, registry.lookup(name)?, registry.guard);
-        host.typing = Typing::new(registry.types(name).cloned());
+        host.type_state = TypeState::new(registry.types(name).cloned());
         Ok(host)
     }
 
-    fn without_machine(name: &str, kind: &'static MachineType, guard: Guard) -> Self {
+    fn without_machine(name: &str, machine_type: &'static MachineType, guard: Guard) -> Self {
         Self {
             name: Arc::from(name),
-            kind,
+            machine_type,
             options: Arc::from([]),
-            typing: Typing::default(),
+            type_state: TypeState::default(),
             limits: Limits::default(),
             outputs: None,
             rules: Rules::FIRST,
-            version: kind.version,
+            version: machine_type.version,
             guard,
-            keeping: kind.has_kept_commands.then(Box::default),
+            kept_state: machine_type.has_kept_commands.then(Box::default),
             machine: None,
             stopped: None,
             timers: None,
@@ -258,7 +258,7 @@ impl Host {
         input: Input<'_>,
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
-        let entry = self.enter(index, log_time, term, Mode::Apply)?;
+        let entry = self.begin_entry(index, log_time, term, ApplyMode::Apply)?;
         self.apply_entry(entry, input, answers)?;
         match self.is_paused() {
             true => self.resume_to_end(entry, input, answers),
@@ -282,7 +282,7 @@ impl Host {
         input: Input<'_>,
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
-        let entry = self.enter(index, log_time, term, Mode::Skip)?;
+        let entry = self.begin_entry(index, log_time, term, ApplyMode::Skip)?;
         assert!(
             !self.is_paused(),
             "entry {index} is skipped after it has begun"
@@ -294,12 +294,12 @@ impl Host {
     }
 
     #[inline(always)]
-    pub(super) fn enter(
+    pub(super) fn begin_entry(
         &mut self,
         index: Index,
         time: LogTime,
         term: Term,
-        mode: Mode,
+        mode: ApplyMode,
     ) -> Result<Entry, Stopped> {
         if let Some(stopped) = &self.stopped {
             return Err((**stopped).clone());
@@ -353,8 +353,8 @@ impl Host {
         if answers.effects.side.is_used {
             self.end_overflowed(entry, answers)?;
         }
-        if self.keeping.is_some() {
-            self.settle_kept(entry, &mut answers.effects.side)?;
+        if self.kept_state.is_some() {
+            self.apply_kept_changes(entry, &mut answers.effects.side)?;
         }
         self.chain
             .finish(entry.index, code, origin.as_ref(), &mut answers.effects);
@@ -384,12 +384,12 @@ impl Host {
             Input::Command(_) => unreachable!("commands have a path of their own"),
             Input::NoOp => self.apply_new_term(entry),
             Input::Open(_) | Input::Refresh(_) | Input::Settings(_) | Input::Raise(_)
-                if entry.mode == Mode::Skip =>
+                if entry.mode == ApplyMode::Skip =>
             {
                 Code::Skipped
             }
             Input::Close(_) | Input::Expire(_)
-                if entry.mode == Mode::Skip && self.rules == Rules::FIRST =>
+                if entry.mode == ApplyMode::Skip && self.rules == Rules::FIRST =>
             {
                 Code::Skipped
             }
@@ -442,8 +442,8 @@ impl Host {
         );
         self.pause = None;
         let mut machine = self.machine.take();
-        match &mut self.keeping {
-            Some(keeping) => keeping.tear_down(self.guard, machine),
+        match &mut self.kept_state {
+            Some(kept_state) => kept_state.tear_down(self.guard, machine),
             None => drop((self.guard)(&mut || drop(machine.take()))),
         }
         let stopped = Stopped {

@@ -94,12 +94,12 @@ impl SessionTable {
             "{} ended sessions are remembered",
             self.ended_count()
         );
-        let revenant = self
+        let reopened = self
             .ended()
             .find(|ended| self.find(ended.session).is_some());
         assert!(
-            revenant.is_none(),
-            "a session is open that has ended: {revenant:?}"
+            reopened.is_none(),
+            "a session is open that has ended: {reopened:?}"
         );
     }
 }

@@ -13,11 +13,11 @@ use alloc::vec::Vec;
 use margay_types::{LogTime, SessionId};
 
 /// A refresh entry is due after this part of the shortest timeout.
-const REFRESH_PARTS: u64 = 4;
+const REFRESH_DIVISOR: u64 = 4;
 
 /// The latest keep-alive of a session, and its time.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct LastKeepAlive {
     refresh: Refresh,
     at: LogTime,
 }
@@ -25,7 +25,7 @@ struct Heard {
 /// Keep-alives of one group that wait for the next refresh entry.
 #[derive(Debug, Default)]
 pub struct KeepAlives {
-    waiting: BTreeMap<SessionId, Heard>,
+    waiting: BTreeMap<SessionId, LastKeepAlive>,
     due_at: Option<LogTime>,
 }
 
@@ -44,21 +44,21 @@ impl KeepAlives {
         let Some(session) = host.session(refresh.session()) else {
             return;
         };
-        self.note(host, refresh, now, session.timeout_ns);
+        self.record(host, refresh, now, session.timeout_ns);
     }
 
     /// The client of a session said something else that leaves no entry. Says whether it was the first word since the
     /// last refresh entry.
     pub fn on_heard(&mut self, host: &Host, session: SessionId, now: LogTime) -> bool {
-        if let Some(heard) = self.waiting.get_mut(&session) {
-            heard.at = now;
+        if let Some(last) = self.waiting.get_mut(&session) {
+            last.at = now;
             return false;
         }
         let Some(view) = host.session(session) else {
             return false;
         };
         let refresh = Refresh::new(session, view.acknowledged_below, view.events_received);
-        self.note(host, refresh, now, view.timeout_ns);
+        self.record(host, refresh, now, view.timeout_ns);
         true
     }
 
@@ -84,22 +84,22 @@ impl KeepAlives {
         if ahead == 0 {
             return false;
         }
-        self.note(
+        self.record(
             host,
             Refresh::new(session, known.acknowledged_below(), received),
             now,
             known.timeout_ns,
         );
-        let is_urgent = ahead >= PENDING_EVENTS_MAX as u64 / REFRESH_PARTS
-            || known.event_bytes() >= PENDING_EVENT_BYTES_MAX / REFRESH_PARTS
-            || host.sessions.event_bytes() >= GROUP_EVENT_BYTES_MAX / REFRESH_PARTS;
+        let is_urgent = ahead >= PENDING_EVENTS_MAX as u64 / REFRESH_DIVISOR
+            || known.event_bytes() >= PENDING_EVENT_BYTES_MAX / REFRESH_DIVISOR
+            || host.sessions.event_bytes() >= GROUP_EVENT_BYTES_MAX / REFRESH_DIVISOR;
         if is_urgent {
             self.due_at = Some(now);
         }
         is_urgent
     }
 
-    fn note(&mut self, host: &Host, refresh: Refresh, now: LogTime, timeout_ns: u64) {
+    fn record(&mut self, host: &Host, refresh: Refresh, now: LogTime, timeout_ns: u64) {
         let before = self
             .waiting
             .get(&refresh.session())
@@ -114,11 +114,11 @@ impl KeepAlives {
         let (sessions, slot) = (&host.sessions, host.sessions.find(refresh.session()));
         let due_at = match slot.is_some_and(|it| sessions.floors().extends(sessions.at(it))) {
             true => now,
-            false => now.plus_ns(timeout_ns / REFRESH_PARTS),
+            false => now.plus_ns(timeout_ns / REFRESH_DIVISOR),
         };
         self.due_at = Some(self.due_at.map_or(due_at, |earlier| earlier.min(due_at)));
         self.waiting
-            .insert(refresh.session(), Heard { refresh, at: now });
+            .insert(refresh.session(), LastKeepAlive { refresh, at: now });
     }
 
     /// Makes the next refresh entry due at this time at the latest.
@@ -135,7 +135,7 @@ impl KeepAlives {
     /// When a session was last heard from, if that is not in the log yet.
     #[must_use]
     pub fn heard_at(&self, session: SessionId) -> Option<LogTime> {
-        self.waiting.get(&session).map(|heard| heard.at)
+        self.waiting.get(&session).map(|last| last.at)
     }
 
     /// When the next refresh entry is due, in log time.
@@ -158,18 +158,18 @@ impl KeepAlives {
             return;
         }
         while refreshes.len() < count_max {
-            let Some((id, heard)) = self.waiting.pop_first() else {
+            let Some((id, last)) = self.waiting.pop_first() else {
                 self.due_at = None;
                 return;
             };
             let Some(session) = host.session(id) else {
                 continue;
             };
-            let says_something = session.refreshed < heard.at
-                || session.acknowledged_below < heard.refresh.acknowledged_below()
-                || session.events_received < heard.refresh.events_received();
-            if says_something {
-                refreshes.push(heard.refresh);
+            let has_update = session.refreshed < last.at
+                || session.acknowledged_below < last.refresh.acknowledged_below()
+                || session.events_received < last.refresh.events_received();
+            if has_update {
+                refreshes.push(last.refresh);
             }
         }
     }

@@ -8,7 +8,7 @@
 use crate::entries::input::Input;
 use crate::host::handles::Remains;
 use crate::host::host::{Entry, Host};
-use crate::host::pause::Cause;
+use crate::host::pause::CallbackCause;
 use crate::host::stopped::{StopReason, Stopped};
 use crate::interface::operations::{Call, Unfit};
 use crate::kept::entry::{KeepingEntry, Live};
@@ -27,19 +27,19 @@ impl Host {
     #[inline]
     #[must_use]
     pub fn keeps(&self, operation: OperationId) -> bool {
-        self.keeping.is_some() && (self.kind.keeps)(operation)
+        self.kept_state.is_some() && (self.machine_type.keeps)(operation)
     }
 
     /// The entries that the machine keeps. `None` if it has no command that could.
     #[must_use]
     pub fn live(&self) -> Option<&LiveSet> {
-        self.keeping.as_ref().map(|it| &it.live)
+        self.kept_state.as_ref().map(|it| &it.live)
     }
 
     /// The size of all entries that were released since this host was made.
     #[must_use]
     pub fn released_bytes(&self) -> u64 {
-        self.keeping.as_ref().map_or(0, |it| it.released_bytes)
+        self.kept_state.as_ref().map_or(0, |it| it.released_bytes)
     }
 
     /// Like [`Self::apply`], for an entry that the machine may keep.
@@ -51,8 +51,8 @@ impl Host {
         entry: &KeepingEntry<'_>,
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
-        if let Some(keeping) = &mut self.keeping {
-            keeping.offered = Some(LiveEntry {
+        if let Some(kept_state) = &mut self.kept_state {
+            kept_state.offered = Some(LiveEntry {
                 index: entry.index,
                 operation: entry.command.operation,
                 checksum: entry.checksum,
@@ -76,18 +76,18 @@ impl Host {
         call: Call<'_>,
         effects: &mut Effects,
     ) -> Result<Option<Result<(), Unfit>>, Stopped> {
-        let offered = self.keeping.as_ref().filter(|it| it.offered.is_some());
+        let offered = self.kept_state.as_ref().filter(|it| it.offered.is_some());
         let changes = offered.map(|it| Rc::clone(&it.changes));
-        let cause = Cause::Command(call.operation);
+        let cause = CallbackCause::Command(call.operation);
         self.call(
             entry,
             cause,
             effects,
-            |machine, around, out| match &changes {
+            |machine, scope, out| match &changes {
                 Some(changes) => {
-                    machine.apply_kept((call, Keep::new(entry.index, changes)), around, out)
+                    machine.apply_kept((call, Keep::new(entry.index, changes)), scope, out)
                 }
-                None => machine.apply(call, around, out),
+                None => machine.apply(call, scope, out),
             },
         )
     }
@@ -95,32 +95,32 @@ impl Host {
     /// Ends an entry of a machine that can keep.
     #[cold]
     #[inline(never)]
-    pub(crate) fn settle_kept(
+    pub(crate) fn apply_kept_changes(
         &mut self,
         entry: Entry,
         effects: &mut SideEffects,
     ) -> Result<(), Stopped> {
-        let Some(keeping) = &mut self.keeping else {
+        let Some(kept_state) = &mut self.kept_state else {
             return Ok(());
         };
         assert!(
-            keeping.next.is_none(),
+            kept_state.next.is_none(),
             "entry {} is applied before {:?} is reinstated",
             entry.index,
-            keeping.next
+            kept_state.next
         );
-        let settled = keeping.settle(self.version, effects);
+        let settled = kept_state.apply_changes(self.version, effects);
         settled.map_err(|message| self.stop(entry.index, None, StopReason::Unkept, message))
     }
 
-    /// May the machine be read, after it was last read in `place`?
-    pub(crate) fn check_readable(&self, place: &'static str) -> Result<(), Stopped> {
-        let Some(keeping) = &self.keeping else {
+    /// May the machine be read, after it was last read in `context`?
+    pub(crate) fn check_readable(&self, context: &'static str) -> Result<(), Stopped> {
+        let Some(kept_state) = &self.kept_state else {
             return Ok(());
         };
-        let checked = match keeping.next {
+        let checked = match kept_state.next {
             Some(next) => Err(format!("entry {} is not reinstated yet", next.index)),
-            None => keeping.check_unchanged(place),
+            None => kept_state.check_unchanged(context),
         };
         checked.map_err(|message| Stopped {
             index: self.applied_index,
@@ -135,7 +135,7 @@ impl Host {
     #[inline]
     #[must_use]
     pub fn next_to_reinstate(&self) -> Option<LiveEntry> {
-        self.keeping
+        self.kept_state
             .as_ref()?
             .next
             .filter(|_| self.stopped.is_none())
@@ -159,27 +159,28 @@ impl Host {
             next == Some((index, entry.checksum)),
             "entry {index} is reinstated, and {next:?} is next"
         );
-        let (Some(keeping), Some(machine)) = (&mut self.keeping, &mut self.machine) else {
+        let (Some(kept_state), Some(machine)) = (&mut self.kept_state, &mut self.machine) else {
             unreachable!("an entry is next");
         };
-        keeping.parts.clear();
-        keeping.parts.extend(keeping.live.parts(index));
+        kept_state.parts.clear();
+        kept_state.parts.extend(kept_state.live.parts(index));
         let live = Live {
             index,
             time: entry.time,
             session: entry.command.session,
-            version: keeping.live.version_at(index),
-            parts: &keeping.parts,
+            version: kept_state.live.version_at(index),
+            parts: &kept_state.parts,
             command: entry.command.bytes,
         };
         let mut taken = Ok(());
-        let keep = || Keep::new(index, &keeping.changes);
+        let keep = || Keep::new(index, &kept_state.changes);
         let guarded = (self.guard)(&mut || taken = machine.reinstate(operation, live, keep()));
-        let (reason, message) = match (guarded.and_then(|()| keeping.check_reinstated()), taken) {
+        let (reason, message) = match (guarded.and_then(|()| kept_state.check_reinstated()), taken)
+        {
             (_, Err(_)) => (StopReason::Unfit, format!("command {operation} is kept")),
             (Err(message), Ok(())) => (StopReason::Panicked, message),
             (Ok(()), Ok(())) => {
-                keeping.pass(index);
+                kept_state.advance_past(index);
                 return Ok(());
             }
         };
@@ -190,19 +191,19 @@ impl Host {
     /// Goes on without the entry that [`Self::next_to_reinstate`] names, because it is lost. The machine then differs
     /// from those that have had it.
     pub fn give_up_entry(&mut self) {
-        if let (Some(lost), Some(keeping)) = (self.next_to_reinstate(), &mut self.keeping) {
-            keeping.live.forget(lost.index);
-            keeping.pass(lost.index);
+        if let (Some(lost), Some(kept_state)) = (self.next_to_reinstate(), &mut self.kept_state) {
+            kept_state.live.forget(lost.index);
+            kept_state.advance_past(lost.index);
         }
     }
 
     /// Throws a keeping machine away, and returns what takes long to drop. The host has stopped afterwards.
     pub fn dismantle(&mut self) -> Option<Remains> {
-        self.keeping.as_ref()?;
+        self.kept_state.as_ref()?;
         if self.stopped.is_none() {
             self.stop_by(StopReason::Refused, String::from("it was thrown away"));
         }
-        let leftovers = core::mem::take(&mut self.keeping.as_mut()?.leftovers);
+        let leftovers = core::mem::take(&mut self.kept_state.as_mut()?.leftovers);
         let guard = self.guard;
         (!leftovers.is_empty()).then_some(Remains { leftovers, guard })
     }

@@ -13,13 +13,13 @@
 use crate::entries::payload::Open;
 use crate::host::host::Host;
 use crate::results::code::Code;
-use crate::sessions::session_table::Opened;
+use crate::sessions::session_table::OpenResult;
 use margay_types::{ClientId, Rules, SessionId};
 
 /// Keys get sessions and room for outputs only while the group uses less than one in so many parts of its limits. They
 /// stay for minutes, and would otherwise crowd out the sessions that hold locks.
 /// Test: `keys_leave_half_of_the_sessions_and_of_the_cache_to_others`.
-const PARTS: u32 = 2;
+const KEYED_LIMIT_DIVISOR: u32 = 2;
 
 impl Host {
     /// Whether a session is open, and stands for an idempotency key.
@@ -33,7 +33,7 @@ impl Host {
     /// The size of all kept outputs up to which the command of a key may be admitted.
     #[must_use]
     pub fn keyed_cache_bytes_max(&self) -> u64 {
-        self.limits.group_cache_bytes_max / u64::from(PARTS)
+        self.limits.group_cache_bytes_max / u64::from(KEYED_LIMIT_DIVISOR)
     }
 
     /// Whether the key with this client id has a session, or could get one.
@@ -41,23 +41,24 @@ impl Host {
     pub fn has_place_for_key(&self, client: ClientId) -> bool {
         let largest = u64::from(self.limits.output_bytes_max);
         self.sessions.of_client(client).is_some()
-            || ((self.sessions.len() as u64) < u64::from(self.limits.sessions_max / PARTS)
+            || ((self.sessions.len() as u64)
+                < u64::from(self.limits.sessions_max / KEYED_LIMIT_DIVISOR)
                 && self.sessions.cached_bytes() + largest <= self.keyed_cache_bytes_max())
     }
 
     /// What comes of the opening of a key. Sessions that have ended do not count: their key is free again.
-    pub(super) fn opening_of_key(&self, open: &Open) -> Opened {
+    pub(super) fn opening_of_key(&self, open: &Open) -> OpenResult {
         let Some(session) = self.sessions.of_client(open.client()) else {
             return match self.has_place_for_key(open.client()) {
-                true => Opened::New { replaced: None },
-                false => Opened::Refused(Code::SessionsFull),
+                true => OpenResult::New { replaced: None },
+                false => OpenResult::Refused(Code::SessionsFull),
             };
         };
         match self.session(session) {
-            Some(view) if view.attempt == open.attempt() => Opened::Same(session),
-            Some(_) => Opened::Refused(Code::AttemptPassed),
+            Some(view) if view.attempt == open.attempt() => OpenResult::Same(session),
+            Some(_) => OpenResult::Refused(Code::AttemptPassed),
             // An operator has revoked it.
-            None => Opened::Refused(Code::SessionExpired),
+            None => OpenResult::Refused(Code::SessionExpired),
         }
     }
 }

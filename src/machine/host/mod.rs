@@ -46,6 +46,6 @@ pub(crate) mod skips;
 pub(crate) mod stopped;
 pub(crate) mod supplement;
 pub(crate) mod thawed;
-mod typed;
+mod type_reports;
+pub(crate) mod type_state;
 pub(crate) mod types;
-pub(crate) mod typing;

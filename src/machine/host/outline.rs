@@ -5,8 +5,8 @@ use crate::encoding::trial;
 use crate::entries::limits::LimitsLayout;
 use crate::entries::serials::era_of;
 use crate::entries::settings::Settings;
-use crate::host::checkpoint::{FORMAT_1, FORMAT_5, InForce, MAGIC, Position, put_bytes};
-use crate::host::thawed::{Parts, read_format};
+use crate::host::checkpoint::{FORMAT_1, FORMAT_5, MAGIC, Position, StoredSettings, put_bytes};
+use crate::host::thawed::{CheckpointParts, read_format};
 use crate::kept::live_set::{self, LiveEntry};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -47,16 +47,16 @@ impl Outline {
     pub fn read(bytes: &mut Stream) -> Result<Self, DecodeError> {
         let format = read_format(bytes)?;
         let machine = String::from_utf8(bytes.bytes()?.to_vec()).map_err(|_| DecodeError)?;
-        let (rules, version, options) = match InForce::read(format, bytes)? {
-            InForce::First {
+        let (rules, version, options) = match StoredSettings::read(format, bytes)? {
+            StoredSettings::First {
                 version, options, ..
             } => (Rules::FIRST, version, options.to_vec()),
-            InForce::Settings(settings) => {
+            StoredSettings::Settings(settings) => {
                 let it = Settings::decode(&settings).ok_or(DecodeError)?;
                 (it.rules, it.machine_version, it.options.to_vec())
             }
         };
-        let parts = trial::run(|| Parts::decode(format, bytes))?;
+        let parts = trial::run(|| CheckpointParts::decode(format, bytes))?;
         let keepers = parts.live.operations().map(|it| it.oldest_version);
         Ok(Self {
             machine,
@@ -78,7 +78,7 @@ impl Outline {
     pub fn read_log_time(bytes: &mut Stream) -> Result<LogTime, DecodeError> {
         let format = read_format(bytes)?;
         bytes.bytes()?;
-        InForce::read(format, bytes)?;
+        StoredSettings::read(format, bytes)?;
         Ok(Position::read(bytes)?.time)
     }
 

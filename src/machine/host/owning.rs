@@ -49,7 +49,11 @@ impl Host {
     /// Whether a principal with the role `read` may send this command. Any may give up the number of a refused one.
     #[must_use]
     pub fn is_for_readers(&self, operation: OperationId) -> bool {
-        operation == SKIP || self.kind.commands_for_readers.contains(&operation.number())
+        operation == SKIP
+            || self
+                .machine_type
+                .commands_for_readers
+                .contains(&operation.number())
     }
 
     /// Applies the list of an expire entry if it is an [`Ownership`]. Returns whether it is.

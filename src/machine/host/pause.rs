@@ -10,7 +10,7 @@ use margay_types::{OperationId, SessionId};
 
 /// Why the machine is called.
 #[derive(Clone, Copy)]
-pub(crate) enum Cause {
+pub(crate) enum CallbackCause {
     Command(OperationId),
     Session(SessionId, SessionChange),
     /// With the number of its deadlines that have passed.
@@ -18,17 +18,21 @@ pub(crate) enum Cause {
 }
 
 /// A callback that has paused.
-pub(crate) struct Pause {
+pub(crate) struct PausedCallback {
     pub(super) callback: Callback,
-    pub(super) cause: Cause,
+    pub(super) cause: CallbackCause,
     /// What the entry has come to so far, while the caller uses its own buffer for other groups.
     pub(super) answers: Answers,
 }
 
-impl Pause {
+impl PausedCallback {
     /// Takes back from `effects` what would count twice when the callback is called again.
     #[cold]
-    pub(super) fn begin(callback: Callback, cause: Cause, effects: &mut Effects) -> Box<Self> {
+    pub(super) fn begin(
+        callback: Callback,
+        cause: CallbackCause,
+        effects: &mut Effects,
+    ) -> Box<Self> {
         effects.side.is_paused = false;
         effects.callbacks -= 1;
         effects.clear_output();
@@ -40,7 +44,7 @@ impl Pause {
     }
 
     /// Takes the results so far, until the entry is resumed.
-    pub(super) fn keep(&mut self, answers: &mut Answers) {
+    pub(super) fn stash_answers(&mut self, answers: &mut Answers) {
         core::mem::swap(&mut self.answers, answers);
     }
 }

@@ -12,7 +12,7 @@ use crate::entries::settings::{OutputLimit, Settings};
 use crate::host::any_machine::AnyMachine;
 use crate::host::host::{Entry, Host};
 use crate::host::host_error::HostError;
-use crate::host::registry::{Registry, Wanted};
+use crate::host::registry::{Registry, WantedSettings};
 use crate::host::stopped::{StopReason, Stopped};
 use crate::results::answers::Answers;
 use crate::results::code::Code;
@@ -33,11 +33,16 @@ impl Host {
         machine: &str,
         settings: &Settings<'_>,
     ) -> Result<Self, HostError> {
-        let kind = registry.lookup(machine)?;
+        let machine_type = registry.lookup(machine)?;
         let mut host = Self::of_registered(registry, machine)?;
         host.check_settings(settings)?;
         let mut made = None;
-        let new = &mut || made = Some((kind.new)(settings.machine_version, settings.options));
+        let new = &mut || {
+            made = Some((machine_type.new)(
+                settings.machine_version,
+                settings.options,
+            ))
+        };
         (registry.guard)(new).map_err(|message| HostError::Panicked { message })?;
         let made = made.expect("a guard calls what it is given");
         host.machine = Some(made.map_err(|_| HostError::Options)?);
@@ -50,15 +55,15 @@ impl Host {
         if settings.rules > Rules::NEWEST {
             return Err(HostError::Rules(settings.rules));
         }
-        if !self.kind.has(settings.machine_version) {
+        if !self.machine_type.supports_version(settings.machine_version) {
             return Err(HostError::Version {
                 checkpoint: settings.machine_version,
-                binary: self.kind.version,
+                binary: self.machine_type.version,
             });
         }
         let compared = settings
             .shape()
-            .and_then(|it| self.typing.compare(settings.machine_version, it));
+            .and_then(|it| self.type_state.compare(settings.machine_version, it));
         match compared.filter(|it| !it.breaks.is_empty()) {
             Some(compared) => Err(HostError::of_other_types(&self.name, &compared.breaks)),
             None => Ok(()),
@@ -67,7 +72,7 @@ impl Host {
 
     pub(crate) fn put_in_force(&mut self, settings: &Settings<'_>) {
         if settings.shape().is_some() || settings.machine_version != self.version {
-            self.typing
+            self.type_state
                 .remember(settings.machine_version, settings.shape());
         }
         self.rules = settings.rules;
@@ -76,7 +81,7 @@ impl Host {
         self.options = Arc::from(settings.options);
         self.serial_base = self.serial_base.max(serial_base(settings.era().into()));
         let outputs = settings.outputs_of_commands();
-        self.outputs = (outputs != self.kind.declared_outputs()).then(|| outputs.into());
+        self.outputs = (outputs != self.machine_type.declared_outputs()).then(|| outputs.into());
     }
 
     /// The rules in force.
@@ -95,17 +100,18 @@ impl Host {
     /// it. What is higher already stays. `None` when this binary cannot go by them, or nothing would change.
     #[must_use]
     pub fn raised_settings(&self, rules: Rules, machine_version: u32) -> Option<Vec<u8>> {
-        let wanted = Wanted {
+        let wanted = WantedSettings {
             rules: rules.max(self.rules),
             limits: self.limits,
             machine_version: machine_version.max(self.version),
         };
         let is_in_force = (wanted.rules, wanted.machine_version) == (self.rules, self.version);
-        let can_follow = wanted.rules <= Rules::NEWEST && self.kind.has(wanted.machine_version);
+        let can_follow = wanted.rules <= Rules::NEWEST
+            && self.machine_type.supports_version(wanted.machine_version);
         if is_in_force || !can_follow || self.stopped.is_some() {
             return None;
         }
-        self.kind
+        self.machine_type
             .settings(self.guard, wanted, self.version, &self.options)
     }
 
@@ -126,7 +132,7 @@ impl Host {
         }
         let mut verdict = Ok(());
         (self.guard)(&mut || {
-            verdict = (self.kind.may_alter)(self.version, &self.options, options)
+            verdict = (self.machine_type.may_alter)(self.version, &self.options, options)
         })?;
         verdict?;
         let in_force = self.settings();
@@ -144,7 +150,7 @@ impl Host {
         let outputs = if let Some(outputs) = &self.outputs {
             &outputs[..]
         } else {
-            declared = self.kind.declared_outputs();
+            declared = self.machine_type.declared_outputs();
             &declared
         };
         let settings = Settings {
@@ -154,7 +160,7 @@ impl Host {
             outputs,
             options: &self.options,
         };
-        settings.encode_with_shape(self.typing.shape())
+        settings.encode_with_shape(self.type_state.shape())
     }
 
     /// Applies new settings. If its version or its options change, the machine is rebuilt from its own state. A later
@@ -214,7 +220,7 @@ impl Host {
 
     /// The largest output of a command, by what is in force.
     pub(crate) fn largest_output(&self, operation: OperationId) -> usize {
-        let declared = || (self.kind.output_bytes_max)(operation).unwrap_or(0);
+        let declared = || (self.machine_type.output_bytes_max)(operation).unwrap_or(0);
         let in_force = self.outputs.as_ref().and_then(|outputs| {
             let at = outputs.binary_search_by_key(&operation, OutputLimit::operation);
             at.ok().map(|at| outputs[at].bytes_max())
@@ -226,7 +232,7 @@ impl Host {
     ///
     /// The recorded outputs tell it of any command. But a group of the first rules has none, and those that this binary
     /// wrote down list its newest commands, too.
-    pub(crate) fn is_ahead(&self, operation: OperationId) -> bool {
+    pub(crate) fn is_from_later_version(&self, operation: OperationId) -> bool {
         let is_listed = |outputs: &[OutputLimit]| {
             outputs
                 .binary_search_by_key(&operation, OutputLimit::operation)
@@ -236,7 +242,7 @@ impl Host {
             let outputs = self.outputs.as_deref();
             outputs.is_some_and(|outputs| !is_listed(outputs))
         };
-        self.version < self.kind.version
-            && (self.version < (self.kind.since)(operation) || is_missing())
+        self.version < self.machine_type.version
+            && (self.version < (self.machine_type.since)(operation) || is_missing())
     }
 }

@@ -12,8 +12,8 @@ use crate::interface::operations::{SKIP, Unfit};
 use crate::interface::upcoming::NextCommand;
 use crate::results::code::Code;
 use crate::results::event::{Awaited, Event};
-use crate::sessions::pending_events::Newest;
-use crate::sessions::session::{Session, Standing};
+use crate::sessions::pending_events::PendingEventsIter;
+use crate::sessions::session::{SequenceStatus, Session};
 use crate::types::shape::Role;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -146,7 +146,7 @@ impl Host {
         &self,
         command: &CommandView<'_>,
     ) -> Result<(CheckedCommand, usize), Refusal> {
-        if self.is_ahead(command.operation) && command.operation != SKIP {
+        if self.is_from_later_version(command.operation) && command.operation != SKIP {
             return Err(Refusal::UnknownOperation(command.operation));
         }
         let growth_bytes = self.check_operation(command)?;
@@ -166,13 +166,13 @@ impl Host {
     /// The name that the type of the machine gives itself.
     #[must_use]
     pub fn type_name(&self) -> Option<&'static str> {
-        self.kind.name
+        self.machine_type.name
     }
 
     /// Can this command make the state larger? See [`Apply::GROWS_STATE`](crate::Apply::GROWS_STATE).
     #[must_use]
     pub fn grows_state(&self, operation: OperationId) -> bool {
-        (self.kind.grows_state)(operation)
+        (self.machine_type.grows_state)(operation)
     }
 
     /// Must this command wait until there is room again? See [`Apply::needs_room`](crate::Apply::needs_room).
@@ -182,7 +182,9 @@ impl Host {
         if let Some(machine) = &self.machine {
             // A panic here stops nothing, and the command waits.
             let _ = (self.guard)(&mut || {
-                needs_room = self.typing.admits(Role::Command(operation.number()), bytes)
+                needs_room = self
+                    .type_state
+                    .admits(Role::Command(operation.number()), bytes)
                     && machine.needs_room(operation, bytes, shortage);
             });
         }
@@ -203,7 +205,7 @@ impl Host {
     /// May clients send commands of level `None`?
     #[must_use]
     pub fn takes_loose_commands(&self) -> bool {
-        self.kind.takes_loose_commands && self.rules >= Rules::EVENTS
+        self.machine_type.takes_loose_commands && self.rules >= Rules::EVENTS
     }
 
     fn check_operation(&self, command: &CommandView<'_>) -> Result<usize, Refusal> {
@@ -220,14 +222,14 @@ impl Host {
         // A decoder that panics has not decoded, and there is no state that it could have hurt.
         let check = &mut || {
             if !self
-                .typing
+                .type_state
                 .admits(Role::Command(operation.number()), command.bytes)
             {
                 return;
             }
             checked = match &self.machine {
                 Some(machine) => machine.growth_bytes(operation, command.bytes),
-                None => (self.kind.check)(operation, command.bytes).map(|_| 0),
+                None => (self.machine_type.check)(operation, command.bytes).map(|_| 0),
             }
         };
         let _ = (self.guard)(check);
@@ -263,7 +265,10 @@ impl Host {
         let before = out.len();
         let mut answered = Err(Unfit::Undecodable);
         let guarded = (self.guard)(&mut || {
-            if self.typing.admits(Role::Query(operation.number()), query) {
+            if self
+                .type_state
+                .admits(Role::Query(operation.number()), query)
+            {
                 answered = machine.answer(operation, query, &view, out);
             }
         });
@@ -306,7 +311,7 @@ impl Host {
     /// Would a session of this client find a place? One that it has makes place for the next.
     #[must_use]
     pub fn has_place_for(&self, client: ClientId) -> bool {
-        self.sessions.has_place_for(client, &self.limits)
+        self.sessions.has_capacity_for(client, &self.limits)
     }
 
     /// The open sessions, by ascending id.
@@ -344,9 +349,9 @@ impl Host {
             return Outcome::NoSession(self.sessions.why_missing(session));
         };
         let session = self.sessions.at(slot);
-        match session.standing(sequence) {
-            Standing::Next | Standing::Ahead => Outcome::NotYet,
-            Standing::Duplicate => match session.output(sequence) {
+        match session.sequence_status(sequence) {
+            SequenceStatus::Next | SequenceStatus::Ahead => Outcome::NotYet,
+            SequenceStatus::Duplicate => match session.output(sequence) {
                 None => Outcome::Gone,
                 Some(output) => Outcome::Decided {
                     index: output.index,
@@ -371,9 +376,9 @@ impl Host {
             .find(session)
             .map(|slot| self.sessions.at(slot));
         let session = session.filter(|it| {
-            !(it.is_cut_off_at(number.max(it.events_received)) && self.ends_by_bounds())
+            !(it.is_cut_off_at(number.max(it.events_received)) && self.ends_overflowed_sessions())
         });
-        session.map_or_else(Newest::none, |it| it.events_after(number))
+        session.map_or_else(PendingEventsIter::none, |it| it.events_after(number))
     }
 
     /// The events for which the answer to an applied command waits, if there are any.
@@ -386,7 +391,7 @@ impl Host {
     /// How long such an answer waits at most, in log time.
     #[must_use]
     pub fn event_wait_ns_max(&self) -> u64 {
-        u64::from(self.kind.event_wait_ms_max) * 1_000_000
+        u64::from(self.machine_type.event_wait_ms_max) * 1_000_000
     }
 
     /// Size of the outputs of a session that remain once its client needs none below `acknowledged_below`.

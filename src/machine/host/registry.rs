@@ -4,11 +4,11 @@ use crate::encoding::pieces::{DecodeError, Stream};
 use crate::entries::limits::Limits;
 use crate::entries::settings::{OutputLimit, Settings};
 use crate::guard::{self, Guard};
-use crate::host::any_machine::{Made, options};
+use crate::host::any_machine::{MachineResult, options};
 
 use crate::host::types::Types;
 
-use crate::types::flaw::{Cause, Flaw};
+use crate::types::flaw::{Flaw, FlawCause};
 use crate::types::shape::Role;
 use alloc::sync::Arc;
 
@@ -22,16 +22,16 @@ const NOT_OPTIONS: &str = "the machine does not accept these options";
 
 /// The wanted settings.
 #[derive(Clone, Copy)]
-pub(crate) struct Wanted {
+pub(crate) struct WantedSettings {
     pub(crate) rules: Rules,
     pub(crate) limits: Limits,
     pub(crate) machine_version: u32,
 }
 
 /// Yes, or why not.
-type Verdict = Result<(), &'static str>;
+type AlterVerdict = Result<(), &'static str>;
 
-type Inspect = fn(Guard) -> Types;
+type InspectFn = fn(Guard) -> Types;
 
 /// Group 0 takes no larger settings for a new keyspace. Its groups then get their shape by an entry.
 const FIRST_SETTINGS_BYTES_MAX: usize = 64 << 10;
@@ -46,17 +46,17 @@ pub(crate) struct MachineType {
     pub(crate) takes_loose_commands: bool,
     pub(crate) commands_for_readers: &'static [u16],
     /// Of a version's options.
-    pub(crate) new: fn(u32, &[u8]) -> Made,
+    pub(crate) new: fn(u32, &[u8]) -> MachineResult,
     /// Reads a version's residual.
     pub(crate) thaw: fn(u32, &mut Stream) -> Result<Thawed, DecodeError>,
     /// Of a version's options and residual.
-    pub(crate) restore: fn(u32, &[u8], Thawed) -> Made,
+    pub(crate) restore: fn(u32, &[u8], Thawed) -> MachineResult,
     /// The same, with nothing to show for it.
     pub(crate) try_state: fn(u32, &mut Stream) -> Result<(), DecodeError>,
     /// A version's options as the newest one writes them, defaults included, if it can.
-    pub(crate) whole_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
+    pub(crate) full_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
     /// May a version's options change from the first bytes to the second?
-    pub(crate) may_alter: fn(u32, &[u8], &[u8]) -> Verdict,
+    pub(crate) may_alter: fn(u32, &[u8], &[u8]) -> AlterVerdict,
     pub(crate) check: fn(OperationId, &[u8]) -> Result<usize, Unfit>,
     pub(crate) output_bytes_max: fn(OperationId) -> Option<usize>,
     pub(crate) since: fn(OperationId) -> u32,
@@ -87,7 +87,7 @@ impl MachineType {
                 Ok(Box::new(M::restore_thawed(version, options, residual)?))
             },
             try_state: M::try_state,
-            whole_options: |version, bytes| {
+            full_options: |version, bytes| {
                 let mut whole = Vec::new();
                 let options = options::<M>(version, bytes).ok()?;
                 M::write_options(&options, &mut whole).then_some(whole)
@@ -120,7 +120,7 @@ impl MachineType {
             thaw: |_, _| Err(DecodeError),
             restore: |_, _, _| Err(DecodeError),
             try_state: |_, _| Err(DecodeError),
-            whole_options: |_, _| None,
+            full_options: |_, _| None,
             may_alter: |_, _, _| Err(NOT_OPTIONS),
             check: |_, _| Err(Unfit::Unknown),
             output_bytes_max: |_| None,
@@ -137,7 +137,7 @@ impl MachineType {
     pub(crate) fn settings(
         &self,
         guard: Guard,
-        wanted: Wanted,
+        wanted: WantedSettings,
         from: u32,
         options: &[u8],
     ) -> Option<Vec<u8>> {
@@ -147,7 +147,7 @@ impl MachineType {
             // The machine itself has the last word on its options, as they are and as they will be.
             let takes = |version, bytes: &[u8]| (self.new)(version, bytes).is_ok();
             if takes(from, options) {
-                let whole = (self.whole_options)(from, options);
+                let whole = (self.full_options)(from, options);
                 let whole = whole.filter(|whole| takes(wanted.machine_version, whole));
                 // Options that cannot be written stay as they are. If the new version cannot read them, the entry would
                 // stop every replica.
@@ -171,7 +171,7 @@ impl MachineType {
     /// Does the machine have default options that must be stored?
     fn has_defaults(&self, guard: Guard) -> bool {
         let mut defaults = None;
-        let work = &mut || defaults = (self.whole_options)(self.version, &[]);
+        let work = &mut || defaults = (self.full_options)(self.version, &[]);
         guard(work).is_ok() && defaults.is_some_and(|defaults| !defaults.is_empty())
     }
 
@@ -204,7 +204,7 @@ impl MachineType {
     }
 
     /// Does this binary do what that version does?
-    pub(crate) fn has(&self, version: u32) -> bool {
+    pub(crate) fn supports_version(&self, version: u32) -> bool {
         (self.version_oldest..=self.version).contains(&version)
     }
 }
@@ -224,7 +224,7 @@ pub struct Registry {
     /// The names that another machine may take.
     replaceable: Vec<&'static str>,
     /// The machines that are to be inspected, and how.
-    uninspected: Vec<(&'static str, Inspect)>,
+    uninspected: Vec<(&'static str, InspectFn)>,
     inspected: Vec<(&'static str, Arc<Types>)>,
     pub(crate) guard: Guard,
     limits: Limits,
@@ -282,8 +282,8 @@ impl Registry {
             self.machines.retain(|(known, _)| *known != name);
         }
         assert!(self.lookup(name).is_err(), "two machines are called {name}");
-        let kind = const { &MachineType::of::<M>() };
-        self.machines.push((name, kind));
+        let machine_type = const { &MachineType::of::<M>() };
+        self.machines.push((name, machine_type));
         self
     }
 
@@ -326,7 +326,7 @@ impl Registry {
         flaws.filter(move |flaw| match flaw.role() {
             Some(Role::Command(id) | Role::Output(id)) => is_new(id),
             // The raise ends the writing of older states.
-            Some(Role::State) => !matches!(flaw.cause, Cause::OldState { .. }),
+            Some(Role::State) => !matches!(flaw.cause, FlawCause::OldState { .. }),
             Some(Role::Options) => true,
             Some(Role::Query(_) | Role::Answer(_) | Role::Event) | None => false,
         })
@@ -378,7 +378,7 @@ impl Registry {
         (rules, machine_version): (Rules, u32),
     ) -> Result<Option<Vec<u8>>, UnknownMachine> {
         let machine = self.lookup(name)?;
-        let wanted = Wanted {
+        let wanted = WantedSettings {
             rules,
             limits: self.limits,
             machine_version,
@@ -441,7 +441,11 @@ impl Registry {
     #[must_use]
     pub fn refuses_options(&self, name: &str, version: u32, bytes: &[u8]) -> bool {
         let mut is_refused = false;
-        if let Some(machine) = self.lookup(name).ok().filter(|it| it.has(version)) {
+        if let Some(machine) = self
+            .lookup(name)
+            .ok()
+            .filter(|it| it.supports_version(version))
+        {
             let _ = (self.guard)(&mut || is_refused = (machine.new)(version, bytes).is_err());
         }
         is_refused
@@ -456,7 +460,12 @@ impl Registry {
         old: &[u8],
         new: &[u8],
     ) -> Option<&'static str> {
-        let (machine, mut verdict) = (self.lookup(name).ok().filter(|it| it.has(version))?, Ok(()));
+        let (machine, mut verdict) = (
+            self.lookup(name)
+                .ok()
+                .filter(|it| it.supports_version(version))?,
+            Ok(()),
+        );
         let _ = (self.guard)(&mut || verdict = (machine.may_alter)(version, old, new));
         verdict.err()
     }

@@ -15,7 +15,7 @@ use crate::entries::serials::{era_of, serial_base};
 use crate::entries::settings::Settings;
 use crate::host::host::Host;
 use crate::host::host_error::HostError;
-use crate::host::registry::{Registry, Wanted};
+use crate::host::registry::{Registry, WantedSettings};
 use crate::interface::operations::Operations;
 use crate::results::answers::Answers;
 use alloc::boxed::Box;
@@ -75,14 +75,14 @@ impl Host {
     /// The settings that open a closed group. `None` if the machine does not take its own options.
     #[must_use]
     pub fn opening_settings(&self) -> Option<Vec<u8>> {
-        let wanted = Wanted {
+        let wanted = WantedSettings {
             rules: self.rules.max(Rules::RESTORING),
             limits: self.limits,
             machine_version: self.version,
         };
-        let settings = self
-            .kind
-            .settings(self.guard, wanted, self.version, &self.options)?;
+        let settings =
+            self.machine_type
+                .settings(self.guard, wanted, self.version, &self.options)?;
         Some(Settings::decode(&settings)?.encode_in_era(era_of(self.opens_at)))
     }
 }

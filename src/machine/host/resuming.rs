@@ -3,8 +3,8 @@
 //! The machine chooses where it pauses, so all replicas make the same calls. Only the time between them differs.
 
 use crate::entries::input::Input;
-use crate::host::host::{Entry, Host, Mode};
-use crate::host::pause::Cause;
+use crate::host::host::{ApplyMode, Entry, Host};
+use crate::host::pause::CallbackCause;
 use crate::host::stopped::Stopped;
 use crate::results::answers::Answers;
 use margay_types::{Index, LogTime, Term};
@@ -27,10 +27,10 @@ impl Host {
         input: Input<'_>,
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
-        let entry = self.enter(index, log_time, term, Mode::Apply)?;
+        let entry = self.begin_entry(index, log_time, term, ApplyMode::Apply)?;
         self.apply_entry(entry, input, answers)?;
         if let Some(pause) = &mut self.pause {
-            pause.keep(answers);
+            pause.stash_answers(answers);
         }
         Ok(())
     }
@@ -52,7 +52,7 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
         while let Some(pause) = &mut self.pause {
-            pause.keep(answers);
+            pause.stash_answers(answers);
             self.apply_entry(entry, input, answers)?;
         }
         Ok(())
@@ -70,13 +70,13 @@ impl Host {
             pause.callback
         );
         *answers = pause.answers;
-        if let Cause::Timer(key, _) = pause.cause {
+        if let CallbackCause::Timer(key, _) = pause.cause {
             self.call(
                 entry,
                 pause.cause,
                 &mut answers.effects,
-                |machine, around, _| {
-                    machine.on_timer(key, around);
+                |machine, scope, _| {
+                    machine.on_timer(key, scope);
                 },
             )?;
             self.fire_timers(entry, &mut answers.effects)?;

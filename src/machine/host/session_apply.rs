@@ -6,14 +6,14 @@
 
 use crate::entries::payload::{Open, Refresh, SessionNumber};
 use crate::entries::serials::{ERA_SERIALS, serial_base};
-use crate::host::host::{Entry, Host, Mode};
-use crate::host::pause::Cause;
+use crate::host::host::{ApplyMode, Entry, Host};
+use crate::host::pause::CallbackCause;
 use crate::host::revoking::answer_as_expired;
 use crate::host::stopped::Stopped;
 use crate::interface::context::SessionChange;
 use crate::results::answers::{Answers, HostAnswer, Recipient};
 use crate::results::code::Code;
-use crate::sessions::session_table::{End, Opened};
+use crate::sessions::session_table::{End, OpenResult};
 use crate::shared::session_map::Slot;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Rules, SequenceNumber, SessionId};
@@ -52,13 +52,13 @@ impl Host {
             false => self.sessions.on_open(id, open, &self.limits),
         };
         let (session, code) = match opened {
-            Opened::New { replaced } => {
+            OpenResult::New { replaced } => {
                 let lists_early = self.rules == Rules::FIRST;
                 if lists_early {
                     self.sessions.begin(id, open, entry.time);
                 }
                 if let Some(replaced) = replaced {
-                    self.tell(entry, replaced, SessionChange::Expired, answers)?;
+                    self.notify_machine(entry, replaced, SessionChange::Expired, answers)?;
                     self.on_ended(entry, replaced, Code::SessionReplaced, answers);
                 }
                 if !lists_early {
@@ -67,10 +67,10 @@ impl Host {
                 self.expiry
                     .on_opened(id, entry.time.plus_ns(open.timeout_ns()));
                 self.expiry.prune(&self.sessions);
-                self.tell(entry, id, SessionChange::Opened, answers)?;
+                self.notify_machine(entry, id, SessionChange::Opened, answers)?;
                 (Some(id), Code::Output)
             }
-            Opened::Same(same) => {
+            OpenResult::Same(same) => {
                 assert!(same < id, "session {same} is opened again at {id}");
                 if self.rules > Rules::FIRST
                     && let Some(slot) = self.sessions.find(same)
@@ -80,7 +80,7 @@ impl Host {
                 }
                 (Some(same), Code::Output)
             }
-            Opened::Refused(code) => (None, code),
+            OpenResult::Refused(code) => (None, code),
         };
         let number = session.map_or(0, SessionId::number);
         let output = answers.effects.output_mut();
@@ -188,9 +188,9 @@ impl Host {
         entry: Entry,
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
-        let mut place = 0;
-        while let Some(&session) = answers.effects.side.publications.overflowed.get(place) {
-            place += 1;
+        let mut position = 0;
+        while let Some(&session) = answers.effects.side.publications.overflowed.get(position) {
+            position += 1;
             // The entry itself may have brought receipts since.
             if let Some(slot) = self.sessions.find(session)
                 && !self.sessions.try_bound_events(slot, entry.time)
@@ -215,7 +215,7 @@ impl Host {
             End::Closed => SessionChange::Closed,
             End::Expired | End::Replaced => SessionChange::Expired,
         };
-        self.tell(entry, session, change, answers)?;
+        self.notify_machine(entry, session, change, answers)?;
         self.on_ended(entry, session, end.code(), answers);
         Ok(())
     }
@@ -239,20 +239,20 @@ impl Host {
     }
 
     /// Tells the machine.
-    fn tell(
+    fn notify_machine(
         &mut self,
         entry: Entry,
         session: SessionId,
         change: SessionChange,
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
-        if entry.mode == Mode::Skip {
+        if entry.mode == ApplyMode::Skip {
             // What the machine does with this news is what was put out of the way.
             return Ok(());
         }
-        let cause = Cause::Session(session, change);
-        self.call(entry, cause, &mut answers.effects, |machine, around, _| {
-            machine.on_session(session, change, around)
+        let cause = CallbackCause::Session(session, change);
+        self.call(entry, cause, &mut answers.effects, |machine, scope, _| {
+            machine.on_session(session, change, scope)
         })?;
         Ok(())
     }

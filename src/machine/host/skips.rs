@@ -14,7 +14,7 @@ pub(crate) struct Skips {
     /// Committed skips that lie ahead of the applied index. They are not part of the state.
     pub(crate) announced: BTreeSet<Callback>,
     /// The callbacks that were passed over. They are part of the state, so that a repeated skip changes nothing.
-    pub(crate) passed: BTreeSet<Callback>,
+    pub(crate) skipped: BTreeSet<Callback>,
     /// The callback that has stopped this host.
     pub(crate) failed: Option<Callback>,
 }

@@ -84,15 +84,15 @@ impl KnownEvents {
             let (index, ordinal) = (Index::new(bytes.u64()?), bytes.u64()?);
             let (time, payload) = match self.read.entry((index, ordinal)) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(place) => {
+                Entry::Vacant(vacant) => {
                     let (time, payload) = (LogTime::new(bytes.u64()?), bytes.bytes()?);
                     // A trial only needs to know that the event was read.
-                    let kept = if trial::is_under_way() {
+                    let kept = if trial::is_active() {
                         &payload[..0]
                     } else {
                         payload
                     };
-                    place.insert((time, Arc::from(kept)))
+                    vacant.insert((time, Arc::from(kept)))
                 }
             };
             if mutant::is(Mutant::EventsNotRestored) {
@@ -111,7 +111,7 @@ impl KnownEvents {
     }
 }
 
-pub(super) fn write_behind_output(output: &CachedOutput, sink: &mut dyn Sink) {
+pub(super) fn write_output_trailer(output: &CachedOutput, sink: &mut dyn Sink) {
     let digest = u64::from(output.digest.0) << 32;
     let Some(awaited) = output.awaited() else {
         return put(sink, [digest]);
@@ -128,7 +128,7 @@ pub(super) fn write_behind_output(output: &CachedOutput, sink: &mut dyn Sink) {
     }
 }
 
-pub(super) fn read_behind_output(
+pub(super) fn read_output_trailer(
     mut output: CachedOutput,
     bytes: &mut Stream,
 ) -> Result<CachedOutput, DecodeError> {
@@ -159,9 +159,9 @@ impl Supplement {
         let timers = self.timers.clone().unwrap_or_default();
         put(sink, [timers.created, timers.len() as u64]);
         timers.iter().for_each(|timer| put(sink, timer.numbers()));
-        let passed = self.skips.clone().unwrap_or_default().passed;
-        put(sink, [passed.len() as u64]);
-        for callback in passed {
+        let skipped = self.skips.clone().unwrap_or_default().skipped;
+        put(sink, [skipped.len() as u64]);
+        for callback in skipped {
             put(sink, [callback.index().number(), callback.number()]);
         }
     }
@@ -191,7 +191,7 @@ impl Supplement {
         let mut skips: Option<Box<Skips>> = None;
         for _ in 0..bytes.u64()? {
             let callback = Callback::new(Index::new(bytes.u64()?), bytes.u64()?);
-            skips.get_or_insert_default().passed.insert(callback);
+            skips.get_or_insert_default().skipped.insert(callback);
         }
         let timers = (timers.created > 0).then(|| Box::new(timers));
         Ok(Self { timers, skips })

@@ -5,18 +5,18 @@
 //! ```
 //!
 //! The state may be large, and comes in pieces. Making a machine of what was read is quick. One that keeps
-//! entries still lacks them then: see `keeping.rs`.
+//! entries still lacks them then: see `kept_state.rs`.
 
 use crate::encoding::pieces::{DecodeError, Stream};
 use crate::encoding::trial;
 use crate::entries::limits::{ENDED_SESSIONS_MAX, LimitsLayout};
 use crate::entries::serials::{ERA_SERIALS, serial_base};
 use crate::entries::settings::Settings;
-use crate::host::any_machine::Made;
+use crate::host::any_machine::MachineResult;
 use crate::host::checkpoint::{
-    FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, InForce, MAGIC, Position,
+    FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, MAGIC, Position, StoredSettings,
 };
-use crate::host::handles::Keeping;
+use crate::host::handles::KeptState;
 use crate::host::host::Host;
 use crate::host::host_error::HostError;
 use crate::host::registry::Registry;
@@ -26,7 +26,7 @@ use crate::kept::live_set::LiveSet;
 use crate::results::code::Code;
 use crate::results::effect_chain::{CHAIN_HISTORY_COUNT, EffectChain};
 use crate::sessions::session::{CachedOutput, Session};
-use crate::sessions::session_table::{End, Ended, SessionTable};
+use crate::sessions::session_table::{End, EndedSession, SessionTable};
 use crate::shared;
 use alloc::collections::VecDeque;
 use alloc::string::ToString;
@@ -37,9 +37,9 @@ use zerocopy::FromBytes;
 /// A host whose state was read, and which only needs its machine.
 pub struct ThawedHost {
     name: Arc<str>,
-    in_force: InForce,
+    in_force: StoredSettings,
     rules: Rules,
-    parts: Parts,
+    parts: CheckpointParts,
     residual: Thawed,
 }
 
@@ -72,9 +72,9 @@ impl Host {
     /// # Errors
     /// As for [`Self::restore`].
     pub fn try_checkpoint(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
-        let (host, ..) = trial::run(|| Parts::read(registry, bytes))?;
+        let (host, ..) = trial::run(|| CheckpointParts::read(registry, bytes))?;
         let mut tried = Ok(());
-        let work = &mut || tried = (host.kind.try_state)(host.version, bytes);
+        let work = &mut || tried = (host.machine_type.try_state)(host.version, bytes);
         (registry.guard)(work).map_err(|message| HostError::Panicked { message })?;
         tried.map_err(|DecodeError| HostError::Checkpoint)
     }
@@ -88,7 +88,7 @@ impl LiveSet {
     pub fn of_checkpoint(bytes: &mut Stream) -> Result<Self, DecodeError> {
         let format = read_format(bytes)?;
         bytes.bytes()?;
-        InForce::read(format, bytes)?;
+        StoredSettings::read(format, bytes)?;
         Ok(read_position(format, bytes)?.1)
     }
 }
@@ -109,9 +109,9 @@ impl ThawedHost {
     /// # Errors
     /// If this binary cannot run the group: see [`HostError`].
     pub fn read(registry: &Registry, bytes: &mut Stream) -> Result<Self, HostError> {
-        let (host, in_force, parts) = Parts::read(registry, bytes)?;
+        let (host, in_force, parts) = CheckpointParts::read(registry, bytes)?;
         let mut residual = None;
-        let thaw = &mut || residual = Some((host.kind.thaw)(host.version, bytes));
+        let thaw = &mut || residual = Some((host.machine_type.thaw)(host.version, bytes));
         (registry.guard)(thaw).map_err(|message| HostError::Panicked { message })?;
         let residual = residual.expect("a guard calls what it is given");
         Ok(Self {
@@ -155,8 +155,8 @@ impl ThawedHost {
         } = self;
         let mut host = in_force.host(registry, &name)?;
         let (version, options) = (host.version, host.options.clone());
-        let restore = host.kind.restore;
-        let (mut residual, mut machine): (_, Option<Made>) = (Some(residual), None);
+        let restore = host.machine_type.restore;
+        let (mut residual, mut machine): (_, Option<MachineResult>) = (Some(residual), None);
         let make = &mut || machine = residual.take().map(|it| restore(version, &options, it));
         (registry.guard)(make).map_err(|message| HostError::Panicked { message })?;
         let machine = machine.expect("a guard calls what it is given");
@@ -166,8 +166,8 @@ impl ThawedHost {
                 false => HostError::Checkpoint,
             }
         })?);
-        if let Some(keeping) = &mut host.keeping {
-            **keeping = Keeping::restored(parts.live);
+        if let Some(kept_state) = &mut host.kept_state {
+            **kept_state = KeptState::restored(parts.live);
         }
         host.sessions = parts.sessions;
         host.chain = EffectChain::restore(parts.chain, parts.history);
@@ -178,12 +178,12 @@ impl ThawedHost {
         host.applied_index = parts.position.index;
         host.log_time = parts.position.time;
         host.term = parts.position.term;
-        host.expiry.refill(&host.sessions);
+        host.expiry.rebuild(&host.sessions);
         Ok(host)
     }
 }
 
-impl InForce {
+impl StoredSettings {
     /// Reads version, options, limits and rules.
     pub(super) fn read(format: u16, bytes: &mut Stream) -> Result<Self, DecodeError> {
         if format >= FORMAT_2 {
@@ -209,10 +209,10 @@ impl InForce {
                 options,
                 limits,
             } => {
-                if !host.kind.has(*version) {
+                if !host.machine_type.supports_version(*version) {
                     return Err(HostError::Version {
                         checkpoint: *version,
-                        binary: host.kind.version,
+                        binary: host.machine_type.version,
                     });
                 }
                 host.version = *version;
@@ -230,7 +230,7 @@ impl InForce {
 }
 
 /// A checkpoint taken apart, up to the machine's residual.
-pub(super) struct Parts {
+pub(super) struct CheckpointParts {
     pub(super) position: Position,
     pub(super) live: LiveSet,
     chain: [u8; 16],
@@ -243,26 +243,29 @@ pub(super) struct Parts {
     pub(super) serial_base: u64,
 }
 
-impl Parts {
+impl CheckpointParts {
     /// Reads everything before the residual, and makes a host that has no machine yet.
-    fn read(registry: &Registry, bytes: &mut Stream) -> Result<(Host, InForce, Self), HostError> {
+    fn read(
+        registry: &Registry,
+        bytes: &mut Stream,
+    ) -> Result<(Host, StoredSettings, Self), HostError> {
         let damaged = |DecodeError| HostError::Checkpoint;
         let format = read_format(bytes).map_err(damaged)?;
         let name = bytes.bytes().map_err(damaged)?;
         let name = core::str::from_utf8(name).map_err(|_| HostError::Checkpoint)?;
         let name = name.to_string();
         registry.lookup(&name)?;
-        let in_force = InForce::read(format, bytes).map_err(damaged)?;
+        let in_force = StoredSettings::read(format, bytes).map_err(damaged)?;
         let host = in_force.host(registry, &name)?;
         let parts = Self::decode(format, bytes).map_err(damaged)?;
         let mut live = parts.live.operations();
-        let kind = host.kind;
-        if let Some(unfit) =
-            live.find(|it| !kind.has(it.oldest_version) || !(kind.keeps)(it.operation))
-        {
+        let machine_type = host.machine_type;
+        if let Some(unfit) = live.find(|it| {
+            !machine_type.supports_version(it.oldest_version) || !(machine_type.keeps)(it.operation)
+        }) {
             return Err(HostError::Version {
                 checkpoint: unfit.oldest_version,
-                binary: kind.version,
+                binary: machine_type.version,
             });
         }
         drop(live);
@@ -354,7 +357,7 @@ fn decode_sessions(
         return Err(DecodeError);
     }
     for _ in 0..ended_count {
-        let ended = Ended {
+        let ended = EndedSession {
             session: SessionId::new(bytes.u64()?),
             client: ClientId::new(bytes.array()?),
             attempt: bytes.u64()?,
@@ -376,7 +379,7 @@ fn decode_sessions(
         if session.id.number() > position.index.number() || !is_in_order || has_ended {
             return Err(DecodeError);
         }
-        if !trial::is_under_way() {
+        if !trial::is_active() {
             if let Some(owner) = owner {
                 table.owners.assign(session.id, owner);
             }
@@ -416,8 +419,8 @@ fn decode_session(
         newest = index;
         let code = Code::from_number(bytes.u16()?).ok_or(DecodeError)?;
         let output = CachedOutput::new(index, event_counter, code, bytes.bytes()?);
-        session.keep(match has_events {
-            true => supplement::read_behind_output(output, bytes)?,
+        session.cache_output(match has_events {
+            true => supplement::read_output_trailer(output, bytes)?,
             false => output,
         });
     }

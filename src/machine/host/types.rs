@@ -6,7 +6,7 @@ use crate::interface::gate::Gate;
 use crate::interface::inspector::{Findings, Inspector};
 use crate::interface::operations::Operations;
 use crate::types::comparison::{Comparison, compare};
-use crate::types::flaw::{Cause, Flaw};
+use crate::types::flaw::{Flaw, FlawCause};
 use crate::types::shape::{Role, SHAPE_BYTES_MAX, Shape};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -40,7 +40,8 @@ impl Types {
         } = inspector.finish();
         // The order of a map matters where replicas compare bytes.
         let (hints, flaws) = flaws.into_iter().partition(|it: &Flaw| {
-            it.cause == Cause::Unordered && !matches!(it.role, Some(Role::Output(_) | Role::Event))
+            it.cause == FlawCause::Unordered
+                && !matches!(it.role, Some(Role::Output(_) | Role::Event))
         });
 
         Self {

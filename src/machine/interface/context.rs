@@ -1,6 +1,6 @@
 //! What a machine is told with a call: the commit, and what surrounds it.
 
-use crate::interface::surroundings::{Surroundings, TimerError};
+use crate::interface::callback_scope::{CallbackScope, TimerError};
 use crate::interface::timers::TimerKey;
 use core::marker::PhantomData;
 use core::time::Duration;
@@ -45,14 +45,14 @@ pub enum SessionChange {
 /// What the machine `M` can use in `apply`, `on_session` and `on_timer`. Queries have no context, so they can neither
 /// publish nor schedule.
 pub struct Context<'a, M> {
-    pub(crate) around: Surroundings<'a>,
+    pub(crate) scope: CallbackScope<'a>,
     machine: PhantomData<fn(&M)>,
 }
 
 impl<'a, M> Context<'a, M> {
-    pub(crate) fn new(around: Surroundings<'a>) -> Self {
+    pub(crate) fn new(scope: CallbackScope<'a>) -> Self {
         Self {
-            around,
+            scope,
             machine: PhantomData,
         }
     }
@@ -60,7 +60,7 @@ impl<'a, M> Context<'a, M> {
     /// Index of the entry that is applied.
     #[must_use]
     pub fn index(&self) -> Index {
-        self.around.index
+        self.scope.index
     }
 
     /// A number for the entry that is applied, to be used for versions and fences. It is the index, until the group is
@@ -68,43 +68,43 @@ impl<'a, M> Context<'a, M> {
     /// not: it goes on above all earlier ones, from a multiple of 10^13.
     #[must_use]
     pub fn serial(&self) -> u64 {
-        self.around.serial_base + self.around.index.number()
+        self.scope.serial_base + self.scope.index.number()
     }
 
     /// The rules in force in the group.
     #[must_use]
     pub fn rules(&self) -> Rules {
-        self.around.rules
+        self.scope.rules
     }
 
     /// Log time of the entry that is being applied. Commands use it to decide what has expired. Queries cannot: see
     /// [`View::time`].
     #[must_use]
     pub fn time(&self) -> LogTime {
-        self.around.time
+        self.scope.time
     }
 
     /// The version of the machine that is in force: what this entry comes to is what that version made of it.
     #[must_use]
     pub fn version(&self) -> u32 {
-        self.around.version
+        self.scope.version
     }
 
     /// The sessions that are open, in the order in which they were opened.
     pub fn sessions(&self) -> impl Iterator<Item = SessionId> + use<'a, M> {
-        self.around.sessions.ids()
+        self.scope.sessions.ids()
     }
 
     /// Is this session open?
     #[must_use]
     pub fn is_open(&self, session: SessionId) -> bool {
-        self.around.sessions.find(session).is_some()
+        self.scope.sessions.find(session).is_some()
     }
 
     /// Whether the group has events and timers. A cluster that was upgraded has them after `margay upgrade finalize`.
     #[must_use]
     pub fn has_events(&self) -> bool {
-        self.around.rules >= Rules::EVENTS
+        self.scope.rules >= Rules::EVENTS
     }
 
     /// Sets a timer: `on_timer` is called with `key` when `after` has passed in log time, and then every `repeat`. It
@@ -118,19 +118,19 @@ impl<'a, M> Context<'a, M> {
         after: Duration,
         repeat: Option<Duration>,
     ) -> Result<(), TimerError> {
-        self.around.schedule(key, after, repeat)
+        self.scope.schedule(key, after, repeat)
     }
 
     /// Cancels a timer. Returns whether it was set.
     pub fn cancel(&mut self, key: TimerKey) -> bool {
-        self.around.cancel(key)
+        self.scope.cancel(key)
     }
 
     /// In `on_timer`, the number of deadlines that this call stands for. It is above 1 if a repeating timer has missed
     /// periods. In other callbacks it is 0.
     #[must_use]
     pub fn periods(&self) -> u64 {
-        self.around.periods
+        self.scope.periods
     }
 
     /// Splits long work, so that heartbeats and other groups go on. If this returns true, remember how far you are and
@@ -141,13 +141,13 @@ impl<'a, M> Context<'a, M> {
     /// numbers. `on_session` and machines with kept commands cannot pause: they get false, and must go on.
     #[must_use]
     pub fn pause(&mut self) -> bool {
-        self.around.effects.is_paused = self.around.may_pause;
-        self.around.may_pause
+        self.scope.effects.is_paused = self.scope.may_pause;
+        self.scope.may_pause
     }
 
     /// Draws a random number, the same on every replica. It follows from the log, so it is not a secret.
     pub fn random(&mut self) -> u64 {
-        self.around.draw()
+        self.scope.next_random()
     }
 }
 

@@ -11,24 +11,24 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 /// The residual of a machine without state.
-struct Nothing;
+struct EmptyResidual;
 
-impl Frozen for Nothing {
+impl Frozen for EmptyResidual {
     fn write(&self, _: &mut Vec<u8>) {}
 
     fn write_to(&self, _: &mut dyn Sink) {}
 }
 
 /// A residual of an older version that only [`Residual::restore_old`] can read.
-struct Unread(Vec<u8>);
+struct UndecodedResidual(Vec<u8>);
 
 /// A residual that is written as an older version did.
-struct Older<M: Residual> {
+struct OldVersionResidual<M: Residual> {
     version: u32,
     frozen: M::Frozen,
 }
 
-impl<M: Residual> Frozen for Older<M> {
+impl<M: Residual> Frozen for OldVersionResidual<M> {
     fn write(&self, out: &mut Vec<u8>) {
         self.write_to(out);
     }
@@ -138,7 +138,7 @@ pub fn freeze_residual<M: Residual>(machine: &M, version: u32) -> Box<dyn Frozen
     if version >= M::FROZEN_SINCE {
         Box::new(frozen)
     } else {
-        Box::new(Older::<M> { version, frozen })
+        Box::new(OldVersionResidual::<M> { version, frozen })
     }
 }
 
@@ -155,7 +155,7 @@ pub fn restore_residual<M: Residual>(
 pub fn thaw_residual<M: Residual>(version: u32, bytes: &mut Stream) -> Result<Thawed, DecodeError> {
     Ok(match read_residual::<M>(version, bytes) {
         Some(frozen) => Box::new(frozen?),
-        None => Box::new(Unread(bytes.rest())),
+        None => Box::new(UndecodedResidual(bytes.rest())),
     })
 }
 
@@ -164,7 +164,7 @@ pub fn restore_thawed<M: Residual>(
     options: M::Options,
     thawed: Thawed,
 ) -> Result<M, DecodeError> {
-    match thawed.downcast::<Unread>() {
+    match thawed.downcast::<UndecodedResidual>() {
         Ok(unread) => M::restore_old(version, options, &unread.0),
         Err(thawed) => Ok(M::restore(
             options,
@@ -191,7 +191,7 @@ fn read_residual<M: Residual>(
 }
 
 pub fn freeze_nothing() -> Box<dyn Frozen> {
-    Box::new(Nothing)
+    Box::new(EmptyResidual)
 }
 
 pub fn restore_nothing<M: Machine>(

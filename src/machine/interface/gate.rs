@@ -7,13 +7,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 /// [`vet`] for the type of one operation.
-pub(crate) type Vet = fn(&[u8], &Gate, &[(String, usize)]) -> bool;
+pub(crate) type VetFn = fn(&[u8], &Gate, &[(String, usize)]) -> bool;
 
 /// What must be checked of one operation before it is decoded.
 #[derive(Debug)]
 pub struct Gate {
     pub(crate) role: Role,
-    pub(crate) vet: Vet,
+    pub(crate) vet: VetFn,
     pub(crate) may_recurse: bool,
     pub(crate) is_flawed: bool,
 }

@@ -83,11 +83,11 @@ impl Gauges {
     }
 
     fn put(&mut self, gauge: Gauge) {
-        let has_room = self.all.len() < GAUGES_MAX;
+        let has_capacity = self.all.len() < GAUGES_MAX;
         match self.all.iter_mut().find(|it| it.name == gauge.name) {
             Some(known) if known.is_sum => known.value += gauge.value,
             Some(known) => known.value = known.value.max(gauge.value),
-            None if has_room => self.all.push(gauge),
+            None if has_capacity => self.all.push(gauge),
             None => {}
         }
     }

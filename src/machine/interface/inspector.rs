@@ -5,10 +5,10 @@ use crate::encoding::pieces::{Arena, Sink};
 use crate::guard::Guard;
 use crate::interface::machine::Residual;
 
-use crate::interface::gate::{Gate, Vet};
-use crate::types::flaw::{Cause, Flaw};
+use crate::interface::gate::{Gate, VetFn};
+use crate::types::flaw::{Flaw, FlawCause};
 use crate::types::retracing::Trace;
-use crate::types::sampling::{Sampler, Stop, Survey};
+use crate::types::sampling::{Exploration, Sampler, Stop};
 use crate::types::shape::{Role, STRUCT, Shape};
 
 use alloc::vec::Vec;
@@ -63,12 +63,12 @@ impl<'a> Inspector<'a> {
     }
 
     /// A command or a query.
-    pub fn operation<T: Encode + Decode<'a>>(&mut self, role: Role, vet: Vet) {
+    pub fn operation<T: Encode + Decode<'a>>(&mut self, role: Role, vet: VetFn) {
         let flaws_before = self.flaws.len();
         let may_recurse = self.value::<T>(role);
         let is_flawed = self.flaws[flaws_before..]
             .iter()
-            .any(|it| it.cause != Cause::Unordered);
+            .any(|it| it.cause != FlawCause::Unordered);
         self.gates.push(Gate {
             role,
             vet,
@@ -102,7 +102,7 @@ impl<'a> Inspector<'a> {
                 self.state_since = version;
             }
             if !is_read {
-                let flaw = Flaw::new(type_name::<M::Frozen>(), Cause::OldState { version });
+                let flaw = Flaw::new(type_name::<M::Frozen>(), FlawCause::OldState { version });
                 self.flaws.push(Flaw {
                     role: Some(Role::State),
                     ..flaw
@@ -118,14 +118,14 @@ impl<'a> Inspector<'a> {
         name: &'static str,
         sample: &dyn Fn(&mut Self) -> Result<(), Stop>,
     ) -> bool {
-        self.sampler.survey = Survey::default();
+        self.sampler.exploration = Exploration::default();
         self.run(&[], name, sample);
-        let (mut explored, mut is_whole) = (0, true);
-        while let Some((node, route)) = self.sampler.survey.routes.get(explored).cloned() {
+        let (mut explored, mut is_complete) = (0, true);
+        while let Some((node, route)) = self.sampler.exploration.routes.get(explored).cloned() {
             for variant in 0..self.sampler.node(node).variants.len() {
                 self.run(&[&route[..], &[variant]].concat(), name, sample);
             }
-            is_whole &= self
+            is_complete &= self
                 .sampler
                 .node(node)
                 .variants
@@ -133,14 +133,15 @@ impl<'a> Inspector<'a> {
                 .all(|it| it.is_whole);
             explored += 1;
         }
-        let survey = core::mem::take(&mut self.sampler.survey);
+        let exploration = core::mem::take(&mut self.sampler.exploration);
         self.roots
-            .push((role, survey.routes.first().map(|it| it.0)));
-        self.flaws.extend(survey.flaws.into_iter().map(|it| Flaw {
-            role: Some(role),
-            ..it
-        }));
-        survey.is_recursive || !is_whole
+            .push((role, exploration.routes.first().map(|it| it.0)));
+        self.flaws
+            .extend(exploration.flaws.into_iter().map(|it| Flaw {
+                role: Some(role),
+                ..it
+            }));
+        exploration.is_recursive || !is_complete
     }
 
     /// Some attributes show only with empty values, and some types take only others.
@@ -167,7 +168,7 @@ impl<'a> Inspector<'a> {
             Ok(trace) => trace,
             // A variant may be only read, as one that older clients send.
             Err(Flaw {
-                cause: Cause::Unwritable(_),
+                cause: FlawCause::Unwritable(_),
                 ..
             }) => return,
             Err(flaw) => return self.sampler.note(flaw),
@@ -177,25 +178,25 @@ impl<'a> Inspector<'a> {
         let (first, next) = self.arena.keep(first);
         self.arena = next;
         let is_read = T::decode(first).map(|it| it.encode(&mut second)).is_ok();
-        self.judge(&trace, is_read && first == second, type_name::<T>());
+        self.diagnose_round_trip(&trace, is_read && first == second, type_name::<T>());
     }
 
     /// Compares how the last sample was made with how it was written.
-    fn judge(&mut self, trace: &Trace, is_read_back: bool, root: &'static str) {
+    fn diagnose_round_trip(&mut self, trace: &Trace, is_read_back: bool, root: &'static str) {
         let sampler = &mut self.sampler;
         let agreeing = sampler
             .enums()
             .zip(&trace.enums)
             .take_while(|(made, written)| *made == (written.0, written.1))
             .count();
-        for (place, (_, _, variant)) in trace.enums[..agreeing].iter().enumerate() {
-            sampler.name_variant(place, variant);
+        for (position, (_, _, variant)) in trace.enums[..agreeing].iter().enumerate() {
+            sampler.name_variant(position, variant);
         }
         let is_explained = sampler
-            .survey
+            .exploration
             .flaws
             .iter()
-            .any(|it| it.cause != Cause::Unordered);
+            .any(|it| it.cause != FlawCause::Unordered);
         if is_read_back || is_explained {
             return;
         }
@@ -204,10 +205,14 @@ impl<'a> Inspector<'a> {
             .zip(&trace.enums)
             .nth(agreeing)
             .filter(|(made, written)| made.0 == written.0);
-        let shifted =
-            shifted.map(|(_, (name, _, before))| Flaw::new(name, Cause::SkippedVariant { before }));
+        let shifted = shifted
+            .map(|(_, (name, _, before))| Flaw::new(name, FlawCause::SkippedVariant { before }));
         let has_fields = |(name, count): &&(&str, usize)| {
-            let nodes = sampler.survey.routes.iter().map(|it| sampler.node(it.0));
+            let nodes = sampler
+                .exploration
+                .routes
+                .iter()
+                .map(|it| sampler.node(it.0));
             let mut named = nodes
                 .filter(|it| it.form == STRUCT && it.name == *name)
                 .peekable();
@@ -217,11 +222,11 @@ impl<'a> Inspector<'a> {
             .structs
             .iter()
             .find(|it| !has_fields(it))
-            .map(|it| Flaw::new(it.0, Cause::SkippedField));
+            .map(|it| Flaw::new(it.0, FlawCause::SkippedField));
         sampler.note(
             shifted
                 .or(uneven)
-                .unwrap_or(Flaw::new(root, Cause::ReadsOtherwise)),
+                .unwrap_or(Flaw::new(root, FlawCause::RoundTripMismatch)),
         );
     }
 }

@@ -3,10 +3,10 @@
 use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::digest::Digest;
 use crate::encoding::pieces::{DecodeError, Sink, Stream};
+use crate::interface::callback_scope::PublishError;
 use crate::interface::context::{Commit, Context, SessionChange, View};
 use crate::interface::fullness::{Cleanup, Fullness, Shortage};
 use crate::interface::gauges::Gauges;
-use crate::interface::surroundings::PublishError;
 use crate::interface::timers::TimerKey;
 use crate::interface::upcoming::Upcoming;
 use crate::kept::entry::Live;
@@ -204,7 +204,7 @@ impl<M: Machine> Context<'_, M> {
     /// # Errors
     /// See [`PublishError`].
     pub fn publish(&mut self, session: SessionId, event: &M::Event) -> Result<(), PublishError> {
-        self.around.publish([session], event)
+        self.scope.publish([session], event)
     }
 
     /// Sends an event to several sessions. It is encoded and stored once.
@@ -216,7 +216,7 @@ impl<M: Machine> Context<'_, M> {
         sessions: impl IntoIterator<Item = SessionId>,
         event: &M::Event,
     ) -> Result<(), PublishError> {
-        self.around.publish(sessions, event)
+        self.scope.publish(sessions, event)
     }
 
     /// Sends an event to all open sessions. It is encoded and stored once.

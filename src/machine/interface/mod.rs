@@ -1,5 +1,6 @@
 //! What the author of a machine implements and uses: the traits, the list of operations, and the context of a call.
 
+pub(crate) mod callback_scope;
 pub(crate) mod context;
 #[doc(hidden)]
 pub mod expansion;
@@ -9,9 +10,8 @@ pub(crate) mod gauges;
 pub(crate) mod inspector;
 #[doc(hidden)]
 pub mod kept_expansion;
-mod listing;
 pub(crate) mod machine;
 pub(crate) mod operations;
-pub(crate) mod surroundings;
+mod operations_macro;
 pub(crate) mod timers;
 pub(crate) mod upcoming;

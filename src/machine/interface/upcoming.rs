@@ -2,7 +2,7 @@
 
 use crate::encoding::codec::Decode;
 use crate::entries::command_header::CommandView;
-use crate::shared::TOGETHER_MAX;
+use crate::shared::BATCH_KEYS_MAX;
 use core::fmt;
 use core::marker::PhantomData;
 use margay_types::OperationId;
@@ -29,8 +29,8 @@ impl<'a, M> Upcoming<'a, M> {
         &self,
         operation: OperationId,
     ) -> impl Iterator<Item = C> + use<'a, M, C> {
-        let (next, mut place) = (self.next, 0);
-        let commands = core::iter::from_fn(move || next(&mut place)).take(TOGETHER_MAX);
+        let (next, mut cursor) = (self.next, 0);
+        let commands = core::iter::from_fn(move || next(&mut cursor)).take(BATCH_KEYS_MAX);
         let of_type = commands.filter(move |it| it.operation == operation);
         of_type.filter_map(|it| C::decode(it.bytes).ok())
     }

@@ -35,7 +35,7 @@ impl PartId {
 
 /// What a dropped handle means.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Drops {
+pub(crate) enum DropMode {
     /// It releases its part.
     #[default]
     Release,
@@ -50,8 +50,8 @@ pub(crate) type Leftover = Box<dyn Iterator<Item = ()>>;
 
 /// What the handles of one machine have done since its host last looked.
 #[derive(Default)]
-pub(crate) struct Changes {
-    pub(crate) drops: Cell<Drops>,
+pub(crate) struct HandleChanges {
+    pub(crate) drop_mode: Cell<DropMode>,
     pub(crate) kept: RefCell<Vec<PartId>>,
     pub(crate) dropped: RefCell<Vec<PartId>>,
     pub(crate) leftovers: RefCell<Vec<Leftover>>,
@@ -59,14 +59,14 @@ pub(crate) struct Changes {
 
 struct Handle {
     id: PartId,
-    changes: Rc<Changes>,
+    changes: Rc<HandleChanges>,
 }
 
 const _: () = assert!(size_of::<Kept<()>>() <= 16);
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        if self.changes.drops.get() == Drops::Release {
+        if self.changes.drop_mode.get() == DropMode::Release {
             self.changes.dropped.borrow_mut().push(self.id);
         }
     }
@@ -76,11 +76,11 @@ impl Drop for Handle {
 pub struct Keep<'a> {
     index: Index,
     parts: u16,
-    changes: &'a Rc<Changes>,
+    changes: &'a Rc<HandleChanges>,
 }
 
 impl<'a> Keep<'a> {
-    pub(crate) fn new(index: Index, changes: &'a Rc<Changes>) -> Self {
+    pub(crate) fn new(index: Index, changes: &'a Rc<HandleChanges>) -> Self {
         Self {
             index,
             parts: 1,
@@ -161,7 +161,7 @@ impl<T> Kept<T> {
         self.value
     }
 
-    pub(crate) fn changes(&self) -> &Rc<Changes> {
+    pub(crate) fn changes(&self) -> &Rc<HandleChanges> {
         &self.handle.changes
     }
 }

@@ -85,7 +85,7 @@ impl Item {
 
 /// The entries of one command type. They stand apart, so that the oldest of each type is known without a search.
 #[derive(Clone, Debug)]
-struct OfOperation {
+struct OperationEntries {
     operation: OperationId,
     entries: shared::Map<Key, Item>,
     bytes: u64,
@@ -95,7 +95,7 @@ struct OfOperation {
 #[derive(Clone, Debug, Default)]
 pub struct LiveSet {
     /// By ascending id.
-    operations: Vec<OfOperation>,
+    operations: Vec<OperationEntries>,
     /// The living parts of the entries that have parts.
     parts: shared::Map<PartId, ()>,
     /// The versions of the machine, each with the first entry that it kept.
@@ -220,7 +220,7 @@ impl LiveSet {
             .get(at)
             .is_none_or(|it| it.operation != operation)
         {
-            let new = OfOperation {
+            let new = OperationEntries {
                 operation,
                 entries: shared::Map::new(),
                 bytes: 0,
@@ -257,21 +257,21 @@ impl LiveSet {
     }
 
     pub(crate) fn write(&self, sink: &mut dyn Sink) {
-        put(sink, self.versions.len() as u64);
+        put_varint(sink, self.versions.len() as u64);
         for (first, version) in &self.versions {
-            put(sink, first.number());
-            put(sink, u64::from(*version));
+            put_varint(sink, first.number());
+            put_varint(sink, u64::from(*version));
         }
         let used = || self.operations.iter().filter(|it| !it.entries.is_empty());
-        put(sink, used().count() as u64);
+        put_varint(sink, used().count() as u64);
         for list in used() {
-            put(sink, u64::from(list.operation.number()));
-            put(sink, list.entries.len() as u64);
+            put_varint(sink, u64::from(list.operation.number()));
+            put_varint(sink, list.entries.len() as u64);
             let mut previous = Index::ZERO;
             for (key, item) in list.entries.iter() {
                 let index = key.index();
-                put(sink, index.since(core::mem::replace(&mut previous, index)));
-                put(sink, u64::from(item.size));
+                put_varint(sink, index.since(core::mem::replace(&mut previous, index)));
+                put_varint(sink, u64::from(item.size));
                 sink.put(&item.checksum.to_le_bytes());
                 if item.has_parts() {
                     self.write_parts(index, sink);
@@ -281,10 +281,10 @@ impl LiveSet {
     }
 
     fn write_parts(&self, index: Index, sink: &mut dyn Sink) {
-        put(sink, self.listed_parts(index).count() as u64);
+        put_varint(sink, self.listed_parts(index).count() as u64);
         let mut previous = 0;
         for part in self.listed_parts(index) {
-            put(sink, u64::from(part - previous));
+            put_varint(sink, u64::from(part - previous));
             previous = part;
         }
     }
@@ -293,22 +293,23 @@ impl LiveSet {
     /// that it looks at, so that a large set is not in memory twice.
     pub(crate) fn read(bytes: &mut Stream, at: Index) -> Result<Self, DecodeError> {
         let mut set = Self::default();
-        for _ in 0..take::<u64>(bytes)? {
-            set.versions.push((Index::new(take(bytes)?), take(bytes)?));
+        for _ in 0..take_varint::<u64>(bytes)? {
+            set.versions
+                .push((Index::new(take_varint(bytes)?), take_varint(bytes)?));
         }
         let index_max = at.number().min(PartId::INDEX_MAX);
-        let keeps_all = !trial::is_under_way();
-        for _ in 0..take::<u64>(bytes)? {
-            let (operation, mut previous) = (OperationId::new(take(bytes)?), 0_u64);
-            for place in 0..take::<u64>(bytes)? {
-                let index = previous.saturating_add(take(bytes)?);
+        let keeps_all = !trial::is_active();
+        for _ in 0..take_varint::<u64>(bytes)? {
+            let (operation, mut previous) = (OperationId::new(take_varint(bytes)?), 0_u64);
+            for position in 0..take_varint::<u64>(bytes)? {
+                let index = previous.saturating_add(take_varint(bytes)?);
                 if index == previous || index > index_max {
                     return Err(DecodeError);
                 }
                 previous = index;
-                let (size, checksum) = (take(bytes)?, bytes.u32()?);
+                let (size, checksum) = (take_varint(bytes)?, bytes.u32()?);
                 let item = Item { checksum, size };
-                let is_kept = keeps_all || place == 0;
+                let is_kept = keeps_all || position == 0;
                 if is_kept {
                     set.add(operation, Index::new(index), item);
                 }
@@ -331,20 +332,20 @@ pub(crate) fn copy(
     sink: &mut dyn Sink,
     checksum_of: &mut dyn FnMut(LiveEntry) -> Option<u32>,
 ) -> Result<(), DecodeError> {
-    fn pass<T: TryFrom<u64> + Into<u64> + Copy>(
+    fn copy_varint<T: TryFrom<u64> + Into<u64> + Copy>(
         bytes: &mut Stream,
         sink: &mut dyn Sink,
     ) -> Result<T, DecodeError> {
-        take(bytes).inspect(|number: &T| put(sink, (*number).into()))
+        take_varint(bytes).inspect(|number: &T| put_varint(sink, (*number).into()))
     }
-    for _ in 0..2 * u64::from(pass::<u32>(bytes, sink)?) {
-        pass::<u64>(bytes, sink)?;
+    for _ in 0..2 * u64::from(copy_varint::<u32>(bytes, sink)?) {
+        copy_varint::<u64>(bytes, sink)?;
     }
-    for _ in 0..pass::<u64>(bytes, sink)? {
-        let (operation, mut index) = (OperationId::new(pass(bytes, sink)?), 0_u64);
-        for _ in 0..pass::<u64>(bytes, sink)? {
-            index = index.saturating_add(pass(bytes, sink)?);
-            let (size, checksum) = (pass(bytes, sink)?, bytes.u32()?);
+    for _ in 0..copy_varint::<u64>(bytes, sink)? {
+        let (operation, mut index) = (OperationId::new(copy_varint(bytes, sink)?), 0_u64);
+        for _ in 0..copy_varint::<u64>(bytes, sink)? {
+            index = index.saturating_add(copy_varint(bytes, sink)?);
+            let (size, checksum) = (copy_varint(bytes, sink)?, bytes.u32()?);
             let item = Item { checksum, size };
             let entry = LiveEntry {
                 index: Index::new(index),
@@ -354,8 +355,8 @@ pub(crate) fn copy(
             };
             sink.put(&checksum_of(entry).ok_or(DecodeError)?.to_le_bytes());
             if item.has_parts() {
-                for _ in 0..pass::<u16>(bytes, sink)? {
-                    pass::<u16>(bytes, sink)?;
+                for _ in 0..copy_varint::<u16>(bytes, sink)? {
+                    copy_varint::<u16>(bytes, sink)?;
                 }
             }
         }
@@ -365,14 +366,14 @@ pub(crate) fn copy(
 
 fn read_parts(bytes: &mut Stream, mut on_part: impl FnMut(u16)) -> Result<(), DecodeError> {
     let mut part = 0_u16;
-    for _ in 0..take::<u16>(bytes)? {
-        part = part.checked_add(take(bytes)?).ok_or(DecodeError)?;
+    for _ in 0..take_varint::<u16>(bytes)? {
+        part = part.checked_add(take_varint(bytes)?).ok_or(DecodeError)?;
         on_part(part);
     }
     Ok(())
 }
 
-impl OfOperation {
+impl OperationEntries {
     fn entry(&self, index: Index, item: Item) -> LiveEntry {
         LiveEntry {
             index,
@@ -383,7 +384,7 @@ impl OfOperation {
     }
 }
 
-fn put(sink: &mut dyn Sink, mut number: u64) {
+fn put_varint(sink: &mut dyn Sink, mut number: u64) {
     while number > 0x7F {
         sink.put(&[number.to_le_bytes()[0] | 0x80]);
         number >>= 7;
@@ -391,7 +392,7 @@ fn put(sink: &mut dyn Sink, mut number: u64) {
     sink.put(&number.to_le_bytes()[..1]);
 }
 
-fn take<T: TryFrom<u64>>(bytes: &mut Stream) -> Result<T, DecodeError> {
+fn take_varint<T: TryFrom<u64>>(bytes: &mut Stream) -> Result<T, DecodeError> {
     let mut number = 0;
     for shift in (0..u64::BITS).step_by(7) {
         let byte = bytes.byte()?;

@@ -1,6 +1,6 @@
 //! An ordered map whose values keep their entries.
 
-use crate::kept::handle::{Drops, Kept};
+use crate::kept::handle::{DropMode, Kept};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::rc::Rc;
@@ -113,7 +113,7 @@ impl<K: Ord, V> Map<K, V> {
 impl<K, V> Drop for Map<K, V> {
     fn drop(&mut self) {
         let changes = self.values.values().next().map(Kept::changes);
-        let deferring = changes.filter(|it| it.drops.get() == Drops::Deferred);
+        let deferring = changes.filter(|it| it.drop_mode.get() == DropMode::Deferred);
         if let Some(changes) = deferring.map(Rc::clone) {
             let values = core::mem::take(&mut self.values).into_iter();
             let mut leftovers = changes.leftovers.borrow_mut();

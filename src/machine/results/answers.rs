@@ -96,7 +96,7 @@ impl Answers {
     /// The events of the last entry that was applied: each session that got one, and the event's number there.
     #[must_use]
     pub fn events(&self) -> &[(SessionId, u64)] {
-        &self.effects.side.publications.numbered
+        &self.effects.side.publications.delivered
     }
 
     /// Did the last entry that was applied set, cancel or fire a timer?
@@ -124,7 +124,7 @@ impl Answers {
     }
 
     pub(crate) fn push(&mut self, answer: HostAnswer<'_>) {
-        note(&mut self.records, &mut self.bytes, answer);
+        push_record(&mut self.records, &mut self.bytes, answer);
     }
 
     /// Adds an answer whose output is that of the entry being applied.
@@ -142,11 +142,11 @@ impl Answers {
             code,
             output: self.effects.output(),
         };
-        note(&mut self.records, &mut self.bytes, answer);
+        push_record(&mut self.records, &mut self.bytes, answer);
     }
 }
 
-fn note(records: &mut Vec<Record>, bytes: &mut Vec<u8>, answer: HostAnswer<'_>) {
+fn push_record(records: &mut Vec<Record>, bytes: &mut Vec<u8>, answer: HostAnswer<'_>) {
     let start = bytes.len();
     bytes.extend_from_slice(answer.output);
     records.push(Record {

@@ -59,7 +59,7 @@ impl EffectChain {
     }
 
     /// The same, without a copy.
-    pub(crate) fn lent(&self) -> &[u8; 16] {
+    pub(crate) fn value_ref(&self) -> &[u8; 16] {
         &self.value
     }
 

@@ -12,7 +12,7 @@ use margay_types::mutant::{self, Mutant};
 
 /// An event on its way to one session.
 #[derive(Clone, Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct QueuedEvent {
     pub(crate) session: SessionId,
     /// It stays valid, because no session opens or ends within a callback.
     pub(crate) slot: Slot,
@@ -26,11 +26,11 @@ pub(crate) struct Waiting {
 #[derive(Debug, Default)]
 pub(crate) struct Publications {
     /// Events of the present callback.
-    pub(crate) waiting: Vec<Waiting>,
+    pub(crate) waiting: Vec<QueuedEvent>,
     /// Calls of `publish` at this entry.
     pub(crate) count: u64,
     /// Each event that has reached a session: the session, and the event's number there.
-    pub(crate) numbered: Vec<(SessionId, u64)>,
+    pub(crate) delivered: Vec<(SessionId, u64)>,
     /// Sessions that end after this entry, because they cannot keep up.
     pub(crate) overflowed: Vec<SessionId>,
     /// A session that was not open when the machine published to it. Tests of machines report it.
@@ -42,7 +42,7 @@ impl Publications {
         Self {
             waiting: Vec::new(),
             count: 0,
-            numbered: Vec::new(),
+            delivered: Vec::new(),
             overflowed: Vec::new(),
             missed: None,
         }
@@ -63,7 +63,7 @@ impl Publications {
         }
         self.count = 0;
         self.missed = None;
-        self.numbered.clear();
+        self.delivered.clear();
         self.overflowed.clear();
     }
 }

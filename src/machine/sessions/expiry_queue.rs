@@ -13,10 +13,10 @@ use core::cmp::Reverse;
 use margay_types::{LogTime, SessionId};
 
 /// Old reminders are removed only if there are more than this.
-const REMINDERS_UNCHECKED: usize = 1_024;
+const PRUNE_ABOVE_REMINDERS: usize = 1_024;
 /// A session that was reported and still lives is reported again after this part of its timeout:
 /// the entry that was to end it may be lost with its leader.
-const REPORT_AGAIN_PARTS: u64 = 4;
+const REPORT_AGAIN_DIVISOR: u64 = 4;
 
 /// Reminders of sessions, the earliest first.
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ impl ExpiryQueue {
                 self.on_opened(id, deadline);
                 continue;
             }
-            let again = now.plus_ns(session.timeout_ns / REPORT_AGAIN_PARTS + 1);
+            let again = now.plus_ns(session.timeout_ns / REPORT_AGAIN_DIVISOR + 1);
             self.on_opened(id, again);
             return Some(id);
         }
@@ -71,7 +71,7 @@ impl ExpiryQueue {
 
     /// Drops reminders of ended sessions when they are the greater part.
     pub(crate) fn prune(&mut self, sessions: &SessionTable) {
-        if self.reminders.len() <= REMINDERS_UNCHECKED.max(2 * sessions.len()) {
+        if self.reminders.len() <= PRUNE_ABOVE_REMINDERS.max(2 * sessions.len()) {
             return;
         }
         self.reminders
@@ -85,7 +85,7 @@ impl ExpiryQueue {
     }
 
     /// Reminders for all sessions, after a rebuild.
-    pub(crate) fn refill(&mut self, sessions: &SessionTable) {
+    pub(crate) fn rebuild(&mut self, sessions: &SessionTable) {
         let deadlines = sessions.iter().map(|session| {
             let deadline = sessions.refreshed(session).plus_ns(session.timeout_ns);
             Reverse((deadline, session.id))

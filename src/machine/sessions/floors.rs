@@ -9,14 +9,14 @@ use margay_types::mutant::{self, Mutant};
 
 /// Lower limits of the times from which the timeouts of sessions count.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Floors {
+pub(crate) struct TimeoutFloors {
     /// All sessions count as heard from at this time.
     pub(crate) refreshed: LogTime,
     /// The same, but for each session at most one timeout after its last refresh.
     pub(crate) extended: LogTime,
 }
 
-impl Floors {
+impl TimeoutFloors {
     /// The log time from which the timeout of a session counts.
     pub(crate) fn refreshed(self, session: &Session) -> LogTime {
         let refreshed = session.refreshed.max(self.refreshed);

@@ -29,7 +29,7 @@ pub(crate) struct Bounds {
 
 /// An event without its bytes. It owns nothing, so any number of them are dropped without a look at them.
 #[derive(Clone, Copy, Debug)]
-struct Head {
+struct EventHeader {
     index: Index,
     time: LogTime,
     ordinal: u64,
@@ -42,7 +42,7 @@ struct Head {
 /// The newest events of a session, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingEvents {
-    events: VecDeque<Head>,
+    events: VecDeque<EventHeader>,
     bytes: u64,
     /// The payloads that no other session shares, one after the other. They need no allocation.
     buffer: Vec<u8>,
@@ -55,14 +55,14 @@ pub(crate) struct PendingEvents {
 }
 
 /// Some pending events with their numbers, oldest first.
-pub(crate) struct Newest<'a> {
+pub(crate) struct PendingEventsIter<'a> {
     pending: Option<&'a PendingEvents>,
     next: usize,
     /// The number of the event before all that are pending.
     before: u64,
 }
 
-impl Newest<'_> {
+impl PendingEventsIter<'_> {
     pub(crate) const fn none() -> Self {
         Self {
             pending: None,
@@ -72,7 +72,7 @@ impl Newest<'_> {
     }
 }
 
-impl<'a> Iterator for Newest<'a> {
+impl<'a> Iterator for PendingEventsIter<'a> {
     type Item = (u64, Event<'a>);
 
     #[inline]
@@ -100,9 +100,9 @@ impl PendingEvents {
 
     /// The newest `count`, or all if they are fewer. The very newest has the number `last`.
     #[inline]
-    pub(crate) fn newest(&self, count: u64, last: u64) -> Newest<'_> {
+    pub(crate) fn newest(&self, count: u64, last: u64) -> PendingEventsIter<'_> {
         let count = usize::try_from(count).unwrap_or(usize::MAX);
-        Newest {
+        PendingEventsIter {
             pending: Some(self),
             next: self.len().saturating_sub(count),
             before: last - self.len() as u64,
@@ -117,7 +117,7 @@ impl PendingEvents {
     /// Adds an event, and returns its size. Its bytes are copied unless they are shared.
     #[inline]
     pub(crate) fn push(&mut self, event: &Event, shared: Option<&Arc<[u8]>>) -> u64 {
-        let head = Head {
+        let head = EventHeader {
             index: event.index,
             time: event.time,
             ordinal: event.ordinal,
@@ -153,15 +153,15 @@ impl PendingEvents {
     }
 
     /// Are they too many, too large or too old?
-    pub(crate) fn is_beyond(&self, bounds: Bounds) -> bool {
+    pub(crate) fn exceeds(&self, bounds: Bounds) -> bool {
         let is_old = self.events.front().is_some_and(|it| it.time < bounds.since);
         let is_large = self.bytes > bounds.bytes_max && self.events.len() > 1;
         is_old || is_large || self.events.len() > PENDING_EVENTS_MAX
     }
 
     /// Drops the oldest until the rest is within the bounds.
-    pub(crate) fn lose_oldest(&mut self, bounds: Bounds) {
-        while self.events.len() > 1 && self.is_beyond(bounds) {
+    pub(crate) fn drop_oldest(&mut self, bounds: Bounds) {
+        while self.events.len() > 1 && self.exceeds(bounds) {
             let end = self.pop();
             self.free_up_to(end);
         }
@@ -195,7 +195,7 @@ impl PendingEvents {
     }
 }
 
-fn bytes_of(head: &Head) -> u64 {
+fn bytes_of(head: &EventHeader) -> u64 {
     EVENT_OVERHEAD_BYTES + u64::from(head.length)
 }
 

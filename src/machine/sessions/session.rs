@@ -17,7 +17,7 @@ use crate::entries::command_digest::CommandDigest;
 use crate::entries::limits::OUTPUT_OVERHEAD_BYTES;
 use crate::results::code::Code;
 use crate::results::event::Awaited;
-use crate::sessions::pending_events::{Newest, PendingEvents};
+use crate::sessions::pending_events::{PendingEvents, PendingEventsIter};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -105,7 +105,7 @@ impl CachedOutput {
 
 /// The state of a sequence number in its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum SequenceStatus {
     /// Applied already.
     Duplicate,
     /// The one to be applied next.
@@ -214,7 +214,7 @@ impl Session {
         }
     }
 
-    /// Puts a session back as a checkpoint has it. The outputs follow by `keep`.
+    /// Puts a session back as a checkpoint has it. The outputs follow by `cache_output`.
     pub(crate) fn starting_at(mut self, acknowledged_below: SequenceNumber) -> Self {
         assert!(
             self.outputs.is_empty(),
@@ -231,14 +231,14 @@ impl Session {
     }
 
     /// The state of a sequence number.
-    pub(crate) fn standing(&self, sequence: SequenceNumber) -> Standing {
+    pub(crate) fn sequence_status(&self, sequence: SequenceNumber) -> SequenceStatus {
         let applied = self.applied();
         if sequence <= applied {
-            Standing::Duplicate
+            SequenceStatus::Duplicate
         } else if sequence == applied.next() {
-            Standing::Next
+            SequenceStatus::Next
         } else {
-            Standing::Ahead
+            SequenceStatus::Ahead
         }
     }
 
@@ -287,10 +287,12 @@ impl Session {
 
     /// Its pending events with numbers above `number`.
     #[inline]
-    pub(crate) fn events_after(&self, number: u64) -> Newest<'_> {
+    pub(crate) fn events_after(&self, number: u64) -> PendingEventsIter<'_> {
         let count = self.event_counter.saturating_sub(number);
         let pending = self.pending.as_ref();
-        pending.map_or_else(Newest::none, |it| it.newest(count, self.event_counter))
+        pending.map_or_else(PendingEventsIter::none, |it| {
+            it.newest(count, self.event_counter)
+        })
     }
 
     /// Drops the outputs below `below`, and says how many bytes that freed.
@@ -329,7 +331,7 @@ impl Session {
 
     /// The next number was applied: keeps what came of it, and says how many bytes that took.
     #[inline(always)]
-    pub(crate) fn keep(&mut self, output: CachedOutput) -> u64 {
+    pub(crate) fn cache_output(&mut self, output: CachedOutput) -> u64 {
         let bytes = output.cached_bytes();
         let newest = self.outputs.back().map(|newest| newest.index);
         assert!(
@@ -351,7 +353,7 @@ mod tests {
     fn session_with(outputs: u64) -> Session {
         let mut session = Session::new(SessionId::new(1), ClientId::ZERO, 1, 5, LogTime::ZERO);
         for number in 1..=outputs {
-            session.keep(CachedOutput::new(
+            session.cache_output(CachedOutput::new(
                 Index::new(number),
                 0,
                 Code::Output,
@@ -381,7 +383,10 @@ mod tests {
         let mut session = session_with(2);
         session.acknowledge(SequenceNumber::new(100));
         assert_eq!(session.acknowledged_below(), SequenceNumber::new(3));
-        assert_eq!(session.standing(SequenceNumber::new(3)), Standing::Next);
+        assert_eq!(
+            session.sequence_status(SequenceNumber::new(3)),
+            SequenceStatus::Next
+        );
         assert_eq!(session.cached_bytes(), 0);
     }
 

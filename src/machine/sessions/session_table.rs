@@ -22,7 +22,7 @@ use crate::entries::limits::{
 use crate::entries::payload::{Open, Refresh};
 use crate::results::code::Code;
 use crate::results::event::Event;
-use crate::sessions::floors::Floors;
+use crate::sessions::floors::TimeoutFloors;
 use crate::sessions::owners::Owners;
 use crate::sessions::pending_events::Bounds;
 use crate::sessions::session::{CachedOutput, Session};
@@ -65,14 +65,14 @@ impl End {
 
 /// The latest session of a client.
 #[derive(Clone, Copy, Debug)]
-struct Latest {
+struct LatestSession {
     attempt: u64,
     session: SessionId,
 }
 
 /// A session that has ended.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ended {
+pub(crate) struct EndedSession {
     pub(crate) session: SessionId,
     pub(crate) client: ClientId,
     pub(crate) attempt: u64,
@@ -81,7 +81,7 @@ pub(crate) struct Ended {
 
 /// The result of opening a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Opened {
+pub(crate) enum OpenResult {
     /// A session begins; one of the same client may have ended by it.
     New { replaced: Option<SessionId> },
     /// The client has it already.
@@ -97,12 +97,12 @@ pub(crate) enum Opened {
 #[repr(C)]
 pub(crate) struct SessionTable {
     cached_bytes: u64,
-    floors: Floors,
+    floors: TimeoutFloors,
     /// The session that was heard last. Its events and its next command usually look for it again.
     last_heard: Option<(SessionId, Slot)>,
     open: SessionMap<Session>,
-    clients: shared::Map<ClientId, Latest>,
-    ended: shared::Map<SessionId, (u64, Ended)>,
+    clients: shared::Map<ClientId, LatestSession>,
+    ended: shared::Map<SessionId, (u64, EndedSession)>,
     endings: shared::Map<u64, SessionId>,
     endings_count: u64,
     /// Size of all pending events.
@@ -151,7 +151,7 @@ impl SessionTable {
         let last = || self.last_heard.map(|(_, slot)| self.at(slot));
         match step {
             0 => shared::prefetch_ends(&self.open),
-            1 => self.open.prefetch_youngest(),
+            1 => self.open.prefetch_newest(),
             2 => last().map_or((), shared::prefetch_ends),
             _ => last().map_or((), Session::prefetch_outputs),
         }
@@ -188,7 +188,7 @@ impl SessionTable {
     }
 
     /// Is there a place for a session of this client, its own included?
-    pub(crate) fn has_place_for(&self, client: ClientId, limits: &Limits) -> bool {
+    pub(crate) fn has_capacity_for(&self, client: ClientId, limits: &Limits) -> bool {
         (self.len() as u64) < u64::from(limits.sessions_max) || self.of_client(client).is_some()
     }
 
@@ -207,17 +207,17 @@ impl SessionTable {
         self.floors.refreshed(session)
     }
 
-    pub(crate) fn floors(&self) -> Floors {
+    pub(crate) fn floors(&self) -> TimeoutFloors {
         self.floors
     }
 
-    pub(crate) fn floors_mut(&mut self) -> &mut Floors {
+    pub(crate) fn floors_mut(&mut self) -> &mut TimeoutFloors {
         &mut self.floors
     }
 
     /// Opens a session for a client. `id` is the index of the entry. `begin` starts a new session, after the client's
     /// earlier one has ended.
-    pub(crate) fn on_open(&mut self, id: SessionId, open: &Open, limits: &Limits) -> Opened {
+    pub(crate) fn on_open(&mut self, id: SessionId, open: &Open, limits: &Limits) -> OpenResult {
         let latest = self.clients.get(&open.client()).copied();
         let before = latest.filter(|latest| self.find(latest.session).is_some());
         assert!(
@@ -225,35 +225,35 @@ impl SessionTable {
             "session {id} is opened behind {latest:?} of the same client"
         );
         if before.is_some_and(|before| self.find_unrevoked(before.session).is_none()) {
-            return Opened::Refused(Code::SessionExpired);
+            return OpenResult::Refused(Code::SessionExpired);
         }
         if let Some(latest) = latest {
             if open.attempt() < latest.attempt {
-                return Opened::Refused(Code::AttemptPassed);
+                return OpenResult::Refused(Code::AttemptPassed);
             }
             if open.attempt() == latest.attempt {
                 return match before {
-                    Some(same) => Opened::Same(same.session),
-                    None => Opened::Refused(self.why_missing(latest.session)),
+                    Some(same) => OpenResult::Same(same.session),
+                    None => OpenResult::Refused(self.why_missing(latest.session)),
                 };
             }
         }
-        if !self.has_place_for(open.client(), limits) {
-            return Opened::Refused(Code::SessionsFull);
+        if !self.has_capacity_for(open.client(), limits) {
+            return OpenResult::Refused(Code::SessionsFull);
         }
         let replaced = before.map(|before| before.session);
         if let Some(replaced) = replaced {
             let slot = self.find(replaced).expect("it was found just now");
             self.end(slot, End::Replaced);
         }
-        Opened::New { replaced }
+        OpenResult::New { replaced }
     }
 
     /// A session begins: it is listed from here on.
     pub(crate) fn begin(&mut self, id: SessionId, open: &Open, now: LogTime) {
         self.clients.insert(
             open.client(),
-            Latest {
+            LatestSession {
                 attempt: open.attempt(),
                 session: id,
             },
@@ -271,7 +271,7 @@ impl SessionTable {
         self.owners.on_ended(session.id);
         self.free(session.cached_bytes());
         self.event_bytes -= session.event_bytes();
-        self.remember(Ended {
+        self.remember(EndedSession {
             session: session.id,
             client: session.client,
             attempt: session.attempt,
@@ -334,21 +334,21 @@ impl SessionTable {
             return true;
         };
         let bounds = self.bounds_of(session, now);
-        match pending.is_beyond(bounds) {
-            true => self.try_lose_events(slot, bounds),
+        match pending.exceeds(bounds) {
+            true => self.try_drop_events(slot, bounds),
             false => !session.is_cut_off_at(session.events_received),
         }
     }
 
     #[cold]
-    fn try_lose_events(&mut self, slot: Slot, bounds: Bounds) -> bool {
+    fn try_drop_events(&mut self, slot: Slot, bounds: Bounds) -> bool {
         let session = self.open.at_mut(slot);
         let pending = session
             .pending
             .as_mut()
             .expect("they are beyond their bounds");
         self.event_bytes -= pending.bytes();
-        pending.lose_oldest(bounds);
+        pending.drop_oldest(bounds);
         self.event_bytes += pending.bytes();
         session.overflow == Overflow::LoseOldest
     }
@@ -385,8 +385,8 @@ impl SessionTable {
 
     /// The next command of this session was applied, or decided otherwise for ever.
     #[inline(always)]
-    pub(crate) fn keep(&mut self, slot: Slot, output: CachedOutput) {
-        self.cached_bytes += self.open.at_mut(slot).keep(output);
+    pub(crate) fn cache_output(&mut self, slot: Slot, output: CachedOutput) {
+        self.cached_bytes += self.open.at_mut(slot).cache_output(output);
     }
 
     /// Adds what all of this says to a digest.
@@ -425,7 +425,7 @@ impl SessionTable {
     }
 
     /// The ended sessions that are remembered, the longest ended first.
-    pub(crate) fn ended(&self) -> impl Iterator<Item = &Ended> {
+    pub(crate) fn ended(&self) -> impl Iterator<Item = &EndedSession> {
         self.endings.iter().map(|(_, session)| {
             let (_, ended) = self
                 .ended
@@ -440,7 +440,7 @@ impl SessionTable {
     }
 
     /// Remembers how a session ended, and forgets the one that ended first when there are too many.
-    fn remember(&mut self, ended: Ended) {
+    fn remember(&mut self, ended: EndedSession) {
         self.endings.insert(self.endings_count, ended.session);
         self.ended
             .insert(ended.session, (self.endings_count, ended));
@@ -471,8 +471,8 @@ impl SessionTable {
 /// Restores a table from a checkpoint, in the order in which it was written.
 impl SessionTable {
     /// Puts an ended session back; before the open ones, since those are their clients' latest.
-    pub(crate) fn restore_ended(&mut self, ended: Ended) {
-        let latest = Latest {
+    pub(crate) fn restore_ended(&mut self, ended: EndedSession) {
+        let latest = LatestSession {
             attempt: ended.attempt,
             session: ended.session,
         };
@@ -485,7 +485,7 @@ impl SessionTable {
 
     /// Restores an open session. Sessions come in ascending order of ids.
     pub(crate) fn restore_open(&mut self, session: Session) {
-        let latest = Latest {
+        let latest = LatestSession {
             attempt: session.attempt,
             session: session.id,
         };

@@ -1,8 +1,8 @@
 //! A [`Map`](super::Map) for keys of bytes.
 
-use crate::shared::guide::Heads;
+use crate::shared::batch_lookup::BATCH_KEYS_MAX;
+use crate::shared::guide::PrefixGuide;
 use crate::shared::map::PREFETCHED_KEYS_MIN;
-use crate::shared::together::TOGETHER_MAX;
 use crate::shared::tree::Tree;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -13,7 +13,7 @@ use core::ops::RangeBounds;
 /// for each key.
 #[derive(Clone, Debug)]
 pub struct BytesMap<K, V> {
-    tree: Tree<K, V, Heads>,
+    tree: Tree<K, V, PrefixGuide>,
 }
 
 impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> Default for BytesMap<K, V> {
@@ -60,8 +60,8 @@ impl<K: Borrow<[u8]> + Ord + Clone, V: Clone> BytesMap<K, V> {
         K: Borrow<Q>,
         Q: Borrow<[u8]> + Ord + ?Sized + 'k,
     {
-        let values: Option<[_; TOGETHER_MAX]> =
-            (self.len() >= PREFETCHED_KEYS_MIN).then(|| self.tree.get_together(keys.into_iter()));
+        let values: Option<[_; BATCH_KEYS_MAX]> =
+            (self.len() >= PREFETCHED_KEYS_MIN).then(|| self.tree.get_batch(keys.into_iter()));
         values.into_iter().flatten().flatten()
     }
 

@@ -19,11 +19,11 @@ const PREFIX_BYTES_MAX: usize = 63;
 /// Narrows the search for a key of type `Q`.
 pub(crate) trait Guide<Q: ?Sized> {
     /// Of the `count` keys, all before the range are less than `key`, and all after it are greater.
-    fn near(&self, key: &Q, count: usize) -> Range<usize>;
+    fn candidate_range(&self, key: &Q, count: usize) -> Range<usize>;
 }
 
 /// Follows the keys of a node.
-pub(crate) trait Upkeep<K>: Guide<K> + Clone {
+pub(crate) trait MutableGuide<K>: Guide<K> + Clone {
     /// For these keys, which are in order.
     fn of<'k>(keys: impl DoubleEndedIterator<Item = &'k K> + Clone) -> Self
     where
@@ -38,12 +38,12 @@ pub(crate) trait Upkeep<K>: Guide<K> + Clone {
 /// The guide of a plain tree.
 impl<Q: ?Sized> Guide<Q> for () {
     #[inline]
-    fn near(&self, _: &Q, count: usize) -> Range<usize> {
+    fn candidate_range(&self, _: &Q, count: usize) -> Range<usize> {
         0..count
     }
 }
 
-impl<K> Upkeep<K> for () {
+impl<K> MutableGuide<K> for () {
     fn of<'k>(_: impl DoubleEndedIterator<Item = &'k K> + Clone)
     where
         K: 'k,
@@ -59,14 +59,14 @@ impl<K> Upkeep<K> for () {
 
 /// What all keys begin with, and the next four bytes of each.
 #[derive(Clone, Debug)]
-pub(crate) struct Heads {
+pub(crate) struct PrefixGuide {
     /// Places without a key have the greatest number.
     heads: [u32; NODE_MAX],
     prefix: [u8; PREFIX_BYTES_MAX],
     prefix_len: u8,
 }
 
-impl Heads {
+impl PrefixGuide {
     /// The head of a key, or how it compares with all keys that have the prefix.
     #[inline]
     fn head_of(&self, key: &[u8]) -> Result<u32, Ordering> {
@@ -84,9 +84,9 @@ fn head(rest: &[u8]) -> u32 {
     u32::from_be_bytes(rest.first_chunk().copied().unwrap_or_else(short))
 }
 
-impl<Q: Borrow<[u8]> + ?Sized> Guide<Q> for Heads {
+impl<Q: Borrow<[u8]> + ?Sized> Guide<Q> for PrefixGuide {
     #[inline]
-    fn near(&self, key: &Q, count: usize) -> Range<usize> {
+    fn candidate_range(&self, key: &Q, count: usize) -> Range<usize> {
         let head = match self.head_of(key.borrow()) {
             Ok(head) => head,
             Err(Ordering::Greater) => return count..count,
@@ -99,7 +99,7 @@ impl<Q: Borrow<[u8]> + ?Sized> Guide<Q> for Heads {
     }
 }
 
-impl<K: Borrow<[u8]>> Upkeep<K> for Heads {
+impl<K: Borrow<[u8]>> MutableGuide<K> for PrefixGuide {
     fn of<'k>(keys: impl DoubleEndedIterator<Item = &'k K> + Clone) -> Self
     where
         K: 'k,
@@ -115,8 +115,8 @@ impl<K: Borrow<[u8]>> Upkeep<K> for Heads {
             prefix_len: u8::try_from(len).expect("a prefix is short"),
         };
         guide.prefix[..len].copy_from_slice(&first[..len]);
-        for (place, key) in guide.heads.iter_mut().zip(keys) {
-            *place = head(&key[len..]);
+        for (slot, key) in guide.heads.iter_mut().zip(keys) {
+            *slot = head(&key[len..]);
         }
         guide
     }

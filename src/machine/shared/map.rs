@@ -4,7 +4,7 @@
 //! neighbours, so large values belong in an `Arc`. If there is no copy, changes happen in place. Reference counts are
 //! atomic, so that another thread can write a frozen copy. `tree.rs` has the nodes.
 
-use crate::shared::together::TOGETHER_MAX;
+use crate::shared::batch_lookup::BATCH_KEYS_MAX;
 use crate::shared::tree::Tree;
 use alloc::borrow::ToOwned;
 use core::borrow::Borrow;
@@ -67,8 +67,8 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized + 'k,
     {
-        let values: Option<[_; TOGETHER_MAX]> =
-            (self.len() >= PREFETCHED_KEYS_MIN).then(|| self.tree.get_together(keys.into_iter()));
+        let values: Option<[_; BATCH_KEYS_MAX]> =
+            (self.len() >= PREFETCHED_KEYS_MIN).then(|| self.tree.get_batch(keys.into_iter()));
         values.into_iter().flatten().flatten()
     }
 

@@ -1,12 +1,14 @@
 //! Counts, removes and inserts runs of neighbouring keys, without a search for each.
 
-use crate::shared::guide::{Guide, NODE_MAX, Upkeep};
-use crate::shared::tree::{Node, Tree, find, guide_of_inner, guide_of_leaf, place_of, settle};
+use crate::shared::guide::{Guide, MutableGuide, NODE_MAX};
+use crate::shared::tree::{
+    Node, Tree, child_index, find, guide_of_inner, guide_of_leaf, merge_if_small,
+};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 
-impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
+impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
     /// The number of keys before `key`.
     pub(crate) fn rank<Q>(&self, key: &Q) -> usize
     where
@@ -18,7 +20,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
         loop {
             match node {
                 Node::Inner(children, guide) => {
-                    let at = place_of(children, guide, key);
+                    let at = child_index(children, guide, key);
                     rank += children[..at].iter().map(|it| it.size).sum::<usize>();
                     node = &children[at].node;
                 }
@@ -56,7 +58,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
     }
 }
 
-impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
+impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
     /// Removes up to `count` entries from the leaf that has this rank. Returns how many.
     fn drain_leaf(&mut self, mut rank: usize, count: usize, taken: &mut Vec<(K, V)>) -> usize {
         match self {
@@ -81,7 +83,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
                 if children[at].size == 0 {
                     children.remove(at);
                 } else {
-                    settle(children, at);
+                    merge_if_small(children, at);
                 }
                 if children.len() < width {
                     *guide = guide_of_inner(children);
@@ -117,7 +119,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
                 at - first
             }
             Self::Inner(children, guide) => {
-                let at = place_of(children, guide, key);
+                let at = child_index(children, guide, key);
                 let (child, later) = children[at..].split_first_mut().expect("it is a place");
                 let below = later.first().map(|it| &it.from).or(below);
                 let count = Arc::make_mut(&mut child.node).fill_leaf(key, below, next);

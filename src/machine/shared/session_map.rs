@@ -75,7 +75,7 @@ pub(crate) struct Slot {
 #[repr(C)]
 pub struct SessionMap<V> {
     /// The chunk to which sessions are added; there is none when there are no sessions.
-    youngest: Option<Arc<Chunk<V>>>,
+    newest: Option<Arc<Chunk<V>>>,
     /// All others, by their first ids.
     older: Vec<(SessionId, Arc<Chunk<V>>)>,
     count: usize,
@@ -84,7 +84,7 @@ pub struct SessionMap<V> {
 impl<V> Default for SessionMap<V> {
     fn default() -> Self {
         Self {
-            youngest: None,
+            newest: None,
             older: Vec::new(),
             count: 0,
         }
@@ -124,21 +124,21 @@ impl<V: Clone> SessionMap<V> {
     /// The session with the highest id that has a value.
     #[must_use]
     pub fn last(&self) -> Option<SessionId> {
-        self.youngest.as_ref()?.ids().last().copied()
+        self.newest.as_ref()?.ids().last().copied()
     }
 
     /// All sessions and their values, by ascending id.
     pub fn iter(&self) -> impl Iterator<Item = (SessionId, &V)> {
         let older = self.older.iter().map(|(_, chunk)| chunk);
-        let chunks = older.chain(&self.youngest);
+        let chunks = older.chain(&self.newest);
         chunks.flat_map(|chunk| chunk.ids().iter().copied().zip(&chunk.values))
     }
 
     /// The values of the sessions from this id on.
     pub(crate) fn values_from(&self, first: SessionId) -> impl Iterator<Item = &V> {
-        let behind = self.older.partition_point(|(id, _)| *id <= first);
-        let older = self.older[behind.saturating_sub(1)..].iter();
-        let chunks = older.map(|(_, chunk)| chunk).chain(&self.youngest);
+        let after = self.older.partition_point(|(id, _)| *id <= first);
+        let older = self.older[after.saturating_sub(1)..].iter();
+        let chunks = older.map(|(_, chunk)| chunk).chain(&self.newest);
         let all = chunks.flat_map(|chunk| chunk.ids().iter().zip(&chunk.values));
         all.skip_while(move |(id, _)| **id < first)
             .map(|(_, value)| value)
@@ -152,12 +152,12 @@ impl<V: Clone> SessionMap<V> {
         let last = self.last();
         assert!(last < Some(id), "session {id} is added behind {last:?}");
         self.count += 1;
-        match &mut self.youngest {
+        match &mut self.newest {
             Some(chunk) if chunk.values.len() < CHUNK_SESSIONS_MAX => {
                 Arc::make_mut(chunk).push(id, value);
             }
-            youngest => {
-                if let Some(full) = youngest.replace(Arc::new(Chunk::new(id, value))) {
+            newest => {
+                if let Some(full) = newest.replace(Arc::new(Chunk::new(id, value))) {
                     self.older.push((full.ids[0], full));
                 }
             }
@@ -170,8 +170,8 @@ impl<V: Clone> SessionMap<V> {
     }
 
     pub(crate) fn find(&self, id: SessionId) -> Option<Slot> {
-        let youngest = self.youngest.as_ref()?;
-        let chunk = if youngest.ids[0] <= id {
+        let newest = self.newest.as_ref()?;
+        let chunk = if newest.ids[0] <= id {
             self.older.len()
         } else {
             self.older_chunk_of(id)?
@@ -208,8 +208,8 @@ impl<V: Clone> SessionMap<V> {
 
     /// Begins to fetch the start of the chunk that a map with few sessions has them all in.
     #[inline]
-    pub(crate) fn prefetch_youngest(&self) {
-        if let Some(chunk) = &self.youngest {
+    pub(crate) fn prefetch_newest(&self) {
+        if let Some(chunk) = &self.newest {
             prefetch(&chunk.values);
         }
     }
@@ -218,15 +218,15 @@ impl<V: Clone> SessionMap<V> {
         &mut self.chunk_mut(slot.chunk).values[slot.position]
     }
 
-    fn chunk(&self, place: usize) -> &Chunk<V> {
-        let older = self.older.get(place).map(|(_, chunk)| chunk);
-        let chunk = older.or(self.youngest.as_ref());
+    fn chunk(&self, index: usize) -> &Chunk<V> {
+        let older = self.older.get(index).map(|(_, chunk)| chunk);
+        let chunk = older.or(self.newest.as_ref());
         chunk.expect("a slot is given out for a session that is there")
     }
 
-    fn chunk_mut(&mut self, place: usize) -> &mut Chunk<V> {
-        let older = self.older.get_mut(place).map(|(_, chunk)| chunk);
-        let chunk = older.or(self.youngest.as_mut());
+    fn chunk_mut(&mut self, index: usize) -> &mut Chunk<V> {
+        let older = self.older.get_mut(index).map(|(_, chunk)| chunk);
+        let chunk = older.or(self.newest.as_mut());
         Arc::make_mut(chunk.expect("a slot is given out for a session that is there"))
     }
 
@@ -241,7 +241,7 @@ impl<V: Clone> SessionMap<V> {
         } else if slot.chunk < self.older.len() {
             self.older.remove(slot.chunk);
         } else {
-            self.youngest = self.older.pop().map(|(_, chunk)| chunk);
+            self.newest = self.older.pop().map(|(_, chunk)| chunk);
         }
         value
     }
@@ -271,8 +271,8 @@ impl<V: Clone> SessionMap<V> {
             joined.ids().first(),
             front.ids().last()
         );
-        let behind = core::mem::replace(joined, front);
-        for (id, value) in behind.ids.into_iter().zip(behind.values) {
+        let after = core::mem::replace(joined, front);
+        for (id, value) in after.ids.into_iter().zip(after.values) {
             joined.push(id, value);
         }
     }

@@ -14,7 +14,7 @@
 //! * The key beside a node's first child is never looked at: whatever is below the second one belongs there.
 //! * The guide of a node is that of its keys: see `guide.rs`.
 
-use crate::shared::guide::{Guide, NODE_MAX, Upkeep};
+use crate::shared::guide::{Guide, MutableGuide, NODE_MAX};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -46,7 +46,7 @@ pub(super) struct Child<K, V, G> {
 }
 
 /// The result of an insertion.
-struct Inserted<K, V, G> {
+struct InsertResult<K, V, G> {
     is_new: bool,
     /// The node was full: this one follows it.
     split: Option<Child<K, V, G>>,
@@ -57,22 +57,22 @@ impl<K: Clone, V: Clone, G: Clone> Clone for Node<K, V, G> {
     fn clone(&self) -> Self {
         match self {
             Self::Leaf(entries, guide) => {
-                Self::Leaf(with_room(entries.iter().cloned()), guide.clone())
+                Self::Leaf(with_node_capacity(entries.iter().cloned()), guide.clone())
             }
             Self::Inner(children, guide) => {
-                Self::Inner(with_room(children.iter().cloned()), guide.clone())
+                Self::Inner(with_node_capacity(children.iter().cloned()), guide.clone())
             }
         }
     }
 }
 
-fn with_room<T>(items: impl Iterator<Item = T>) -> Vec<T> {
-    let mut roomy = Vec::with_capacity(NODE_MAX);
-    roomy.extend(items);
-    roomy
+fn with_node_capacity<T>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let mut node_items = Vec::with_capacity(NODE_MAX);
+    node_items.extend(items);
+    node_items
 }
 
-impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
+impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
     pub(crate) fn new() -> Self {
         Self {
             root: Arc::new(Node::leaf(Vec::new())),
@@ -104,7 +104,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
         loop {
             match node {
                 Node::Inner(children, guide) => {
-                    let at = place_of(children, guide, key);
+                    let at = child_index(children, guide, key);
                     node = Arc::make_mut(&mut children[at].node);
                 }
                 Node::Leaf(entries, guide) => {
@@ -124,7 +124,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
                 node: Arc::clone(&self.root),
                 size: self.len - split.size,
             };
-            self.root = Arc::new(Node::inner(with_room([first, split].into_iter())));
+            self.root = Arc::new(Node::inner(with_node_capacity([first, split].into_iter())));
         }
     }
 
@@ -173,13 +173,13 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
 }
 
 /// The child that a key belongs to. The last one is looked at first: keys often come in order.
-pub(super) fn place_of<K, V, G, Q>(children: &[Child<K, V, G>], guide: &G, key: &Q) -> usize
+pub(super) fn child_index<K, V, G, Q>(children: &[Child<K, V, G>], guide: &G, key: &Q) -> usize
 where
     K: Borrow<Q>,
     Q: Ord + ?Sized,
     G: Guide<Q>,
 {
-    let near = guide.near(key, children.len() - 1);
+    let near = guide.candidate_range(key, children.len() - 1);
     match children[1..][near.clone()].split_last() {
         Some((last, rest)) if last.from.borrow() > key => {
             near.start + rest.partition_point(|child| child.from.borrow() <= key)
@@ -195,7 +195,7 @@ where
     Q: Ord + ?Sized,
     G: Guide<Q>,
 {
-    let near = guide.near(key, entries.len());
+    let near = guide.candidate_range(key, entries.len());
     let Some(((last, _), rest)) = entries[near.clone()].split_last() else {
         return Err(near.end);
     };
@@ -224,11 +224,11 @@ fn count_leading<K, T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     at + usize::from(items.get(at).is_some_and(&is_before))
 }
 
-pub(super) fn guide_of_leaf<K, V, G: Upkeep<K>>(entries: &[(K, V)]) -> G {
+pub(super) fn guide_of_leaf<K, V, G: MutableGuide<K>>(entries: &[(K, V)]) -> G {
     G::of(entries.iter().map(|(key, _)| key))
 }
 
-pub(super) fn guide_of_inner<K, V, G: Upkeep<K>>(children: &[Child<K, V, G>]) -> G {
+pub(super) fn guide_of_inner<K, V, G: MutableGuide<K>>(children: &[Child<K, V, G>]) -> G {
     G::of(children.iter().skip(1).map(|child| &child.from))
 }
 
@@ -240,7 +240,7 @@ fn put<T>(items: &mut Vec<T>, at: usize, item: T) -> Option<Vec<T>> {
     }
     // If keys are inserted in order, nodes stay full.
     let kept = if at == items.len() { at } else { NODE_MAX / 2 };
-    let mut next = with_room(items.drain(kept..));
+    let mut next = with_node_capacity(items.drain(kept..));
     if at < kept {
         items.insert(at, item);
     } else {
@@ -249,7 +249,7 @@ fn put<T>(items: &mut Vec<T>, at: usize, item: T) -> Option<Vec<T>> {
     Some(next)
 }
 
-impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
+impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
     fn leaf(entries: Vec<(K, V)>) -> Self {
         let guide = guide_of_leaf(&entries);
         Self::Leaf(entries, guide)
@@ -278,7 +278,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
         loop {
             match node {
                 Self::Inner(children, guide) => {
-                    node = &children[place_of(children, guide, key)].node
+                    node = &children[child_index(children, guide, key)].node
                 }
                 Self::Leaf(entries, guide) => {
                     let at = find(entries, guide, key).ok()?;
@@ -288,13 +288,13 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
         }
     }
 
-    fn insert(&mut self, key: K, value: V) -> Inserted<K, V, G> {
+    fn insert(&mut self, key: K, value: V) -> InsertResult<K, V, G> {
         match self {
             Self::Leaf(entries, guide) => {
                 let at = match find(entries, guide, &key) {
                     Ok(at) => {
                         entries[at].1 = value;
-                        return Inserted {
+                        return InsertResult {
                             is_new: false,
                             split: None,
                         };
@@ -311,13 +311,13 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
                     size: entries.len(),
                     node: Arc::new(Self::leaf(entries)),
                 });
-                Inserted {
+                InsertResult {
                     is_new: true,
                     split,
                 }
             }
             Self::Inner(children, guide) => {
-                let at = place_of(children, guide, &key);
+                let at = child_index(children, guide, &key);
                 let mut inserted = Arc::make_mut(&mut children[at].node).insert(key, value);
                 children[at].size += usize::from(inserted.is_new);
                 if let Some(split) = inserted.split.take() {
@@ -350,7 +350,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
         match Arc::make_mut(node) {
             Self::Leaf(entries, guide) => {
                 let order = |(known, _): &(K, V)| known.borrow().cmp(key);
-                let near = Guide::<Q>::near(guide, key, entries.len());
+                let near = Guide::<Q>::candidate_range(guide, key, entries.len());
                 let at = near.start
                     + count_leading::<K, _>(&entries[near], |entry| order(entry).is_lt());
                 entries.get(at).filter(|entry| order(entry).is_eq())?;
@@ -360,13 +360,13 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
             Self::Inner(children, guide) => {
                 let (count, near) = (
                     children.len(),
-                    Guide::<Q>::near(guide, key, children.len() - 1),
+                    Guide::<Q>::candidate_range(guide, key, children.len() - 1),
                 );
                 let at = near.start
                     + count_leading::<K, _>(&children[1..][near], |it| it.from.borrow() <= key);
                 let value = Self::take(&mut children[at].node, key, is_found)?;
                 children[at].size -= 1;
-                settle(children, at);
+                merge_if_small(children, at);
                 if children.len() < count {
                     *guide = guide_of_inner(children);
                 }
@@ -378,15 +378,15 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
     /// Merges the next node, whose keys begin at `from`, into this one.
     fn absorb(&mut self, from: K, next: Self) {
         match (self, next) {
-            (Self::Leaf(entries, guide), Self::Leaf(behind, _)) => {
-                entries.extend(behind);
+            (Self::Leaf(entries, guide), Self::Leaf(after, _)) => {
+                entries.extend(after);
                 *guide = guide_of_leaf(entries);
             }
-            (Self::Inner(children, guide), Self::Inner(mut behind, _)) => {
-                if let Some(first) = behind.first_mut() {
+            (Self::Inner(children, guide), Self::Inner(mut after, _)) => {
+                if let Some(first) = after.first_mut() {
                     first.from = from;
                 }
-                children.extend(behind);
+                children.extend(after);
                 *guide = guide_of_inner(children);
             }
             (Self::Leaf(..), Self::Inner(..)) | (Self::Inner(..), Self::Leaf(..)) => {
@@ -397,7 +397,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
 }
 
 /// A child has lost an entry: if little is left of it, it becomes one with a neighbour.
-pub(super) fn settle<K: Ord + Clone, V: Clone, G: Upkeep<K>>(
+pub(super) fn merge_if_small<K: Ord + Clone, V: Clone, G: MutableGuide<K>>(
     children: &mut Vec<Child<K, V, G>>,
     at: usize,
 ) {

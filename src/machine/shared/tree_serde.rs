@@ -1,14 +1,14 @@
 //! A tree is encoded as a map, whatever its guide is.
 
 use crate::encoding::trial;
-use crate::shared::guide::Upkeep;
+use crate::shared::guide::MutableGuide;
 use crate::shared::tree::Tree;
 use core::fmt;
 use serde::de::{MapAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
+impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
     pub(super) fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error>
     where
         K: Serialize,
@@ -34,7 +34,7 @@ impl<'de, K, V, G> Visitor<'de> for Tree<K, V, G>
 where
     K: Ord + Clone + Deserialize<'de>,
     V: Clone + Deserialize<'de>,
-    G: Upkeep<K>,
+    G: MutableGuide<K>,
 {
     type Value = Self;
 
@@ -45,7 +45,7 @@ where
     /// The announced length is not believed: the tree grows by what is really there.
     fn visit_map<A: MapAccess<'de>>(mut self, mut pairs: A) -> Result<Self, A::Error> {
         while let Some((key, value)) = pairs.next_entry()? {
-            if !trial::is_under_way() {
+            if !trial::is_active() {
                 self.insert(key, value);
             }
         }

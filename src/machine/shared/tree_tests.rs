@@ -1,11 +1,11 @@
 use super::*;
-use crate::shared::guide::Heads;
+use crate::shared::guide::PrefixGuide;
 use alloc::collections::BTreeMap;
 use core::fmt::Debug;
 use core::ops::Bound;
 use proptest::prelude::*;
 
-impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
+impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
     /// Depth of the leaves; panics when the tree breaks its own rules.
     fn check(&self) {
         let count = self.root.check(None, None, true).1;
@@ -13,7 +13,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
     }
 }
 
-impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Node<K, V, G> {
+impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
     fn check(&self, from: Option<&K>, below: Option<&K>, is_root: bool) -> (usize, usize) {
         assert!(self.len() <= NODE_MAX);
         assert!(self.len() > 0 || is_root, "an empty node");
@@ -67,7 +67,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn compare_with_plain_map<K: Ord + Clone + Debug, G: Upkeep<K>>(
+fn compare_with_plain_map<K: Ord + Clone + Debug, G: MutableGuide<K>>(
     key_of: impl Fn(u16) -> K,
     filled: u16,
     steps: &[Step],
@@ -119,7 +119,7 @@ fn compare_with_plain_map<K: Ord + Clone + Debug, G: Upkeep<K>>(
     }
 }
 
-fn demand_equal<K: Ord + Clone + Debug, G: Upkeep<K>>(
+fn demand_equal<K: Ord + Clone + Debug, G: MutableGuide<K>>(
     tree: &Tree<K, u32, G>,
     plain: &BTreeMap<K, u32>,
     keys: &[K],
@@ -132,7 +132,7 @@ fn demand_equal<K: Ord + Clone + Debug, G: Upkeep<K>>(
     );
     for keys in keys.chunks(15) {
         let expected = keys.iter().map(|key| plain.get(key));
-        let found = tree.get_together(keys.iter());
+        let found = tree.get_batch(keys.iter());
         assert!(expected.eq(found[..keys.len()].iter().copied()));
     }
     let sorted = Vec::from_iter(plain.keys());
@@ -171,13 +171,13 @@ proptest! {
 
     #[test]
     fn so_does_a_tree_of_bytes(filled in 0..3_000_u16, steps in prop::collection::vec(step(), 1..400)) {
-        compare_with_plain_map::<_, Heads>(bytes_of, filled, &steps);
+        compare_with_plain_map::<_, PrefixGuide>(bytes_of, filled, &steps);
     }
 }
 
 #[test]
 fn a_search_among_long_keys_compares_at_most_one_in_a_leaf() {
-    let mut tree: Tree<Vec<u8>, (), Heads> = Tree::new();
+    let mut tree: Tree<Vec<u8>, (), PrefixGuide> = Tree::new();
     let key_of = |key: u32| {
         [
             &[b'p'; 56][..],
@@ -192,7 +192,7 @@ fn a_search_among_long_keys_compares_at_most_one_in_a_leaf() {
             Node::Leaf(entries, guide) => assert!(
                 entries
                     .iter()
-                    .all(|it| guide.near(&it.0, entries.len()).len() == 1)
+                    .all(|it| guide.candidate_range(&it.0, entries.len()).len() == 1)
             ),
             Node::Inner(children, _) => nodes.extend(children.iter().map(|child| &*child.node)),
         }

@@ -52,7 +52,7 @@ impl<M: Operations> Default for Host<M> {
 }
 
 /// The result of a call: the encoded output, or the code that says why there is none.
-type Called = Result<Vec<u8>, Code>;
+type CallResult = Result<Vec<u8>, Code>;
 
 impl<M: Operations> Host<M> {
     /// A new group with the machine's default options.
@@ -285,7 +285,7 @@ impl<M: Operations> Host<M> {
         answer.expect("every command is answered").output.to_vec()
     }
 
-    /// Runs a query in a session, and passes the answer to `look`.
+    /// Runs a query in a session, and passes the answer to `inspect`.
     ///
     /// # Panics
     /// If there is no answer.
@@ -293,10 +293,10 @@ impl<M: Operations> Host<M> {
         &self,
         session: SessionId,
         query: &Q,
-        look: impl FnOnce(Q::Output<'_>) -> R,
+        inspect: impl FnOnce(Q::Output<'_>) -> R,
     ) -> R {
         let answer = answer(&self.host, &DrawnQuery::new(query), Some(session));
-        look(Q::Output::decode(&answer).expect("an answer decodes as its own type"))
+        inspect(Q::Output::decode(&answer).expect("an answer decodes as its own type"))
     }
 
     /// The indexes of the entries that the machine keeps, in ascending order.
@@ -379,7 +379,7 @@ impl<M: Operations> Host<M> {
         session: SessionId,
         sequence: SequenceNumber,
         drawn: &Drawn<M>,
-    ) -> Called {
+    ) -> CallResult {
         let header = CommandHeader::new(session, sequence, sequence, drawn.operation);
         let mut payload = header.bytes().to_vec();
         payload.extend_from_slice(&drawn.bytes);

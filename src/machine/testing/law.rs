@@ -6,7 +6,7 @@ use crate::host::reading::QueryError;
 use crate::host::types::Types;
 use crate::interface::operations::Operations;
 use crate::testing::host::{Host, LOST_STATE, answer};
-use crate::testing::workload::{Drawn, Given, Past, Workload};
+use crate::testing::workload::{Drawn, Past, PastOutput, Workload};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::marker::PhantomData;
@@ -27,7 +27,7 @@ const FREEZE_TRIES: usize = 50;
 const QUERIES_PER_INDEX: usize = 2;
 
 /// Why two hosts with the same log can differ, if no state is lost.
-const CHANCE: &str = "it uses the order of a hash map, a clock or a random number";
+const NONDETERMINISM: &str = "it uses the order of a hash map, a clock or a random number";
 
 /// What `reinstate` easily gets wrong in a later era.
 const LOST_SERIAL: &str = ". A new era has begun, so `context.serial()` is no longer the index: a kept command must \
@@ -51,7 +51,8 @@ pub fn check<M: Workload>(seeds: impl IntoIterator<Item = u64>) {
     assert!(flaws.is_empty(), "{}", flaws.join("\n"));
     for seed in seeds {
         let mut is_later_era = false;
-        if let Err(message) = guard::catch(&mut || Run::<M>::new(seed).go(&mut is_later_era)) {
+        if let Err(message) = guard::catch(&mut || Run::<M>::new(seed).run_steps(&mut is_later_era))
+        {
             if let Some(unordered) = types
                 .unordered_states()
                 .next()
@@ -72,14 +73,14 @@ pub fn check<M: Workload>(seeds: impl IntoIterator<Item = u64>) {
 struct Run<M: Workload> {
     random: Random,
     /// Queries have a source of their own, so that adding some does not change the commands of a seed.
-    asking: Random,
+    query_random: Random,
     /// So have options and eras.
-    altering: Random,
-    recovering: Random,
+    options_random: Random,
+    era_random: Random,
     running: Host<M>,
     rebuilt: Host<M>,
     sessions: Vec<SessionId>,
-    given: Vec<Given>,
+    outputs: Vec<PastOutput>,
     /// The law is known to hold at this index.
     checked: Option<Index>,
 }
@@ -91,18 +92,18 @@ impl<M: Workload> Run<M> {
         let version = *random.pick(&versions);
         Self {
             random,
-            asking: Random::new(!seed),
-            altering: Random::new(seed.rotate_left(32) ^ 1),
-            recovering: Random::new(seed.rotate_left(32) ^ 2),
+            query_random: Random::new(!seed),
+            options_random: Random::new(seed.rotate_left(32) ^ 1),
+            era_random: Random::new(seed.rotate_left(32) ^ 2),
             running: Host::of_version(version, &[]),
             rebuilt: Host::of_version(version, &[]),
             sessions: Vec::new(),
-            given: Vec::new(),
+            outputs: Vec::new(),
             checked: None,
         }
     }
 
-    fn go(&mut self, is_later_era: &mut bool) {
+    fn run_steps(&mut self, is_later_era: &mut bool) {
         let raised_at = self.random.below(STEPS_PER_SEED);
         for step in 0..STEPS_PER_SEED {
             let raises = step == raised_at && self.running.version() < M::VERSION;
@@ -110,7 +111,7 @@ impl<M: Workload> Run<M> {
                 self.both(Host::raise);
                 "after its version was raised at"
             } else {
-                if self.recovering.below(STEPS_PER_ERA) == 0 {
+                if self.era_random.below(STEPS_PER_ERA) == 0 {
                     *is_later_era = true;
                     self.both(Host::recover);
                 }
@@ -120,14 +121,14 @@ impl<M: Workload> Run<M> {
             };
             assert!(
                 self.running.host.digest() == self.rebuilt.host.digest(),
-                "the rebuilt machine differs {by} {}: {CHANCE}, or {LOST_STATE}",
+                "the rebuilt machine differs {by} {}: {NONDETERMINISM}, or {LOST_STATE}",
                 self.running.host.applied_index()
             );
             if self.random.below(3) == 0 {
                 self.rebuilt.rebuild();
             }
         }
-        self.demand_quick_freeze();
+        self.require_quick_freeze();
         // Long timers of open sessions must fire, too.
         if self.random.below(4) == 0 {
             self.fire_timers();
@@ -138,8 +139,8 @@ impl<M: Workload> Run<M> {
     /// Only the newest version is known to read the options that this type writes.
     fn alter_now_and_then(&mut self) {
         if self.running.version() == M::VERSION
-            && self.altering.below(STEPS_PER_ALTER) == 0
-            && let Some(options) = M::draw_options(&mut self.altering)
+            && self.options_random.below(STEPS_PER_ALTER) == 0
+            && let Some(options) = M::draw_options(&mut self.options_random)
         {
             self.both(|host| _ = host.alter(&options));
         }
@@ -149,7 +150,7 @@ impl<M: Workload> Run<M> {
         clippy::disallowed_methods,
         reason = "this measures a machine, and decides nothing in it"
     )]
-    fn demand_quick_freeze(&self) {
+    fn require_quick_freeze(&self) {
         extern crate std;
         let is_quick = (0..FREEZE_TRIES).any(|_| {
             let begun = std::time::Instant::now();
@@ -183,14 +184,14 @@ impl<M: Workload> Run<M> {
     }
 
     /// A machine that is rebuilt at this index must equal the running one, and answer as that one does.
-    fn demand_law(&mut self) {
+    fn require_rebuilt_equal(&mut self) {
         let index = self.running.index();
         if self.checked.replace(index) == Some(index) {
             return;
         }
         let fresh = self.running.rebuilt();
         for _ in 0..QUERIES_PER_INDEX {
-            let Some(query) = self.running.machine().draw_query(&mut self.asking) else {
+            let Some(query) = self.running.machine().draw_query(&mut self.query_random) else {
                 continue;
             };
             let open: Vec<_> = fresh
@@ -198,17 +199,17 @@ impl<M: Workload> Run<M> {
                 .map(|(id, _)| Some(id))
                 .chain([None])
                 .collect();
-            let session = *self.asking.pick(&open);
+            let session = *self.query_random.pick(&open);
             let first = answer(&self.running.host, &query, session);
             assert!(
                 first == answer(&fresh, &query, session),
-                "the machine rebuilt at {index} answers query {} otherwise: {CHANCE}, or {LOST_STATE}",
+                "the machine rebuilt at {index} answers query {} otherwise: {NONDETERMINISM}, or {LOST_STATE}",
                 query.0.operation
             );
         }
     }
 
-    fn demand_open_receivers(&self) {
+    fn require_open_receivers(&self) {
         if let Some(session) = self.running.missed() {
             panic!(
                 "an event goes to session {session}, which has ended: forget it, and cancel its timers, in `on_session`"
@@ -237,8 +238,8 @@ impl<M: Workload> Run<M> {
                 let output = self.running.apply_loose(&drawn);
                 self.rebuilt.apply_loose(&drawn);
                 self.note_output(&drawn, None, output);
-                self.demand_open_receivers();
-                self.demand_law();
+                self.require_open_receivers();
+                self.require_rebuilt_equal();
             }
             _ => self.command(),
         }
@@ -247,8 +248,8 @@ impl<M: Workload> Run<M> {
     fn both(&mut self, step: impl Fn(&mut Host<M>)) {
         step(&mut self.running);
         step(&mut self.rebuilt);
-        self.demand_open_receivers();
-        self.demand_law();
+        self.require_open_receivers();
+        self.require_rebuilt_equal();
     }
 
     /// Any session, also one that has ended.
@@ -263,14 +264,14 @@ impl<M: Workload> Run<M> {
         let past = Past {
             version: self.running.version(),
             session,
-            given: &self.given,
+            outputs: &self.outputs,
             machine: PhantomData,
         };
         self.running.machine().draw_from(&past, &mut self.random)
     }
 
     fn note_output(&mut self, drawn: &Drawn<M>, session: Option<SessionId>, bytes: Vec<u8>) {
-        self.given.push(Given {
+        self.outputs.push(PastOutput {
             operation: drawn.operation,
             session,
             bytes,
@@ -285,13 +286,13 @@ impl<M: Workload> Run<M> {
         let drawn = self.draw(Some(session));
         let sequence = self.running.next_sequence(session);
         let first = self.running.call_drawn(session, sequence, &drawn);
-        self.demand_open_receivers();
+        self.require_open_receivers();
         let other = self.rebuilt.call_drawn(session, sequence, &drawn);
         assert!(
             first == other,
-            "the rebuilt machine answers otherwise at {sequence} of {session}: {CHANCE}, or {LOST_STATE}"
+            "the rebuilt machine answers otherwise at {sequence} of {session}: {NONDETERMINISM}, or {LOST_STATE}"
         );
-        self.demand_law();
+        self.require_rebuilt_equal();
         if let Ok(output) = &first {
             self.note_output(&drawn, Some(session), output.clone());
         }
@@ -305,7 +306,7 @@ impl<M: Workload> Run<M> {
             self.rebuilt.rebuild();
             let again = self.rebuilt.call_drawn(session, sequence, &other);
             assert!(first == again, "a repetition after a rebuild was executed");
-            self.demand_law();
+            self.require_rebuilt_equal();
         }
     }
 }

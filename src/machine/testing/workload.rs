@@ -97,7 +97,7 @@ impl<M: Operations> DrawnQuery<M> {
 }
 
 /// The output of an earlier command.
-pub(super) struct Given {
+pub(super) struct PastOutput {
     pub(super) operation: OperationId,
     pub(super) session: Option<SessionId>,
     pub(super) bytes: Vec<u8>,
@@ -107,7 +107,7 @@ pub(super) struct Given {
 pub struct Past<'a, M> {
     pub(super) version: u32,
     pub(super) session: Option<SessionId>,
-    pub(super) given: &'a [Given],
+    pub(super) outputs: &'a [PastOutput],
     pub(super) machine: PhantomData<fn(&M)>,
 }
 
@@ -128,7 +128,10 @@ impl<M: Operations> Past<'_, M> {
     pub fn outputs<C: Command<M>>(
         &self,
     ) -> impl DoubleEndedIterator<Item = (Option<SessionId>, C::Output)> {
-        let given = self.given.iter().filter(|it| it.operation == C::OPERATION);
-        given.filter_map(|it| Some((it.session, C::Output::decode(&it.bytes).ok()?)))
+        let outputs = self
+            .outputs
+            .iter()
+            .filter(|it| it.operation == C::OPERATION);
+        outputs.filter_map(|it| Some((it.session, C::Output::decode(&it.bytes).ok()?)))
     }
 }

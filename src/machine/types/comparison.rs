@@ -27,7 +27,7 @@ pub(crate) fn compare(
     new: &Shape,
     is_compared: &dyn Fn(Role) -> bool,
 ) -> Comparison {
-    let Some(old) = old.filter(|it| is_sound(it)) else {
+    let Some(old) = old.filter(|it| is_well_formed(it)) else {
         let breaks = ["the description of the older types is damaged".to_string()].into();
         return Comparison {
             breaks,
@@ -39,20 +39,20 @@ pub(crate) fn compare(
         new,
         role: Role::State,
         seen: BTreeSet::new(),
-        left: Vec::new(),
+        pending: Vec::new(),
         found: Comparison::default(),
     };
     let root = |shape: &Shape, role| shape.roots.iter().find(|it| it.0 == role).map(|it| it.1);
     for &(role, before) in old.roots.iter().filter(|it| is_compared(it.0)) {
         walk.role = role;
         match (before, root(new, role)) {
-            (Some(before), Some(Some(now))) => walk.left.push((before, now, String::new())),
+            (Some(before), Some(Some(now))) => walk.pending.push((before, now, String::new())),
             (_, None) if matches!(role, Role::Command(_)) => {
                 walk.found.breaks.push(format!("{role} is gone"))
             }
             _ => {}
         }
-        while let Some((before, now, at)) = walk.left.pop() {
+        while let Some((before, now, at)) = walk.pending.pop() {
             walk.nodes(before, now, &at);
         }
     }
@@ -68,7 +68,7 @@ pub(crate) fn compare(
 }
 
 /// A shape comes from a disk or a file.
-fn is_sound(shape: &Shape) -> bool {
+fn is_well_formed(shape: &Shape) -> bool {
     let fields = shape
         .nodes
         .iter()
@@ -87,7 +87,7 @@ struct Walk<'a> {
     role: Role,
     seen: BTreeSet<(usize, usize)>,
     /// Pairs of nodes that are still to be compared, each with the field that has them.
-    left: Vec<(usize, usize, String)>,
+    pending: Vec<(usize, usize, String)>,
     found: Comparison,
 }
 
@@ -106,13 +106,13 @@ impl Walk<'_> {
         {
             self.variants(old, new, at);
         } else if let Some(inner) = old_inner.filter(|_| may_unwrap(old, new)) {
-            self.left.push((inner, now, at.to_string()));
+            self.pending.push((inner, now, at.to_string()));
         } else if let Some(inner) = new_inner.filter(|_| may_unwrap(new, old)) {
-            self.left.push((before, inner, at.to_string()));
+            self.pending.push((before, inner, at.to_string()));
         } else if old.form == new.form {
             self.variants(old, new, at);
         } else if !(are_bytes(self.old, old) && are_bytes(self.new, new)) {
-            self.breaks(at, &format!("was {}, and is {}", old.form, new.form));
+            self.note_break(at, &format!("was {}, and is {}", old.form, new.form));
         }
     }
 
@@ -120,7 +120,7 @@ impl Walk<'_> {
         let names = |node: &Node| Vec::from_iter(node.variants.iter().map(|it| it.name.clone()));
         let (old_names, new_names) = (names(old), names(new));
         if let Some(moved) = moved(&old_names, &new_names, "variant") {
-            return self.breaks(at, &moved);
+            return self.note_break(at, &moved);
         }
         let counts = (old_names.len(), new_names.len());
         let is_renamed = old_names
@@ -128,7 +128,7 @@ impl Walk<'_> {
             .zip(&new_names)
             .any(|(old, new)| old != new && !old.is_empty() && !new.is_empty());
         if counts.1 < counts.0 || (counts.1 > counts.0 && is_renamed) {
-            return self.breaks(
+            return self.note_break(
                 at,
                 &format!(
                     "had the variants {}, and has {}",
@@ -158,13 +158,13 @@ impl Walk<'_> {
             |variant: &Variant| Vec::from_iter(variant.fields.iter().map(|it| it.0.clone()));
         let counts = (old.fields.len(), new.fields.len());
         if (old.is_whole && counts.1 > counts.0) || (new.is_whole && counts.1 < counts.0) {
-            return self.breaks(
+            return self.note_break(
                 at,
                 &format!("had {} fields, and has {}", counts.0, counts.1),
             );
         }
         if let Some(moved) = moved(&names(old), &names(new), "field") {
-            return self.breaks(at, &moved);
+            return self.note_break(at, &moved);
         }
         for ((_, before), (name, now)) in old.fields.iter().zip(&new.fields).rev() {
             let at = if name.is_empty() {
@@ -172,12 +172,12 @@ impl Walk<'_> {
             } else {
                 format!("{at}.{name}")
             };
-            self.left
+            self.pending
                 .extend(before.zip(*now).map(|(before, now)| (before, now, at)));
         }
     }
 
-    fn breaks(&mut self, at: &str, what: &str) {
+    fn note_break(&mut self, at: &str, what: &str) {
         let text = match at {
             "" => format!("{} {what}", self.role),
             _ => format!("in {}, `{at}` {what}", self.role),

@@ -10,11 +10,11 @@ use core::fmt;
 pub struct Flaw {
     pub(crate) role: Option<Role>,
     pub(crate) type_name: &'static str,
-    pub(crate) cause: Cause,
+    pub(crate) cause: FlawCause,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum FlawCause {
     Flatten,
     Tag,
     Untagged,
@@ -28,7 +28,7 @@ pub(crate) enum Cause {
     },
     SkippedField,
     /// No attribute was found that explains it.
-    ReadsOtherwise,
+    RoundTripMismatch,
     /// Its `Serialize` fails with this message.
     Unwritable(String),
     Unordered,
@@ -38,7 +38,7 @@ pub(crate) enum Cause {
 }
 
 impl Flaw {
-    pub(crate) const fn new(type_name: &'static str, cause: Cause) -> Self {
+    pub(crate) const fn new(type_name: &'static str, cause: FlawCause) -> Self {
         Self {
             role: None,
             type_name,
@@ -60,43 +60,43 @@ impl fmt::Display for Flaw {
         }
         write!(out, "`{}` ", self.type_name)?;
         match &self.cause {
-            Cause::Flatten => out.write_str(
+            FlawCause::Flatten => out.write_str(
                 "has `serde(flatten)`, or a collection of unknown length, which the encoding cannot carry: make it an \
                  ordinary field",
             ),
-            Cause::Tag => out.write_str(
+            FlawCause::Tag => out.write_str(
                 "has `serde(tag)`, which needs names that the encoding lacks: remove the attribute",
             ),
-            Cause::Untagged => out.write_str(
+            FlawCause::Untagged => out.write_str(
                 "has `serde(untagged)`, but the encoding does not tell which variant it holds: remove the attribute",
             ),
-            Cause::AnyValue => out.write_str(
+            FlawCause::AnyValue => out.write_str(
                 "reads a value of any type, as `serde_json::Value` does, but the encoding does not tell types: \
                  use a plain struct or enum, or keep JSON in a `String`",
             ),
-            Cause::SkipIf { field } => write!(
+            FlawCause::SkipIf { field } => write!(
                 out,
                 "has `serde(skip_serializing_if)` on `{field}`, so the next field is read in its place: remove the \
                  attribute"
             ),
-            Cause::SkippedVariant { before } => write!(
+            FlawCause::SkippedVariant { before } => write!(
                 out,
                 "has `serde(skip)` on a variant before `{before}`, so later ones are read as their neighbours: remove \
                  the attribute, or move that variant to the end"
             ),
-            Cause::SkippedField => out.write_str(
+            FlawCause::SkippedField => out.write_str(
                 "has `serde(skip_serializing)` or `serde(skip_deserializing)` on a field, so it reads other fields \
                  than it writes: use `serde(skip)`, or neither",
             ),
-            Cause::ReadsOtherwise => out.write_str(
+            FlawCause::RoundTripMismatch => out.write_str(
                 "does not read back what it writes: let `serialize_with` and `deserialize_with`, or `into` and `from`, \
                  agree",
             ),
-            Cause::Unwritable(message) => write!(out, "cannot be written: {message}"),
-            Cause::Unordered => out.write_str(
+            FlawCause::Unwritable(message) => write!(out, "cannot be written: {message}"),
+            FlawCause::Unordered => out.write_str(
                 "is written in another order by each process: use `BTreeMap`, `BTreeSet` or `shared::Map`",
             ),
-            Cause::OldState { version } => write!(
+            FlawCause::OldState { version } => write!(
                 out,
                 "is not read back as version {version} has it: implement both `write_old` and `restore_old`"
             ),

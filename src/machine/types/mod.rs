@@ -8,7 +8,7 @@
 //!                 └── retracing: its Serialize writes them, and they must read back ──> flaws
 //! ```
 //!
-//! `interface::inspector` does that for a machine. `host::typing` is what a group remembers and admits.
+//! `interface::inspector` does that for a machine. `host::type_state` is what a group remembers and admits.
 
 #![cfg_attr(
     not(feature = "postcard"),

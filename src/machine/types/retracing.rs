@@ -37,24 +37,24 @@ impl Trace {
 #[cfg(feature = "postcard")]
 mod through_serde {
     use super::Trace;
-    use crate::types::flaw::{Cause, Flaw};
+    use crate::types::flaw::{Flaw, FlawCause};
     use alloc::string::ToString;
     use serde::ser::{self, Serialize, Serializer};
 
-    type Done = Result<(), Flaw>;
+    type TraceResult = Result<(), Flaw>;
 
     impl ser::Error for Flaw {
         fn custom<T: core::fmt::Display>(message: T) -> Self {
-            Self::new("", Cause::Unwritable(message.to_string()))
+            Self::new("", FlawCause::Unwritable(message.to_string()))
         }
     }
 
     impl Trace {
         /// Follows a value, or a part of one.
         #[inline]
-        pub(crate) fn follow<T: Serialize + ?Sized>(&mut self, value: &T) -> Done {
+        pub(crate) fn follow<T: Serialize + ?Sized>(&mut self, value: &T) -> TraceResult {
             if let Some(field) = self.skipped {
-                return Err(Flaw::new("", Cause::SkipIf { field }));
+                return Err(Flaw::new("", FlawCause::SkipIf { field }));
             }
             value.serialize(self).map_err(|mut flaw| {
                 if flaw.type_name.is_empty() {
@@ -84,7 +84,7 @@ mod through_serde {
     macro_rules! plain {
         ($($serialize:ident $type:ty;)*) => { $(
             #[inline]
-            fn $serialize(self, _: $type) -> Done {
+            fn $serialize(self, _: $type) -> TraceResult {
                 Ok(())
             }
         )* };
@@ -114,21 +114,21 @@ mod through_serde {
             false
         }
 
-        fn collect_str<T: core::fmt::Display + ?Sized>(self, _: &T) -> Done {
+        fn collect_str<T: core::fmt::Display + ?Sized>(self, _: &T) -> TraceResult {
             Ok(())
         }
 
         #[inline]
-        fn serialize_none(self) -> Done {
+        fn serialize_none(self) -> TraceResult {
             Ok(())
         }
 
-        fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Done {
+        fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> TraceResult {
             self.follow(value)
         }
 
         #[inline]
-        fn serialize_unit(self) -> Done {
+        fn serialize_unit(self) -> TraceResult {
             Ok(())
         }
 
@@ -138,7 +138,7 @@ mod through_serde {
             name: &'static str,
             number: u32,
             variant: &'static str,
-        ) -> Done {
+        ) -> TraceResult {
             self.on_enum(name, number, variant).serialize_unit()
         }
 
@@ -146,7 +146,7 @@ mod through_serde {
             self,
             _: &'static str,
             value: &T,
-        ) -> Done {
+        ) -> TraceResult {
             self.follow(value)
         }
 
@@ -156,13 +156,13 @@ mod through_serde {
             number: u32,
             variant: &'static str,
             value: &T,
-        ) -> Done {
+        ) -> TraceResult {
             self.on_enum(name, number, variant).follow(value)
         }
 
         #[inline]
         fn serialize_seq(self, count: Option<usize>) -> Result<Self, Flaw> {
-            count.map(|_| self).ok_or(Flaw::new("", Cause::Flatten))
+            count.map(|_| self).ok_or(Flaw::new("", FlawCause::Flatten))
         }
 
         #[inline]
@@ -214,20 +214,24 @@ mod through_serde {
                 type Ok = ();
                 type Error = Flaw;
 
-                $( fn $serialize<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Done {
+                $( fn $serialize<T: Serialize + ?Sized>(
+                    &mut self,
+                    $(_: $key,)?
+                    value: &T,
+                ) -> TraceResult {
                     self.follow(value)
                 } )+
 
-                $( fn $skip(&mut self, field: &'static str) -> Done {
+                $( fn $skip(&mut self, field: &'static str) -> TraceResult {
                     self.skipped = Some(field);
                     match self.allows_short_end {
                         true => Ok(()),
-                        false => Err(Flaw::new("", Cause::SkipIf { field })),
+                        false => Err(Flaw::new("", FlawCause::SkipIf { field })),
                     }
                 } )?
 
                 #[inline]
-                fn end(self) -> Done {
+                fn end(self) -> TraceResult {
                     Ok(())
                 }
             }

@@ -3,7 +3,7 @@
 //! Each run follows a *route* to one variant of one type. Beside the route it takes what has worked before, or else
 //! tries one variant after the other. So it gets past recursion, and past types that refuse some values.
 
-use crate::types::flaw::{Cause, Flaw};
+use crate::types::flaw::{Flaw, FlawCause};
 use crate::types::shape::{BYTES, ENUM, LIST, MAP, Node, OPTION, STRUCT, TEXT, Variant};
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -23,7 +23,7 @@ pub(crate) const BYTE_STRINGS: [&[u8]; 3] = [&[], &[1; 16], &[1; 32]];
 pub struct Stop;
 
 /// What is known of a node beside its shape.
-struct Known {
+struct NodeChoices {
     /// The number of variants, or of the samples of a number or a text.
     choices: usize,
     /// The choice that is tried next, until one has worked.
@@ -37,16 +37,16 @@ struct Known {
 #[derive(Default)]
 pub struct Sampler {
     nodes: Vec<Node>,
-    known: Vec<Known>,
+    node_choices: Vec<NodeChoices>,
     /// The nodes, by their form and the type of their visitor.
     numbers: BTreeMap<(&'static str, &'static str, &'static str), usize>,
-    pub(crate) survey: Survey,
+    pub(crate) exploration: Exploration,
     run: Run,
 }
 
 /// What the runs for one role have found.
 #[derive(Default)]
-pub(crate) struct Survey {
+pub(crate) struct Exploration {
     /// The nodes in the order in which they were met, each with its route: a variant, a field, a variant, and so on.
     pub(crate) routes: Vec<(usize, Vec<usize>)>,
     pub(crate) flaws: Vec<Flaw>,
@@ -99,17 +99,17 @@ impl Sampler {
     }
 
     /// `Serialize` has told the name of the variant of this enum in the last sample.
-    pub(crate) fn name_variant(&mut self, place: usize, name: &str) {
-        let (node, variant) = self.run.enums[place];
+    pub(crate) fn name_variant(&mut self, position: usize, name: &str) {
+        let (node, variant) = self.run.enums[position];
         self.nodes[node].variants[variant].name = name.to_string();
     }
 
     pub(crate) fn into_nodes(mut self) -> Vec<Node> {
-        for (node, known) in self.nodes.iter_mut().zip(&self.known) {
-            if node.variants.len() == known.listed.len() {
+        for (node, node_choices) in self.nodes.iter_mut().zip(&self.node_choices) {
+            if node.variants.len() == node_choices.listed.len() {
                 node.variants
                     .iter_mut()
-                    .zip(known.listed)
+                    .zip(node_choices.listed)
                     .for_each(|(it, name)| it.name = name.to_string());
             }
         }
@@ -123,13 +123,13 @@ impl Sampler {
         listed: &'static [&'static str],
     ) -> Result<usize, Stop> {
         let number = self.number_of(key, listed);
-        let (run, known) = (&mut self.run, &self.known[number]);
+        let (run, node_choices) = (&mut self.run, &self.node_choices[number]);
         if let Some(&(parent, variant, field)) = run.open.last() {
             self.nodes[parent].variants[variant].fields[field].1 = Some(number);
         }
-        if self.survey.routes.iter().all(|it| it.0 != number) {
+        if self.exploration.routes.iter().all(|it| it.0 != number) {
             let route = run.open.iter().flat_map(|it| [it.1, it.2]);
-            self.survey.routes.push((number, route.collect()));
+            self.exploration.routes.push((number, route.collect()));
         }
         let depth = run.open.len();
         let is_routed = run.on_route == depth
@@ -139,18 +139,18 @@ impl Sampler {
                 .last()
                 .is_none_or(|it| it.2 == run.route[2 * depth - 1]);
         let outer = run.open.iter().rposition(|it| it.0 == number);
-        self.survey.is_recursive |= outer.is_some();
+        self.exploration.is_recursive |= outer.is_some();
         let choice = match key.0 {
             _ if is_routed => run.route[2 * depth],
-            ENUM | STRUCT => known.choice,
-            _ if run.is_full && outer.is_none() => known.choice.max(1),
-            _ => known.choice,
+            ENUM | STRUCT => node_choices.choice,
+            _ if run.is_full && outer.is_none() => node_choices.choice.max(1),
+            _ => node_choices.choice,
         };
-        let is_circle = !is_routed
-            && !known.has_worked
+        let is_cycle = !is_routed
+            && !node_choices.has_worked
             && outer.is_some_and(|at| at >= run.on_route && run.open[at].1 == choice);
         run.values += 1;
-        if is_circle || run.values > VALUES_MAX || choice >= known.choices {
+        if is_cycle || run.values > VALUES_MAX || choice >= node_choices.choices {
             return Err(Stop);
         }
         run.on_route += usize::from(is_routed);
@@ -178,7 +178,7 @@ impl Sampler {
         let (number, choice, _) = run.open.pop().expect("it was entered");
         let is_routed = run.on_route > run.open.len();
         run.on_route = run.on_route.min(run.open.len());
-        let (node, known) = (&mut self.nodes[number], &mut self.known[number]);
+        let (node, node_choices) = (&mut self.nodes[number], &mut self.node_choices[number]);
         if let Some(variant) = node
             .variants
             .get_mut(choice)
@@ -193,14 +193,18 @@ impl Sampler {
                     .for_each(|(it, name)| it.0 = name.to_string());
             }
         }
-        if known.has_worked {
+        if node_choices.has_worked {
             return;
         }
         let is_plain = !is_routed && !run.is_full;
         if is_made && (is_plain || node.form == ENUM) {
-            (known.choice, known.has_worked) = (choice, true);
-        } else if !is_made && is_plain && !run.has_learned && known.choice + 1 < known.choices {
-            (known.choice, run.has_learned) = (known.choice + 1, true);
+            (node_choices.choice, node_choices.has_worked) = (choice, true);
+        } else if !is_made
+            && is_plain
+            && !run.has_learned
+            && node_choices.choice + 1 < node_choices.choices
+        {
+            (node_choices.choice, run.has_learned) = (node_choices.choice + 1, true);
         }
     }
 
@@ -208,11 +212,11 @@ impl Sampler {
     pub(crate) fn on_no_variant(&mut self) {
         let (number, variant, _) = *self.run.open.last().expect("it is an enum");
         self.nodes[number].variants.truncate(variant);
-        self.known[number].choices = variant;
+        self.node_choices[number].choices = variant;
     }
 
     /// The type that is being made has asked for what bytes without names cannot tell.
-    pub(crate) fn refuse(&mut self, cause: Cause) -> Stop {
+    pub(crate) fn refuse(&mut self, cause: FlawCause) -> Stop {
         self.note(Flaw::new(self.run.type_name, cause));
         Stop
     }
@@ -222,15 +226,15 @@ impl Sampler {
     pub(crate) fn refuse_name(&mut self) -> Stop {
         let implementation = self.run.type_name.rsplit_once(">::deserialize::");
         match implementation.and_then(|(it, _)| it.split_once(" for ")) {
-            Some((_, tagged)) => self.note(Flaw::new(tagged, Cause::Tag)),
-            None => self.note(Flaw::new(self.run.type_name, Cause::Flatten)),
+            Some((_, tagged)) => self.note(Flaw::new(tagged, FlawCause::Tag)),
+            None => self.note(Flaw::new(self.run.type_name, FlawCause::Flatten)),
         }
         Stop
     }
 
     pub(crate) fn note(&mut self, flaw: Flaw) {
-        if !self.survey.flaws.contains(&flaw) {
-            self.survey.flaws.push(flaw);
+        if !self.exploration.flaws.contains(&flaw) {
+            self.exploration.flaws.push(flaw);
         }
     }
 
@@ -257,7 +261,7 @@ impl Sampler {
                 name: name.to_string(),
                 variants,
             });
-            self.known.push(Known {
+            self.node_choices.push(NodeChoices {
                 choices,
                 choice: 0,
                 has_worked: false,

@@ -1,6 +1,6 @@
 //! The [`Sampler`] as serde sees it: a deserializer that asks for the same as postcard gives.
 
-use crate::types::flaw::{Cause, Flaw};
+use crate::types::flaw::{Flaw, FlawCause};
 use crate::types::sampling::{BYTE_STRINGS, Sampler, Stop, TEXTS};
 use crate::types::shape::{BYTES, ENUM, LIST, MAP, OPTION, STRUCT, TEXT};
 use core::any::type_name;
@@ -39,7 +39,7 @@ impl Sampler {
     /// A collection with a hasher of its own may have one order everywhere.
     fn note_order(&mut self, collection: &'static str) {
         if collection.starts_with("std::collections::hash::") && !collection.contains("Hasher") {
-            self.note(Flaw::new(collection, Cause::Unordered));
+            self.note(Flaw::new(collection, FlawCause::Unordered));
         }
     }
 }
@@ -79,9 +79,9 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     /// Only the name of the visitor tells which attribute asks for this.
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
         let cause = match type_name::<V>() {
-            name if name.contains("TaggedContentVisitor") => Cause::Tag,
-            name if name.contains("ContentVisitor") => Cause::Untagged,
-            _ => Cause::AnyValue,
+            name if name.contains("TaggedContentVisitor") => FlawCause::Tag,
+            name if name.contains("ContentVisitor") => FlawCause::Untagged,
+            _ => FlawCause::AnyValue,
         };
         Err(self.refuse(cause))
     }
@@ -151,14 +151,14 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
         self.note_order(type_name::<V::Value>());
         self.value::<V>((LIST, ""), &[], |sampler, count| {
-            visitor.visit_seq(Parts::of::<V>(sampler, count))
+            visitor.visit_seq(ItemSampler::of::<V>(sampler, count))
         })
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
         self.note_order(type_name::<V::Value>());
         self.value::<V>((MAP, ""), &[], |sampler, count| {
-            visitor.visit_map(Parts::of::<V>(sampler, count))
+            visitor.visit_map(ItemSampler::of::<V>(sampler, count))
         })
     }
 
@@ -177,7 +177,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         visitor: V,
     ) -> Result<V::Value, Stop> {
         self.value::<V>((STRUCT, name), &[], |sampler, _| {
-            visitor.visit_seq(Parts::of::<V>(sampler, count))
+            visitor.visit_seq(ItemSampler::of::<V>(sampler, count))
         })
     }
 
@@ -188,7 +188,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         visitor: V,
     ) -> Result<V::Value, Stop> {
         self.value::<V>((STRUCT, name), fields, |sampler, _| {
-            visitor.visit_seq(Parts::of::<V>(sampler, fields.len()))
+            visitor.visit_seq(ItemSampler::of::<V>(sampler, fields.len()))
         })
     }
 
@@ -200,7 +200,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     ) -> Result<V::Value, Stop> {
         let variant = self.enter((ENUM, name, type_name::<V>()), variants)?;
         let mut fields: Names = &[];
-        let made = visitor.visit_enum(Chosen {
+        let made = visitor.visit_enum(VariantSampler {
             sampler: self,
             variant,
             fields: &mut fields,
@@ -211,13 +211,13 @@ impl<'de> Deserializer<'de> for &mut Sampler {
 }
 
 /// The fields of a value, or the items of a collection.
-struct Parts<'a> {
+struct ItemSampler<'a> {
     sampler: &'a mut Sampler,
     left: usize,
     owner: &'static str,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> ItemSampler<'a> {
     fn of<'de, V: Visitor<'de>>(sampler: &'a mut Sampler, left: usize) -> Self {
         Self {
             sampler,
@@ -233,7 +233,7 @@ impl<'a> Parts<'a> {
     }
 }
 
-impl<'de> SeqAccess<'de> for Parts<'_> {
+impl<'de> SeqAccess<'de> for ItemSampler<'_> {
     type Error = Stop;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(
@@ -250,7 +250,7 @@ impl<'de> SeqAccess<'de> for Parts<'_> {
     }
 }
 
-impl<'de> MapAccess<'de> for Parts<'_> {
+impl<'de> MapAccess<'de> for ItemSampler<'_> {
     type Error = Stop;
 
     fn next_key_seed<T: DeserializeSeed<'de>>(
@@ -270,14 +270,14 @@ impl<'de> MapAccess<'de> for Parts<'_> {
 }
 
 /// One variant of an enum.
-struct Chosen<'a> {
+struct VariantSampler<'a> {
     sampler: &'a mut Sampler,
     variant: usize,
     /// Gets the names of its fields.
     fields: &'a mut Names,
 }
 
-impl<'de> EnumAccess<'de> for Chosen<'_> {
+impl<'de> EnumAccess<'de> for VariantSampler<'_> {
     type Error = Stop;
     type Variant = Self;
 
@@ -290,7 +290,7 @@ impl<'de> EnumAccess<'de> for Chosen<'_> {
     }
 }
 
-impl<'de> VariantAccess<'de> for Chosen<'_> {
+impl<'de> VariantAccess<'de> for VariantSampler<'_> {
     type Error = Stop;
 
     fn unit_variant(self) -> Result<(), Stop> {
@@ -302,7 +302,7 @@ impl<'de> VariantAccess<'de> for Chosen<'_> {
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value, Stop> {
-        visitor.visit_seq(Parts::of::<V>(self.sampler, count))
+        visitor.visit_seq(ItemSampler::of::<V>(self.sampler, count))
     }
 
     fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, Stop> {

@@ -4,14 +4,14 @@
 //! takes one step in turn, and asks for the memory of its next one. So they all wait at the same time, and a plain
 //! search for one of the keys afterwards finds its way in the cache.
 
-use crate::shared::guide::{Guide, Upkeep};
+use crate::shared::guide::{Guide, MutableGuide};
 use crate::shared::prefetch::{prefetch, prefetch_ends};
 use crate::shared::tree::{Node, Tree};
 use core::borrow::Borrow;
 use core::hint::select_unpredictable;
 
 /// Keys that are searched together. A core can wait for about as many lines of memory at once.
-pub(crate) const TOGETHER_MAX: usize = 16;
+pub(crate) const BATCH_KEYS_MAX: usize = 16;
 
 /// Searches nodes that are not empty, each for its key. It leaves of each the last item that is not above the key, or
 /// else the first.
@@ -39,39 +39,39 @@ fn narrow<T, Q: Ord + ?Sized>(nodes: &mut [&[T]], keys: &[&Q], key_of: impl Fn(&
     }
 }
 
-impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
-    /// The values of the first [`TOGETHER_MAX`] keys.
-    pub(crate) fn get_together<'k, Q>(
+impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
+    /// The values of the first [`BATCH_KEYS_MAX`] keys.
+    pub(crate) fn get_batch<'k, Q>(
         &self,
         mut keys: impl Iterator<Item = &'k Q>,
-    ) -> [Option<&V>; TOGETHER_MAX]
+    ) -> [Option<&V>; BATCH_KEYS_MAX]
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized + 'k,
         G: Guide<Q>,
     {
-        let mut values = [None; TOGETHER_MAX];
+        let mut values = [None; BATCH_KEYS_MAX];
         let Some(first) = keys.next().filter(|_| self.len() > 0) else {
             return values;
         };
-        let mut all = [first; TOGETHER_MAX];
+        let mut all = [first; BATCH_KEYS_MAX];
         let count = 1 + all[1..]
             .iter_mut()
             .zip(keys)
-            .map(|(place, key)| *place = key)
+            .map(|(slot, key)| *slot = key)
             .count();
-        let (keys, mut nodes) = (&all[..count], [&*self.root; TOGETHER_MAX]);
-        let (mut inner, mut leaves) = ([&[][..]; TOGETHER_MAX], [&[][..]; TOGETHER_MAX]);
+        let (keys, mut nodes) = (&all[..count], [&*self.root; BATCH_KEYS_MAX]);
+        let (mut inner, mut leaves) = ([&[][..]; BATCH_KEYS_MAX], [&[][..]; BATCH_KEYS_MAX]);
         // All leaves are equally deep, so the searches reach them together.
         loop {
             for (at, node) in nodes[..count].iter().enumerate() {
                 match node {
                     Node::Inner(children, guide) => {
-                        let near = Guide::<Q>::near(guide, keys[at], children.len() - 1);
+                        let near = Guide::<Q>::candidate_range(guide, keys[at], children.len() - 1);
                         inner[at] = &children[near.start..=near.end];
                     }
                     Node::Leaf(entries, guide) => {
-                        let near = Guide::<Q>::near(guide, keys[at], entries.len());
+                        let near = Guide::<Q>::candidate_range(guide, keys[at], entries.len());
                         // A missing key is compared with a neighbour.
                         let start = near.start.min(entries.len() - 1);
                         leaves[at] = &entries[start..near.end.max(start + 1)];

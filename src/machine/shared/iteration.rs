@@ -1,13 +1,13 @@
 //! Goes through the entries of a tree in order.
 
-use crate::shared::guide::{Guide, Upkeep};
-use crate::shared::tree::{Child, Node, Tree, find, place_of};
+use crate::shared::guide::{Guide, MutableGuide};
+use crate::shared::tree::{Child, Node, Tree, child_index, find};
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::ops::{Bound, RangeBounds};
 use core::slice;
 
-impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
+impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
     pub(crate) fn iter_rev(&self) -> impl Iterator<Item = (&K, &V)> {
         let (mut nodes, mut entries) = (Vec::from([&*self.root]), slice::Iter::default());
         core::iter::from_fn(move || {
@@ -67,7 +67,7 @@ impl<K: Ord + Clone, V: Clone, G: Upkeep<K>> Tree<K, V, G> {
         loop {
             match node {
                 Node::Inner(children, guide) => {
-                    let at = place_of(children, guide, key);
+                    let at = child_index(children, guide, key);
                     above.push(children[at + 1..].iter());
                     node = &children[at].node;
                 }

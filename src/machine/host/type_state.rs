@@ -11,21 +11,21 @@ use alloc::string::String;
 use alloc::sync::Arc;
 
 #[derive(Debug, Default)]
-pub(crate) struct Typing {
+pub(crate) struct TypeState {
     /// Those of this binary. `None` if it has not inspected the machine.
     own: Option<Arc<Types>>,
     /// `None` until all replicas have offered one, for the version in force.
     shape: Option<Arc<[u8]>>,
     /// What this binary has beyond that shape.
-    beyond: Option<Box<Comparison>>,
+    difference: Option<Box<Comparison>>,
     /// Whether an operation can fail to pass. For most machines none can.
-    is_wary: bool,
+    needs_checks: bool,
 }
 
-impl Typing {
+impl TypeState {
     pub(crate) fn new(own: Option<Arc<Types>>) -> Self {
         Self {
-            is_wary: own.as_deref().is_some_and(Types::has_risky_gate),
+            needs_checks: own.as_deref().is_some_and(Types::has_risky_gate),
             own,
             ..Self::default()
         }
@@ -50,13 +50,14 @@ impl Typing {
         self.shape = own
             .map(|it| Arc::clone(&it.bytes))
             .or_else(|| shape.map(Arc::from));
-        self.beyond = shape.and_then(|it| self.compare(version, it)).map(Box::new);
-        self.is_wary = self.beyond.is_some() || self.own().is_some_and(Types::has_risky_gate);
+        self.difference = shape.and_then(|it| self.compare(version, it)).map(Box::new);
+        self.needs_checks =
+            self.difference.is_some() || self.own().is_some_and(Types::has_risky_gate);
     }
 
     /// What this binary has that the group does not admit yet, in words.
     pub(crate) fn additions(&self) -> &[String] {
-        self.beyond.as_ref().map_or(&[], |it| &it.additions)
+        self.difference.as_ref().map_or(&[], |it| &it.additions)
     }
 
     /// The shape of this binary, if the group should remember it in the place of its own.
@@ -70,7 +71,7 @@ impl Typing {
     /// Whether an operation may be decoded, and a command be appended. It runs the code of the machine.
     #[inline]
     pub(crate) fn admits(&self, role: Role, bytes: &[u8]) -> bool {
-        !self.is_wary || self.own().is_none_or(|own| self.passes(own, role, bytes))
+        !self.needs_checks || self.own().is_none_or(|own| self.passes(own, role, bytes))
     }
 
     #[inline(never)]
@@ -78,9 +79,11 @@ impl Typing {
         let Some(gate) = own.gates.iter().find(|it| it.role == role) else {
             return true;
         };
-        let new_variants: &[(String, usize)] = match (role, &self.beyond) {
-            (Role::Command(id), Some(beyond)) if beyond.new_commands.contains(&id) => return false,
-            (Role::Command(_), Some(beyond)) => &beyond.new_variants,
+        let new_variants: &[(String, usize)] = match (role, &self.difference) {
+            (Role::Command(id), Some(difference)) if difference.new_commands.contains(&id) => {
+                return false;
+            }
+            (Role::Command(_), Some(difference)) => &difference.new_variants,
             _ => &[],
         };
         let is_plain = !gate.is_risky() && new_variants.is_empty();

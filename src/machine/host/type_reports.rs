@@ -12,26 +12,26 @@ impl Host {
     /// What the encoding cannot carry of the machine's types. The group runs all the same.
     #[must_use]
     pub fn flaws(&self) -> &[Flaw] {
-        self.typing.own().map_or(&[], |it| it.flaws())
+        self.type_state.own().map_or(&[], |it| it.flaws())
     }
 
     /// What the types of this binary have beyond those that the group remembers, in words. It is not admitted yet.
     #[must_use]
     pub fn additions(&self) -> &[String] {
-        self.typing.additions()
+        self.type_state.additions()
     }
 
     /// Whether the group could remember the types of this binary, and does not.
     #[must_use]
     pub fn has_older_types(&self) -> bool {
-        self.rules >= Rules::TRUST && self.typing.newer_shape(self.version).is_some()
+        self.rules >= Rules::TRUST && self.type_state.newer_shape(self.version).is_some()
     }
 
     /// The settings in force with the types of this binary, as an entry says it. All replicas must offer them.
     #[must_use]
     pub fn settings_with_own_types(&self) -> Option<Vec<u8>> {
         let shape = self
-            .typing
+            .type_state
             .newer_shape(self.version)
             .filter(|_| self.has_older_types())?;
         Some(Settings::decode(&self.settings())?.encode_with_shape(Some(shape)))

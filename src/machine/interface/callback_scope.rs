@@ -4,7 +4,7 @@ use crate::encoding::codec::Encode;
 use crate::entries::limits::{EVENT_BYTES_MAX, TIMER_NS_MAX, TIMER_NS_MIN, TIMERS_MAX};
 use crate::interface::timers::{TimerKey, Timers};
 use crate::results::effects::{SideEffects, TimerChange};
-use crate::results::publications::Waiting;
+use crate::results::publications::QueuedEvent;
 use crate::sessions::session_table::SessionTable;
 use alloc::boxed::Box;
 use core::time::Duration;
@@ -43,7 +43,7 @@ pub enum TimerError {
 }
 
 /// The surroundings of one callback.
-pub(crate) struct Surroundings<'a> {
+pub(crate) struct CallbackScope<'a> {
     pub(crate) index: Index,
     pub(crate) serial_base: u64,
     pub(crate) time: LogTime,
@@ -56,7 +56,7 @@ pub(crate) struct Surroundings<'a> {
     /// Whether the host can call it again.
     pub(crate) may_pause: bool,
     /// Random numbers that it has drawn.
-    pub(crate) drawn: u64,
+    pub(crate) random_count: u64,
     /// The effect chain before this entry. No two groups have the same.
     pub(crate) chain: &'a [u8; 16],
     pub(crate) sessions: &'a SessionTable,
@@ -65,7 +65,7 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) effects: &'a mut SideEffects,
 }
 
-impl Surroundings<'_> {
+impl CallbackScope<'_> {
     /// Publishes to those of the sessions that are open. The error names the last one that is not.
     pub(crate) fn publish(
         &mut self,
@@ -91,7 +91,7 @@ impl Surroundings<'_> {
                 continue;
             };
             events.extend_from_slice(&session.number().to_le_bytes());
-            publications.waiting.push(Waiting {
+            publications.waiting.push(QueuedEvent {
                 session,
                 slot,
                 ordinal: publications.count,
@@ -148,11 +148,11 @@ impl Surroundings<'_> {
         was_set
     }
 
-    pub(crate) fn draw(&mut self) -> u64 {
-        self.drawn += 1;
-        let place = [self.index.number(), self.callback, self.drawn].map(u64::to_le_bytes);
+    pub(crate) fn next_random(&mut self) -> u64 {
+        self.random_count += 1;
+        let input = [self.index.number(), self.callback, self.random_count].map(u64::to_le_bytes);
         let seed = xxh3_64_with_seed(self.chain, self.time.number());
-        xxh3_64_with_seed(place.as_bytes(), seed)
+        xxh3_64_with_seed(input.as_bytes(), seed)
     }
 }
 

@@ -368,7 +368,7 @@ fn storage_code(error: &StorageError) -> Code {
         StorageError::Write { .. }
         | StorageError::Io { .. }
         | StorageError::Unreadable { .. }
-        | StorageError::OutOfRoom
+        | StorageError::OutOfSpace
         | StorageError::Segment { .. }
         | StorageError::Record { .. }
         | StorageError::Misplaced { .. }

@@ -93,7 +93,7 @@ impl Disk for NullDisk {
         Ok(())
     }
 
-    async fn punch(&self, _: &NullFile, _: u64, _: u64) -> io::Result<()> {
+    async fn punch_hole(&self, _: &NullFile, _: u64, _: u64) -> io::Result<()> {
         Ok(())
     }
 

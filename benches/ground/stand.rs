@@ -1,7 +1,7 @@
 //! A log with groups, which is replaced before it is full. So a bench can append without end.
 
 use super::NullDisk;
-use margay_engine::storage::payload::Created;
+use margay_engine::storage::payload::CreatedRecord;
 use margay_engine::storage::recovery::{Peers, RecoveryOptions, recover};
 use margay_engine::storage::{Log, LogOptions, NewEntry, format_log};
 use margay_raft::{EntryKind, Position, WriteId};
@@ -33,7 +33,7 @@ impl Stand {
             .expect("nothing fails here");
         let recovery = RecoveryOptions {
             log: options,
-            process_life: ProcessLife::new(1),
+            boot_id: ProcessLife::new(1),
             peers: Peers::Some,
         };
         let recovered = disk.run(recover(disk.clone(), directory, &recovery));
@@ -56,7 +56,7 @@ impl Stand {
 
     /// Replaces the log if it is almost full.
     pub(crate) fn renew_when_full(&mut self) {
-        if self.bytes >= BYTES_MAX || !self.log.make_room(ROOM_BYTES) {
+        if self.bytes >= BYTES_MAX || !self.log.make_space(ROOM_BYTES) {
             *self = Self::new(self.groups);
         }
     }
@@ -98,8 +98,8 @@ fn group(number: u32) -> GroupId {
     GroupId::new(number + 1)
 }
 
-fn created() -> Created {
-    Created {
+fn created() -> CreatedRecord {
+    CreatedRecord {
         incarnation: Incarnation::new([1; 16]),
         replica: ReplicaNumber::new(1),
         recovery_number: 0,

@@ -3,7 +3,7 @@
 use super::packed;
 use super::{Run, margay, text};
 use margay::storage::manifest::{ManifestCopy, ManifestKind};
-use margay::storage::node_manifest::{LogEntry, NodeManifest};
+use margay::storage::node_manifest::{LogListing, NodeManifest};
 use margay::storage::segment::log_directory;
 use margay::storage::{Disk, LogOptions, format_log};
 use margay_simulation::disk::{DiskOptions, VirtualDisk};
@@ -85,7 +85,7 @@ fn everything(below: &Path) -> Vec<(PathBuf, Vec<u8>, i64, i64)> {
 /// Two logs, as a node with two shards has them.
 fn with_logs(parent: &TempDir, ids: &[u32]) -> PathBuf {
     let data = formatted(parent);
-    let logs = ids.iter().map(|id| LogEntry {
+    let logs = ids.iter().map(|id| LogListing {
         id: *id,
         placement_epoch: 0,
     });

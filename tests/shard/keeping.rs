@@ -6,7 +6,7 @@ use crate::skips::skip;
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::REBUILDS_MAX;
-use margay_engine::storage::Room;
+use margay_engine::storage::SpaceLevel;
 use margay_machine::StopReason;
 use margay_simulation::disk_fault::{FaultPlan, Loss};
 use margay_types::{GroupId, Rules};
@@ -66,7 +66,7 @@ fn one_old_entry_holds_no_other_segment() {
         shelves.churn(2);
         shelves.world.steps(60);
     }
-    assert_eq!(shelves.world.shard(0).room(), Room::Free);
+    assert_eq!(shelves.world.shard(0).room(), SpaceLevel::Free);
     shelves.restart();
     shelves.demand_whole();
 }
@@ -93,7 +93,7 @@ fn a_copy_that_waits_for_other_shards_goes_on_when_it_becomes_urgent() {
         scatter(&mut shelves, key..key + 1);
         shelves.world.steps(50);
     }
-    assert_eq!(shelves.world.shard(0).room(), Room::Free);
+    assert_eq!(shelves.world.shard(0).room(), SpaceLevel::Free);
     shelves.restart();
     shelves.demand_whole();
 }
@@ -438,7 +438,7 @@ fn a_full_disk_is_emptied_by_releasing() {
         }
         let has_room = |world: &mut crate::world::World| {
             (0..nodes)
-                .all(|place| world.shard(place).room() == Room::Free)
+                .all(|place| world.shard(place).room() == SpaceLevel::Free)
                 .then_some(())
         };
         // The last cleaning and hand-over may still be under way.
@@ -489,11 +489,11 @@ fn a_follower_that_is_full_of_kept_entries_gets_the_smaller_state() {
     shelves.world.steps(20);
     shelves.world.node(full).disk.set_capacity_bytes(9 << 20);
     (1..130).for_each(|key| _ = shelves.put(key, LARGE_BYTES));
-    assert!(shelves.world.shard(full).room() >= Room::Hard);
+    assert!(shelves.world.shard(full).room() >= SpaceLevel::Hard);
     shelves.remove(1, 130);
     shelves.world.steps(500);
     shelves.demand_whole();
-    assert_eq!(shelves.world.shard(full).room(), Room::Free);
+    assert_eq!(shelves.world.shard(full).room(), SpaceLevel::Free);
 }
 
 /// Otherwise the sessions of clients that waited for it would expire under the next leader.

@@ -5,7 +5,7 @@ use crate::histories::ask;
 use crate::options::create_map;
 use crate::world::World;
 use margay_engine::codes::Code;
-use margay_engine::storage::Room;
+use margay_engine::storage::SpaceLevel;
 use margay_resources::map::{Delete, Put};
 use margay_wire::admin::StatusRequest;
 
@@ -49,11 +49,11 @@ impl Store {
     }
 
     /// Puts new keys until the disk is full. Returns their number, and the least room that the log has had.
-    fn filled(capacity_mib: u64, reserves_checkpoints: bool) -> (Self, u8, Room) {
+    fn filled(capacity_mib: u64, reserves_checkpoints: bool) -> (Self, u8, SpaceLevel) {
         let (mut store, mut count, mut worst) = (
             Self::on_disk(capacity_mib, reserves_checkpoints),
             0,
-            Room::Free,
+            SpaceLevel::Free,
         );
         let mut refusals = 0;
         while refusals < 100 {
@@ -99,7 +99,7 @@ impl Store {
 fn a_large_state_that_fills_the_disk_leaves_the_reserve_and_can_be_deleted() {
     for capacity_mib in (30..=60).step_by(6) {
         let (mut store, count, worst) = Store::filled(capacity_mib, false);
-        assert_eq!(worst, Room::Soft, "{capacity_mib} MiB");
+        assert_eq!(worst, SpaceLevel::Soft, "{capacity_mib} MiB");
         for key in 0..count {
             // The checkpoint that frees the disk may need the reserve for a moment.
             let is_done = store.patiently(50, |it| it.send(2, &Delete { key: &[key] }));
@@ -144,7 +144,7 @@ fn a_checkpoint_of_small_values_may_use_the_reserve_that_it_fits_into() {
 fn with_a_reserve_deleting_a_part_lets_writes_go_on() {
     for capacity_mib in [21, 24, 30] {
         let (mut store, count, worst) = Store::filled(capacity_mib, true);
-        assert_eq!(worst, Room::Soft, "{capacity_mib} MiB");
+        assert_eq!(worst, SpaceLevel::Soft, "{capacity_mib} MiB");
         // With such small segments, the marks take much of the disk.
         assert!(
             u64::from(count) >= capacity_mib,

@@ -9,7 +9,7 @@ use crate::stranger::{Mended, Mistake, mend};
 use crate::world::{Node, World};
 use margay_engine::codes::Code;
 use margay_engine::limits::{LAG_SEGMENTS_MIN, STREAM_PATIENCE_NS, TICK_NS};
-use margay_engine::storage::Room;
+use margay_engine::storage::SpaceLevel;
 use margay_simulation::disk_fault::{Fault, FaultPlan};
 use margay_types::{GroupId, Index};
 use std::time::Duration;
@@ -320,7 +320,7 @@ fn a_full_disk_delays_a_stream_and_keeps_its_reserve() {
     stage.world.cuts.clear();
     stage.world.steps(300);
     let room = stage.world.shard(away).room();
-    assert!(room < Room::Reserve, "{room:?}");
+    assert!(room < SpaceLevel::Reserve, "{room:?}");
     let other = (away + 1) % 3;
     assert_ne!(
         state(&mut stage.world, away),

@@ -141,7 +141,7 @@ fn work_beside(disk: &VirtualDisk) {
         };
         log.append_entry(&entry, WriteId(index)).unwrap();
         log.submit().unwrap();
-        log.tend();
+        log.reclaim_segments();
         disk.turn();
         disk.advance(disk.now() + Duration::from_millis(3));
         for completion in disk.take_completions() {

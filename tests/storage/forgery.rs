@@ -5,7 +5,7 @@ use margay_engine::shard::{Process, prepare};
 use margay_engine::storage::batch::{BatchHeader, HeaderHash, SegmentName};
 use margay_engine::storage::log_manifest::LogManifest;
 use margay_engine::storage::manifest::{ManifestCopy, ManifestKind};
-use margay_engine::storage::recovery::{Recovered, recover};
+use margay_engine::storage::recovery::{RecoveredLog, recover};
 use margay_engine::storage::segment::{log_directory, segment_path};
 use margay_engine::storage::{LogOptions, NewEntry};
 use margay_raft::{EntryKind, Position, WriteId};
@@ -19,14 +19,14 @@ const GROUP: GroupId = GroupId::new(3);
 const UNIT: usize = margay_engine::limits::WRITE_UNIT_BYTES;
 
 /// Recovers the log of the first shard of a node.
-fn start(disk: &VirtualDisk, life: u64) -> Recovered<VirtualDisk> {
+fn start(disk: &VirtualDisk, life: u64) -> RecoveredLog<VirtualDisk> {
     let directory = log_directory(Path::new("data"), 0);
     disk.run(recover(disk.clone(), &directory, &recovery_options(life)))
         .unwrap()
 }
 
 /// Cuts the power while the only entry of a new node is written. Returns the disk, and the log that was recovered.
-fn interrupted(payload: &[u8], loss: &Loss) -> (VirtualDisk, Recovered<VirtualDisk>) {
+fn interrupted(payload: &[u8], loss: &Loss) -> (VirtualDisk, RecoveredLog<VirtualDisk>) {
     let disk = VirtualDisk::new(DiskOptions::default());
     disk.run(write_blank(disk.clone(), Incarnation::new([1; 16])))
         .unwrap();
@@ -109,7 +109,7 @@ fn a_payload_that_looks_like_a_batch_makes_no_damage_of_a_power_cut() {
     let at = offset - start;
     payload.splice(at..at + 96, forged(segment, offset));
     let (_, torn) = interrupted(&payload, &Loss::Mask(!1));
-    assert_eq!(torn.report.unnamed_count, 0);
+    assert_eq!(torn.report.unidentified_count, 0);
     assert_eq!(torn.groups.len(), 1);
     assert_eq!(torn.groups[0].last, Position::ZERO, "nobody was told of it");
 }

@@ -171,7 +171,7 @@ impl Model {
         let mut state = self.now.clone();
         let is_found = |group: &GroupId| groups.iter().any(|found| found.group == *group);
         state.retain(|group, _| {
-            !named.contains(group) && (report.unnamed_count == 0 || is_found(group))
+            !named.contains(group) && (report.unidentified_count == 0 || is_found(group))
         });
         // Entries that the checkpoint covers may be missing.
         let released = |model: &GroupModel| model.checkpoint.index;

@@ -1,9 +1,9 @@
 //! Damage in places that the workloads seldom have.
 
 use crate::world::{created, directory, formatted, found, options, recovery_options};
-use margay_engine::storage::payload::{CheckpointPointer, Tail};
+use margay_engine::storage::payload::{CheckpointPointer, TailAction};
 use margay_engine::storage::record::{RECORD_ALIGNMENT, RecordKind, RecordView};
-use margay_engine::storage::recovery::{GroupStatus, Recovered, RecoveryOptions, recover};
+use margay_engine::storage::recovery::{GroupStatus, RecoveredLog, RecoveryOptions, recover};
 use margay_engine::storage::segment::segment_path;
 use margay_engine::storage::{Log, LogOptions, NewEntry};
 use margay_raft::{EntryKind, Position, WriteId};
@@ -18,7 +18,7 @@ const GROUP: GroupId = GroupId::new(3);
 const REPLICA: ReplicaNumber = ReplicaNumber::new(1);
 
 /// One batch may take most of a segment.
-fn start(disk: &VirtualDisk, life: u64) -> Recovered<VirtualDisk> {
+fn start(disk: &VirtualDisk, life: u64) -> RecoveredLog<VirtualDisk> {
     let log = LogOptions {
         batch_bytes_max: 48 << 10,
         record_bytes_max: 36 << 10,
@@ -65,7 +65,7 @@ fn append(log: &mut Log<VirtualDisk>, term: u32, indexes: RangeInclusive<u64>, p
 fn write(disk: &VirtualDisk, log: &mut Log<VirtualDisk>) {
     for _ in 0..20 {
         log.submit().unwrap();
-        log.tend();
+        log.reclaim_segments();
         disk.advance(disk.now() + Duration::from_millis(1));
         disk.turn();
         for completion in disk.take_completions() {
@@ -158,7 +158,7 @@ fn a_tail_that_a_stream_has_cut_stays_cut_when_its_pointer_is_damaged() {
         stream_bytes: 0,
         chunks: 0,
         replica: REPLICA,
-        tail: Tail::Cut,
+        tail: TailAction::Cut,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],
@@ -169,7 +169,7 @@ fn a_tail_that_a_stream_has_cut_stays_cut_when_its_pointer_is_damaged() {
     append(&mut log, 2, 51..=60, b"new");
     let own = CheckpointPointer {
         at: at(2, 60),
-        tail: Tail::Keep,
+        tail: TailAction::Keep,
         ..refill
     };
     log.write_pointer(GROUP, &own, Index::ZERO).unwrap();

@@ -3,7 +3,7 @@
 use crate::world::{created, directory, formatted, try_recover};
 use margay_engine::storage::NewEntry;
 use margay_engine::storage::log::Log;
-use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
+use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, TailAction};
 use margay_engine::storage::recovery::GroupStatus;
 use margay_engine::storage::segment::segment_path;
 use margay_raft::{EntryKind, Position, WriteId};
@@ -64,7 +64,7 @@ fn checkpoint(log: &mut Log<VirtualDisk>, disk: &VirtualDisk, replica: u16) {
         stream_bytes: 3,
         chunks: 1,
         replica: ReplicaNumber::new(replica),
-        tail: Tail::Keep,
+        tail: TailAction::Keep,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],
@@ -72,7 +72,7 @@ fn checkpoint(log: &mut Log<VirtualDisk>, disk: &VirtualDisk, replica: u16) {
     log.write_pointer(GROUP, &pointer, Index::ZERO).unwrap();
     rest(log, disk);
     log.release(GROUP, at.index);
-    log.tend();
+    log.reclaim_segments();
     drive(log, disk, 30);
 }
 
@@ -101,7 +101,7 @@ fn a_segment_that_is_missing_is_held_against_the_log_once() {
             let next = created(GROUP, ReplicaNumber::new(2));
             log.replace_group(GROUP, &next).unwrap();
             rest(&mut log, &disk);
-            log.let_go_of_damage();
+            log.release_held_segments();
         }
         append(&mut log, GROUP);
         rest(&mut log, &disk);
@@ -129,7 +129,7 @@ fn batches_that_were_freed_are_not_counted_one_by_one() {
         for _ in 0..30 {
             append(&mut log, GROUP);
             drive(&mut log, &disk, 2);
-            log.tend();
+            log.reclaim_segments();
         }
         checkpoint(&mut log, &disk, 1);
     }

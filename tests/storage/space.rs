@@ -6,7 +6,7 @@ use crate::workload::Workload;
 use crate::world::{World, created, directory, found, options, try_recover};
 use margay_engine::storage::log_manifest::LogManifest;
 use margay_engine::storage::manifest::{ManifestCopy, ManifestKind};
-use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
+use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, TailAction};
 use margay_engine::storage::recovery::{GroupStatus, RecoveryError};
 use margay_engine::storage::{Log, NewEntry};
 use margay_raft::{EntryKind, HardState, Position, WriteId};
@@ -154,13 +154,13 @@ fn promises_outlast_the_making_of_a_spare() {
                     pending = pending.filter(|write| write > durable);
                 }
             }
-            if index > 0 && log.make_room_for_upkeep(6100) {
+            if index > 0 && log.make_space_using_reserve(6100) {
                 let (at, number) = checkpoint.get_or_insert((log.last(GROUP), 0));
                 write_piece(&mut log, *at, *number);
                 *number += 1;
                 checkpoint = checkpoint.filter(|(_, number)| *number <= 8);
             }
-            if log.make_room(100) {
+            if log.make_space(100) {
                 index += 1;
                 append(&mut log, index, writes.next().unwrap());
             }
@@ -254,13 +254,13 @@ fn write_piece(log: &mut Log<VirtualDisk>, at: Position, number: u32) {
         stream_bytes: 0,
         chunks: number,
         replica: ReplicaNumber::new(1),
-        tail: Tail::Keep,
+        tail: TailAction::Keep,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],
     };
     log.write_pointer(GROUP, &pointer, Index::ZERO).unwrap();
-    log.tend();
+    log.reclaim_segments();
 }
 
 fn append(log: &mut Log<VirtualDisk>, index: u64, write: WriteId) {

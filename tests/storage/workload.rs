@@ -7,9 +7,9 @@
 use crate::model::Told;
 use crate::world::{World, created};
 use margay_engine::limits::SEGMENTS_BEFORE_CHECKPOINT;
-use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, Tail};
+use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, TailAction};
 use margay_engine::storage::record::{RecordFields, RecordKind, RecordView, encode};
-use margay_engine::storage::{Loaded, NewEntry, StorageError};
+use margay_engine::storage::{LoadedEntries, NewEntry, StorageError};
 use margay_raft::{EntryKind, HardState, Position, Standing, WriteId};
 use margay_types::{GroupId, Index, LogTime, Random, ReplicaNumber, Term};
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub(crate) struct Workload {
     /// The checkpoints that are not complete yet.
     writing: BTreeMap<GroupId, Writing>,
     /// A slow read. It keeps the segments that it reads from.
-    reading: Option<Box<dyn Future<Output = Result<Loaded, StorageError>>>>,
+    reading: Option<Box<dyn Future<Output = Result<LoadedEntries, StorageError>>>>,
 }
 
 /// Most bytes that a few entries take.
@@ -65,7 +65,7 @@ impl Workload {
     }
 
     fn step(&mut self, world: &mut World) -> bool {
-        if !world.log.make_room(ENTRIES_BYTES) {
+        if !world.log.make_space(ENTRIES_BYTES) {
             return self.make_room(world);
         }
         let went_well = match self.random.below(27) {
@@ -99,7 +99,7 @@ impl Workload {
     fn make_room(&mut self, world: &mut World) -> bool {
         self.reading = None;
         self.begin_for_room(world);
-        while !self.writing.is_empty() && world.log.make_room_for_upkeep(PIECE_BYTES) {
+        while !self.writing.is_empty() && world.log.make_space_using_reserve(PIECE_BYTES) {
             if !self.go_on(world) {
                 return false;
             }
@@ -269,7 +269,7 @@ impl Workload {
         let is_told = world.note(Told::Truncate(group, from), result);
         let term = world.model.lowest_term(group);
         let is_earlier = term < world.model.state()[&group].hard_state.term;
-        match is_told && is_earlier && world.log.make_room(ENTRIES_BYTES) {
+        match is_told && is_earlier && world.log.make_space(ENTRIES_BYTES) {
             true => self.entries(world, group, term),
             false => is_told,
         }
@@ -277,7 +277,7 @@ impl Workload {
 
     /// Appends a few entries of a new leader that then disappears.
     fn follow_once(&mut self, world: &mut World, group: GroupId) -> bool {
-        if !world.log.make_room(ENTRIES_BYTES) {
+        if !world.log.make_space(ENTRIES_BYTES) {
             return true;
         }
         self.learn_term(world, group) && {
@@ -338,7 +338,7 @@ impl Workload {
     fn go_on(&mut self, world: &mut World) -> bool {
         let groups: Vec<GroupId> = self.writing.keys().copied().collect();
         groups.into_iter().all(|group| {
-            !world.log.make_room_for_upkeep(PIECE_BYTES) || self.write_piece(world, group)
+            !world.log.make_space_using_reserve(PIECE_BYTES) || self.write_piece(world, group)
         })
     }
 
@@ -367,7 +367,7 @@ impl Workload {
             stream_bytes: mark,
             chunks,
             replica: world.model.state()[&group].replica,
-            tail: Tail::Keep,
+            tail: TailAction::Keep,
             stream_hash: [0; 16],
             live_hash: [0; 16],
             effect_chain: [0; 16],
@@ -408,7 +408,7 @@ impl Workload {
         for group in groups {
             self.release(world, group);
         }
-        world.log.tend();
+        world.log.reclaim_segments();
         if world.log.used_segments() > SEGMENTS_BEFORE_CHECKPOINT {
             self.begin_for_room(world);
         }

@@ -5,11 +5,11 @@ use crate::workload::chunk_bytes;
 use margay_engine::limits;
 use margay_engine::storage::log::Log;
 use margay_engine::storage::options::{LogOptions, Sequence};
-use margay_engine::storage::payload::Created;
+use margay_engine::storage::payload::CreatedRecord;
 use margay_engine::storage::record::records;
 use margay_engine::storage::recovery::recover;
 use margay_engine::storage::recovery::{
-    GroupStatus, Peers, Recovered, RecoveredGroup, RecoveryError, RecoveryOptions,
+    GroupStatus, Peers, RecoveredGroup, RecoveredLog, RecoveryError, RecoveryOptions,
 };
 use margay_engine::storage::{Disk, StorageError, format_log};
 use margay_simulation::disk::{DiskOptions, VirtualDisk};
@@ -45,7 +45,7 @@ pub(crate) fn recovery_options(life: u64) -> RecoveryOptions {
             writes_in_flight: 1 + usize::try_from(life).unwrap() % flights,
             ..options()
         },
-        process_life: ProcessLife::new(life),
+        boot_id: ProcessLife::new(life),
         peers: Peers::Some,
     }
 }
@@ -55,8 +55,8 @@ pub(crate) fn directory() -> PathBuf {
 }
 
 /// The birth record of a group's replica. Replica numbers are never reused.
-pub(crate) fn created(group: GroupId, replica: ReplicaNumber) -> Created {
-    Created {
+pub(crate) fn created(group: GroupId, replica: ReplicaNumber) -> CreatedRecord {
+    CreatedRecord {
         incarnation: Incarnation::new([7; 16]),
         replica,
         recovery_number: 0,
@@ -91,7 +91,7 @@ pub(crate) fn formatted_as(seed: u64, kind: DiskOptions) -> VirtualDisk {
 /// The recovered groups. For those that serve, with the entries that can be read from the log.
 pub(crate) fn found(
     disk: &VirtualDisk,
-    recovered: &Recovered<VirtualDisk>,
+    recovered: &RecoveredLog<VirtualDisk>,
 ) -> Result<Vec<Found>, String> {
     let found = recovered.groups.iter().map(|group| {
         let entries = match group.status {
@@ -132,7 +132,7 @@ fn read_entries(
 pub(crate) fn try_recover(
     disk: &VirtualDisk,
     life: u64,
-) -> Result<Recovered<VirtualDisk>, RecoveryError> {
+) -> Result<RecoveredLog<VirtualDisk>, RecoveryError> {
     disk.run(recover(disk.clone(), &directory(), &recovery_options(life)))
 }
 

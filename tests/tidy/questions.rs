@@ -54,5 +54,5 @@ fn a_question_that_changes_something_is_found() {
         1
     );
     assert_eq!(found("fn has_room(&self) -> bool { true }"), 0);
-    assert_eq!(found("fn make_room(&mut self) -> bool { true }"), 0);
+    assert_eq!(found("fn make_space(&mut self) -> bool { true }"), 0);
 }

@@ -184,8 +184,8 @@ const ROOMS: [Room; 69] = [
     room("machine", "encoding", &["*"]),
     room("machine", "*", &[]),
     room("storage/recovery", "reading", &[]),
-    room("storage/recovery", "judging", &["reading"]),
-    room("storage/recovery", "*", &["judging", "reading"]),
+    room("storage/recovery", "analysis", &["reading"]),
+    room("storage/recovery", "*", &["analysis", "reading"]),
     room(
         "loadgen",
         "studies",

@@ -9,7 +9,7 @@ use crate::storage::format::payload::CheckpointPointer;
 use crate::storage::format::witness::WitnessItem;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::memory::index::TailIndex;
-use crate::storage::memory::kept_places::KeptPlaces;
+use crate::storage::memory::kept_addresses::KeptAddresses;
 use margay_raft::{HardState, Position};
 use margay_types::{GroupId, Incarnation, Index, ReplicaNumber};
 use std::path::PathBuf;
@@ -31,7 +31,7 @@ pub struct LiveSegment<F> {
     /// in this process life.
     pub is_held: bool,
     /// A record in this segment cancels records in older segments, so this one is freed only after them.
-    pub keeps_dead: bool,
+    pub has_cancellations: bool,
 }
 
 /// A spare segment. The manifest lists it, and it holds no batches.
@@ -45,7 +45,7 @@ pub struct SpareSegment<F> {
 
 /// The place of one record in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RecordPlace {
+pub struct RecordAddress {
     /// Number of the segment.
     pub segment: u32,
     /// Offset of the record in the segment.
@@ -62,16 +62,16 @@ pub struct StoredCheckpoint {
     /// Content of the checkpoint's pointer. `None` while the `created` record is the checkpoint.
     pub pointer: Option<CheckpointPointer>,
     /// Place of the pointer, or of the `created` record.
-    pub place: RecordPlace,
+    pub address: RecordAddress,
     /// Places of the chunks, by chunk number.
-    pub chunks: Vec<RecordPlace>,
+    pub chunks: Vec<RecordAddress>,
 }
 
 impl StoredCheckpoint {
     /// Bytes of all records of the checkpoint.
     pub(crate) fn bytes(&self) -> u64 {
-        let places = self.chunks.iter().chain([&self.place]);
-        places.map(|place| u64::from(place.length)).sum()
+        let addresses = self.chunks.iter().chain([&self.address]);
+        addresses.map(|address| u64::from(address.length)).sum()
     }
 }
 
@@ -108,7 +108,7 @@ pub struct GroupContents {
     /// The places of the entries, without a gap.
     pub(crate) tail: TailIndex,
     /// The places of all entries that may be kept.
-    pub(crate) kept: KeptPlaces,
+    pub(crate) kept: KeptAddresses,
 }
 
 /// Everything that a log has on its disk.

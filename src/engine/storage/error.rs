@@ -40,7 +40,7 @@ pub enum StorageError {
     /// There is no memory or no segment left for a write that cannot wait. The caller ignored
     /// [`super::log::Log::make_room`]. The shard stops before it promises anything. Free disk space and restart.
     #[error("no space left for a write that cannot be postponed")]
-    OutOfRoom,
+    OutOfSpace,
     /// Both copies of a manifest are bad, or one is of a newer version. Nothing was changed. Run the newer version. If
     /// both copies are damaged, keep the directory and leave the node down.
     #[error("manifest of {}: {cause}", directory.display())]
@@ -126,10 +126,10 @@ impl StorageError {
             Self::Segment { segment, .. }
             | Self::Record { segment, .. }
             | Self::Misplaced { segment, .. } => Some(*segment),
-            Self::Unreadable { segment, .. } => (!self.is_given_up()).then_some(*segment),
+            Self::Unreadable { segment, .. } => (!self.is_cancelled()).then_some(*segment),
             Self::Write { .. }
             | Self::Io { .. }
-            | Self::OutOfRoom
+            | Self::OutOfSpace
             | Self::Manifest { .. }
             | Self::Absent { .. } => None,
         }
@@ -137,13 +137,13 @@ impl StorageError {
 
     /// Is this only the result of the node's shutdown, after which its disk starts no more operations?
     #[must_use]
-    pub fn is_given_up(&self) -> bool {
+    pub fn is_cancelled(&self) -> bool {
         match self {
             Self::Io { cause, .. } | Self::Unreadable { cause, .. } => {
                 cause.raw_os_error() == Some(libc::ECANCELED)
             }
             Self::Write { .. }
-            | Self::OutOfRoom
+            | Self::OutOfSpace
             | Self::Manifest { .. }
             | Self::Segment { .. }
             | Self::Record { .. }

@@ -170,11 +170,11 @@ impl ManifestCopy {
 
 /// The valid one of two copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Chosen {
+pub struct ChosenCopy {
     /// The copy with the greater counter.
     pub copy: ManifestCopy,
     /// Are both copies the same? If not, write this one to both files before anything depends on it.
-    pub agree: bool,
+    pub copies_agree: bool,
 }
 
 /// A copy as it was found in its file.
@@ -257,7 +257,7 @@ pub(super) fn paths(directory: &Path, kind: ManifestKind) -> [PathBuf; 2] {
 pub fn choose(
     first: Result<ManifestCopy, ManifestError>,
     second: Result<ManifestCopy, ManifestError>,
-) -> Result<Chosen, ManifestError> {
+) -> Result<ChosenCopy, ManifestError> {
     if let (Err(newer @ ManifestError::Newer { .. }), _)
     | (_, Err(newer @ ManifestError::Newer { .. })) = (&first, &second)
     {
@@ -265,15 +265,18 @@ pub fn choose(
     }
     match (first, second) {
         (Ok(first), Ok(second)) => {
-            let agree = first == second;
+            let copies_agree = first == second;
             let copy = if second.counter > first.counter {
                 second
             } else {
                 first
             };
-            Ok(Chosen { copy, agree })
+            Ok(ChosenCopy { copy, copies_agree })
         }
-        (Ok(copy), Err(_)) | (Err(_), Ok(copy)) => Ok(Chosen { copy, agree: false }),
+        (Ok(copy), Err(_)) | (Err(_), Ok(copy)) => Ok(ChosenCopy {
+            copy,
+            copies_agree: false,
+        }),
         (Err(error), Err(_)) => Err(error),
     }
 }
@@ -287,7 +290,7 @@ pub struct ManifestFiles<D: Disk> {
     format: u16,
     counter: u64,
     /// Both files were written in their whole size, so the next change of a log need only write what it uses.
-    is_whole: bool,
+    has_full_size: bool,
 }
 
 impl<D: Disk> ManifestFiles<D> {
@@ -307,7 +310,7 @@ impl<D: Disk> ManifestFiles<D> {
             kind,
             format: FORMAT_FIRST,
             counter: 0,
-            is_whole: false,
+            has_full_size: false,
         };
         for path in paths(directory, kind) {
             let opened = files.disk.open(&path, OpenMode::New).await;
@@ -321,7 +324,7 @@ impl<D: Disk> ManifestFiles<D> {
             }
         }
         files.replace(body).await?;
-        files.sync_names().await?;
+        files.sync_directory().await?;
         Ok(files)
     }
 
@@ -341,7 +344,7 @@ impl<D: Disk> ManifestFiles<D> {
             kind,
             format: first.format.max(second.format).unwrap_or(FORMAT_FIRST),
             counter: 0,
-            is_whole: false,
+            has_full_size: false,
         };
         let before = first.copy.clone();
         let chosen = choose(first.copy, second.copy).map_err(|cause| StorageError::Manifest {
@@ -349,15 +352,15 @@ impl<D: Disk> ManifestFiles<D> {
             cause,
         })?;
         files.counter = chosen.copy.counter;
-        if !chosen.agree {
-            files.make_missing().await?;
+        if !chosen.copies_agree {
+            files.create_missing_files().await?;
             // The bad one is written first: the good one may be the only one.
             let mut paths = paths(directory, kind);
             if before == Ok(chosen.copy.clone()) {
                 paths.reverse();
             }
             files.replace_in(&paths, chosen.copy.body.clone()).await?;
-            files.sync_names().await?;
+            files.sync_directory().await?;
         }
         Ok((files, chosen.copy.body))
     }
@@ -370,7 +373,7 @@ impl<D: Disk> ManifestFiles<D> {
         disk: D,
         directory: &Path,
         kind: ManifestKind,
-    ) -> Result<(Self, Option<Chosen>), StorageError> {
+    ) -> Result<(Self, Option<ChosenCopy>), StorageError> {
         let [first, second] = read_copies(&disk, directory, kind).await?;
         let directory = directory.to_owned();
         let chosen = match choose(first.copy, second.copy) {
@@ -385,7 +388,7 @@ impl<D: Disk> ManifestFiles<D> {
             kind,
             format: FORMAT_FIRST,
             counter: chosen.as_ref().map_or(0, |chosen| chosen.copy.counter),
-            is_whole: false,
+            has_full_size: false,
         };
         Ok((files, chosen))
     }
@@ -395,18 +398,18 @@ impl<D: Disk> ManifestFiles<D> {
     /// # Errors
     /// If the disk fails or is full. Then the files have the old content or the new one.
     pub async fn rewrite(&mut self, body: Vec<u8>) -> Result<(), StorageError> {
-        self.is_whole = false;
-        self.make_missing().await?;
+        self.has_full_size = false;
+        self.create_missing_files().await?;
         let mut copies = read_copies(&self.disk, &self.directory, self.kind).await?;
         // The best one is written last: it may be the only one.
         copies.sort_by_key(|found| found.copy.as_ref().ok().map(|copy| copy.counter));
         self.replace_in(&copies.map(|found| found.path), body)
             .await?;
-        self.sync_names().await
+        self.sync_directory().await
     }
 
     /// Creates the files that do not exist, which happens when a creation was interrupted.
-    async fn make_missing(&self) -> Result<(), StorageError> {
+    async fn create_missing_files(&self) -> Result<(), StorageError> {
         for path in paths(&self.directory, self.kind) {
             match self.disk.open(&path, OpenMode::New).await {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
@@ -418,7 +421,7 @@ impl<D: Disk> ManifestFiles<D> {
         Ok(())
     }
 
-    async fn sync_names(&self) -> Result<(), StorageError> {
+    async fn sync_directory(&self) -> Result<(), StorageError> {
         let synced = self.disk.sync_directory(&self.directory).await;
         synced.map_err(|error| StorageError::io("sync", &self.directory, error))
     }
@@ -440,7 +443,7 @@ impl<D: Disk> ManifestFiles<D> {
             body,
         }
         .encode_as(self.kind, self.format);
-        if self.is_whole {
+        if self.has_full_size {
             bytes.truncate(used_bytes.next_multiple_of(crate::limits::WRITE_UNIT_BYTES));
         }
         for path in paths {
@@ -448,7 +451,7 @@ impl<D: Disk> ManifestFiles<D> {
                 .await
                 .map_err(|error| StorageError::io("write", path, error))?;
         }
-        self.is_whole = self.kind == ManifestKind::Log;
+        self.has_full_size = self.kind == ManifestKind::Log;
         Ok(())
     }
 
@@ -474,7 +477,11 @@ impl<D: Disk> ManifestFiles<D> {
 /// Overwrites a file from its start, durably.
 pub(super) async fn write_file<D: Disk>(disk: &D, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let file = disk.open(path, OpenMode::Existing).await?;
-    if disk.write(&file, 0, Block::holding(bytes).whole()).await? != bytes.len() {
+    if disk
+        .write(&file, 0, Block::copy_of(bytes).as_slice())
+        .await?
+        != bytes.len()
+    {
         return Err(io::ErrorKind::WriteZero.into());
     }
     disk.sync(&file).await
@@ -518,10 +525,10 @@ mod tests {
     #[test]
     fn the_greater_counter_with_a_good_checksum_counts() {
         let chosen = choose(Ok(copy(4)), Ok(copy(5))).unwrap();
-        assert_eq!((chosen.copy.counter, chosen.agree), (5, false));
+        assert_eq!((chosen.copy.counter, chosen.copies_agree), (5, false));
         let chosen = choose(Ok(copy(4)), Err(ManifestError::Absent)).unwrap();
-        assert_eq!((chosen.copy.counter, chosen.agree), (4, false));
-        assert!(choose(Ok(copy(4)), Ok(copy(4))).unwrap().agree);
+        assert_eq!((chosen.copy.counter, chosen.copies_agree), (4, false));
+        assert!(choose(Ok(copy(4)), Ok(copy(4))).unwrap().copies_agree);
         assert_eq!(
             choose(Err(ManifestError::Absent), Err(ManifestError::Body)),
             Err(ManifestError::Absent)

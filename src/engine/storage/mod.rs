@@ -26,10 +26,10 @@ mod segments;
 
 pub use batches::open_batch;
 pub use contents::LogContents;
+pub use device::background_io::BackgroundIo;
+pub use device::background_io::BackgroundIoBudgets;
 pub use device::block::{Block, Pool, Slice};
-pub use device::budgets::Budgets;
-pub use device::budgets::Chore;
-pub use device::disk::{Aside, ColdTask, Disk, FileAccess, OpenMode, WriteToken};
+pub use device::disk::{BlockingJob, ColdTask, Disk, FileAccess, OpenMode, WriteToken};
 pub use device::disk_budget::DiskBudget;
 #[cfg(test)]
 pub(crate) use device::test_disk::TestDisk;
@@ -40,19 +40,19 @@ pub use format::{
     batch, directory, log_manifest, node_manifest, payload, record, segment, witness,
 };
 pub use log::Log;
-pub(crate) use log::Ready;
+pub(crate) use log::ReadyBatches;
 pub use log::append::NewEntry;
-pub use log::copying::{Copied, Source};
-pub use log::kept::LoadedKept;
-pub use log::lent::Lent;
-pub use log::load::{ChunkReader, Loaded};
+pub use log::capacity::SpaceLevel;
+pub use log::entry_lookup::EntryLookup;
+pub use log::kept::LoadedKeptEntries;
+pub use log::load::{ChunkReader, LoadedEntries};
 pub use log::pinned::PinnedCheckpoint;
-pub use log::room::Room;
-pub use memory::batch_memory::Entries;
+pub use log::relocation::{RelocationReason, RelocationSource};
+pub use memory::batch_cache::CachedEntries;
 pub(crate) use memory::group_table::GroupTable;
 pub use memory::index;
-pub use memory::kept_places::EntryId;
+pub use memory::kept_addresses::EntryId;
 pub use options::{LogOptions, Sequence};
 pub use segments::filling::format_log;
 
-pub(crate) use device::disk::room_for_states;
+pub(crate) use device::disk::memory_left_for_states;

@@ -84,15 +84,15 @@ impl LogOptions {
     /// refuses larger records before they reach the log.
     #[must_use]
     pub fn fitted_to(self, segment_bytes: u64) -> Self {
-        let room = usize::try_from(segment_bytes).unwrap_or(usize::MAX);
-        let room = room.saturating_sub(limits::SEGMENT_HEADER_BYTES);
-        let batch_bytes_max = self.batch_bytes_max.min(room);
+        let space = usize::try_from(segment_bytes).unwrap_or(usize::MAX);
+        let space = space.saturating_sub(limits::SEGMENT_HEADER_BYTES);
+        let batch_bytes_max = self.batch_bytes_max.min(space);
         let fitted = Self {
             segment_bytes,
             batch_bytes_max,
             ..self
         };
-        let frame = OpenBatch::least_bytes(0, fitted.witness_bytes_max());
+        let frame = OpenBatch::bytes_min(0, fitted.witness_bytes_max());
         let record = batch_bytes_max.saturating_sub(frame + limits::WRITE_UNIT_BYTES);
         Self {
             record_bytes_max: self.record_bytes_max.min(record),
@@ -158,7 +158,7 @@ impl LogOptions {
             "larger than a frame"
         );
         let record = record_bytes(self.record_bytes_max);
-        let least = OpenBatch::least_bytes(record, self.witness_bytes_max());
+        let least = OpenBatch::bytes_min(record, self.witness_bytes_max());
         assert!(
             least <= self.batch_bytes_max,
             "the largest record needs a batch of {least}"

@@ -27,7 +27,7 @@ use crate::disk::options::DiskOptions;
 use crate::disk::state::{State, Wait, bytes_in, power_is_off};
 use crate::disk::tasks::{Flag, Task, Tasks};
 use margay_engine::limits::MemoryUse;
-use margay_engine::storage::Chore;
+use margay_engine::storage::BackgroundIo;
 use margay_engine::storage::DiskBudget;
 use margay_engine::storage::block::{Block, Slice};
 use margay_engine::storage::disk::{ColdTask, Disk, FileAccess, OpenMode, WriteToken};
@@ -377,7 +377,7 @@ impl Disk for VirtualDisk {
         self.state.borrow_mut().grow(file.0, size_bytes)
     }
 
-    async fn punch(
+    async fn punch_hole(
         &self,
         file: &VirtualFile,
         offset_bytes: u64,
@@ -481,7 +481,7 @@ impl Disk for VirtualDisk {
         self.state.borrow().budget.clone()
     }
 
-    fn book(&self, _: Chore, pause: Duration) -> Duration {
+    fn book(&self, _: BackgroundIo, pause: Duration) -> Duration {
         pause * self.state.borrow().busy_shards
     }
 

@@ -47,7 +47,8 @@ pub async fn write_blank<D: Disk>(disk: D, incarnation: Incarnation) -> io::Resu
     for name in ["manifest.a", "manifest.b"] {
         let file = disk.open(&data().join(name), OpenMode::New).await?;
         disk.allocate(&file, bytes.len() as u64).await?;
-        disk.write(&file, 0, Block::holding(&bytes).whole()).await?;
+        disk.write(&file, 0, Block::copy_of(&bytes).as_slice())
+            .await?;
         disk.sync(&file).await?;
     }
     disk.sync_directory(&data()).await?;

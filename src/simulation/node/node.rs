@@ -22,7 +22,7 @@ use crate::node::work::Work;
 use margay_engine::shard::{
     BootError, PeerId, Principal, Process, RecoveredShard, ReplicaView, Shard, ShardError,
 };
-use margay_engine::storage::{Disk, LogOptions, Room};
+use margay_engine::storage::{Disk, LogOptions, SpaceLevel};
 use margay_machine::Registry;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
 use std::cell::RefCell;
@@ -273,7 +273,7 @@ impl Node {
     /// Whether one of its logs is short of room.
     #[must_use]
     pub fn has_little_room(&self) -> bool {
-        self.shards().any(|shard| shard.room() > Room::Free)
+        self.shards().any(|shard| shard.room() > SpaceLevel::Free)
     }
 
     /// Whether its process accepts connections.

@@ -5,7 +5,7 @@ use margay_engine::storage::log_manifest::LOG_DIRECTORY_PREFIX;
 use margay_engine::storage::manifest::{ManifestFiles, ManifestKind};
 use margay_engine::storage::node_manifest::NodeManifest;
 use margay_engine::storage::options::Sequence;
-use margay_engine::storage::payload::Created;
+use margay_engine::storage::payload::CreatedRecord;
 use margay_engine::storage::record::{RECORD_ALIGNMENT, RecordView};
 use margay_engine::storage::recovery::{Peers, RecoveryOptions, recover};
 use margay_engine::storage::{Disk, Log, StorageError};
@@ -23,7 +23,7 @@ fn offsets_of(group: GroupId, bytes: &[u8]) -> impl Iterator<Item = usize> {
 impl Node {
     /// Writes a replica that this version cannot read, as another version would, while the node is down.
     pub(crate) fn write_unreadable(&mut self, group: GroupId) {
-        let created = Created {
+        let created = CreatedRecord {
             incarnation: self.incarnation,
             replica: ReplicaNumber::new(1),
             recovery_number: 0,
@@ -130,7 +130,7 @@ impl Node {
     ) {
         let options = RecoveryOptions {
             log: log_options(),
-            process_life: ProcessLife::new(u64::MAX),
+            boot_id: ProcessLife::new(u64::MAX),
             peers: Peers::Some,
         };
         let directory = data().join(format!("{LOG_DIRECTORY_PREFIX}0"));

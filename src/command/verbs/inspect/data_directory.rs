@@ -231,7 +231,7 @@ fn read_manifest<T>(
         return Err(newer(directory, found, known));
     }
     let (agree, counter) = match &chosen {
-        Ok(chosen) => (chosen.agree, chosen.copy.counter),
+        Ok(chosen) => (chosen.copies_agree, chosen.copy.counter),
         Err(_) => (false, 0),
     };
     Ok(FoundManifest {

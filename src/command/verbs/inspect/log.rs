@@ -13,8 +13,10 @@ use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_engine::codes::{Exit, Failure};
 use margay_engine::storage::log_manifest::LogManifest;
-use margay_engine::storage::recovery::inspecting::outline::{BatchPlace, Fate, Outline, ReadBatch};
-use margay_engine::storage::recovery::reading::window::Window;
+use margay_engine::storage::recovery::inspecting::outline::{
+    BatchContents, BatchOutcome, BatchOutline, Outline,
+};
+use margay_engine::storage::recovery::reading::window::ReadWindow;
 use std::io::{self, BufWriter, Write, stderr, stdout};
 
 /// Show the log, batch by batch
@@ -112,12 +114,12 @@ fn print_log<W: Write>(
     selection: &Selection,
     page: &mut Page<W>,
 ) -> Result<(), Broken> {
-    let outline = run(Outline::take(&found.disk, &log.path, manifest));
+    let outline = run(Outline::read(&found.disk, &log.path, manifest));
     demand_readable(&found.disk)?;
     let outline = outline.map_err(|error| unreadable(&log.path, &error))?;
     page.begin_log(&LogHead::new(log, manifest, &outline))?;
-    let mut window = Window::new(&found.disk, &log.path, manifest);
-    for place in &outline.places {
+    let mut window = ReadWindow::new(&found.disk, &log.path, manifest);
+    for place in &outline.batches {
         let read = run(place.read(&mut window));
         let records = read.as_ref().map(|read| rows(place, read));
         let mut records = records.unwrap_or_default();
@@ -132,18 +134,18 @@ fn print_log<W: Write>(
     Ok(())
 }
 
-fn batch(place: &BatchPlace, read: Option<&ReadBatch>) -> BatchRow {
+fn batch(place: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
     let header = read.and_then(|read| read.header);
     BatchRow {
         batch: place.sequence,
         segment: place.extent.map(|extent| extent.segment.number),
         offset: place.extent.map(|extent| extent.offset),
         bytes: place.extent.map(|extent| extent.length),
-        state: match (place.fate, read) {
-            (Fate::Kept, _) => "whole",
-            (Fate::Damaged, _) | (Fate::Lost, Some(_)) => "damaged",
-            (Fate::Lost, None) => "lost",
-            (Fate::Cut, _) => "cut",
+        state: match (place.outcome, read) {
+            (BatchOutcome::Kept, _) => "whole",
+            (BatchOutcome::Damaged, _) | (BatchOutcome::Lost, Some(_)) => "damaged",
+            (BatchOutcome::Lost, None) => "lost",
+            (BatchOutcome::Cut, _) => "cut",
         },
         epoch: header.map(|header| header.recovery_epoch),
         durable: header.map(|header| header.durable_sequence),
@@ -153,9 +155,9 @@ fn batch(place: &BatchPlace, read: Option<&ReadBatch>) -> BatchRow {
 }
 
 /// What is wrong with the batch itself. Damaged records have their own reasons.
-fn reason(place: &BatchPlace, read: Option<&ReadBatch>) -> Option<&'static str> {
-    match (place.fate, read) {
-        (Fate::Cut, _) => Some("never acknowledged"),
+fn reason(place: &BatchOutline, read: Option<&BatchContents>) -> Option<&'static str> {
+    match (place.outcome, read) {
+        (BatchOutcome::Cut, _) => Some("never acknowledged"),
         (_, None) => Some("gone, and its contents are unknown"),
         (_, Some(read)) if read.header.is_none() => {
             Some("its header is damaged, but a later batch lists its records")
@@ -166,7 +168,7 @@ fn reason(place: &BatchPlace, read: Option<&ReadBatch>) -> Option<&'static str> 
 }
 
 /// The good and bad records, in the order of their positions.
-fn rows(place: &BatchPlace, read: &ReadBatch) -> Vec<RecordRow> {
+fn rows(place: &BatchOutline, read: &BatchContents) -> Vec<RecordRow> {
     let base = place.extent.map_or(0, |extent| extent.offset);
     let good = read.records.good.iter();
     let bad = read.records.bad.iter();

@@ -191,7 +191,7 @@ fn group(id: GroupId) -> Option<u32> {
 }
 
 fn copies(content: &Content) -> Vec<Index> {
-    let Content::Copies(copies) = content else {
+    let Content::Relocated(copies) = content else {
         return Vec::new();
     };
     copies.iter().map(|it| it.id.index).collect()
@@ -229,8 +229,8 @@ fn detail(content: &Content) -> String {
             size(pointer.stream_bytes),
             pointer.floor.index
         ),
-        Content::Copies(found) if found.is_empty() => "no intact entry".to_owned(),
-        Content::Copies(_) => format!("kept {}", entries_in_words(&copies(content))),
+        Content::Relocated(found) if found.is_empty() => "no intact entry".to_owned(),
+        Content::Relocated(_) => format!("kept {}", entries_in_words(&copies(content))),
         Content::Entry(_)
         | Content::Keeping(_)
         | Content::Configuration(_)

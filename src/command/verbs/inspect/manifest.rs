@@ -94,7 +94,7 @@ fn complain(console: &Console, found: &DataDirectory) -> Exit {
 impl NodeView {
     fn of(node: &NodeManifest) -> Self {
         let is_member = !node.cluster.is_zero();
-        let life = node.process_life.number();
+        let life = node.boot_id.number();
         Self {
             incarnation: node.incarnation.to_string(),
             cluster: is_member.then(|| node.cluster.to_string()),
@@ -104,7 +104,7 @@ impl NodeView {
             shard_count: node.shard_count,
             placement_epoch: node.placement_epoch,
             process_life: (life > 0).then(|| format!("{life:016x}")),
-            honoured_election_ticks: node.honoured_election.number(),
+            honoured_election_ticks: node.sticky_election_timeout.number(),
             created_up_to: node.created_up_to.number(),
         }
     }

@@ -5,7 +5,7 @@ use crate::terminal::table;
 use margay_engine::codes::{Code, Failure};
 use margay_engine::storage::log_manifest::SegmentEntry;
 use margay_engine::storage::manifest::{FoundCopy, ManifestError};
-use margay_engine::storage::recovery::judging::chain::{LiveSegment, Look};
+use margay_engine::storage::recovery::analysis::chain::{ScannedSegment, SegmentCondition};
 use serde::Serialize;
 use std::path::Path;
 
@@ -124,10 +124,10 @@ impl SegmentView {
     }
 
     /// A segment with the state of its file. `batches` are the first and the last batch in it.
-    pub(super) fn found(segment: &LiveSegment, batches: Option<(u64, u64)>) -> Self {
+    pub(super) fn found(segment: &ScannedSegment, batches: Option<(u64, u64)>) -> Self {
         let listed = Self::listed(&segment.entry);
         Self {
-            state: Some(state_word(segment.look)),
+            state: Some(state_word(segment.condition)),
             first_batch: batches.map(|(first, _)| first).or(listed.first_batch),
             last_batch: batches.map(|(_, last)| last).or(listed.last_batch),
             ..listed
@@ -135,13 +135,13 @@ impl SegmentView {
     }
 }
 
-const fn state_word(look: Look) -> &'static str {
+const fn state_word(look: SegmentCondition) -> &'static str {
     match look {
-        Look::Written => "written",
-        Look::Spare => "spare",
-        Look::Torn => "torn",
-        Look::Unreadable | Look::Worn => "unreadable",
-        Look::Missing => "missing",
+        SegmentCondition::Written => "written",
+        SegmentCondition::Spare => "spare",
+        SegmentCondition::Torn => "torn",
+        SegmentCondition::Unreadable | SegmentCondition::UnreadableSpare => "unreadable",
+        SegmentCondition::Missing => "missing",
     }
 }
 

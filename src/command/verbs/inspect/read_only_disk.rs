@@ -126,7 +126,7 @@ impl Disk for ReadOnlyDisk {
         refuse()
     }
 
-    async fn punch(&self, _: &ReadOnlyFile, _: u64, _: u64) -> io::Result<()> {
+    async fn punch_hole(&self, _: &ReadOnlyFile, _: u64, _: u64) -> io::Result<()> {
         refuse()
     }
 
@@ -214,7 +214,7 @@ mod tests {
         let disk = ReadOnlyDisk::default();
         let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
         let new = directory.path().join("new");
-        let bytes = || Block::holding(&[0; 4096]).whole();
+        let bytes = || Block::copy_of(&[0; 4096]).as_slice();
         let refusals = [
             run(disk.open(&new, OpenMode::New)).map(|_| ()),
             run(disk.write(&file, 0, bytes())).map(|_| ()),
@@ -240,7 +240,12 @@ mod tests {
         fs::write(&path, [7; 4096]).unwrap();
         let disk = ReadOnlyDisk::default();
         let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
-        disk.write_durable(&file, 0, Block::holding(&[0; 4096]).whole(), WriteToken(1));
+        disk.write_durable(
+            &file,
+            0,
+            Block::copy_of(&[0; 4096]).as_slice(),
+            WriteToken(1),
+        );
     }
 
     #[test]

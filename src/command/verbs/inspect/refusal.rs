@@ -98,7 +98,7 @@ pub(super) fn unreadable(directory: &Path, error: &StorageError) -> Failure {
         StorageError::Write { .. }
         | StorageError::Io { .. }
         | StorageError::Unreadable { .. }
-        | StorageError::OutOfRoom
+        | StorageError::OutOfSpace
         | StorageError::Manifest { .. }
         | StorageError::Segment { .. }
         | StorageError::Record { .. }

@@ -8,10 +8,10 @@ use margay_engine::codes::Failure;
 use margay_engine::limits::WRITE_UNIT_BYTES;
 use margay_engine::storage::record::{self, RecordView};
 use margay_engine::storage::recovery::RecoveredGroup;
+use margay_engine::storage::recovery::analysis::findings::analyze;
 use margay_engine::storage::recovery::inspecting::streams;
-use margay_engine::storage::recovery::judging::findings::find;
 use margay_engine::storage::recovery::reading::scan::Extent;
-use margay_engine::storage::recovery::reading::window::Window;
+use margay_engine::storage::recovery::reading::window::ReadWindow;
 use margay_engine::storage::{EntryId, SegmentName};
 use margay_types::{ClusterId, Index};
 use std::collections::VecDeque;
@@ -24,7 +24,7 @@ pub(crate) struct StoppedNode(DataDirectory);
 pub(crate) struct FoundReplica<'a, 'b> {
     /// What recovery makes of its records.
     pub(crate) group: &'a RecoveredGroup,
-    window: &'a mut Window<'b, ReadOnlyDisk>,
+    window: &'a mut ReadWindow<'b, ReadOnlyDisk>,
 }
 
 impl StoppedNode {
@@ -61,10 +61,10 @@ impl StoppedNode {
                 ));
                 continue;
             };
-            let findings = run(find(disk, &log.path, manifest));
+            let findings = run(analyze(disk, &log.path, manifest));
             demand_readable(disk)?;
             let findings = findings.map_err(|error| unreadable(&log.path, &error))?;
-            let window = &mut Window::new(disk, &log.path, manifest);
+            let window = &mut ReadWindow::new(disk, &log.path, manifest);
             for group in &findings.groups {
                 visit(&mut FoundReplica { group, window })?;
             }

@@ -6,7 +6,7 @@ use crate::terminal::table;
 use margay_engine::admin::recovery::entries_in_words;
 use margay_engine::storage::EntryId;
 use margay_engine::storage::recovery::inspecting::flaws::{Flaw, FlawKind};
-use margay_engine::storage::recovery::inspecting::outline::{Fate, Outline};
+use margay_engine::storage::recovery::inspecting::outline::{BatchOutcome, Outline};
 use margay_engine::storage::recovery::reading::runs::BadRecords;
 use margay_engine::storage::recovery::{FoundCheckpoint, GroupStatus, RecoveredGroup};
 use margay_types::{GroupId, Index};
@@ -100,8 +100,8 @@ struct CheckpointView {
 /// The segments of an outline, each with the batches in it.
 pub(super) fn segments(outline: &Outline) -> Vec<SegmentView> {
     let mut spans = BTreeMap::new();
-    for place in &outline.places {
-        if let (Some(extent), true) = (place.extent, place.fate != Fate::Cut) {
+    for place in &outline.batches {
+        if let (Some(extent), true) = (place.extent, place.outcome != BatchOutcome::Cut) {
             let span = spans
                 .entry(extent.segment)
                 .or_insert((place.sequence, place.sequence));
@@ -141,7 +141,7 @@ impl LogView {
         unnamed: &[u64],
         groups: Vec<GroupView>,
     ) -> Self {
-        let cut = outline.with_fate(Fate::Cut).count();
+        let cut = outline.with_outcome(BatchOutcome::Cut).count();
         let manifest = log.manifest.said.as_ref().ok();
         Self {
             log: log.id,
@@ -149,8 +149,8 @@ impl LogView {
             manifest: CopiesView::of(&log.manifest),
             segment_bytes: manifest.map(|manifest| manifest.segment_bytes),
             segments: segments(outline),
-            batches: outline.places.len() - cut,
-            first_batch: outline.places.first().map(|place| place.sequence),
+            batches: outline.batches.len() - cut,
+            first_batch: outline.batches.first().map(|place| place.sequence),
             cut_batches: cut,
             next_batch: Some(outline.next_sequence),
             unnamed_batches: unnamed.len(),

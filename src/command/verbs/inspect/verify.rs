@@ -19,13 +19,13 @@ use clap::Args;
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_engine::storage::EntryId;
 use margay_engine::storage::log_manifest::LogManifest;
-use margay_engine::storage::payload::Created;
+use margay_engine::storage::payload::CreatedRecord;
 use margay_engine::storage::recovery::GroupStatus;
+use margay_engine::storage::recovery::analysis::findings::analyze;
 use margay_engine::storage::recovery::inspecting::flaws::flaws;
 use margay_engine::storage::recovery::inspecting::outline::Outline;
 use margay_engine::storage::recovery::inspecting::streams;
-use margay_engine::storage::recovery::judging::findings::find;
-use margay_engine::storage::recovery::reading::window::Window;
+use margay_engine::storage::recovery::reading::window::ReadWindow;
 use margay_types::GroupId;
 use serde::Serialize;
 use std::collections::VecDeque;
@@ -35,7 +35,7 @@ type Trial = (Option<String>, Vec<EntryId>);
 
 /// Makes the machine of a group, from its creation or the stream of its checkpoint.
 pub(crate) type Judge<'a> =
-    dyn Fn(GroupId, Option<Created>, Option<VecDeque<Vec<u8>>>) -> Trial + 'a;
+    dyn Fn(GroupId, Option<CreatedRecord>, Option<VecDeque<Vec<u8>>>) -> Trial + 'a;
 
 /// Check all files, and say whether the node could start with all of its data
 #[derive(Args, Debug)]
@@ -127,11 +127,11 @@ fn read(
     judge: &Judge<'_>,
 ) -> Result<LogView, Failure> {
     let disk = &found.disk;
-    let findings = run(find(disk, &log.path, manifest));
+    let findings = run(analyze(disk, &log.path, manifest));
     demand_readable(disk)?;
     let findings = findings.map_err(|error| unreadable(&log.path, &error))?;
     let outline = Outline::of(&findings.chain, findings.live);
-    let mut window = Window::new(disk, &log.path, manifest);
+    let mut window = ReadWindow::new(disk, &log.path, manifest);
     let damage = run(flaws(&outline, &mut window));
     let groups = findings.groups.iter().map(|group| {
         let checkpoint = group.checkpoint.as_ref();
@@ -154,7 +154,7 @@ fn read(
         log,
         &outline,
         &damage,
-        &findings.unnamed,
+        &findings.unidentified,
         groups,
     ))
 }

@@ -10,7 +10,7 @@
 use crate::shard::control::nodes::NodeCopy;
 use crate::shard::stored::recovery::{RecoveredReplicas, ReplicaError};
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
-use crate::storage::node_manifest::{LogEntry, NodeManifest};
+use crate::storage::node_manifest::{LogListing, NodeManifest};
 use crate::storage::recovery::{self, Peers, RecoveryError, RecoveryOptions};
 use crate::storage::segment::log_directory;
 use crate::storage::{Disk, Log, LogOptions, StorageError, format_log};
@@ -93,7 +93,7 @@ pub async fn prepare<D: Disk>(
         make_logs(disk, data, process, &options).await?;
         let placement_epoch = manifest.placement_epoch;
         let ids = 0..u32::from(shard_count);
-        let entries = ids.map(|id| LogEntry {
+        let entries = ids.map(|id| LogListing {
             id,
             placement_epoch,
         });
@@ -106,7 +106,7 @@ pub async fn prepare<D: Disk>(
             wanted: shard_count,
         });
     }
-    manifest.process_life = process.life;
+    manifest.boot_id = process.life;
     files.replace(manifest.encode()).await?;
     Ok(Node { manifest, files })
 }
@@ -125,7 +125,7 @@ pub async fn boot<D: Disk>(
     let nodes = NodeCopy::read(disk, place.data, manifest.incarnation).await?;
     let recovery = RecoveryOptions {
         log: options,
-        process_life: manifest.process_life,
+        boot_id: manifest.boot_id,
         peers: if nodes.has_peers(&manifest) {
             Peers::Some
         } else {

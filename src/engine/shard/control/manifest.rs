@@ -79,7 +79,7 @@ impl<D: Disk> Manifest<D> {
 
     /// The next write has these places, unless they are too many.
     pub(crate) fn keep_places(&mut self, encoded: Option<Vec<u8>>) {
-        let bytes_max = self.current.places_bytes_max();
+        let bytes_max = self.current.replacements_bytes_max();
         self.places_to_keep = encoded.filter(|bytes| bytes.len() <= bytes_max);
     }
 
@@ -101,7 +101,7 @@ impl<D: Disk> Manifest<D> {
             manifest.genesis = genesis;
         }
         if let Some(places) = self.places_to_keep.take() {
-            manifest.places = places;
+            manifest.replacements = places;
         }
         let inbox = system.context.cold.clone();
         system
@@ -191,7 +191,8 @@ impl<D: Disk> Manifest<D> {
 
     /// The election timeout in the manifest. `None` on other shards than the first, and during a write.
     pub(crate) fn kept_timeout(&self) -> Option<Ticks> {
-        self.can_write().then_some(self.current.honoured_election)
+        self.can_write()
+            .then_some(self.current.sticky_election_timeout)
     }
 
     /// The genesis, for the manifest.

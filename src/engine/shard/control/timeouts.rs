@@ -123,7 +123,7 @@ impl Timeouts {
         let has_ended = self.changed.len() == usize::from(system.context.facts.shard_count);
         if order.timeout > order.durable || (order.timeout < order.durable && has_ended) {
             order.durable = order.durable.min(order.timeout);
-            manifest.try_write(system, |it| it.honoured_election = order.timeout);
+            manifest.try_write(system, |it| it.sticky_election_timeout = order.timeout);
         }
     }
 }

@@ -9,7 +9,7 @@
 //! a log that would have to overdraws the budget, and its leaders refuse commands until that is made up for.
 
 use crate::limits::WRITE_UNIT_BYTES;
-use crate::storage::{DiskBudget, Ready, Sequence};
+use crate::storage::{DiskBudget, ReadyBatches, Sequence};
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,12 @@ impl WritePacer {
         now_ns - self.submitted_ns >= hold_ns_max.min(4 * cost_ns.max(self.interval_ns))
     }
 
-    pub(crate) fn on_ready(&mut self, ready: Ready, hold_ns_max: u64, now_ns: u64) -> Verdict {
+    pub(crate) fn on_ready(
+        &mut self,
+        ready: ReadyBatches,
+        hold_ns_max: u64,
+        now_ns: u64,
+    ) -> Verdict {
         if let Some(budget) = &self.budget {
             let needed_ns = budget.load_ns(ready.bytes, now_ns);
             self.overdrawn_until_ns = now_ns + needed_ns.saturating_sub(hold_ns_max);
@@ -145,7 +150,7 @@ mod tests {
     const MS: u64 = 1_000_000;
 
     fn ask(pacer: &mut WritePacer, newest: u64, is_full: bool, ms: u64) -> Verdict {
-        let ready = Ready {
+        let ready = ReadyBatches {
             bytes: 100,
             is_full,
             newest: Sequence(newest),

@@ -14,8 +14,8 @@ use crate::shard::repair::Repairs;
 use crate::shard::replica::{ColdDone, Groups, ShardContext};
 use crate::shard::stored::recovery::{ReplicaError, read_group};
 use crate::storage::record::{self, RecordKind};
-use crate::storage::recovery::{GroupStatus, Hole, RecoveredGroup, Wound};
-use crate::storage::{Disk, Loaded, StorageError};
+use crate::storage::recovery::{GroupStatus, Hole, LogDamage, RecoveredGroup};
+use crate::storage::{Disk, LoadedEntries, StorageError};
 use margay_types::{GroupId, Index, Stamp};
 use margay_wire::peer::{self, Missing};
 
@@ -110,7 +110,7 @@ impl Repairs {
         let intact = group.filter(|_| log.term(id, last.index) == Some(last.term));
         let intact = intact.map(|_| log.load(id, first, last.index, MISSING_BYTES_MAX));
         let hole = Hole { first, last };
-        let lent = damaged.and_then(|it| it.wound.lend(log, hole, MISSING_BYTES_MAX));
+        let lent = damaged.and_then(|it| it.wound.load_for_peer(log, hole, MISSING_BYTES_MAX));
         if (intact.is_none() && lent.is_none()) || !self.pending.begin_lending() {
             return;
         }
@@ -135,7 +135,7 @@ impl Repairs {
         context: &mut ShardContext<S>,
         peer: PeerId,
         missing: &Missing,
-        result: Result<Loaded, StorageError>,
+        result: Result<LoadedEntries, StorageError>,
     ) {
         self.pending.end_lending();
         if let Ok(loaded) = result {
@@ -165,20 +165,20 @@ impl Repairs {
         else {
             return;
         };
-        let mut before = repair.wound.end().term;
-        let behind = repair.wound.open(hole);
+        let mut before = repair.wound.intact_end().term;
+        let behind = repair.wound.detach_after(hole);
         let (mut filled, mut failure) = (None, None);
         for record in record::records(records).map_while(Result::ok) {
             if record.index() < hole.first {
                 continue;
             }
             let is_entry = matches!(record.kind(), RecordKind::Entry(_));
-            let is_next = hole.takes(record.index(), record.term(), before);
+            let is_next = hole.accepts_next(record.index(), record.term(), before);
             let is_expected = record.group() == group && is_entry && is_next;
-            if !is_expected || !context.log.make_room_for_mending(record.bytes().len()) {
+            if !is_expected || !context.log.make_space_for_repair(record.bytes().len()) {
                 break;
             }
-            match repair.wound.store(&mut context.log, &record) {
+            match repair.wound.store_entry(&mut context.log, &record) {
                 Ok(sequence) => filled = Some(sequence),
                 Err(error) => {
                     failure = Some(error);
@@ -191,7 +191,7 @@ impl Repairs {
                 break;
             }
         }
-        repair.wound.close(&behind);
+        repair.wound.reattach(&behind);
         if let Some(error) = failure {
             return context.fail_on_error::<()>(Err(error));
         }
@@ -204,13 +204,13 @@ impl Repairs {
     /// Takes up the replicas whose missing entries are durable.
     pub(crate) fn start_repaired<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         for repair in self.pending.take_intact(context.log.durable()) {
-            let found = repair.wound.heal(&mut context.log);
+            let found = repair.wound.finish_repair(&mut context.log);
             match &found.status {
                 GroupStatus::Serves => self.read_repaired(context, &found),
                 GroupStatus::Damaged { range, reason } => {
                     let text = format!("entries {} to {}: {reason}", range.start(), range.end());
                     self.on_still_damaged(found.group, text);
-                    if let Some(wound) = found.wound {
+                    if let Some(wound) = found.damage {
                         self.wait_for_others(wound, repair.origin);
                     }
                 }
@@ -218,7 +218,7 @@ impl Repairs {
         }
     }
 
-    fn wait_for_others(&mut self, wound: Box<Wound>, origin: (Index, Stamp)) {
+    fn wait_for_others(&mut self, wound: Box<LogDamage>, origin: (Index, Stamp)) {
         if wound.lacks_only_entries {
             self.pending.wait(wound, origin);
         } else if let Some(damaged) = self.find_mut(wound.group) {

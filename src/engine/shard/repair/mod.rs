@@ -15,7 +15,7 @@ mod replacement_requests;
 mod scrub;
 
 use crate::shard::stored::recovery::DamagedGroup;
-use crate::storage::recovery::Wound;
+use crate::storage::recovery::LogDamage;
 use margay_types::GroupId;
 use pending::PendingRepairs;
 use scrub::Scrub;
@@ -77,20 +77,20 @@ impl Repairs {
     }
 
     /// What is known of the log of a damaged replica.
-    pub(crate) fn wound_of(&self, group: GroupId) -> Option<&Wound> {
+    pub(crate) fn wound_of(&self, group: GroupId) -> Option<&LogDamage> {
         let repairing = self.pending.find(group).map(|repair| &*repair.wound);
         self.find(group)?.wound.as_deref().or(repairing)
     }
 
     /// Gives back what [`Self::take_wound`] took.
-    pub(crate) fn give_back_wound(&mut self, group: GroupId, wound: Box<Wound>) {
+    pub(crate) fn give_back_wound(&mut self, group: GroupId, wound: Box<LogDamage>) {
         if let Some(damaged) = self.find_mut(group) {
             damaged.wound = Some(wound);
         }
     }
 
     /// Takes what is known of the log of a damaged replica. Other members repair it no more.
-    pub(crate) fn take_wound(&mut self, group: GroupId) -> Option<Box<Wound>> {
+    pub(crate) fn take_wound(&mut self, group: GroupId) -> Option<Box<LogDamage>> {
         let damaged = self.find_mut(group)?;
         damaged
             .wound

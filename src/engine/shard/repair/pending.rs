@@ -3,14 +3,14 @@
 use crate::limits::{LENDINGS_MAX, MENDING_TRIES, MENDINGS_MAX};
 use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::options::Sequence;
-use crate::storage::recovery::Wound;
+use crate::storage::recovery::LogDamage;
 use margay_types::{GroupId, Index, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica that lacks entries.
 #[derive(Debug)]
 pub(super) struct PendingRepair {
-    pub(super) wound: Box<Wound>,
+    pub(super) wound: Box<LogDamage>,
     /// The entry of group 0 that created the group, and the group's stamp.
     pub(super) origin: (Index, Stamp),
     /// How often the others were asked since the last entry came.
@@ -46,7 +46,7 @@ impl PendingRepairs {
     }
 
     /// This replica waits for entries.
-    pub(crate) fn wait(&mut self, wound: Box<Wound>, origin: (Index, Stamp)) {
+    pub(crate) fn wait(&mut self, wound: Box<LogDamage>, origin: (Index, Stamp)) {
         let repair = PendingRepair {
             origin,
             asked: 0,
@@ -111,7 +111,7 @@ impl PendingRepairs {
     }
 
     /// Takes what is known of a replica that waits for entries.
-    pub(super) fn take_wound(&mut self, group: GroupId) -> Option<Box<Wound>> {
+    pub(super) fn take_wound(&mut self, group: GroupId) -> Option<Box<LogDamage>> {
         self.waiting.remove(&group).map(|repair| repair.wound)
     }
 

@@ -105,7 +105,7 @@ impl Repairs {
 
     /// Would a restart miss something in a damaged or deleted segment?
     pub(crate) fn is_rewriting<S: Seams>(&self, context: &ShardContext<S>) -> bool {
-        self.scrub.lacks_files || context.log.has_doubtful()
+        self.scrub.lacks_files || context.log.has_damaged_segments()
     }
 
     /// Reads the next segment of the log, and has it emptied if it is damaged.
@@ -116,7 +116,7 @@ impl Repairs {
         }
         let (log, pass) = (&context.log, &mut self.scrub.pass);
         let mut next = || {
-            let found = log.next_to_check(pass.last_sequence)?;
+            let found = log.next_to_scrub(pass.last_sequence)?;
             let newest = log.durable().0.max(found.first_sequence);
             pass.go_to(found.first_sequence, newest).then_some(found)
         };

@@ -13,7 +13,7 @@ use crate::shard::replica::checkpoint::{DecodedState, NotRead, Piece, StreamNumb
 use crate::shard::stored::recovery::{RecoveredReplica, ReplicaError};
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::NodeManifest;
-use crate::storage::{Disk, Loaded, LoadedKept, SegmentName, StorageError};
+use crate::storage::{Disk, LoadedEntries, LoadedKeptEntries, SegmentName, StorageError};
 use margay_raft::AppendEntries;
 use margay_types::{GroupId, Index, ReplicaNumber};
 use margay_wire::admin::backup::CheckpointRoom;
@@ -56,11 +56,11 @@ pub(crate) enum Cleaned {
     /// The end of a pause.
     Pause,
     /// Entries of the segment that is being emptied.
-    ToCopy(Vec<(GroupId, LoadedKept)>),
+    ToCopy(Vec<(GroupId, LoadedKeptEntries)>),
     /// Entries for a member, with the envelope of the answer.
-    ToLend((PeerId, Envelope), LoadedKept),
+    ToLend((PeerId, Envelope), LoadedKeptEntries),
     /// Entries for a machine that is rebuilt.
-    ToReinstate(GroupId, PieceId, LoadedKept),
+    ToReinstate(GroupId, PieceId, LoadedKeptEntries),
 }
 
 /// What was read for a backup.
@@ -69,7 +69,7 @@ pub(crate) enum ForBackup {
     /// The chunk with this number.
     Chunk(u32, Result<Vec<u8>, StorageError>),
     /// Kept entries.
-    Entries(Result<LoadedKept, StorageError>),
+    Entries(Result<LoadedKeptEntries, StorageError>),
     /// The room for checkpoints.
     Room(Box<CheckpointRoom>),
 }
@@ -86,7 +86,7 @@ pub(crate) enum ColdDone<D: Disk> {
         /// The purpose of the read.
         purpose: LoadFor,
         /// Whole records, starting with the first requested one.
-        result: Result<Loaded, StorageError>,
+        result: Result<LoadedEntries, StorageError>,
     },
     /// A checkpoint of another replica was read back.
     Arrived {
@@ -115,7 +115,7 @@ pub(crate) enum ColdDone<D: Disk> {
         /// What it asked for.
         missing: Missing,
         /// Whole records, starting with the first requested one.
-        result: Result<Loaded, StorageError>,
+        result: Result<LoadedEntries, StorageError>,
     },
     /// A replica that was repaired was read.
     Repaired {

@@ -139,7 +139,7 @@ impl<S: Seams> ShardContext<S> {
         registry: Registry,
     ) -> Self {
         let now_ns = clock.now_ns();
-        let timing = Timing::new(&facts, manifest.honoured_election);
+        let timing = Timing::new(&facts, manifest.sticky_election_timeout);
         Self {
             cluster: manifest.cluster,
             node: manifest.node,
@@ -245,7 +245,7 @@ impl<S: Seams> ShardContext<S> {
     /// Writes down what a replica remembers of the other members. This must not cost the space that others need, and
     /// earlier binaries must not find it. Returns whether it was possible.
     pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
-        let can = self.format.demand(Rules::HEALING) && self.log.make_room(recollections.len());
+        let can = self.format.demand(Rules::HEALING) && self.log.make_space(recollections.len());
         if can {
             let written = self.log.save_recollections(group, recollections.to_vec());
             self.fail_on_error(written);

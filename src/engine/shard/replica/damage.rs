@@ -15,7 +15,7 @@ impl<S: Seams> ShardContext<S> {
     /// Kept entries in these segments could not be read.
     pub(crate) fn doubt_segments(&mut self, segments: &[SegmentName]) {
         for segment in segments {
-            if !self.log.is_doubtful(*segment) {
+            if !self.log.is_segment_damaged(*segment) {
                 self.on_damaged_segment(*segment);
             }
         }
@@ -23,6 +23,6 @@ impl<S: Seams> ShardContext<S> {
 
     pub(crate) fn on_damaged_segment(&mut self, segment: SegmentName) {
         self.news.tell(News::of_damaged_segment(segment));
-        self.log.doubt(segment);
+        self.log.mark_damaged(segment);
     }
 }

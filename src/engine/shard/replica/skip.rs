@@ -14,7 +14,7 @@ use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::{DecodedState, NotRead};
 use crate::shard::replica::cold::LoadFor;
 use crate::shard::replica::{ColdDone, Group, Leader, ShardContext, Task};
-use crate::storage::{Lent, Loaded, StorageError, record};
+use crate::storage::{EntryLookup, LoadedEntries, StorageError, record};
 use margay_machine::{Callback, Host, Input, StopReason};
 use margay_raft::{Configuration, EntryKind};
 use margay_types::{Index, NodeId, Rules};
@@ -133,12 +133,12 @@ impl Group {
             .log
             .entries(group, first, last, APPLY_BYTES_PER_TURN)
         {
-            Lent::Memory(lent) => lent.pieces().for_each(|piece| self.note_skips(piece)),
-            Lent::OnDisk if context.loads.try_begin() => {
+            EntryLookup::Memory(lent) => lent.pieces().for_each(|piece| self.note_skips(piece)),
+            EntryLookup::OnDisk if context.loads.try_begin() => {
                 self.skips.is_reading = true;
                 context.load((group, self.replica.number()), first, last, LoadFor::Skips);
             }
-            Lent::OnDisk | Lent::Absent => {}
+            EntryLookup::OnDisk | EntryLookup::Absent => {}
         }
     }
 
@@ -146,7 +146,7 @@ impl Group {
     pub(crate) fn on_skips_loaded<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        result: Result<Loaded, StorageError>,
+        result: Result<LoadedEntries, StorageError>,
     ) {
         self.skips.is_reading = false;
         match result {
@@ -158,7 +158,7 @@ impl Group {
 
     fn note_skips(&mut self, records: &[u8]) {
         let commit = self.replica.commit_index();
-        for record in record::lent_records(records).take_while(|it| it.index() <= commit) {
+        for record in record::trusted_records(records).take_while(|it| it.index() <= commit) {
             let entry = record.entry().expect("the log lends entries");
             if let Ok(Input::SkipCallback(callback)) =
                 Input::decode(entry.kind.number(), entry.payload)
@@ -277,7 +277,7 @@ impl Leader<'_> {
     /// Admits a skip regardless of the backlog, from the log's reserve if needed.
     fn admit_skip<S: Seams>(&self, context: &mut ShardContext<S>) -> Result<(), Refusal> {
         let bytes = record::record_bytes(size_of::<Callback>());
-        match context.log.make_room(bytes) || context.log.make_room_for_upkeep(bytes) {
+        match context.log.make_space(bytes) || context.log.make_space_using_reserve(bytes) {
             true => Ok(()),
             false => Err(Refusal::NoSpace {
                 retry_after_ms: crate::limits::NO_SPACE_RETRY_MS,

@@ -1,7 +1,7 @@
 //! The stream of a checkpoint: the creation of the group, the members in force, and the machine's host part.
 
 use crate::shard::stored::identity::Description;
-use crate::storage::payload::Created;
+use crate::storage::payload::CreatedRecord;
 use margay_raft::Configuration;
 use margay_types::{Incarnation, Index, ReplicaNumber, Rules, Stamp};
 use serde::{Deserialize, Serialize};
@@ -52,7 +52,7 @@ impl Preamble {
 /// [`Rules::HEALING`] it names no replica, so that all have the same bytes and a member can go on with another sender.
 pub(crate) fn preamble(
     rules: Rules,
-    created: &Created,
+    created: &CreatedRecord,
     description: &Description,
     (configuration_index, configuration): &(Index, Configuration),
 ) -> Vec<u8> {
@@ -88,7 +88,7 @@ pub(crate) fn preamble(
 /// The decoded beginning of a stream.
 pub(crate) struct Opening {
     /// The creation of the replica that wrote the stream.
-    pub(crate) created: Created,
+    pub(crate) created: CreatedRecord,
     /// The decoded description of the creation.
     pub(crate) description: Description,
     /// The members in force, and the index of the entry that agreed on them.
@@ -109,7 +109,7 @@ impl Opening {
         };
         head.drain(..head_bytes);
         let configuration = Configuration::decode(&preamble.configuration).ok()?;
-        let created = Created {
+        let created = CreatedRecord {
             incarnation: preamble.incarnation,
             replica: preamble.replica,
             recovery_number: preamble.recovery_number,

@@ -1,6 +1,6 @@
 //! What a replica is created with: its `created` record, made from the genesis or from a creation in group 0.
 
-use crate::storage::payload::Created;
+use crate::storage::payload::CreatedRecord;
 use margay_machine::{Host, HostError, Limits, Registry, Settings};
 use margay_raft::{Configuration, Member};
 use margay_types::{GroupId, History, Incarnation, Index, NodeId, ReplicaNumber, Rules, Stamp};
@@ -26,7 +26,7 @@ const RESTART_NUMBER: u16 = 100;
 const NO_MACHINE: &str = "(removed)";
 
 /// Does this record only say that the replicas up to its number have left?
-pub(crate) fn is_tombstone(created: &Created) -> bool {
+pub(crate) fn is_tombstone(created: &CreatedRecord) -> bool {
     created.machine == NO_MACHINE
 }
 
@@ -112,7 +112,7 @@ impl Description {
     pub(crate) fn host_of(
         &self,
         registry: &Registry,
-        created: &Created,
+        created: &CreatedRecord,
     ) -> Result<Host, HostError> {
         match self.is_enough_for(created.replica) {
             true => self.host(registry, &created.machine),
@@ -196,7 +196,7 @@ pub(crate) struct NewReplica {
     /// The group of the replica.
     pub(crate) group: GroupId,
     /// The record that creates the replica.
-    pub(crate) created: Created,
+    pub(crate) created: CreatedRecord,
     /// The decoded description of the record.
     pub(crate) description: Description,
 }
@@ -259,7 +259,7 @@ impl NewReplica {
         }
         Some(Self {
             group: invitation.envelope.group,
-            created: Created {
+            created: CreatedRecord {
                 incarnation,
                 replica,
                 recovery_number: invitation.recovery_number,
@@ -355,7 +355,7 @@ impl NewReplica {
         machine: &str,
         description: Description,
     ) -> Self {
-        let created = Created {
+        let created = CreatedRecord {
             incarnation,
             replica,
             recovery_number: 0,
@@ -382,7 +382,7 @@ impl NewReplica {
         self.group
     }
 
-    pub(crate) fn created(&self) -> &Created {
+    pub(crate) fn created(&self) -> &CreatedRecord {
         &self.created
     }
 }
@@ -418,13 +418,17 @@ pub(crate) struct Identity {
     /// The group that was created.
     group: GroupId,
     /// The record of its creation.
-    created: Created,
+    created: CreatedRecord,
     /// The decoded description of that record, which only the shard reads.
     description: Description,
 }
 
 impl Identity {
-    pub(crate) const fn new(group: GroupId, created: Created, description: Description) -> Self {
+    pub(crate) const fn new(
+        group: GroupId,
+        created: CreatedRecord,
+        description: Description,
+    ) -> Self {
         Self {
             group,
             created,
@@ -436,7 +440,7 @@ impl Identity {
         self.group
     }
 
-    pub(crate) fn created(&self) -> &Created {
+    pub(crate) fn created(&self) -> &CreatedRecord {
         &self.created
     }
 

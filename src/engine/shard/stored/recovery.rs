@@ -4,9 +4,9 @@
 use crate::limits::BUILT_LATER_SHARE;
 use crate::shard::stored::checkpoint_format::Stream;
 use crate::shard::stored::identity::Description;
-use crate::storage::payload::Created;
-use crate::storage::recovery::{FoundCheckpoint, GroupStatus, Peers, RecoveredGroup, Wound};
-use crate::storage::{Disk, Log, StorageError, record, room_for_states};
+use crate::storage::payload::CreatedRecord;
+use crate::storage::recovery::{FoundCheckpoint, GroupStatus, LogDamage, Peers, RecoveredGroup};
+use crate::storage::{Disk, Log, StorageError, memory_left_for_states, record};
 use margay_machine::Outline;
 use margay_raft::{Configuration, Position, Standing, TermRun};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Stamp};
@@ -75,7 +75,7 @@ impl ReplicaError {
 #[derive(Debug)]
 pub struct RecoveredReplica {
     pub(crate) group: GroupId,
-    pub(crate) created: Created,
+    pub(crate) created: CreatedRecord,
     pub(crate) description: Description,
     pub(crate) raft: margay_raft::RecoveredState,
     /// The machine's host part of the checkpoint. `None` if the group has only its birth.
@@ -107,7 +107,7 @@ pub struct DamagedGroup {
     /// What its log says of it, whatever can be read of its state.
     pub(crate) logged: LoggedReplica,
     /// What a repair needs.
-    pub(crate) wound: Option<Box<Wound>>,
+    pub(crate) wound: Option<Box<LogDamage>>,
 }
 
 /// What decides whether a damaged replica may be erased.
@@ -185,7 +185,7 @@ impl RecoveredReplicas {
                     recovery_number: group.identity.map_or(0, |it| it.recovery_number),
                     standing: group.hard_state.standing,
                 },
-                wound: group.wound.take(),
+                wound: group.damage.take(),
             });
         }
         found.whole.sort_by_key(|it| it.group);
@@ -196,7 +196,7 @@ impl RecoveredReplicas {
 
 /// The state below all entries of a group that the log still has: its newest checkpoint, or its birth.
 pub(crate) struct Base {
-    pub(crate) created: Created,
+    pub(crate) created: CreatedRecord,
     pub(crate) description: Description,
     pub(crate) configuration: (Index, Configuration),
     /// The machine's host part. `None` for a birth.
@@ -220,7 +220,7 @@ impl Extent {
             .as_ref()
             .map_or(0, |it| it.pointer.stream_bytes);
         let is_large = bytes > log.segment_bytes() / BUILT_LATER_SHARE;
-        let may_fit = room_for_states(log.disk(), found.group) > bytes;
+        let may_fit = memory_left_for_states(log.disk(), found.group) > bytes;
         match is_large && may_fit && found.group != GroupId::SYSTEM {
             true => Self::Opening,
             false => Self::Whole,
@@ -326,7 +326,7 @@ impl Base {
 
     /// Adds the settings of the birth, which a checkpoint leaves out, if the log still has the birth. A new replica
     /// that is filled from the first entry begins with them.
-    fn completed(self, created: Option<&Created>) -> Self {
+    fn completed(self, created: Option<&CreatedRecord>) -> Self {
         let description = created.and_then(|created| Description::decode(&created.description));
         match (created, description) {
             (Some(created), Some(description)) if created.replica == self.created.replica => Self {
@@ -339,7 +339,10 @@ impl Base {
     }
 
     /// Decodes a birth. Fails if there is none.
-    pub(crate) fn of_birth(group: GroupId, created: Option<Created>) -> Result<Self, ReplicaError> {
+    pub(crate) fn of_birth(
+        group: GroupId,
+        created: Option<CreatedRecord>,
+    ) -> Result<Self, ReplicaError> {
         let unreadable = ReplicaError::Unreadable {
             group,
             what: "the creation record",
@@ -395,9 +398,11 @@ fn read_stream<D: Disk>(
     async move {
         let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
         let is_wanted =
-            extent == Extent::Whole && room_for_states(&disk, group) > pointer.stream_bytes;
+            extent == Extent::Whole && memory_left_for_states(&disk, group) > pointer.stream_bytes;
         for chunk in stored {
-            if chunks.len() >= OPENING_CHUNKS && !(is_wanted && room_for_states(&disk, group) > 0) {
+            if chunks.len() >= OPENING_CHUNKS
+                && !(is_wanted && memory_left_for_states(&disk, group) > 0)
+            {
                 chunks.truncate(OPENING_CHUNKS);
                 return Ok(chunks);
             }

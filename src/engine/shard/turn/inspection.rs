@@ -4,7 +4,7 @@ use crate::shard::parts::Seams;
 use crate::shard::replica::cleaning;
 use crate::shard::replica::group::leader::LeaderState;
 use crate::shard::turn::shard::Shard;
-use crate::storage::{Lent, Room, Slice};
+use crate::storage::{EntryLookup, Slice, SpaceLevel};
 use margay_machine::{Host, Stopped};
 use margay_raft::Replica;
 use margay_types::{ClusterId, GroupId, Index, NodeId, Rules, Stamp};
@@ -34,8 +34,8 @@ pub struct ReplicaView<'a> {
 
 impl<S: Seams> Shard<S> {
     /// How full the log is.
-    pub fn room(&self) -> Room {
-        self.context.log.room()
+    pub fn room(&self) -> SpaceLevel {
+        self.context.log.space_level()
     }
 
     /// All replicas, by group.
@@ -69,8 +69,8 @@ impl<S: Seams> Shard<S> {
             return Vec::new();
         }
         match self.context.log.entries(group, first, last, usize::MAX) {
-            Lent::Memory(entries) => entries.pieces().cloned().collect(),
-            Lent::OnDisk | Lent::Absent => Vec::new(),
+            EntryLookup::Memory(entries) => entries.pieces().cloned().collect(),
+            EntryLookup::OnDisk | EntryLookup::Absent => Vec::new(),
         }
     }
 
@@ -93,7 +93,7 @@ impl<S: Seams> Shard<S> {
 
     /// Bytes of kept entries that were copied to free segments, since the start of the process.
     pub fn copied_bytes(&self) -> u64 {
-        self.context.log.copied_bytes()
+        self.context.log.relocated_bytes()
     }
 
     /// The numbers of the segments with entries that may be kept. For simulators.

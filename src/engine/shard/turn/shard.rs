@@ -106,7 +106,7 @@ impl<S: Seams> Shard<S> {
         let mut shard = Self {
             groups: Groups::default(),
             membership: Membership::new(recovered.manifest.created_up_to),
-            promise: Promise::new(recovered.manifest.promised),
+            promise: Promise::new(recovered.manifest.promised_ballot),
             manifest: Manifest::new(recovered.manifest, recovered.manifest_files),
             founding: Founding::default(),
             nodes: recovered.nodes,

@@ -61,7 +61,7 @@ impl<S: Seams> Shard<S> {
         self.retry_removals();
         let elapsed = Duration::from_nanos(HOUSE_TICKS * TICK_NS);
         self.context.log.on_time(elapsed);
-        self.context.log.tend();
+        self.context.log.reclaim_segments();
         self.retry_creations();
         self.end_late_surveys();
         self.tend_stand_in();

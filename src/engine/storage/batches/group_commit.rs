@@ -33,17 +33,17 @@ pub(crate) enum WriteKind {
 
 /// A write in progress.
 #[derive(Debug)]
-struct Write {
+struct InFlightWrite {
     kind: WriteKind,
     item: WitnessItem,
-    names_durable: u64,
+    durable_at_submit: u64,
     groups: Vec<(GroupId, WriteId)>,
-    has_returned: bool,
+    is_completed: bool,
 }
 
 /// A batch that is durable, together with all batches before it.
 #[derive(Debug)]
-pub(crate) struct Durable {
+pub(crate) struct DurableBatch {
     /// The groups' writes that this batch made durable.
     pub(crate) groups: Vec<(GroupId, WriteId)>,
 }
@@ -52,11 +52,11 @@ pub(crate) struct Durable {
 #[derive(Debug)]
 pub(crate) struct GroupCommit {
     writes_max: usize,
-    under_way: VecDeque<Write>,
+    in_flight: VecDeque<InFlightWrite>,
     durable: u64,
     covered: u64,
     /// Durable batches that no submitted witness contains yet.
-    untold: Vec<(WriteKind, WitnessItem)>,
+    unwitnessed: Vec<(WriteKind, WitnessItem)>,
 }
 
 impl GroupCommit {
@@ -69,10 +69,10 @@ impl GroupCommit {
         );
         Self {
             writes_max,
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             durable: restart.sequence,
             covered,
-            untold: vec![(WriteKind::Ordinary, restart)],
+            unwitnessed: vec![(WriteKind::Ordinary, restart)],
         }
     }
 
@@ -89,7 +89,7 @@ impl GroupCommit {
     /// Is a write slot free for a batch with records?
     pub(crate) fn has_slot(&self) -> bool {
         let ordinary = self
-            .under_way
+            .in_flight
             .iter()
             .filter(|write| write.kind == WriteKind::Ordinary);
         ordinary.count() < self.writes_max
@@ -97,34 +97,37 @@ impl GroupCommit {
 
     /// Is any write in progress?
     pub(crate) fn is_writing(&self) -> bool {
-        !self.under_way.is_empty()
+        !self.in_flight.is_empty()
     }
 
     /// Sequence of the newest batch whose write is in progress.
-    pub(crate) fn newest_under_way(&self) -> Option<u64> {
-        self.under_way.back().map(|write| write.item.sequence)
+    pub(crate) fn newest_in_flight(&self) -> Option<u64> {
+        self.in_flight.back().map(|write| write.item.sequence)
     }
 
     /// Is there a durable batch with records that no witness contains?
     pub(crate) fn wants_witness(&self) -> bool {
-        self.untold
+        self.unwitnessed
             .iter()
             .any(|(kind, _)| *kind == WriteKind::Ordinary)
     }
 
     /// The most bytes of witness items that a batch submitted after all current writes may have to carry.
     pub(crate) fn witness_bytes_max(&self) -> usize {
-        let untold = self.untold.iter().map(|(_, item)| item.encoded_bytes());
-        let under_way = self
-            .under_way
+        let unwitnessed = self
+            .unwitnessed
+            .iter()
+            .map(|(_, item)| item.encoded_bytes());
+        let in_flight = self
+            .in_flight
             .iter()
             .map(|write| write.item.encoded_bytes());
-        untold.chain(under_way).sum()
+        unwitnessed.chain(in_flight).sum()
     }
 
     /// Returns the witness for the batch that is about to be submitted.
     pub(crate) fn take_witness(&mut self) -> Option<Witness> {
-        let items: Vec<WitnessItem> = self.untold.drain(..).map(|(_, item)| item).collect();
+        let items: Vec<WitnessItem> = self.unwitnessed.drain(..).map(|(_, item)| item).collect();
         assert!(
             items.len() <= WITNESSED_BATCHES_MAX,
             "{} batches became durable between two",
@@ -145,7 +148,7 @@ impl GroupCommit {
         groups: Vec<(GroupId, WriteId)>,
     ) {
         let newest = self
-            .under_way
+            .in_flight
             .back()
             .map_or(self.durable, |write| write.item.sequence);
         assert!(
@@ -153,19 +156,19 @@ impl GroupCommit {
             "batch {} written behind {newest}",
             item.sequence
         );
-        let names_durable = self.durable;
-        self.under_way.push_back(Write {
+        let durable_at_submit = self.durable;
+        self.in_flight.push_back(InFlightWrite {
             kind,
             item,
-            names_durable,
+            durable_at_submit,
             groups,
-            has_returned: false,
+            is_completed: false,
         });
     }
 
     /// The witness item of a batch whose write is in progress.
-    pub(crate) fn under_way(&self, sequence: u64) -> Option<&WitnessItem> {
-        let mut items = self.under_way.iter().map(|write| &write.item);
+    pub(crate) fn in_flight(&self, sequence: u64) -> Option<&WitnessItem> {
+        let mut items = self.in_flight.iter().map(|write| &write.item);
         items.find(|item| item.sequence == sequence)
     }
 
@@ -173,28 +176,28 @@ impl GroupCommit {
     ///
     /// # Panics
     /// If no such write is in progress.
-    pub(crate) fn on_returned(&mut self, sequence: u64) -> Vec<Durable> {
-        let mut writes = self.under_way.iter_mut();
-        let write = writes.find(|write| write.item.sequence == sequence && !write.has_returned);
+    pub(crate) fn on_completed(&mut self, sequence: u64) -> Vec<DurableBatch> {
+        let mut writes = self.in_flight.iter_mut();
+        let write = writes.find(|write| write.item.sequence == sequence && !write.is_completed);
         let write = write.unwrap_or_else(|| panic!("batch {sequence} is not under way"));
-        write.has_returned = true;
+        write.is_completed = true;
         let mut durable = Vec::new();
         if mutant::is(Mutant::DurableOutOfOrder) {
             let groups = std::mem::take(&mut write.groups);
-            durable.push(Durable { groups });
+            durable.push(DurableBatch { groups });
         }
         while self
-            .under_way
+            .in_flight
             .front()
-            .is_some_and(|write| write.has_returned)
+            .is_some_and(|write| write.is_completed)
         {
-            let Some(write) = self.under_way.pop_front() else {
+            let Some(write) = self.in_flight.pop_front() else {
                 break;
             };
             self.durable = write.item.sequence;
-            self.covered = self.covered.max(write.names_durable);
-            self.untold.push((write.kind, write.item));
-            durable.push(Durable {
+            self.covered = self.covered.max(write.durable_at_submit);
+            self.unwitnessed.push((write.kind, write.item));
+            durable.push(DurableBatch {
                 groups: write.groups,
             });
         }
@@ -236,9 +239,9 @@ mod tests {
         submit(&mut commit, 2);
         submit(&mut commit, 3);
         assert!(!commit.has_slot());
-        assert!(commit.on_returned(3).is_empty());
+        assert!(commit.on_completed(3).is_empty());
         assert_eq!(commit.durable(), 1);
-        let durable = commit.on_returned(2);
+        let durable = commit.on_completed(2);
         let groups: Vec<_> = durable
             .into_iter()
             .flat_map(|durable| durable.groups)
@@ -253,13 +256,13 @@ mod tests {
         let mut commit = GroupCommit::new(1, item(1), 0);
         assert!(commit.take_witness().is_some());
         submit(&mut commit, 2);
-        commit.on_returned(2);
+        commit.on_completed(2);
         assert_eq!(commit.covered(), 1);
         let witness = commit.take_witness().unwrap();
         assert_eq!((witness.durable_sequence, witness.items.len()), (2, 1));
         assert_eq!(commit.covered(), 1, "the witness is not durable yet");
         submit(&mut commit, 3);
-        commit.on_returned(3);
+        commit.on_completed(3);
         assert_eq!(commit.covered(), 2);
     }
 
@@ -269,7 +272,7 @@ mod tests {
         commit.take_witness();
         commit.on_submitted(WriteKind::IdleWitness, item(2), Vec::new());
         assert!(commit.has_slot());
-        commit.on_returned(2);
+        commit.on_completed(2);
         assert!(!commit.wants_witness());
         assert_eq!(commit.covered(), 1);
     }
@@ -277,6 +280,6 @@ mod tests {
     #[test]
     #[should_panic(expected = "is not under way")]
     fn a_completion_that_nobody_waits_for_is_our_own_mistake() {
-        GroupCommit::new(1, item(1), 0).on_returned(7);
+        GroupCommit::new(1, item(1), 0).on_completed(7);
     }
 }

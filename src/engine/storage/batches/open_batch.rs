@@ -27,14 +27,14 @@ pub(crate) const NO_RUN: u32 = u32::MAX;
 
 /// Is a segment header written together with the batch?
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lead {
+pub enum BatchPrefix {
     /// Yes, because it is the first batch of its segment.
     SegmentHeader,
     /// No, because an earlier batch has already written it.
     Nothing,
 }
 
-impl Lead {
+impl BatchPrefix {
     /// Bytes in front of the batch's own header.
     #[must_use]
     pub const fn bytes(self) -> usize {
@@ -47,7 +47,7 @@ impl Lead {
 
 /// The values that are known only when the batch is sealed.
 #[derive(Clone, Copy, Debug)]
-pub struct Stamp {
+pub struct SealContext {
     /// Id of the log.
     pub log_id: u32,
     /// Recovery epoch of this process life.
@@ -85,7 +85,7 @@ pub struct SealedBatch {
 
 /// The place of an appended record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Placed {
+pub(crate) struct AppendedRecord {
     /// Offset from the start of the batch.
     pub(crate) offset: u32,
     /// Bytes of the record.
@@ -98,7 +98,7 @@ pub(crate) struct Placed {
 #[derive(Debug)]
 pub struct OpenBatch {
     block: Block,
-    lead: Lead,
+    prefix: BatchPrefix,
     /// Offset of the batch's header in the block.
     start: usize,
     sequence: u64,
@@ -119,7 +119,7 @@ impl OpenBatch {
     #[must_use]
     pub fn new(
         mut block: Block,
-        lead: Lead,
+        prefix: BatchPrefix,
         sequence: u64,
         bytes_max: usize,
         witness_bytes_max: usize,
@@ -130,15 +130,15 @@ impl OpenBatch {
             "direct writes start at a write unit"
         );
         assert!(
-            lead.bytes() + bytes_max <= block.room_bytes(),
+            prefix.bytes() + bytes_max <= block.space_bytes(),
             "a batch of {bytes_max} bytes in a room of {}",
-            block.room_bytes()
+            block.space_bytes()
         );
-        let hole = block.reserve(lead.bytes() + BATCH_HEADER_BYTES);
-        let start = hole + lead.bytes();
+        let hole = block.reserve_hole(prefix.bytes() + BATCH_HEADER_BYTES);
+        let start = hole + prefix.bytes();
         Self {
             block,
-            lead,
+            prefix,
             start,
             sequence,
             bytes_max,
@@ -161,7 +161,7 @@ impl OpenBatch {
 
     /// Reserves memory for `runs` runs.
     #[must_use]
-    pub(crate) fn expecting(mut self, runs: usize) -> Self {
+    pub(crate) fn with_runs_capacity(mut self, runs: usize) -> Self {
         self.runs.reserve(runs);
         self.next_runs.reserve(runs);
         self
@@ -169,7 +169,7 @@ impl OpenBatch {
 
     /// Bytes of a written batch with one record and a witness.
     #[must_use]
-    pub fn least_bytes(record_bytes: usize, witness_bytes: usize) -> usize {
+    pub fn bytes_min(record_bytes: usize, witness_bytes: usize) -> usize {
         let directory = directory::directory_bytes(1);
         (BATCH_HEADER_BYTES + record_bytes + directory + witness_bytes)
             .next_multiple_of(WRITE_UNIT_BYTES)
@@ -205,22 +205,22 @@ impl OpenBatch {
 
     /// Is there room for a record of `record_bytes` bytes, including padding?
     #[must_use]
-    pub fn has_room(&self, record_bytes: usize) -> bool {
+    pub fn has_space(&self, record_bytes: usize) -> bool {
         self.runs.len() < self.runs_max && self.bytes_with(record_bytes, 1) <= self.bytes_max
     }
 
-    /// Is there room for a record of `record_bytes`, and for another of `kept_bytes` after it? With 0, only the first
-    /// one counts.
-    pub(crate) fn has_room_beside(&self, record_bytes: usize, kept_bytes: usize) -> bool {
-        let runs = if kept_bytes == 0 { 1 } else { 2 };
+    /// Is there room for a record of `record_bytes`, and for another of `reserved_bytes` after it? With 0, only the
+    /// first one counts.
+    pub(crate) fn has_space_for_two(&self, record_bytes: usize, reserved_bytes: usize) -> bool {
+        let runs = if reserved_bytes == 0 { 1 } else { 2 };
         self.runs.len() + runs <= self.runs_max
-            && self.bytes_with(record_bytes + kept_bytes, runs) <= self.bytes_max
+            && self.bytes_with(record_bytes + reserved_bytes, runs) <= self.bytes_max
     }
 
     /// The same for a head record. What is kept may be two records, so the directory keeps a run for each.
-    pub(crate) fn has_room_for_head(&self, record_bytes: usize, kept_bytes: usize) -> bool {
-        self.has_room_beside(record_bytes, kept_bytes)
-            && (kept_bytes == 0 || self.runs.len() + 3 <= self.runs_max)
+    pub(crate) fn has_space_for_head(&self, record_bytes: usize, reserved_bytes: usize) -> bool {
+        self.has_space_for_two(record_bytes, reserved_bytes)
+            && (reserved_bytes == 0 || self.runs.len() + 3 <= self.runs_max)
     }
 
     /// Size of the batch if it is sealed now with the largest witness.
@@ -235,7 +235,7 @@ impl OpenBatch {
     }
 
     /// Splits off the memory that the batch does not need. The batch must not take any more records.
-    pub(crate) fn split_rest(&mut self) -> Block {
+    pub(crate) fn split_off_unused(&mut self) -> Block {
         let end = self.start + self.closed_bytes();
         self.block.split_off(end)
     }
@@ -261,11 +261,15 @@ impl OpenBatch {
     }
 
     #[inline(always)]
-    pub(crate) fn append_pieces(&mut self, fields: &RecordFields, pieces: &[&[u8]]) -> Placed {
+    pub(crate) fn append_pieces(
+        &mut self,
+        fields: &RecordFields,
+        pieces: &[&[u8]],
+    ) -> AppendedRecord {
         let payload: usize = pieces.iter().map(|piece| piece.len()).sum();
         let bytes = record::record_bytes(payload);
         assert!(
-            self.has_room(bytes),
+            self.has_space(bytes),
             "a record of {bytes} bytes does not fit any more"
         );
         let at = self.block.append(&record::header(fields, pieces));
@@ -274,18 +278,18 @@ impl OpenBatch {
         }
         self.block
             .append_zeros(at + bytes - self.block.written_bytes());
-        self.place(fields, at, bytes)
+        self.add_to_runs(fields, at, bytes)
     }
 
     /// Appends an encoded record from elsewhere, byte for byte.
-    pub(crate) fn append_framed(&mut self, record: &RecordView<'_>) -> Placed {
+    pub(crate) fn append_encoded(&mut self, record: &RecordView<'_>) -> AppendedRecord {
         let bytes = record.bytes().len();
         assert!(
-            self.has_room(bytes),
+            self.has_space(bytes),
             "a record of {bytes} bytes does not fit any more"
         );
         let at = self.block.append(record.bytes());
-        self.place(record.fields(), at, bytes)
+        self.add_to_runs(record.fields(), at, bytes)
     }
 
     /// Appends as many of these entries as fit, and returns them. They must continue the last run.
@@ -295,7 +299,7 @@ impl OpenBatch {
     ) -> &'a [RecordView<'b>] {
         let (mut count, mut bytes) = (0, 0);
         for entry in entries {
-            if !self.has_room(bytes + entry.bytes().len()) {
+            if !self.has_space(bytes + entry.bytes().len()) {
                 break;
             }
             count += 1;
@@ -312,7 +316,7 @@ impl OpenBatch {
     }
 
     #[inline(always)]
-    fn place(&mut self, fields: &RecordFields, at: usize, bytes: usize) -> Placed {
+    fn add_to_runs(&mut self, fields: &RecordFields, at: usize, bytes: usize) -> AppendedRecord {
         let (offset, bytes) = (narrow(at - self.start), narrow(bytes));
         let run = Run::of(fields, offset, bytes);
         let extended = self.runs.last_mut().is_some_and(|last| last.extend(&run));
@@ -320,7 +324,7 @@ impl OpenBatch {
             self.runs.push(run);
             self.next_runs.push(NO_RUN);
         }
-        Placed {
+        AppendedRecord {
             offset,
             bytes,
             run: narrow(self.runs.len() - 1),
@@ -347,7 +351,11 @@ impl OpenBatch {
     /// # Panics
     /// If the batch becomes larger than it may.
     #[must_use]
-    pub fn seal(mut self, stamp: &Stamp, witness: Option<&Witness>) -> (SealedBatch, Block) {
+    pub fn seal(
+        mut self,
+        context: &SealContext,
+        witness: Option<&Witness>,
+    ) -> (SealedBatch, Block) {
         let directory_at = self.block.written_bytes() - self.start;
         let mut directory = Vec::with_capacity(self.directory_bytes());
         let directory_checksum = directory::encode(self.sequence, &self.runs, &mut directory);
@@ -358,7 +366,7 @@ impl OpenBatch {
             .unwrap_or_default();
         self.block.append(&witness);
         let unpadded = self.block.written_bytes() - self.start;
-        let length = stamp
+        let length = context
             .length
             .unwrap_or(unpadded.next_multiple_of(WRITE_UNIT_BYTES));
         assert!(
@@ -372,11 +380,11 @@ impl OpenBatch {
         );
         self.block.append_zeros(length - unpadded);
         let header = BatchHeader {
-            log_id: stamp.log_id,
-            recovery_epoch: stamp.recovery_epoch,
+            log_id: context.log_id,
+            recovery_epoch: context.recovery_epoch,
             sequence: self.sequence,
-            segment: stamp.segment,
-            offset: stamp.offset,
+            segment: context.segment,
+            offset: context.offset,
             length: narrow(length),
             directory_offset: narrow(directory_at),
             directory_length: narrow(directory.len()),
@@ -386,43 +394,48 @@ impl OpenBatch {
                 narrow(witness_at)
             },
             witness_length: narrow(witness.len()),
-            durable_sequence: stamp.durable_sequence,
+            durable_sequence: context.durable_sequence,
             directory_checksum,
             witness_checksum: witness
                 .first_chunk()
                 .map_or(0, |bytes| u32::from_le_bytes(*bytes)),
-            previous: stamp.previous,
+            previous: context.previous,
         };
-        let sealed = self.fill(stamp, &header, directory);
+        let sealed = self.fill_headers(context, &header, directory);
         (sealed, self.block)
     }
 
-    fn fill(&mut self, stamp: &Stamp, header: &BatchHeader, directory: Vec<u8>) -> SealedBatch {
-        let mut hole = match self.lead {
-            Lead::Nothing => Vec::new(),
-            Lead::SegmentHeader => SegmentHeader {
-                log_id: stamp.log_id,
-                name: stamp.segment,
-                size_bytes: stamp.segment_bytes,
+    fn fill_headers(
+        &mut self,
+        context: &SealContext,
+        header: &BatchHeader,
+        directory: Vec<u8>,
+    ) -> SealedBatch {
+        let mut hole = match self.prefix {
+            BatchPrefix::Nothing => Vec::new(),
+            BatchPrefix::SegmentHeader => SegmentHeader {
+                log_id: context.log_id,
+                name: context.segment,
+                size_bytes: context.segment_bytes,
                 first_sequence: self.sequence,
-                recovery_epoch: stamp.recovery_epoch,
-                previous: stamp.previous,
+                recovery_epoch: context.recovery_epoch,
+                previous: context.previous,
             }
             .encode(),
         };
         let encoded = header.encode();
         hole.extend_from_slice(&encoded);
-        self.block.fill(&hole);
+        self.block.fill_hole(&hole);
         let end = self.block.written_bytes();
         SealedBatch {
-            write: self.block.slice(self.start - self.lead.bytes()..end),
-            write_offset: u64::from(stamp.offset) - self.lead.bytes() as u64,
+            write: self.block.slice(self.start - self.prefix.bytes()..end),
+            write_offset: u64::from(context.offset) - self.prefix.bytes() as u64,
             bytes: self.block.slice(self.start..end),
             item: WitnessItem {
                 sequence: self.sequence,
-                recovery_epoch: stamp.recovery_epoch,
-                segment: stamp.segment,
-                offset: stamp.offset,
+                recovery_epoch: context.recovery_epoch,
+                segment: context.segment,
+                offset: context.offset,
                 length: header.length,
                 directory_offset: header.directory_offset,
                 hash: HeaderHash::of(&encoded),
@@ -456,8 +469,8 @@ mod tests {
         }
     }
 
-    fn stamp(offset: u32) -> Stamp {
-        Stamp {
+    fn context(offset: u32) -> SealContext {
+        SealContext {
             log_id: 1,
             recovery_epoch: 2,
             segment: SegmentName {
@@ -472,17 +485,17 @@ mod tests {
         }
     }
 
-    fn open(lead: Lead) -> OpenBatch {
-        OpenBatch::new(Block::with_capacity(64 << 10), lead, 7, 32 << 10, 1024)
+    fn open(prefix: BatchPrefix) -> OpenBatch {
+        OpenBatch::new(Block::with_capacity(64 << 10), prefix, 7, 32 << 10, 1024)
     }
 
     #[test]
     fn a_sealed_batch_reads_back_with_its_records_and_runs() {
-        let mut batch = open(Lead::SegmentHeader);
+        let mut batch = open(BatchPrefix::SegmentHeader);
         batch.append(&fields(1, 1), &[b"ab", b"c"]);
         batch.append(&fields(1, 2), &[b"d"]);
         batch.append(&fields(2, 1), &[]);
-        let (sealed, rest) = batch.seal(&stamp(4096), None);
+        let (sealed, rest) = batch.seal(&context(4096), None);
         assert_eq!((sealed.write.len(), sealed.write_offset), (8192, 0));
         assert_eq!(rest.written_bytes(), 8192);
         assert!(SegmentHeader::parse(&sealed.write).is_ok());
@@ -499,10 +512,10 @@ mod tests {
 
     #[test]
     fn a_batch_keeps_room_for_directory_and_witness() {
-        let mut batch = open(Lead::Nothing);
+        let mut batch = open(BatchPrefix::Nothing);
         let payload = [0; 100];
         let mut index = 1;
-        while batch.has_room(record::record_bytes(payload.len())) {
+        while batch.has_space(record::record_bytes(payload.len())) {
             batch.append(&fields(index % 3, u64::from(index)), &[&payload]);
             index += 1;
         }
@@ -523,7 +536,7 @@ mod tests {
             durable_sequence: 6,
             items: vec![item],
         };
-        let (sealed, _) = batch.seal(&stamp(8192), Some(&witness));
+        let (sealed, _) = batch.seal(&context(8192), Some(&witness));
         assert!(sealed.bytes.len() <= 32 << 10);
         let view = BatchView::parse(&sealed.bytes).unwrap();
         assert_eq!(view.witness(), Ok(Some(witness)));
@@ -532,9 +545,9 @@ mod tests {
     #[test]
     fn a_full_directory_closes_the_batch() {
         let block = Block::with_capacity(1 << 20);
-        let mut batch = OpenBatch::new(block, Lead::Nothing, 7, 1 << 20, 0);
+        let mut batch = OpenBatch::new(block, BatchPrefix::Nothing, 7, 1 << 20, 0);
         let mut count = 0;
-        while batch.has_room(record::record_bytes(0)) {
+        while batch.has_space(record::record_bytes(0)) {
             batch.append(&fields(count % 2, u64::from(count)), &[]);
             count += 1;
         }
@@ -543,7 +556,7 @@ mod tests {
 
     #[test]
     fn no_view_of_a_damaged_batch_panics_and_headers_bind_what_they_name() {
-        let mut batch = open(Lead::Nothing);
+        let mut batch = open(BatchPrefix::Nothing);
         for index in 1..20 {
             batch.append(&fields(index % 2, u64::from(index)), &[&[0xA5; 40]]);
         }
@@ -551,7 +564,7 @@ mod tests {
             durable_sequence: 6,
             items: Vec::new(),
         };
-        let (sealed, _) = batch.seal(&stamp(8192), Some(&witness));
+        let (sealed, _) = batch.seal(&context(8192), Some(&witness));
         let good = sealed.bytes.to_vec();
         for at in 0..good.len() {
             let mut bad = good.clone();
@@ -560,7 +573,7 @@ mod tests {
                 assert!(at < BATCH_HEADER_BYTES, "byte {at} is not of the header");
                 continue;
             };
-            let is_whole = view.directory().is_ok() && view.witness().is_ok();
+            let is_intact = view.directory().is_ok() && view.witness().is_ok();
             let (directory, end) = {
                 let header = view.header();
                 (
@@ -569,18 +582,18 @@ mod tests {
                 )
             };
             let is_named = (directory as usize..end as usize).contains(&at);
-            assert_eq!(is_whole, !is_named, "byte {at}");
+            assert_eq!(is_intact, !is_named, "byte {at}");
             let _ = record::records(view.record_bytes()).count();
         }
     }
 
     #[test]
     fn records_are_lent_before_the_batch_is_sealed() {
-        let mut batch = open(Lead::Nothing);
+        let mut batch = open(BatchPrefix::Nothing);
         let placed = batch.append_pieces(&fields(1, 1), &[b"abc"]);
         let lent = batch.lend(placed.offset, placed.bytes);
         let before = lent.to_vec();
-        let _ = batch.seal(&stamp(8192), None);
+        let _ = batch.seal(&context(8192), None);
         assert_eq!(RecordView::parse(&lent).unwrap().payload(), b"abc");
         assert_eq!(lent[..], before);
     }

@@ -113,7 +113,7 @@ impl Block {
 
     /// Creates a block with a copy of `bytes`, for writes outside the hot path.
     #[must_use]
-    pub fn holding(bytes: &[u8]) -> Self {
+    pub fn copy_of(bytes: &[u8]) -> Self {
         let mut block = Self::with_capacity(bytes.len());
         block.append(bytes);
         block
@@ -143,7 +143,7 @@ impl Block {
 
     /// Number of bytes that can still be written.
     #[must_use]
-    pub fn room_bytes(&self) -> usize {
+    pub fn space_bytes(&self) -> usize {
         self.capacity_bytes() - self.written
     }
 
@@ -200,7 +200,7 @@ impl Block {
     ///
     /// # Panics
     /// If there is no room, or there is already a hole.
-    pub fn reserve(&mut self, count: usize) -> usize {
+    pub fn reserve_hole(&mut self, count: usize) -> usize {
         assert!(self.hole.is_none(), "a block has one hole at a time");
         let start = self.grow(count);
         self.hole = Some(start..start + count);
@@ -211,7 +211,7 @@ impl Block {
     ///
     /// # Panics
     /// If there is no hole, or its size differs.
-    pub fn fill(&mut self, bytes: &[u8]) {
+    pub fn fill_hole(&mut self, bytes: &[u8]) {
         let hole = self.hole.take().expect("a hole was reserved");
         assert!(
             hole.len() == bytes.len(),
@@ -245,7 +245,7 @@ impl Block {
 
     /// Lends everything that is written.
     #[must_use]
-    pub fn whole(&self) -> Slice {
+    pub fn as_slice(&self) -> Slice {
         self.slice(self.part.start..self.written)
     }
 
@@ -283,9 +283,9 @@ impl Block {
 
     fn grow(&mut self, count: usize) -> usize {
         assert!(
-            count <= self.room_bytes(),
+            count <= self.space_bytes(),
             "{count} bytes for a room of {}",
-            self.room_bytes()
+            self.space_bytes()
         );
         let start = self.written;
         self.written += count;
@@ -375,7 +375,7 @@ pub struct Pool {
 struct PoolState {
     block_bytes: usize,
     blocks_max: usize,
-    made: Cell<usize>,
+    allocated: Cell<usize>,
     free: RefCell<Vec<Region>>,
 }
 
@@ -392,12 +392,12 @@ impl Pool {
             blocks_max > 0,
             "a pool of {bytes_max} bytes for blocks of {block_bytes}"
         );
-        let (made, free) = (Cell::new(0), RefCell::new(Vec::new()));
+        let (allocated, free) = (Cell::new(0), RefCell::new(Vec::new()));
         Self {
             state: Rc::new(PoolState {
                 block_bytes,
                 blocks_max,
-                made,
+                allocated,
                 free,
             }),
         }
@@ -409,8 +409,8 @@ impl Pool {
         let free = self.state.free.borrow_mut().pop();
         let region = match free {
             Some(region) => region,
-            None if self.state.made.get() < self.state.blocks_max => {
-                self.state.made.set(self.state.made.get() + 1);
+            None if self.state.allocated.get() < self.state.blocks_max => {
+                self.state.allocated.set(self.state.allocated.get() + 1);
                 Region::new(self.state.block_bytes)
             }
             None => return None,
@@ -424,7 +424,7 @@ impl Pool {
     /// Number of blocks that can be taken now.
     #[must_use]
     pub fn available(&self) -> usize {
-        self.state.blocks_max - self.state.made.get() + self.state.free.borrow().len()
+        self.state.blocks_max - self.state.allocated.get() + self.state.free.borrow().len()
     }
 
     /// Size of each block.
@@ -435,13 +435,13 @@ impl Pool {
 
     /// The memory of all its blocks, free or not.
     pub(crate) fn bytes(&self) -> usize {
-        self.state.made.get() * self.state.block_bytes
+        self.state.allocated.get() * self.state.block_bytes
     }
 
     /// Gives the free blocks back to the allocator.
     pub(crate) fn trim(&self) {
         let freed = self.state.free.take().len();
-        self.state.made.set(self.state.made.get() - freed);
+        self.state.allocated.set(self.state.allocated.get() - freed);
     }
 }
 
@@ -466,11 +466,11 @@ mod tests {
         let mut block = pool.try_take().unwrap();
         block.append(b"first");
         let mut rest = block.split_off(4096);
-        assert_eq!((block.room_bytes(), rest.room_bytes()), (4091, 4096));
+        assert_eq!((block.space_bytes(), rest.space_bytes()), (4091, 4096));
         let start = rest.append(b"behind");
         block.append(b" and more");
-        assert_eq!((start, &rest.whole()[..]), (4096, &b"behind"[..]));
-        assert_eq!(&block.whole()[..], b"first and more");
+        assert_eq!((start, &rest.as_slice()[..]), (4096, &b"behind"[..]));
+        assert_eq!(&block.as_slice()[..], b"first and more");
         drop(block);
         assert_eq!(pool.available(), 0);
         drop(rest);
@@ -515,11 +515,11 @@ mod tests {
     #[test]
     fn a_filled_hole_can_be_lent() {
         let mut block = Block::with_capacity(100);
-        block.reserve(3);
+        block.reserve_hole(3);
         block.append(b"behind");
         let behind = block.slice(3..9);
-        block.fill(b"abc");
-        assert_eq!(&block.whole()[..], b"abcbehind");
+        block.fill_hole(b"abc");
+        assert_eq!(&block.as_slice()[..], b"abcbehind");
         assert_eq!(&behind[..], b"behind");
     }
 
@@ -527,15 +527,15 @@ mod tests {
     #[should_panic(expected = "touches the hole")]
     fn a_hole_is_never_lent() {
         let mut block = Block::with_capacity(100);
-        block.reserve(3);
-        let _ = block.whole();
+        block.reserve_hole(3);
+        let _ = block.as_slice();
     }
 
     #[test]
     #[should_panic(expected = "a lent block cannot be changed")]
     fn a_lent_block_is_not_read_into() {
         let mut block = Block::for_reading(10);
-        let _lent = block.whole();
+        let _lent = block.as_slice();
         block.bytes_mut();
     }
 
@@ -545,7 +545,7 @@ mod tests {
         let first = pool.try_take().unwrap();
         let mut second = pool.try_take().unwrap();
         second.append(b"x");
-        let slice = second.whole();
+        let slice = second.as_slice();
         assert!(pool.try_take().is_none());
         drop(second);
         assert_eq!(pool.available(), 0, "a slice keeps its block");
@@ -559,7 +559,7 @@ mod tests {
         let pool = Pool::new(4096, 4096);
         let mut block = pool.try_take().unwrap();
         block.append(b"alive");
-        let slice = block.whole();
+        let slice = block.as_slice();
         drop((pool, block));
         assert_eq!(&slice[..], b"alive");
     }

@@ -11,8 +11,8 @@
 //! Disks may use direct I/O, so all offsets, lengths and buffers of reads and writes are multiples of the write unit.
 
 use crate::limits::{MEMORY_EXHAUSTED_PERCENT, MemoryUse};
+use crate::storage::device::background_io::BackgroundIo;
 use crate::storage::device::block::{Block, Slice};
-use crate::storage::device::budgets::Chore;
 use crate::storage::device::disk_budget::DiskBudget;
 use margay_types::GroupId;
 use std::future::Future;
@@ -49,7 +49,7 @@ pub enum FileAccess {
 pub type ColdTask = Pin<Box<dyn Future<Output = ()>>>;
 
 /// A long computation. It may have to wait until its output is taken.
-pub type Aside = Box<dyn FnOnce() + Send>;
+pub type BlockingJob = Box<dyn FnOnce() + Send>;
 
 /// The operations that storage needs. Handles are cheap to clone, and belong to one shard's thread.
 pub trait Disk: Clone + 'static {
@@ -76,7 +76,7 @@ pub trait Disk: Clone + 'static {
     fn allocate(&self, file: &Self::File, size_bytes: u64) -> impl Future<Output = io::Result<()>>;
 
     /// Gives back the room of a part of a file that is no longer needed.
-    fn punch(
+    fn punch_hole(
         &self,
         file: &Self::File,
         offset_bytes: u64,
@@ -124,7 +124,7 @@ pub trait Disk: Clone + 'static {
     }
 
     /// Lets other threads use the holes in the memory of this shard.
-    fn share_holes(&self) {}
+    fn share_free_pages(&self) {}
 
     /// Changes this shard's part of the memory that the process keeps free. Returns the sum of all shards.
     fn reserve_memory(&self, _before_bytes: u64, bytes: u64) -> u64 {
@@ -143,14 +143,14 @@ pub trait Disk: Clone + 'static {
     }
 
     /// The pause after a piece of a chore: what those limits leave, or else the usual one.
-    fn chore_pause(&self, bytes: usize, usual: Duration) -> Duration {
+    fn background_io_pause(&self, bytes: usize, usual: Duration) -> Duration {
         self.budget()
-            .map_or(usual, |it| it.chore_pause(bytes as u64, usual))
+            .map_or(usual, |it| it.background_io_pause(bytes as u64, usual))
     }
 
     /// Books a pause of a chore in the budget of the node. Returns how much longer it must last, because earlier ones
     /// have not ended. That is zero if no other shard uses this disk.
-    fn book(&self, _chore: Chore, _pause: Duration) -> Duration {
+    fn book(&self, _io_kind: BackgroundIo, _pause: Duration) -> Duration {
         Duration::ZERO
     }
 
@@ -158,15 +158,15 @@ pub trait Disk: Clone + 'static {
     ///
     /// # Errors
     /// As [`Self::pause`].
-    fn pace(&self, chore: Chore, pause: Duration) -> impl Future<Output = io::Result<()>> {
-        self.pause(pause + self.book(chore, pause))
+    fn pace(&self, io_kind: BackgroundIo, pause: Duration) -> impl Future<Output = io::Result<()>> {
+        self.pause(pause + self.book(io_kind, pause))
     }
 
     /// Books a pause, and waits until it begins. With many shards that takes long, so the wait ends within one `pause`
     /// when the caller's work `is_urgent`.
     fn wait_for_turn(
         &self,
-        chore: Chore,
+        io_kind: BackgroundIo,
         pause: Duration,
         is_urgent: impl Fn() -> bool,
     ) -> impl Future<Output = ()> {
@@ -174,7 +174,7 @@ pub trait Disk: Clone + 'static {
             let mut left = if is_urgent() || pause.is_zero() {
                 Duration::ZERO
             } else {
-                self.book(chore, pause)
+                self.book(io_kind, pause)
             };
             while !left.is_zero() && !is_urgent() && self.pause(left.min(pause)).await.is_ok() {
                 left = left.saturating_sub(pause);
@@ -185,20 +185,20 @@ pub trait Disk: Clone + 'static {
     /// Starts a background task. It runs until it ends or the shard stops.
     fn spawn(&self, task: ColdTask);
 
-    /// Does [`Self::aside`] use threads? Without them, a computation must not wait for its reader, because that would
-    /// never end.
+    /// Does [`Self::spawn_blocking`] use threads? Without them, a computation must not wait for its reader, because
+    /// that would never end.
     const HAS_THREADS: bool = false;
 
     /// Runs a long computation on a separate thread, so that the shard can continue. Runs it directly if there are no
     /// threads.
-    fn aside(&self, work: Aside) -> impl Future<Output = io::Result<()>> {
+    fn spawn_blocking(&self, work: BlockingJob) -> impl Future<Output = io::Result<()>> {
         work();
         std::future::ready(Ok(()))
     }
 }
 
 /// How much more of a state may be read into memory right now.
-pub(crate) fn room_for_states(disk: &impl Disk, group: GroupId) -> u64 {
+pub(crate) fn memory_left_for_states(disk: &impl Disk, group: GroupId) -> u64 {
     let usage = disk.memory().filter(|_| group != GroupId::SYSTEM);
     usage.map_or(u64::MAX, |it| it.room_bytes(MEMORY_EXHAUSTED_PERCENT))
 }

@@ -8,13 +8,13 @@
 //! | other reads and writes | two thirds, or all beside idle logs; piece by piece, so a log never waits behind many |
 //! | of those, chores that can wait | half of the bytes and a quarter of the operations; less if the logs need it |
 
-use super::budgets::Timeline;
+use super::background_io::Timeline;
 use crate::limits::{DISK_BUDGET_PERCENT, DISK_BURST_NS, DISK_DEBT_NS_MAX, DISK_OPERATION_BYTES};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// However busy the logs are, chores are slowed only by this factor.
-const SLOWEST_CHORES: u64 = 5;
+const BACKGROUND_SLOWDOWN_MAX: u64 = 5;
 
 /// A replay has the whole disk if no log has written for this long.
 const IDLE_NS: u64 = 20_000_000;
@@ -28,7 +28,7 @@ pub struct DiskBudget {
     operations: Timeline,
     bytes: Timeline,
     cold: Timeline,
-    chores: Timeline,
+    background_io: Timeline,
     /// How far the bytes were booked ahead at the last operation.
     backlog_ns: AtomicU64,
     /// When the logs count as idle, unless one writes again.
@@ -76,8 +76,8 @@ impl DiskBudget {
             .book(self.operations_ns(bytes).saturating_sub(booked_ns), now_ns);
         self.backlog_ns
             .store(self.bytes.book(self.bytes_ns(bytes), now_ns), Relaxed);
-        self.operations.forget_after(now_ns + DISK_DEBT_NS_MAX);
-        self.bytes.forget_after(now_ns + DISK_DEBT_NS_MAX);
+        self.operations.truncate_at(now_ns + DISK_DEBT_NS_MAX);
+        self.bytes.truncate_at(now_ns + DISK_DEBT_NS_MAX);
     }
 
     /// The time until all that is booked is paid for.
@@ -105,7 +105,7 @@ impl DiskBudget {
             let share_ns = if is_idle {
                 self.cost_ns(piece)
             } else {
-                self.hurried_ns(piece)
+                self.urgent_pause_ns(piece)
             };
             let debt_ns = self.debt_ns(now_ns() + DISK_BURST_NS);
             let wait_ns = self
@@ -120,15 +120,16 @@ impl DiskBudget {
     }
 
     /// The pause after a piece of work that must hurry.
-    pub(crate) fn hurried_ns(&self, bytes: u64) -> u64 {
+    pub(crate) fn urgent_pause_ns(&self, bytes: u64) -> u64 {
         self.cost_ns(bytes) * 3 / 2
     }
 
     /// The pause after a piece of a chore. It is shorter than the usual one only if both limits are known.
-    pub(crate) fn chore_pause(&self, bytes: u64, usual: Duration) -> Duration {
+    pub(crate) fn background_io_pause(&self, bytes: u64, usual: Duration) -> Duration {
         let share_ns = (4 * self.operations_ns(bytes)).max(2 * self.bytes_ns(bytes));
-        let yielded_ns = SLOWEST_CHORES * self.backlog_ns.load(Relaxed);
-        let pause = Duration::from_nanos(yielded_ns.clamp(share_ns, SLOWEST_CHORES * share_ns));
+        let yielded_ns = BACKGROUND_SLOWDOWN_MAX * self.backlog_ns.load(Relaxed);
+        let pause =
+            Duration::from_nanos(yielded_ns.clamp(share_ns, BACKGROUND_SLOWDOWN_MAX * share_ns));
         if self.has_both_limits() {
             pause
         } else {
@@ -142,8 +143,8 @@ impl DiskBudget {
     }
 
     /// Books such a pause behind those of all chores and shards. Returns the time until it begins.
-    pub fn book_chore(&self, pause_ns: u64, now_ns: u64) -> u64 {
-        self.chores.book(pause_ns, now_ns)
+    pub fn book_background_io(&self, pause_ns: u64, now_ns: u64) -> u64 {
+        self.background_io.book(pause_ns, now_ns)
     }
 }
 
@@ -200,11 +201,11 @@ mod tests {
     #[test]
     fn chores_yield_to_the_logs_and_do_not_starve() {
         let (budget, usual) = (budget(), Duration::from_secs(1));
-        assert_eq!(budget.chore_pause(1 << 20, usual).as_millis(), 22);
+        assert_eq!(budget.background_io_pause(1 << 20, usual).as_millis(), 22);
         writes(&budget, 8, 2 << 20);
-        assert_eq!(budget.chore_pause(1 << 20, usual).as_millis(), 111);
+        assert_eq!(budget.background_io_pause(1 << 20, usual).as_millis(), 111);
         let partial = DiskBudget::new(Some(1_000), None).unwrap();
-        assert_eq!(partial.chore_pause(1 << 20, usual), usual);
+        assert_eq!(partial.background_io_pause(1 << 20, usual), usual);
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! A disk in memory for unit tests. Cold operations succeed at once. Hot writes wait until the test completes them.
 //! Crashes are tested with the simulator's disk.
 
+use crate::storage::device::background_io::BackgroundIo;
 use crate::storage::device::block::{Block, Slice};
-use crate::storage::device::budgets::Chore;
-use crate::storage::device::disk::{Aside, ColdTask, Disk, OpenMode, WriteToken};
+use crate::storage::device::disk::{BlockingJob, ColdTask, Disk, OpenMode, WriteToken};
 use crate::storage::device::disk_budget::DiskBudget;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -45,7 +45,7 @@ pub(crate) struct TestDisk {
     /// The sum of all pauses.
     pub(crate) paused: Rc<Cell<Duration>>,
     /// A chore that 31 more shards are busy with.
-    pub(crate) shared: Rc<Cell<Option<Chore>>>,
+    pub(crate) shared: Rc<Cell<Option<BackgroundIo>>>,
     /// Number of pauses that were booked for that chore.
     pub(crate) bookings: Rc<Cell<usize>>,
     /// Computations get a thread, and each pause returns to the test that polls.
@@ -71,7 +71,7 @@ impl TestDisk {
         Some(write)
     }
 
-    pub(crate) fn writes_under_way(&self) -> usize {
+    pub(crate) fn writes_in_flight(&self) -> usize {
         self.hot.borrow().len()
     }
 
@@ -163,7 +163,12 @@ impl Disk for TestDisk {
         Ok(())
     }
 
-    async fn punch(&self, file: &TestFile, offset_bytes: u64, size_bytes: u64) -> io::Result<()> {
+    async fn punch_hole(
+        &self,
+        file: &TestFile,
+        offset_bytes: u64,
+        size_bytes: u64,
+    ) -> io::Result<()> {
         let mut bytes = file.0.borrow_mut();
         let start = usize::try_from(offset_bytes).unwrap().min(bytes.len());
         let length = usize::try_from(size_bytes).unwrap();
@@ -238,8 +243,8 @@ impl Disk for TestDisk {
         self.budget.clone()
     }
 
-    fn book(&self, chore: Chore, pause: Duration) -> Duration {
-        let is_shared = self.shared.get() == Some(chore);
+    fn book(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
+        let is_shared = self.shared.get() == Some(io_kind);
         self.bookings.update(|count| count + usize::from(is_shared));
         31 * pause * u32::from(is_shared)
     }
@@ -254,7 +259,7 @@ impl Disk for TestDisk {
         .await
     }
 
-    async fn aside(&self, work: Aside) -> io::Result<()> {
+    async fn spawn_blocking(&self, work: BlockingJob) -> io::Result<()> {
         match self.is_concurrent {
             true => drop(std::thread::spawn(work)),
             false => work(),

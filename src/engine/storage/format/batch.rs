@@ -135,7 +135,7 @@ impl BatchHeader {
     #[must_use]
     pub fn encode(&self) -> [u8; BATCH_HEADER_BYTES] {
         assert!(
-            self.offsets_are_sensible(),
+            self.has_valid_offsets(),
             "a header that would not be read back: {self:?}"
         );
         let mut layout = Layout {
@@ -191,7 +191,7 @@ impl BatchHeader {
             });
         }
         let header = Self::from_layout(layout);
-        if !header.offsets_are_sensible() {
+        if !header.has_valid_offsets() {
             return Err(BatchError::Offsets);
         }
         Ok((header, HeaderHash::of(bytes)))
@@ -220,7 +220,7 @@ impl BatchHeader {
     }
 
     /// Are header, records, directory, witness and end in this order, aligned, and within the size limits?
-    fn offsets_are_sensible(&self) -> bool {
+    fn has_valid_offsets(&self) -> bool {
         let directory_end = u64::from(self.directory_offset) + u64::from(self.directory_length);
         let witness_end = u64::from(self.witness_offset) + u64::from(self.witness_length);
         let witness_fits = match self.witness_length {

@@ -60,7 +60,7 @@ pub enum RunClass {
     /// What is remembered of other members. Without it, an older memory counts, which says less.
     Recollections = 6,
     /// Copies of kept entries. The live set of a checkpoint shows whether one is missed.
-    Copies = 7,
+    Relocated = 7,
 }
 
 impl RunClass {
@@ -94,7 +94,7 @@ impl RunClass {
             | RecordKind::Accepted
             | RecordKind::Recovered => Self::Other,
             RecordKind::Recollections => Self::Recollections,
-            RecordKind::Copy => Self::Copies,
+            RecordKind::Relocated => Self::Relocated,
         }
     }
 
@@ -107,7 +107,7 @@ impl RunClass {
             | Self::Truncation
             | Self::Other
             | Self::Recollections
-            | Self::Copies => false,
+            | Self::Relocated => false,
         }
     }
 
@@ -122,7 +122,7 @@ impl RunClass {
             Self::Truncation => "truncation",
             Self::Other => "other",
             Self::Recollections => "recollections",
-            Self::Copies => "copies",
+            Self::Relocated => "copies",
         }
     }
 
@@ -143,7 +143,7 @@ impl RunClass {
             4 => Self::Truncation,
             5 => Self::Other,
             6 => Self::Recollections,
-            7 => Self::Copies,
+            7 => Self::Relocated,
             _ => return None,
         })
     }

@@ -38,7 +38,7 @@ impl SegmentName {
 
     /// The same file in its next generation.
     #[must_use]
-    pub fn used_anew(self) -> Self {
+    pub fn next_generation(self) -> Self {
         Self {
             generation: self.generation + 1,
             ..self

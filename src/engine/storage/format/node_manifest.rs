@@ -69,7 +69,7 @@ const _: () = assert!(size_of::<HeaderLayout>() == 136);
 
 /// A log of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogEntry {
+pub struct LogListing {
     /// Id of the log, and part of its directory's name. It is never reused on this node.
     pub id: u32,
     /// The placement epoch for which the log was created. Logs of earlier epochs are read-only.
@@ -88,14 +88,14 @@ pub struct NodeManifest {
     /// Number of the node in its cluster; 0 before it joins one.
     pub node: NodeId,
     /// Random; drawn at the start of the process that wrote this manifest.
-    pub process_life: ProcessLife,
+    pub boot_id: ProcessLife,
     /// Counts the changes of the shard count.
     pub placement_epoch: u64,
     /// Number of shards that the groups are distributed over.
     pub shard_count: u16,
     /// The election timeout with which this node starts: no shorter than any that others may still rely on. 0 stands
     /// for the default.
-    pub honoured_election: Ticks,
+    pub sticky_election_timeout: Ticks,
     /// Creations in group 0 up to this index are done. They must never create anything again.
     pub created_up_to: Index,
     /// The stamp of the groups that the entry at this index created. If they have another one now, group 0 has lost
@@ -104,15 +104,15 @@ pub struct NodeManifest {
     /// The number of the history of group 0 that this index belongs to.
     pub created_history: u32,
     /// The greatest ballot of a recovery that this node has promised to obey.
-    pub promised: Ballot,
+    pub promised_ballot: Ballot,
     /// Number of nodes when the cluster was formed; 0 before.
     pub founders: u16,
     /// All logs of the node, by id.
-    pub logs: Vec<LogEntry>,
+    pub logs: Vec<LogListing>,
     /// The genesis of the cluster. Empty if this copy has none, as in format 1 and 2.
     pub genesis: Vec<u8>,
     /// The nodes that were replaced, encoded by the shard. Empty if there are none.
-    pub places: Vec<u8>,
+    pub replacements: Vec<u8>,
 }
 
 /// Byte layout, as drawn above.
@@ -121,16 +121,16 @@ pub struct NodeManifest {
 struct HeaderLayout {
     cluster: [u8; 16],
     incarnation: [u8; 16],
-    process_life: U64,
+    boot_id: U64,
     placement_epoch: U64,
-    honoured_election: U32,
+    sticky_election_timeout: U32,
     node: U16,
     shard_count: U16,
     created_up_to: U64,
     logs: U16,
     founders: U16,
     name_length: U16,
-    places_length: U16,
+    replacements_length: U16,
     name: [u8; limits::CLUSTER_NAME_BYTES_MAX],
 }
 
@@ -147,7 +147,7 @@ struct LogLayout {
 #[derive(Clone, Copy, Default, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct RecoveryLayout {
-    promised: U64,
+    promised_ballot: U64,
     created_history: U32,
 }
 
@@ -166,24 +166,24 @@ impl NodeManifest {
             cluster_name: String::new(),
             incarnation,
             node: NodeId::new(0),
-            process_life: ProcessLife::new(0),
+            boot_id: ProcessLife::new(0),
             placement_epoch: 0,
             shard_count: 0,
-            honoured_election: Ticks::new(0),
+            sticky_election_timeout: Ticks::new(0),
             created_up_to: Index::ZERO,
             created_stamp: Stamp::new(0),
             created_history: 0,
-            promised: Ballot::new(0),
+            promised_ballot: Ballot::new(0),
             founders: 0,
             logs: Vec::new(),
             genesis: Vec::new(),
-            places: Vec::new(),
+            replacements: Vec::new(),
         }
     }
 
     /// The bytes that a copy has left for the places. With up to 128 shards, seven long names fit.
     #[must_use]
-    pub fn places_bytes_max(&self) -> usize {
+    pub fn replacements_bytes_max(&self) -> usize {
         let others = size_of::<HeaderLayout>() + self.logs.len() * LOG_BYTES + STAMP_BYTES;
         FILE_BYTES
             - MANIFEST_HEADER_BYTES
@@ -209,21 +209,24 @@ impl NodeManifest {
         );
         let mut name = [0; limits::CLUSTER_NAME_BYTES_MAX];
         name[..length].copy_from_slice(self.cluster_name.as_bytes());
-        let has_recovery = self.promised != Ballot::default() || self.created_history != 0;
-        let places_length = u16::try_from(self.places.len()).expect("they fit the file");
+        let has_recovery = self.promised_ballot != Ballot::default() || self.created_history != 0;
+        let replacements_length =
+            u16::try_from(self.replacements.len()).expect("they fit the file");
         let header = HeaderLayout {
             cluster: self.cluster.bytes(),
             incarnation: self.incarnation.bytes(),
-            process_life: U64::new(self.process_life.number()),
+            boot_id: U64::new(self.boot_id.number()),
             placement_epoch: U64::new(self.placement_epoch),
-            honoured_election: U32::new(self.honoured_election.number()),
+            sticky_election_timeout: U32::new(self.sticky_election_timeout.number()),
             node: U16::new(self.node.number()),
             shard_count: U16::new(self.shard_count),
             created_up_to: U64::new(self.created_up_to.number()),
             logs: U16::new(u16::try_from(self.logs.len()).expect("at most LOGS_MAX")),
             founders: U16::new(self.founders),
             name_length: U16::new(u16::try_from(length).expect("at most 64")),
-            places_length: U16::new(places_length | if has_recovery { HAS_RECOVERY } else { 0 }),
+            replacements_length: U16::new(
+                replacements_length | if has_recovery { HAS_RECOVERY } else { 0 },
+            ),
             name,
         };
         let mut bytes = header.as_bytes().to_vec();
@@ -235,17 +238,17 @@ impl NodeManifest {
             };
             bytes.extend_from_slice(log.as_bytes());
         }
-        let has_copies = !self.places.is_empty() || !self.genesis.is_empty();
+        let has_copies = !self.replacements.is_empty() || !self.genesis.is_empty();
         if self.created_stamp != Stamp::new(0) || has_copies || has_recovery {
             bytes.extend_from_slice(&self.created_stamp.number().to_le_bytes());
             if has_recovery {
                 let recovery = RecoveryLayout {
-                    promised: U64::new(self.promised.number()),
+                    promised_ballot: U64::new(self.promised_ballot.number()),
                     created_history: U32::new(self.created_history),
                 };
                 bytes.extend_from_slice(recovery.as_bytes());
             }
-            bytes.extend_from_slice(&self.places);
+            bytes.extend_from_slice(&self.replacements);
             bytes.extend_from_slice(&self.genesis);
         }
         bytes
@@ -273,16 +276,17 @@ impl NodeManifest {
                 (u64::from_le_bytes(*stamp), copies)
             }
         };
-        let places_length = header.places_length.get();
-        let (recovery, copies) = match places_length & HAS_RECOVERY {
+        let replacements_length = header.replacements_length.get();
+        let (recovery, copies) = match replacements_length & HAS_RECOVERY {
             0 => (RecoveryLayout::default(), copies),
             _ => RecoveryLayout::read_from_prefix(copies).ok()?,
         };
-        let (places, genesis) = copies.split_at_checked((places_length & !HAS_RECOVERY).into())?;
+        let (replacements, genesis) =
+            copies.split_at_checked((replacements_length & !HAS_RECOVERY).into())?;
         let name = header.name.get(..usize::from(header.name_length.get()))?;
         let logs = logs.chunks_exact(LOG_BYTES).map(|log| {
             let log = LogLayout::ref_from_bytes(log).ok()?;
-            Some(LogEntry {
+            Some(LogListing {
                 id: log.id.get(),
                 placement_epoch: log.placement_epoch.get(),
             })
@@ -294,18 +298,18 @@ impl NodeManifest {
             cluster_name: std::str::from_utf8(name).ok()?.to_owned(),
             incarnation: Incarnation::new(header.incarnation),
             node: NodeId::new(header.node.get()),
-            process_life: ProcessLife::new(header.process_life.get()),
+            boot_id: ProcessLife::new(header.boot_id.get()),
             placement_epoch: header.placement_epoch.get(),
             shard_count: header.shard_count.get(),
-            honoured_election: Ticks::new(header.honoured_election.get()),
+            sticky_election_timeout: Ticks::new(header.sticky_election_timeout.get()),
             created_up_to: Index::new(header.created_up_to.get()),
             created_stamp: Stamp::new(created_stamp),
             created_history: recovery.created_history.get(),
-            promised: Ballot::new(recovery.promised.get()),
+            promised_ballot: Ballot::new(recovery.promised_ballot.get()),
             founders: header.founders.get(),
             logs,
             genesis: genesis.to_vec(),
-            places: places.to_vec(),
+            replacements: replacements.to_vec(),
         })
     }
 }
@@ -320,21 +324,21 @@ mod tests {
             cluster_name: "prod".to_owned(),
             incarnation: Incarnation::new([0x1C; 16]),
             node: NodeId::new(2),
-            process_life: ProcessLife::new(3),
+            boot_id: ProcessLife::new(3),
             placement_epoch: 4,
             shard_count: 5,
-            honoured_election: Ticks::new(30),
+            sticky_election_timeout: Ticks::new(30),
             created_up_to: Index::new(6),
             created_stamp: Stamp::new(0),
             created_history: 0,
-            promised: Ballot::new(0),
+            promised_ballot: Ballot::new(0),
             founders: 9,
-            logs: vec![LogEntry {
+            logs: vec![LogListing {
                 id: 7,
                 placement_epoch: 8,
             }],
             genesis: Vec::new(),
-            places: Vec::new(),
+            replacements: Vec::new(),
         }
     }
 
@@ -342,8 +346,8 @@ mod tests {
     fn a_promise_and_a_history_are_read_beside_the_copies() {
         let manifest = NodeManifest {
             created_history: 1 << 31,
-            promised: Ballot::new(77),
-            places: vec![1, 2],
+            promised_ballot: Ballot::new(77),
+            replacements: vec![1, 2],
             genesis: vec![3],
             ..manifest()
         };
@@ -375,7 +379,7 @@ mod tests {
         let plain_length = plain.encode().len();
         let whole = NodeManifest {
             genesis: b"genesis".to_vec(),
-            places: b"places".to_vec(),
+            replacements: b"places".to_vec(),
             ..manifest()
         };
         assert_eq!(NodeManifest::parse(&whole.encode()), Ok(whole));

@@ -37,7 +37,7 @@ fn replica(number: U16) -> Option<ReplicaNumber> {
 
 /// A new replica. This is checkpoint 0 of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Created {
+pub struct CreatedRecord {
     /// The data directory in which the replica was created.
     pub incarnation: Incarnation,
     /// Number of the replica in its group.
@@ -60,7 +60,7 @@ struct CreatedLayout {
     incarnation: [u8; 16],
 }
 
-impl Created {
+impl CreatedRecord {
     /// Encodes the payload. The recovery number goes into the header's term.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -143,7 +143,7 @@ pub fn parse_hard_state(record: &RecordView<'_>) -> Option<HardState> {
 ///  54 copied to u16
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Head {
+pub struct HeadRecord {
     /// The data directory of the replica.
     pub incarnation: Incarnation,
     /// Number of the replica in its group.
@@ -182,7 +182,7 @@ struct HeadLayout {
 pub const HEAD_BYTES: usize = 56;
 const _: () = assert!(size_of::<HeadLayout>() == HEAD_BYTES);
 
-impl Head {
+impl HeadRecord {
     /// Encodes the payload. The hard state's term and the last index go into the header.
     #[must_use]
     pub fn encode(&self) -> [u8; HEAD_BYTES] {
@@ -231,7 +231,7 @@ impl Head {
 
 /// A released part of an entry, and the entry that released it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Mark {
+pub struct ReleaseMark {
     /// Index of the entry with the part.
     pub index: Index,
     /// Number of the part in its entry.
@@ -252,7 +252,7 @@ struct MarkLayout {
 
 /// Encodes the payload of a record of marks.
 #[must_use]
-pub fn encode_marks(marks: &[Mark]) -> Vec<u8> {
+pub fn encode_marks(marks: &[ReleaseMark]) -> Vec<u8> {
     let layouts = marks.iter().map(|mark| MarkLayout {
         index: U64::new(mark.index.number()),
         released_by: U64::new(mark.released_by.number()),
@@ -266,11 +266,11 @@ pub fn encode_marks(marks: &[Mark]) -> Vec<u8> {
 
 /// Decodes the marks in a record. `None` if it has another kind or impossible values.
 #[must_use]
-pub fn parse_marks(record: &RecordView<'_>) -> Option<Vec<Mark>> {
+pub fn parse_marks(record: &RecordView<'_>) -> Option<Vec<ReleaseMark>> {
     let layouts = <[MarkLayout]>::ref_from_bytes(record.payload()).ok()?;
     let own = record.kind() == RecordKind::Marks;
     own.then(|| {
-        let marks = layouts.iter().map(|layout| Mark {
+        let marks = layouts.iter().map(|layout| ReleaseMark {
             index: Index::new(layout.index.get()),
             part: layout.part.get(),
             released_by: Index::new(layout.released_by.get()),
@@ -328,7 +328,7 @@ impl ChunkHeader {
 
 /// What happens to the entries after a stream's checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tail {
+pub enum TailAction {
     /// They stay, because they belong to the log that the stream came from.
     Keep,
     /// They are removed.
@@ -360,7 +360,7 @@ pub struct CheckpointPointer {
     /// The replica that the checkpoint belongs to.
     pub replica: ReplicaNumber,
     /// What happens to the entries after the checkpoint.
-    pub tail: Tail,
+    pub tail: TailAction,
     /// 128-bit hash of the stream.
     pub stream_hash: [u8; 16],
     /// Hash of the live entries. It does not depend on their order.
@@ -403,8 +403,8 @@ impl CheckpointPointer {
             chunks: U32::new(self.chunks),
             replica: U16::new(self.replica.number()),
             tail: match self.tail {
-                Tail::Keep => 0,
-                Tail::Cut => 1,
+                TailAction::Keep => 0,
+                TailAction::Cut => 1,
             },
             zero: 0,
             stream_hash: self.stream_hash,
@@ -425,8 +425,8 @@ impl CheckpointPointer {
             return None;
         }
         let tail = match layout.tail {
-            0 => Tail::Keep,
-            1 => Tail::Cut,
+            0 => TailAction::Keep,
+            1 => TailAction::Cut,
             _ => return None,
         };
         Some(Self {
@@ -450,13 +450,13 @@ impl CheckpointPointer {
 
 /// The start of a process life. It is in the first batch that the process makes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Restart {
+pub struct RestartRecord {
     /// The last batch of earlier lives that still counts; 0 if there is none.
     pub last_kept: u64,
     /// Hash of the header of that batch.
     pub last_hash: HeaderHash,
     /// Random; drawn at the start of the process.
-    pub process_life: ProcessLife,
+    pub boot_id: ProcessLife,
     /// Recovery epoch of all batches of this life.
     pub recovery_epoch: u64,
 }
@@ -466,17 +466,17 @@ pub struct Restart {
 #[repr(C)]
 struct RestartLayout {
     last_hash: [u8; 16],
-    process_life: U64,
+    boot_id: U64,
     recovery_epoch: U64,
 }
 
-impl Restart {
+impl RestartRecord {
     /// Encodes the payload. The sequence of the last kept batch goes into the header.
     #[must_use]
     pub fn encode(&self) -> [u8; 32] {
         let layout = RestartLayout {
             last_hash: self.last_hash.0,
-            process_life: U64::new(self.process_life.number()),
+            boot_id: U64::new(self.boot_id.number()),
             recovery_epoch: U64::new(self.recovery_epoch),
         };
         zerocopy::transmute!(layout)
@@ -490,7 +490,7 @@ impl Restart {
         own.then(|| Self {
             last_kept: record.index().number(),
             last_hash: HeaderHash(layout.last_hash),
-            process_life: ProcessLife::new(layout.process_life.get()),
+            boot_id: ProcessLife::new(layout.boot_id.get()),
             recovery_epoch: layout.recovery_epoch.get(),
         })
     }
@@ -529,15 +529,15 @@ mod tests {
             stream_bytes: 7,
             chunks: 8,
             replica: ReplicaNumber::new(9),
-            tail: Tail::Cut,
+            tail: TailAction::Cut,
             stream_hash: [0xAA; 16],
             live_hash: [0xBB; 16],
             effect_chain: [0xCC; 16],
         }
     }
 
-    fn head() -> Head {
-        Head {
+    fn head() -> HeadRecord {
+        HeadRecord {
             incarnation: Incarnation::new([0xDD; 16]),
             replica: ReplicaNumber::new(2),
             recovery_number: 1,
@@ -586,7 +586,7 @@ mod tests {
             ..hard_state
         };
         assert_eq!(encode_hard_state(&fenced), [2, 0, 1, 0, 0, 0, 0, 0]);
-        let mark = Mark {
+        let mark = ReleaseMark {
             index: Index::new(1),
             part: 2,
             released_by: Index::new(3),
@@ -603,10 +603,10 @@ mod tests {
             chunk.encode(),
             [1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]
         );
-        let restart = Restart {
+        let restart = RestartRecord {
             last_kept: 1,
             last_hash: HeaderHash([0xEE; 16]),
-            process_life: ProcessLife::new(2),
+            boot_id: ProcessLife::new(2),
             recovery_epoch: 3,
         };
         let mut golden = vec![0xEE; 16];
@@ -614,7 +614,7 @@ mod tests {
         assert_eq!(restart.encode()[..], golden);
         let bytes = record(RecordKind::Restart, 0, 1, &golden);
         assert_eq!(
-            Restart::parse(&RecordView::parse(&bytes).unwrap()),
+            RestartRecord::parse(&RecordView::parse(&bytes).unwrap()),
             Some(restart)
         );
     }
@@ -624,13 +624,13 @@ mod tests {
         let bytes = record(RecordKind::CheckpointPointer, 3, 4, &pointer().encode());
         let view = RecordView::parse(&bytes).unwrap();
         assert_eq!(CheckpointPointer::parse(&view), Some(pointer()));
-        assert_eq!(Head::parse(&view), None, "of another kind");
+        assert_eq!(HeadRecord::parse(&view), None, "of another kind");
         let bytes = record(RecordKind::Head, 3, 5, &head().encode());
         assert_eq!(
-            Head::parse(&RecordView::parse(&bytes).unwrap()),
+            HeadRecord::parse(&RecordView::parse(&bytes).unwrap()),
             Some(head())
         );
-        let marks = [Mark {
+        let marks = [ReleaseMark {
             index: Index::new(1),
             part: 2,
             released_by: Index::new(3),
@@ -644,7 +644,7 @@ mod tests {
 
     #[test]
     fn a_birth_reads_back_and_its_cuts_are_refused() {
-        let created = Created {
+        let created = CreatedRecord {
             incarnation: Incarnation::new([1; 16]),
             replica: ReplicaNumber::new(2),
             recovery_number: 0,
@@ -654,13 +654,13 @@ mod tests {
         let payload = created.encode();
         let bytes = record(RecordKind::Created, 0, 0, &payload);
         assert_eq!(
-            Created::parse(&RecordView::parse(&bytes).unwrap()),
+            CreatedRecord::parse(&RecordView::parse(&bytes).unwrap()),
             Some(created)
         );
         for length in 0..29 {
             let bytes = record(RecordKind::Created, 0, 0, &payload[..length]);
             assert_eq!(
-                Created::parse(&RecordView::parse(&bytes).unwrap()),
+                CreatedRecord::parse(&RecordView::parse(&bytes).unwrap()),
                 None,
                 "{length}"
             );

@@ -36,7 +36,7 @@ pub const RECORD_PAYLOAD_BYTES_MAX: usize = (1 << 24) - 1;
 const CHECKSUM_BYTES: usize = 4;
 
 /// Offset of the part count in a command's payload: session u64, sequence u64, distance u16, *parts u16*.
-const PARTS_AT: usize = 18;
+const PART_COUNT_OFFSET: usize = 18;
 
 const _: () = assert!(size_of::<Header>() == RECORD_HEADER_BYTES);
 const _: () = assert!(
@@ -189,7 +189,7 @@ impl<'a> RecordView<'a> {
     /// # Errors
     /// As for [`Self::parse`]. Debug builds also panic if the checksum is wrong.
     #[inline(always)]
-    fn parse_checked(bytes: &'a [u8]) -> Result<Self, RecordError> {
+    fn parse_trusted(bytes: &'a [u8]) -> Result<Self, RecordError> {
         Self::read(bytes, |header, framed| {
             debug_assert_eq!(
                 Self::verify(header, framed),
@@ -360,7 +360,7 @@ impl<'a> RecordView<'a> {
         }
         let parts = self
             .payload
-            .get(PARTS_AT..)
+            .get(PART_COUNT_OFFSET..)
             .and_then(|behind| behind.first_chunk());
         parts.map_or(0, |bytes| u16::from_le_bytes(*bytes))
     }
@@ -376,13 +376,13 @@ pub fn records(bytes: &[u8]) -> Records<'_> {
 /// arrived from a peer or from the disk, or was created here.
 ///
 /// If the memory holds anything else, which is a bug.
-pub fn lent_records(bytes: &[u8]) -> impl Iterator<Item = RecordView<'_>> {
+pub fn trusted_records(bytes: &[u8]) -> impl Iterator<Item = RecordView<'_>> {
     let mut left = bytes;
     std::iter::from_fn(move || {
         if left.is_empty() {
             return None;
         }
-        let record = RecordView::parse_checked(left);
+        let record = RecordView::parse_trusted(left);
         let record = record.expect("the log lends whole records");
         left = left.get(record.bytes.len()..).unwrap_or_default();
         Some(record)

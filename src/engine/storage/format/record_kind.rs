@@ -26,7 +26,7 @@ pub enum RecordKind {
     /// The replica is removed for good.
     GroupRemoved,
     /// Whole entries that a machine keeps, written again.
-    Copy,
+    Relocated,
     /// Which batches became durable recently; see [`super::witness`].
     Witness,
     /// The first record of a process life.
@@ -54,7 +54,7 @@ impl RecordKind {
             Self::CheckpointPointer => 0x26,
             Self::Adopt => 0x27,
             Self::GroupRemoved => 0x28,
-            Self::Copy => 0x29,
+            Self::Relocated => 0x29,
             Self::Witness => 0x2A,
             Self::Restart => 0x2B,
             Self::Recollections => 0x2C,
@@ -77,7 +77,7 @@ impl RecordKind {
             Self::CheckpointPointer => "checkpoint_pointer",
             Self::Adopt => "adopt",
             Self::GroupRemoved => "group_removed",
-            Self::Copy => "copy",
+            Self::Relocated => "copy",
             Self::Witness => "witness",
             Self::Restart => "restart",
             Self::Recollections => "recollections",
@@ -99,7 +99,7 @@ impl RecordKind {
             0x26 => Self::CheckpointPointer,
             0x27 => Self::Adopt,
             0x28 => Self::GroupRemoved,
-            0x29 => Self::Copy,
+            0x29 => Self::Relocated,
             0x2A => Self::Witness,
             0x2B => Self::Restart,
             0x2C => Self::Recollections,

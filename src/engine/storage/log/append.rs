@@ -4,18 +4,18 @@
 //! The index grows by one item per group and batch. Each batch remembers, for every group, the latest write that ends
 //! in it.
 
-use crate::storage::batches::open_batch::{NO_RUN, Placed};
-use crate::storage::contents::{GroupContents, RecordPlace, ReplicaIdentity, StoredCheckpoint};
+use crate::storage::batches::open_batch::{AppendedRecord, NO_RUN};
+use crate::storage::contents::{GroupContents, RecordAddress, ReplicaIdentity, StoredCheckpoint};
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::payload;
-use crate::storage::format::payload::{Created, Mark};
+use crate::storage::format::payload::{CreatedRecord, ReleaseMark};
 use crate::storage::format::record;
 use crate::storage::format::record::{RecordFields, RecordKind};
 use crate::storage::log::Log;
 use crate::storage::memory::index::{IndexItem, TailIndex};
-use crate::storage::memory::kept_places::{EntryId, KeptPlaces};
-use crate::storage::memory::ledger::Use;
+use crate::storage::memory::kept_addresses::{EntryId, KeptAddresses};
+use crate::storage::memory::ledger::UseKind;
 use crate::storage::options::{Sequence, Waiter};
 use margay_raft::{EntryKind, HardState, Position, WriteId};
 use margay_types::mutant::{self, Mutant};
@@ -57,10 +57,10 @@ impl<D: Disk> Log<D> {
             time: entry.log_time.number(),
         };
         let payload: usize = entry.payload.iter().map(|piece| piece.len()).sum();
-        let placed = self
+        let appended = self
             .open_for(record::record_bytes(payload))?
             .append_pieces(&fields, entry.payload);
-        Ok(self.on_entry(&fields, placed, write))
+        Ok(self.on_entry(&fields, appended, write))
     }
 
     /// Appends the group's term and vote.
@@ -81,10 +81,10 @@ impl<D: Disk> Log<D> {
             state.hard_state.term
         );
         state.hard_state = hard_state;
-        let own = OwnRecord::new(RecordKind::HardState, group).at(hard_state.term, Index::ZERO);
+        let meta = MetaRecord::new(RecordKind::HardState, group).at(hard_state.term, Index::ZERO);
         let payload = payload::encode_hard_state(&hard_state);
-        let place = self.append_own(own, &[&payload], Waiter::Core(write))?;
-        Ok(Sequence(place.sequence))
+        let address = self.append_meta(meta, &[&payload], Waiter::Core(write))?;
+        Ok(Sequence(address.sequence))
     }
 
     /// Appends what a replica remembers of the other members. It replaces what was written before, and is repeated in
@@ -97,11 +97,11 @@ impl<D: Disk> Log<D> {
         group: GroupId,
         recollections: Vec<u8>,
     ) -> Result<Sequence, StorageError> {
-        let own = OwnRecord::new(RecordKind::Recollections, group);
-        let place = self.append_own(own, &[&recollections], Waiter::Nobody)?;
+        let meta = MetaRecord::new(RecordKind::Recollections, group);
+        let address = self.append_meta(meta, &[&recollections], Waiter::Nobody)?;
         self.recollection_bytes_max = self.recollection_bytes_max.max(recollections.len());
         self.groups.expect_mut(group).recollections = recollections;
-        Ok(Sequence(place.sequence))
+        Ok(Sequence(address.sequence))
     }
 
     /// Appends a record that removes the group's entries from index `from` on.
@@ -121,12 +121,12 @@ impl<D: Disk> Log<D> {
             "a truncation from {from} of group {group}, which ends at {:?}, with a checkpoint at {checkpoint}",
             state.last
         );
-        let own = OwnRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
-        let place = self.append_own(own, &[], Waiter::Core(write))?;
-        self.keep_dead();
-        let gone = self.groups.expect_mut(group).truncate(from);
-        self.retire_entries(place.sequence, gone);
-        Ok(Sequence(place.sequence))
+        let meta = MetaRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
+        let address = self.append_meta(meta, &[], Waiter::Core(write))?;
+        self.note_cancellation();
+        let removed = self.groups.expect_mut(group).truncate(from);
+        self.retire_entries(address.sequence, removed);
+        Ok(Sequence(address.sequence))
     }
 
     /// Appends a record of the parts of entries that were released.
@@ -136,18 +136,18 @@ impl<D: Disk> Log<D> {
     pub fn write_marks(
         &mut self,
         group: GroupId,
-        marks: &[Mark],
+        marks: &[ReleaseMark],
     ) -> Result<Sequence, StorageError> {
         let newest = marks
             .iter()
             .map(|mark| mark.released_by)
             .max()
             .unwrap_or(Index::ZERO);
-        let own = OwnRecord::new(RecordKind::Marks, group).at(Term::ZERO, newest);
+        let meta = MetaRecord::new(RecordKind::Marks, group).at(Term::ZERO, newest);
         let payload = payload::encode_marks(marks);
-        let place = self.append_own(own, &[&payload], Waiter::Nobody)?;
-        self.keep_dead();
-        Ok(Sequence(place.sequence))
+        let address = self.append_meta(meta, &[&payload], Waiter::Nobody)?;
+        self.note_cancellation();
+        Ok(Sequence(address.sequence))
     }
 
     /// Creates a replica. It may send its first message once the returned batch is durable.
@@ -160,7 +160,7 @@ impl<D: Disk> Log<D> {
     pub fn create_group(
         &mut self,
         group: GroupId,
-        created: &Created,
+        created: &CreatedRecord,
     ) -> Result<Sequence, StorageError> {
         assert!(group < GroupId::LOG, "group {group} is the log itself");
         assert!(
@@ -168,9 +168,9 @@ impl<D: Disk> Log<D> {
             "{} groups are here",
             self.groups.len()
         );
-        let own = OwnRecord::new(RecordKind::Created, group)
+        let meta = MetaRecord::new(RecordKind::Created, group)
             .at(Term::new(created.recovery_number), Index::ZERO);
-        let place = self.append_own(own, &[&created.encode()], Waiter::Nobody)?;
+        let address = self.append_meta(meta, &[&created.encode()], Waiter::Nobody)?;
         let identity = ReplicaIdentity {
             incarnation: created.incarnation,
             replica: created.replica,
@@ -186,14 +186,14 @@ impl<D: Disk> Log<D> {
             configurations: vec![Index::ZERO],
             checkpoint: StoredCheckpoint {
                 pointer: None,
-                place,
+                address,
                 chunks: Vec::new(),
             },
             tail: TailIndex::default(),
-            kept: KeptPlaces::default(),
+            kept: KeptAddresses::default(),
         });
-        self.note_group_count();
-        Ok(Sequence(place.sequence))
+        self.update_reservations();
+        Ok(Sequence(address.sequence))
     }
 
     /// Creates a replica in the place of an earlier one of the same group, which may be damaged. One batch has both the
@@ -207,10 +207,10 @@ impl<D: Disk> Log<D> {
     pub fn replace_group(
         &mut self,
         group: GroupId,
-        created: &Created,
+        created: &CreatedRecord,
     ) -> Result<Sequence, StorageError> {
-        let birth = record::record_bytes(created.encode().len());
-        self.open_for_two(record::record_bytes(0), birth)?;
+        let created_bytes = record::record_bytes(created.encode().len());
+        self.open_for_two(record::record_bytes(0), created_bytes)?;
         let removed = self.remove_group(group)?;
         let created = self.create_group(group, created)?;
         assert!(
@@ -225,9 +225,9 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// As for [`Self::append_entry`].
     pub fn recover_group(&mut self, group: GroupId, number: u32) -> Result<(), StorageError> {
-        let own = OwnRecord::new(RecordKind::Recovered, group).at(Term::new(number), Index::ZERO);
-        self.append_own(own, &[], Waiter::Nobody)?;
-        self.keep_dead();
+        let meta = MetaRecord::new(RecordKind::Recovered, group).at(Term::new(number), Index::ZERO);
+        self.append_meta(meta, &[], Waiter::Nobody)?;
+        self.note_cancellation();
         self.groups.expect_mut(group).on_recovered(number);
         Ok(())
     }
@@ -237,55 +237,55 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// As for [`Self::append_entry`].
     pub fn remove_group(&mut self, group: GroupId) -> Result<Sequence, StorageError> {
-        let own = OwnRecord::new(RecordKind::GroupRemoved, group);
-        let place = self.append_own(own, &[], Waiter::Nobody)?;
-        self.keep_dead();
+        let meta = MetaRecord::new(RecordKind::GroupRemoved, group);
+        let address = self.append_meta(meta, &[], Waiter::Nobody)?;
+        self.note_cancellation();
         self.ledger.forget_pointers(group);
-        self.kept.remove(group, place.sequence, &mut self.ledger);
-        if let Some(mut gone) = self.groups.remove(group) {
-            self.checkpoint_bytes -= gone.bytes_of_checkpoints();
-            let checkpoints = gone.checkpoint_segments();
+        self.kept.remove(group, address.sequence, &mut self.ledger);
+        if let Some(mut removed) = self.groups.remove(group) {
+            self.checkpoint_bytes -= removed.bytes_of_checkpoints();
+            let checkpoints = removed.checkpoint_segments();
             self.ledger
-                .retire(place.sequence, Use::Checkpoint, checkpoints);
-            let entries = gone.tail.truncate(Index::ZERO);
-            self.retire_entries(place.sequence, entries);
-            self.note_group_count();
+                .retire(address.sequence, UseKind::Checkpoint, checkpoints);
+            let entries = removed.tail.truncate(Index::ZERO);
+            self.retire_entries(address.sequence, entries);
+            self.update_reservations();
         }
-        Ok(Sequence(place.sequence))
+        Ok(Sequence(address.sequence))
     }
 
     /// Notes that the newest record cancels records in older segments. Its segment must then outlive those: without
     /// this record, recovery would bring the cancelled ones back.
-    pub(super) fn keep_dead(&mut self) {
+    pub(super) fn note_cancellation(&mut self) {
         let segment = self.segments.back_mut().expect("a log writes to a segment");
-        segment.live.keeps_dead = true;
+        segment.live.has_cancellations = true;
     }
 
     /// Appends a record that is not an entry, and returns its place.
-    pub(super) fn append_own(
+    pub(super) fn append_meta(
         &mut self,
-        own: OwnRecord,
+        meta: MetaRecord,
         pieces: &[&[u8]],
         waiter: Waiter,
-    ) -> Result<RecordPlace, StorageError> {
+    ) -> Result<RecordAddress, StorageError> {
         let payload: usize = pieces.iter().map(|piece| piece.len()).sum();
         let batch = self.open_for(record::record_bytes(payload))?;
-        let fields = own.fields(batch.sequence());
-        let placed = batch.append_pieces(&fields, pieces);
+        let fields = meta.fields(batch.sequence());
+        let appended = batch.append_pieces(&fields, pieces);
         match waiter {
-            Waiter::Core(write) => self.note(own.group, write),
+            Waiter::Core(write) => self.note_write(meta.group, write),
             Waiter::Nobody => {}
         }
-        Ok(self.place_of(placed))
+        Ok(self.address_of(appended))
     }
 
     /// The place in the segment that a record of the open batch will have.
-    fn place_of(&self, placed: Placed) -> RecordPlace {
+    fn address_of(&self, appended: AppendedRecord) -> RecordAddress {
         let open = self.open.as_ref().expect("a record was just placed in it");
-        RecordPlace {
+        RecordAddress {
             segment: open.segment.number,
-            offset: open.offset + placed.offset,
-            length: placed.bytes,
+            offset: open.offset + appended.offset,
+            length: appended.bytes,
             sequence: open.batch.sequence(),
         }
     }
@@ -294,10 +294,10 @@ impl<D: Disk> Log<D> {
     pub(super) fn on_entry(
         &mut self,
         fields: &RecordFields,
-        placed: Placed,
+        appended: AppendedRecord,
         write: WriteId,
     ) -> Sequence {
-        let place = self.place_of(placed);
+        let address = self.address_of(appended);
         let group = self.groups.expect_mut(fields.group);
         assert!(
             fields.index == group.last.index.next() && fields.term >= group.last.term,
@@ -311,54 +311,58 @@ impl<D: Disk> Log<D> {
             term: fields.term,
             index: fields.index,
         };
-        let last_run = std::mem::replace(&mut group.last_run, placed.run);
+        let last_run = std::mem::replace(&mut group.last_run, appended.run);
         let grows = |item: &IndexItem| {
-            last_run != NO_RUN && item.sequence == place.sequence && item.term == fields.term
+            last_run != NO_RUN && item.sequence == address.sequence && item.term == fields.term
         };
         if group.tail.newest().is_some_and(|item| grows(&item)) {
-            group.tail.grow(fields.index, place.offset + place.length);
-            if last_run != placed.run {
+            group
+                .tail
+                .grow(fields.index, address.offset + address.length);
+            if last_run != appended.run {
                 let open = self.open.as_mut().expect("the entry is in it");
-                open.batch.link_runs(last_run, placed.run);
+                open.batch.link_runs(last_run, appended.run);
             }
         } else {
             let is_first = group.tail.push(&IndexItem {
                 first: fields.index,
                 last: fields.index,
                 term: fields.term,
-                sequence: place.sequence,
-                segment: place.segment,
-                offset: place.offset,
-                length: place.length,
-                first_run: placed.run,
+                sequence: address.sequence,
+                segment: address.segment,
+                offset: address.offset,
+                length: address.length,
+                first_run: appended.run,
             });
             self.index_items += 1;
             if is_first {
-                self.ledger.add(Use::Entries, [place.segment]);
+                self.ledger.add(UseKind::Entries, [address.segment]);
             }
         }
         if fields.kind != RecordKind::Entry(EntryKind::CommandPlain) {
-            self.on_other_entry(fields, place);
+            self.on_other_entry(fields, address);
         }
-        self.note(fields.group, write);
-        Sequence(place.sequence)
+        self.note_write(fields.group, write);
+        Sequence(address.sequence)
     }
 
     /// Notes the entries that stay when a checkpoint replaces their neighbours.
     #[cold]
     #[inline(never)]
-    fn on_other_entry(&mut self, fields: &RecordFields, place: RecordPlace) {
+    fn on_other_entry(&mut self, fields: &RecordFields, address: RecordAddress) {
         if fields.kind == RecordKind::Entry(EntryKind::Configuration) {
             let group = self.groups.expect_mut(fields.group);
             group.configurations.push(fields.index);
-            self.keep_dead();
+            self.note_cancellation();
         } else if fields.kind == RecordKind::Entry(EntryKind::CommandKeeping) {
             let open = self.open.as_ref().expect("the entry is in it");
-            let bytes = open.batch.lend(place.offset - open.offset, place.length);
-            let record = record::lent_records(&bytes)
+            let bytes = open
+                .batch
+                .lend(address.offset - open.offset, address.length);
+            let record = record::trusted_records(&bytes)
                 .next()
                 .expect("it was just placed");
-            self.on_keeping(fields.group, EntryId::of(&record), place);
+            self.on_keeping_entry(fields.group, EntryId::of(&record), address);
         }
     }
 
@@ -369,10 +373,10 @@ impl<D: Disk> Log<D> {
     /// records of one write. Removing the write there changes the places of other groups' writes. That does no harm:
     /// at most one write continues from a batch, so those places are not used again.
     #[inline(always)]
-    fn note(&mut self, id: GroupId, write: WriteId) {
+    fn note_write(&mut self, id: GroupId, write: WriteId) {
         let open = self.open.as_mut().expect("the write is in it");
         let group = self.groups.expect_mut(id);
-        let (sequence, at) = (group.noted_in, group.noted_at as usize);
+        let (sequence, at) = (group.write_sequence, group.write_slot as usize);
         if sequence == open.batch.sequence() {
             let noted = open.waiting.get_mut(at).expect("noted in this batch");
             assert!(
@@ -382,8 +386,8 @@ impl<D: Disk> Log<D> {
             );
             noted.1 = write;
         } else {
-            group.noted_in = open.batch.sequence();
-            group.noted_at = u32::try_from(open.waiting.len()).expect("a batch has few groups");
+            group.write_sequence = open.batch.sequence();
+            group.write_slot = u32::try_from(open.waiting.len()).expect("a batch has few groups");
             open.waiting.push((id, write));
             if mutant::is(Mutant::SpanningWriteEarly) {
                 return;
@@ -401,14 +405,14 @@ impl<D: Disk> Log<D> {
 
 /// Header of a record that is not an entry, without its origin. The open batch adds that.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct OwnRecord {
+pub(super) struct MetaRecord {
     kind: RecordKind,
     group: GroupId,
     term: Term,
     index: Index,
 }
 
-impl OwnRecord {
+impl MetaRecord {
     pub(super) fn new(kind: RecordKind, group: GroupId) -> Self {
         Self {
             kind,

@@ -14,12 +14,12 @@ use crate::storage::batches::open_batch::NO_RUN;
 use crate::storage::contents::StoredCheckpoint;
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
-use crate::storage::format::payload::{CheckpointPointer, ChunkHeader, Tail};
+use crate::storage::format::payload::{CheckpointPointer, ChunkHeader, TailAction};
 use crate::storage::format::record::RecordKind;
 use crate::storage::log::Log;
-use crate::storage::log::append::OwnRecord;
+use crate::storage::log::append::MetaRecord;
 use crate::storage::memory::group_log::NextCheckpoint;
-use crate::storage::memory::ledger::Use;
+use crate::storage::memory::ledger::UseKind;
 use crate::storage::options::{Sequence, Waiter};
 use margay_raft::WriteId;
 use margay_types::mutant::{self, Mutant};
@@ -30,7 +30,7 @@ impl<D: Disk> Log<D> {
     /// one.
     ///
     /// # Errors
-    /// If the log has failed, or there is no room. Call [`Log::make_room_for_upkeep`] first.
+    /// If the log has failed, or there is no room. Call [`Log::make_space_using_reserve`] first.
     ///
     /// # Panics
     /// If this is not the next chunk, or it is larger than a chunk may be.
@@ -51,12 +51,12 @@ impl<D: Disk> Log<D> {
             at >= newest || header.stream_epoch > 0,
             "a chunk for the checkpoint of group {group} at {at}, behind the one at {newest}"
         );
-        let own = OwnRecord::new(RecordKind::CheckpointChunk, group).at(Term::ZERO, at);
-        let place = self.append_own(own, &[&header.encode(), bytes], Waiter::Nobody)?;
+        let meta = MetaRecord::new(RecordKind::CheckpointChunk, group).at(Term::ZERO, at);
+        let address = self.append_meta(meta, &[&header.encode(), bytes], Waiter::Nobody)?;
         self.spares
             .state()
             .borrow_mut()
-            .thrift
+            .trimmer
             .on_chunk(bytes.len());
         let state = self.groups.expect_mut(group);
         let is_same =
@@ -71,7 +71,7 @@ impl<D: Disk> Log<D> {
             if let Some(unfinished) = state.next_checkpoint.replace(next) {
                 self.checkpoint_bytes -= unfinished.bytes;
                 let chunks = unfinished.chunks.iter().map(|chunk| chunk.segment);
-                self.ledger.drop(Use::Checkpoint, chunks);
+                self.ledger.drop(UseKind::Checkpoint, chunks);
             }
         }
         let next = state
@@ -84,11 +84,11 @@ impl<D: Disk> Log<D> {
             header.number,
             next.chunks.len()
         );
-        next.chunks.push(place);
-        next.bytes += u64::from(place.length);
-        self.checkpoint_bytes += u64::from(place.length);
-        self.ledger.add(Use::Checkpoint, [place.segment]);
-        Ok(Sequence(place.sequence))
+        next.chunks.push(address);
+        next.bytes += u64::from(address.length);
+        self.checkpoint_bytes += u64::from(address.length);
+        self.ledger.add(UseKind::Checkpoint, [address.segment]);
+        Ok(Sequence(address.sequence))
     }
 
     /// Discards an unfinished checkpoint, so that its chunks no longer keep segments in use.
@@ -97,7 +97,7 @@ impl<D: Disk> Log<D> {
         self.checkpoint_bytes -= unfinished.as_ref().map_or(0, |next| next.bytes);
         let chunks = unfinished.iter().flat_map(|next| &next.chunks);
         let segments = chunks.map(|chunk| chunk.segment);
-        self.ledger.drop(Use::Checkpoint, segments);
+        self.ledger.drop(UseKind::Checkpoint, segments);
     }
 
     /// Writes the pointer of a checkpoint. The checkpoint is valid when the pointer is durable. When the pointer is
@@ -115,7 +115,7 @@ impl<D: Disk> Log<D> {
         pointer: &CheckpointPointer,
         configuration: Index,
     ) -> Result<Sequence, StorageError> {
-        self.point(group, pointer, configuration, Waiter::Nobody)
+        self.append_pointer(group, pointer, configuration, Waiter::Nobody)
     }
 
     /// Writes the pointer of a checkpoint that came as a stream. It replaces the log up to there, and `pointer.tail`
@@ -134,18 +134,18 @@ impl<D: Disk> Log<D> {
         write: WriteId,
     ) -> Result<Sequence, StorageError> {
         let from = pointer.at.index.next();
-        if pointer.tail == Tail::Cut && self.last(group).index >= from {
+        if pointer.tail == TailAction::Cut && self.last(group).index >= from {
             // The pointer says so, too. But once a later one has taken its place, damage in it is ignored.
-            let own = OwnRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
-            self.append_own(own, &[], Waiter::Nobody)?;
-            self.keep_dead();
+            let meta = MetaRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
+            self.append_meta(meta, &[], Waiter::Nobody)?;
+            self.note_cancellation();
         }
         let pointer = CheckpointPointer {
             // Behind every batch with an entry that the state replaces.
             first_origin: self.next_sequence,
             ..*pointer
         };
-        self.point(group, &pointer, configuration, Waiter::Core(write))
+        self.append_pointer(group, &pointer, configuration, Waiter::Core(write))
     }
 
     /// How many refills the group's replica has had. Its checkpoints repeat the number, because recovery ranks them by
@@ -159,7 +159,7 @@ impl<D: Disk> Log<D> {
         pointer.map_or(0, |pointer| pointer.stream_epoch)
     }
 
-    fn point(
+    fn append_pointer(
         &mut self,
         group: GroupId,
         pointer: &CheckpointPointer,
@@ -208,61 +208,61 @@ impl<D: Disk> Log<D> {
             pointer.floor,
             state.floor
         );
-        let own = OwnRecord::new(RecordKind::CheckpointPointer, group)
+        let meta = MetaRecord::new(RecordKind::CheckpointPointer, group)
             .at(pointer.at.term, pointer.at.index);
-        let place = self.append_own(own, &[&pointer.encode()], waiter)?;
-        self.ledger.add(Use::Checkpoint, [place.segment]);
+        let address = self.append_meta(meta, &[&pointer.encode()], waiter)?;
+        self.ledger.add(UseKind::Checkpoint, [address.segment]);
         let state = self.groups.expect_mut(group);
         let stored = StoredCheckpoint {
             pointer: Some(*pointer),
-            place,
+            address,
             chunks,
         };
         state.checkpoint_bytes = stored.bytes();
         self.checkpoint_bytes = self.checkpoint_bytes - bytes_before + state.checkpoint_bytes;
         let before = std::mem::replace(&mut state.checkpoint, stored);
         let chunks = before.chunks.iter().map(|chunk| chunk.segment);
-        let segments = chunks.chain([before.place.segment]);
+        let segments = chunks.chain([before.address.segment]);
         self.ledger
-            .retire(place.sequence, Use::Checkpoint, segments);
+            .retire(address.sequence, UseKind::Checkpoint, segments);
         self.ledger
-            .expect_pointer(place.sequence, group, pointer.at.index);
+            .expect_pointer(address.sequence, group, pointer.at.index);
         if pointer.first_origin > 0 {
-            self.install(group, pointer, configuration, place.sequence);
+            self.install_stream(group, pointer, configuration, address.sequence);
         }
-        Ok(Sequence(place.sequence))
+        Ok(Sequence(address.sequence))
     }
 
     /// Replaces the log up to the checkpoint of a stream. `pointer` says whether later entries stay.
-    fn install(
+    fn install_stream(
         &mut self,
         id: GroupId,
         pointer: &CheckpointPointer,
         configuration: Index,
         sequence: u64,
     ) {
-        self.keep_dead();
+        self.note_cancellation();
         let group = self.groups.expect_mut(id);
         let at = pointer.at;
-        let gone = match pointer.tail {
-            Tail::Keep => group.tail.release(at.index),
-            Tail::Cut => group.tail.truncate(Index::ZERO),
+        let removed = match pointer.tail {
+            TailAction::Keep => group.tail.release(at.index),
+            TailAction::Cut => group.tail.truncate(Index::ZERO),
         };
         match pointer.tail {
-            Tail::Keep => group.configurations.retain(|index| *index > at.index),
-            Tail::Cut => group.configurations.clear(),
+            TailAction::Keep => group.configurations.retain(|index| *index > at.index),
+            TailAction::Cut => group.configurations.clear(),
         }
         group.configurations.insert(0, configuration);
         group.last_run = NO_RUN;
         group.floor = at;
         group.last = group.tail.last().unwrap_or(at);
-        self.retire_entries(sequence, gone);
+        self.retire_entries(sequence, removed);
     }
 
     /// The batch with the pointer of the group's newest checkpoint.
     #[must_use]
     pub fn pointer_sequence(&self, group: GroupId) -> Sequence {
-        Sequence(self.groups.expect(group).checkpoint.place.sequence)
+        Sequence(self.groups.expect(group).checkpoint.address.sequence)
     }
 
     /// The pointer of the group's newest checkpoint, durable or not. `None` while the `created` record is the

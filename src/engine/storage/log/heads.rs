@@ -10,14 +10,14 @@ use crate::storage::format::payload;
 use crate::storage::format::record;
 use crate::storage::format::record::RecordKind;
 use crate::storage::log::Log;
-use crate::storage::log::append::OwnRecord;
+use crate::storage::log::append::MetaRecord;
 use margay_types::GroupId;
 
 impl<D: Disk> Log<D> {
     /// Adds a few head records to the open batch, unless every group already has one in this segment. Leaves room for a
-    /// record of `kept_bytes`. Called when a batch opens, because under load it is full when it is written, and again
-    /// just before it is written.
-    pub(super) fn add_heads(&mut self, kept_bytes: usize) {
+    /// record of `reserved_bytes`. Called when a batch opens, because under load it is full when it is written, and
+    /// again just before it is written.
+    pub(super) fn add_heads(&mut self, reserved_bytes: usize) {
         let head_bytes = record::record_bytes(payload::HEAD_BYTES);
         for _ in 0..self.heads_per_batch() {
             let Some(from) = self.heads_from else { return };
@@ -37,20 +37,20 @@ impl<D: Disk> Log<D> {
             let recollections = &group.recollections;
             if !recollections.is_empty() {
                 let bytes = record::record_bytes(recollections.len());
-                if !open.batch.has_room_for_head(bytes, kept_bytes) {
+                if !open.batch.has_space_for_head(bytes, reserved_bytes) {
                     return;
                 }
-                let own = OwnRecord::new(RecordKind::Recollections, id);
-                let fields = own.fields(open.batch.sequence());
+                let meta = MetaRecord::new(RecordKind::Recollections, id);
+                let fields = meta.fields(open.batch.sequence());
                 open.batch.append(&fields, &[recollections]);
             }
-            if !open.batch.has_room_for_head(head_bytes, kept_bytes) {
+            if !open.batch.has_space_for_head(head_bytes, reserved_bytes) {
                 return;
             }
             let head = group.head();
-            let own =
-                OwnRecord::new(RecordKind::Head, id).at(head.hard_state.term, head.last.index);
-            let fields = own.fields(open.batch.sequence());
+            let meta =
+                MetaRecord::new(RecordKind::Head, id).at(head.hard_state.term, head.last.index);
+            let fields = meta.fields(open.batch.sequence());
             open.batch.append(&fields, &[&head.encode()]);
             self.heads_from = Some(GroupId::new(id.number() + 1));
         }

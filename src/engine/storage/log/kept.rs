@@ -5,14 +5,14 @@
 //! a copy, wherever and whenever it was written.
 
 use crate::limits::{KEPT_GAP_BYTES_MAX, LOAD_SPAN_BYTES_MAX};
-use crate::storage::contents::RecordPlace;
+use crate::storage::contents::RecordAddress;
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::names::SegmentName;
 use crate::storage::format::record::RecordView;
 use crate::storage::log::Log;
-use crate::storage::log::span::Span;
-use crate::storage::memory::kept_places::{EntryId, KeptPlace};
+use crate::storage::log::span::SegmentSpan;
+use crate::storage::memory::kept_addresses::{EntryId, KeptAddress};
 use crate::storage::options::Sequence;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
@@ -20,40 +20,40 @@ use std::ops::Range;
 
 /// Kept entries that were read from disk.
 #[derive(Clone, Debug, Default)]
-pub struct LoadedKept {
+pub struct LoadedKeptEntries {
     /// The intact records, in the order in which they were asked for.
     pub bytes: Vec<u8>,
     /// The entries that the log does not have, or cannot read.
-    pub lacking: Vec<EntryId>,
+    pub missing: Vec<EntryId>,
     /// The segments in which some could not be read.
     pub damaged: Vec<SegmentName>,
 }
 
 /// An entry to read, and where it goes in the result.
 #[derive(Clone, Copy)]
-struct Wanted {
-    place: KeptPlace,
+struct EntryToRead {
+    address: KeptAddress,
     at: usize,
 }
 
-impl Wanted {
+impl EntryToRead {
     fn range(self) -> Range<usize> {
-        self.at..self.at + self.place.length() as usize
+        self.at..self.at + self.address.length() as usize
     }
 }
 
 /// Entries that are close enough together for a single read.
-struct Neighbours<F> {
-    span: Span<F>,
+struct CoalescedRead<F> {
+    span: SegmentSpan<F>,
     name: SegmentName,
-    entries: Vec<Wanted>,
+    entries: Vec<EntryToRead>,
 }
 
 impl<D: Disk> Log<D> {
     /// Notes an entry that was just appended, and may be kept.
-    pub(super) fn on_keeping(&mut self, group: GroupId, id: EntryId, at: RecordPlace) {
-        let place = KeptPlace::new(id, at.segment, at.offset, at.length);
-        self.kept.put(group, place, &mut self.ledger);
+    pub(super) fn on_keeping_entry(&mut self, group: GroupId, id: EntryId, at: RecordAddress) {
+        let address = KeptAddress::new(id, at.segment, at.offset, at.length);
+        self.kept.put(group, address, &mut self.ledger);
     }
 
     /// The groups that have had entries which may be kept.
@@ -64,35 +64,35 @@ impl<D: Disk> Log<D> {
     /// The numbers of the segments that such entries hold.
     pub fn kept_segments(&self) -> impl Iterator<Item = u32> {
         let numbers = self.segments.iter().map(|own| own.live.name.number);
-        numbers.filter(|number| self.kept.load(*number).bytes > 0)
+        numbers.filter(|number| self.kept.usage(*number).bytes > 0)
     }
 
     /// The last batch with the pointer of this group or with copies. Unlike an idle witness, it will be covered.
     #[must_use]
     pub fn newest_for_kept(&self, group: GroupId) -> Sequence {
-        let copies = Sequence(self.kept.newest_copies().unwrap_or(0));
+        let copies = Sequence(self.kept.newest_relocation().unwrap_or(0));
         copies.max(self.pointer_sequence(group))
     }
 
-    fn kept_place(&self, group: GroupId, id: EntryId) -> Option<KeptPlace> {
-        let places = self.kept.places(group)?;
+    fn kept_address(&self, group: GroupId, id: EntryId) -> Option<KeptAddress> {
+        let addresses = self.kept.addresses(group)?;
         if mutant::is(Mutant::EntryOfOtherHistory) {
-            let any = places.from(EntryId { checksum: 0, ..id }).next();
-            return any.filter(|place| place.id().index == id.index);
+            let any = addresses.from(EntryId { checksum: 0, ..id }).next();
+            return any.filter(|address| address.id().index == id.index);
         }
-        places.get(id)
+        addresses.get(id)
     }
 
     /// The size of an entry, if the log has it. It may turn out to be damaged when it is read.
     #[must_use]
     pub fn kept_bytes(&self, group: GroupId, id: EntryId) -> Option<usize> {
-        Some(self.kept_place(group, id)?.length() as usize)
+        Some(self.kept_address(group, id)?.length() as usize)
     }
 
     /// The greatest index among the entries of a group that may be kept.
     #[must_use]
     pub fn last_kept(&self, group: GroupId) -> Option<Index> {
-        Some(self.kept.places(group)?.last()?.id().index)
+        Some(self.kept.addresses(group)?.last()?.id().index)
     }
 
     /// Reclaims some hundred entries from `first` on, except those that are needed, for which it asks in order. Returns
@@ -112,23 +112,23 @@ impl<D: Disk> Log<D> {
         &self,
         group: GroupId,
         ids: &[EntryId],
-    ) -> impl Future<Output = Result<LoadedKept, StorageError>> + use<D> {
-        let (mut wanted, mut loaded, mut bytes) = (Vec::new(), LoadedKept::default(), 0);
+    ) -> impl Future<Output = Result<LoadedKeptEntries, StorageError>> + use<D> {
+        let (mut wanted, mut loaded, mut bytes) = (Vec::new(), LoadedKeptEntries::default(), 0);
         let tail = &self.groups.expect(group).tail;
         let is_durable = |id: EntryId| {
             let item = tail.item_of(id.index);
             item.is_none_or(|item| item.sequence <= self.commit.durable())
         };
         for id in ids {
-            match self.kept_place(group, *id).filter(|_| is_durable(*id)) {
-                Some(place) => {
-                    wanted.push(Wanted { place, at: bytes });
-                    bytes += place.length() as usize;
+            match self.kept_address(group, *id).filter(|_| is_durable(*id)) {
+                Some(address) => {
+                    wanted.push(EntryToRead { address, at: bytes });
+                    bytes += address.length() as usize;
                 }
-                None => loaded.lacking.push(*id),
+                None => loaded.missing.push(*id),
             }
         }
-        let (reads, mut bad) = self.neighbours(wanted);
+        let (reads, mut bad) = self.plan_kept_reads(wanted);
         let disk = self.disk.clone();
         async move {
             loaded.bytes = vec![0; bytes];
@@ -139,24 +139,27 @@ impl<D: Disk> Log<D> {
                     loaded.damaged.push(read.name);
                 }
             }
-            loaded.cut_out(bad);
+            loaded.remove_unreadable(bad);
             Ok(loaded)
         }
     }
 
     /// Plans the reads. Also returns the entries whose segments are lost.
-    fn neighbours(&self, mut wanted: Vec<Wanted>) -> (Vec<Neighbours<D::File>>, Vec<Wanted>) {
-        wanted.sort_by_key(|it| (it.place.segment(), it.place.offset()));
-        let (mut reads, mut lost): (Vec<Neighbours<D::File>>, _) = (Vec::new(), Vec::new());
+    fn plan_kept_reads(
+        &self,
+        mut wanted: Vec<EntryToRead>,
+    ) -> (Vec<CoalescedRead<D::File>>, Vec<EntryToRead>) {
+        wanted.sort_by_key(|it| (it.address.segment(), it.address.offset()));
+        let (mut reads, mut lost): (Vec<CoalescedRead<D::File>>, _) = (Vec::new(), Vec::new());
         for entry in wanted {
             if reads.last_mut().is_some_and(|last| last.try_extend(entry)) {
                 continue;
             }
-            let place = entry.place;
+            let address = entry.address;
             let mut names = self.segments.iter().map(|own| own.live.name);
-            match names.find(|name| name.number == place.segment()) {
-                Some(name) => reads.push(Neighbours {
-                    span: self.span(name.number, place.offset(), place.length()),
+            match names.find(|name| name.number == address.segment()) {
+                Some(name) => reads.push(CoalescedRead {
+                    span: self.span(name.number, address.offset(), address.length()),
                     name,
                     entries: vec![entry],
                 }),
@@ -167,9 +170,9 @@ impl<D: Disk> Log<D> {
     }
 }
 
-impl LoadedKept {
+impl LoadedKeptEntries {
     /// Takes the places of entries that could not be read out of the bytes.
-    fn cut_out(&mut self, mut bad: Vec<Wanted>) {
+    fn remove_unreadable(&mut self, mut bad: Vec<EntryToRead>) {
         if bad.is_empty() {
             return;
         }
@@ -178,21 +181,24 @@ impl LoadedKept {
         for entry in bad {
             good.extend_from_slice(&self.bytes[from..entry.at]);
             from = entry.range().end;
-            self.lacking.push(entry.place.id());
+            self.missing.push(entry.address.id());
         }
         good.extend_from_slice(&self.bytes[from..]);
         self.bytes = good;
     }
 }
 
-impl<F: Clone> Neighbours<F> {
-    fn try_extend(&mut self, entry: Wanted) -> bool {
+impl<F: Clone> CoalescedRead<F> {
+    fn try_extend(&mut self, entry: EntryToRead) -> bool {
         let span = &mut self.span;
-        let gap = entry.place.offset().checked_sub(span.offset + span.length);
-        let Some(gap) = gap.filter(|_| entry.place.segment() == self.name.number) else {
+        let gap = entry
+            .address
+            .offset()
+            .checked_sub(span.offset + span.length);
+        let Some(gap) = gap.filter(|_| entry.address.segment() == self.name.number) else {
             return false;
         };
-        let length = span.length + gap + entry.place.length();
+        let length = span.length + gap + entry.address.length();
         let is_near = gap as usize <= KEPT_GAP_BYTES_MAX && length as usize <= LOAD_SPAN_BYTES_MAX;
         if is_near {
             span.length = length;
@@ -207,25 +213,25 @@ impl<F: Clone> Neighbours<F> {
         disk: &D,
         group: GroupId,
         out: &mut [u8],
-        bad: &mut Vec<Wanted>,
+        bad: &mut Vec<EntryToRead>,
     ) -> Result<(), StorageError> {
         let whole = self.span.read(disk).await;
         for entry in &self.entries {
-            let (place, alone) = (entry.place, whole.is_err());
+            let (address, alone) = (entry.address, whole.is_err());
             let alone = match alone {
                 true => Some(
                     self.span
-                        .part(place.offset(), place.length())
+                        .part(address.offset(), address.length())
                         .read(disk)
                         .await,
                 ),
                 false => None,
             };
             let bytes = match (&whole, &alone) {
-                (_, Some(Err(error))) if error.is_given_up() => return Err(error.clone()),
+                (_, Some(Err(error))) if error.is_cancelled() => return Err(error.clone()),
                 (_, Some(Ok((block, skipped)))) => block.bytes().get(*skipped..),
                 (Ok((block, skipped)), _) => {
-                    let start = skipped + (place.offset() - self.span.offset) as usize;
+                    let start = skipped + (address.offset() - self.span.offset) as usize;
                     block.bytes().get(start..)
                 }
                 (Err(_), _) => None,
@@ -233,7 +239,7 @@ impl<F: Clone> Neighbours<F> {
             let record = RecordView::parse(bytes.unwrap_or_default()).ok();
             let is_wanted = |it: &RecordView<'_>| {
                 (it.group(), EntryId::of(it), it.bytes().len())
-                    == (group, place.id(), place.length() as usize)
+                    == (group, address.id(), address.length() as usize)
             };
             match record.filter(is_wanted) {
                 Some(record) => out[entry.range()].copy_from_slice(record.bytes()),

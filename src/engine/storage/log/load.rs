@@ -12,13 +12,13 @@
 //! ```
 
 use crate::limits::{LOAD_GAP_BYTES_MAX, LOAD_SPAN_BYTES_MAX};
-use crate::storage::contents::RecordPlace;
+use crate::storage::contents::RecordAddress;
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
-use crate::storage::format::payload::{ChunkHeader, Created};
+use crate::storage::format::payload::{ChunkHeader, CreatedRecord};
 use crate::storage::format::record::{RecordError, RecordKind, RecordView};
 use crate::storage::log::Log;
-use crate::storage::log::span::{HalfRead, Span};
+use crate::storage::log::span::{ItemReadCache, SegmentSpan};
 use crate::storage::memory::index::IndexItem;
 use margay_types::{GroupId, Index};
 use std::collections::VecDeque;
@@ -27,7 +27,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// Entries read from disk: whole records in index order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Loaded {
+pub struct LoadedEntries {
     /// The records, one after the other.
     pub bytes: Vec<u8>,
     /// Index of the last entry.
@@ -35,13 +35,13 @@ pub struct Loaded {
 }
 
 /// Items that are close enough together for a single read.
-struct Stretch<F> {
-    span: Span<F>,
+struct CoalescedRead<F> {
+    span: SegmentSpan<F>,
     items: Vec<IndexItem>,
 }
 
-impl<F: Clone> Stretch<F> {
-    fn new(span: Span<F>, item: IndexItem) -> Self {
+impl<F: Clone> CoalescedRead<F> {
+    fn new(span: SegmentSpan<F>, item: IndexItem) -> Self {
         Self {
             span,
             items: vec![item],
@@ -69,12 +69,12 @@ impl<F: Clone> Stretch<F> {
     async fn load<D: Disk<File = F>>(
         &self,
         disk: &D,
-        half_read: Option<&HalfRead>,
-        wanted: Wanted,
-        loaded: &mut Loaded,
+        read_cache: Option<&ItemReadCache>,
+        request: LoadRequest,
+        loaded: &mut LoadedEntries,
     ) -> Result<bool, StorageError> {
-        let half_read = half_read.filter(|_| self.items.len() == 1);
-        let whole = match half_read.and_then(|it| it.take(&self.items[0])) {
+        let read_cache = read_cache.filter(|_| self.items.len() == 1);
+        let whole = match read_cache.and_then(|it| it.take(&self.items[0])) {
             Some(read) => Ok(read),
             None => self.span.read(disk).await,
         };
@@ -93,12 +93,12 @@ impl<F: Clone> Stretch<F> {
                 (Err(_), None) => unreachable!("then it was read alone"),
             };
             let bytes = block.bytes().get(start..start + item.length as usize);
-            let picked = Picked::of(wanted, &part);
-            if !picked.take(item, bytes.unwrap_or_default(), loaded)? {
-                if let (Some(half_read), Ok(read)) = (half_read, whole)
+            let picker = EntryPicker::of(request, &part);
+            if !picker.take(item, bytes.unwrap_or_default(), loaded)? {
+                if let (Some(read_cache), Ok(read)) = (read_cache, whole)
                     && loaded.last < item.last
                 {
-                    half_read.keep(*item, read);
+                    read_cache.insert(*item, read);
                 }
                 return Ok(false);
             }
@@ -113,7 +113,7 @@ pub struct ChunkReader<D: Disk> {
     group: GroupId,
     at: Index,
     number: u32,
-    left: VecDeque<Span<D::File>>,
+    left: VecDeque<SegmentSpan<D::File>>,
     /// The hash of the chunks so far, and that which the pointer has for all.
     hashes: Option<(Box<Xxh3>, [u8; 16])>,
 }
@@ -133,7 +133,7 @@ impl<D: Disk> ChunkReader<D> {
             hash.update(chunk);
             if self.left.is_empty() && hash.digest128().to_le_bytes() != *whole {
                 return Some(Err(
-                    Picked::one(self.group, self.at, &span).misplaced(self.at)
+                    EntryPicker::one(self.group, self.at, &span).misplaced(self.at)
                 ));
             }
         }
@@ -145,18 +145,18 @@ async fn read_chunk<D: Disk>(
     disk: &D,
     (group, at): (GroupId, Index),
     number: u32,
-    span: &Span<D::File>,
+    span: &SegmentSpan<D::File>,
 ) -> Result<Vec<u8>, StorageError> {
     let (block, skipped) = span.read(disk).await?;
-    let place = Picked::one(group, at, span);
-    let record = place.parse(block.bytes(), skipped)?;
+    let picker = EntryPicker::one(group, at, span);
+    let record = picker.parse(block.bytes(), skipped)?;
     let chunk = ChunkHeader::parse(&record);
     let chunk = chunk.filter(|(header, _)| {
         header.number == number && record.group() == group && record.index() == at
     });
     chunk
         .map(|(_, bytes)| bytes.to_vec())
-        .ok_or(place.misplaced(at))
+        .ok_or(picker.misplaced(at))
 }
 
 impl<D: Disk> Log<D> {
@@ -171,7 +171,7 @@ impl<D: Disk> Log<D> {
         first: Index,
         last: Index,
         bytes_max: usize,
-    ) -> impl Future<Output = Result<Loaded, StorageError>> + use<D> {
+    ) -> impl Future<Output = Result<LoadedEntries, StorageError>> + use<D> {
         assert!(
             first <= last,
             "entries from {first} to {last} of group {group}"
@@ -188,7 +188,7 @@ impl<D: Disk> Log<D> {
         (group, first, last): (GroupId, Index, Index),
         items: &mut dyn Iterator<Item = IndexItem>,
         bytes_max: usize,
-    ) -> impl Future<Output = Result<Loaded, StorageError>> + use<D> {
+    ) -> impl Future<Output = Result<LoadedEntries, StorageError>> + use<D> {
         let durable = self.commit.durable();
         let items = items
             .take_while(|item| item.first <= last && item.sequence <= durable)
@@ -197,23 +197,23 @@ impl<D: Disk> Log<D> {
                 *sum += item.length as usize;
                 (!is_enough).then_some(item)
             });
-        let stretches = self.stretches(items);
-        let wanted = Wanted {
+        let reads = self.plan_reads(items);
+        let request = LoadRequest {
             group,
             last,
             bytes_max,
         };
         let disk = self.disk.clone();
         // Only on a disk with limits is that worth its memory.
-        let half_read = disk.budget().map(|_| self.half_read.clone());
+        let read_cache = disk.budget().map(|_| self.read_cache.clone());
         async move {
-            let mut loaded = Loaded {
+            let mut loaded = LoadedEntries {
                 bytes: Vec::new(),
                 last: first.previous(),
             };
-            for stretch in &stretches {
-                if !stretch
-                    .load(&disk, half_read.as_ref(), wanted, &mut loaded)
+            for coalesced in &reads {
+                if !coalesced
+                    .load(&disk, read_cache.as_ref(), request, &mut loaded)
                     .await?
                 {
                     break;
@@ -242,11 +242,11 @@ impl<D: Disk> Log<D> {
         let at = checkpoint
             .pointer
             .map_or(Index::ZERO, |pointer| pointer.at.index);
-        let place = checkpoint.chunks.get(number as usize).copied();
-        self.load_chunk_at((group, at), number, place)
+        let address = checkpoint.chunks.get(number as usize).copied();
+        self.load_chunk_at((group, at), number, address)
     }
 
-    /// Reads a chunk at `place`, which recovery reported. The chunk may belong to a damaged group that this log does
+    /// Reads a chunk at `address`, which recovery reported. The chunk may belong to a damaged group that this log does
     /// not know.
     ///
     /// The future returns the same errors as [`Log::load_chunk`].
@@ -254,13 +254,15 @@ impl<D: Disk> Log<D> {
         &self,
         (group, at): (GroupId, Index),
         number: u32,
-        place: Option<RecordPlace>,
+        address: Option<RecordAddress>,
     ) -> impl Future<Output = Result<Vec<u8>, StorageError>> + use<D> {
-        let is_alive = |place: &RecordPlace| {
+        let is_alive = |address: &RecordAddress| {
             let mut segments = self.segments.iter();
-            segments.any(|own| own.live.name.number == place.segment)
+            segments.any(|own| own.live.name.number == address.segment)
         };
-        let span = place.filter(is_alive).map(|place| self.record_span(place));
+        let span = address
+            .filter(is_alive)
+            .map(|address| self.record_span(address));
         let disk = self.disk.clone();
         async move {
             let span = span.ok_or(StorageError::Absent { group, index: at })?;
@@ -279,7 +281,7 @@ impl<D: Disk> Log<D> {
             at: next.map_or(Index::ZERO, |next| next.at),
             hashes: None,
             number: 0,
-            left: chunks.map(|place| self.record_span(*place)).collect(),
+            left: chunks.map(|address| self.record_span(*address)).collect(),
         }
     }
 
@@ -287,7 +289,7 @@ impl<D: Disk> Log<D> {
     #[must_use]
     pub fn read_newest_checkpoint(&self, group: GroupId) -> Option<ChunkReader<D>> {
         let checkpoint = &self.groups.expect(group).checkpoint;
-        let is_durable = checkpoint.place.sequence <= self.commit.durable();
+        let is_durable = checkpoint.address.sequence <= self.commit.durable();
         let chunks = checkpoint.chunks.iter();
         Some(ChunkReader {
             disk: self.disk.clone(),
@@ -297,7 +299,7 @@ impl<D: Disk> Log<D> {
                 .pointer
                 .map(|it| (Box::default(), it.stream_hash)),
             number: 0,
-            left: chunks.map(|place| self.record_span(*place)).collect(),
+            left: chunks.map(|address| self.record_span(*address)).collect(),
         })
     }
 
@@ -307,49 +309,49 @@ impl<D: Disk> Log<D> {
     pub fn load_created(
         &self,
         group: GroupId,
-    ) -> impl Future<Output = Result<Created, StorageError>> + use<D> {
+    ) -> impl Future<Output = Result<CreatedRecord, StorageError>> + use<D> {
         let checkpoint = &self.groups.expect(group).checkpoint;
         let span = checkpoint
             .pointer
             .is_none()
-            .then(|| self.record_span(checkpoint.place));
+            .then(|| self.record_span(checkpoint.address));
         let disk = self.disk.clone();
         async move {
             let at = Index::ZERO;
             let span = span.ok_or(StorageError::Absent { group, index: at })?;
             let (block, skipped) = span.read(&disk).await?;
-            let place = Picked::one(group, at, &span);
-            let record = place.parse(block.bytes(), skipped)?;
-            let created = Created::parse(&record);
+            let picker = EntryPicker::one(group, at, &span);
+            let record = picker.parse(block.bytes(), skipped)?;
+            let created = CreatedRecord::parse(&record);
             created
                 .filter(|_| record.group() == group)
-                .ok_or(place.misplaced(at))
+                .ok_or(picker.misplaced(at))
         }
     }
 
-    fn stretches(&self, items: impl Iterator<Item = IndexItem>) -> Vec<Stretch<D::File>> {
-        let mut stretches: Vec<Stretch<D::File>> = Vec::new();
+    fn plan_reads(&self, items: impl Iterator<Item = IndexItem>) -> Vec<CoalescedRead<D::File>> {
+        let mut reads: Vec<CoalescedRead<D::File>> = Vec::new();
         for item in items {
-            let last = stretches.last_mut();
+            let last = reads.last_mut();
             if !last.is_some_and(|last| last.try_extend(item)) {
                 let span = self.span(item.segment, item.offset, item.length);
-                stretches.push(Stretch::new(span, item));
+                reads.push(CoalescedRead::new(span, item));
             }
         }
-        stretches
+        reads
     }
 
-    fn record_span(&self, place: RecordPlace) -> Span<D::File> {
-        self.span(place.segment, place.offset, place.length)
+    fn record_span(&self, address: RecordAddress) -> SegmentSpan<D::File> {
+        self.span(address.segment, address.offset, address.length)
     }
 
-    pub(super) fn span(&self, number: u32, offset: u32, length: u32) -> Span<D::File> {
+    pub(super) fn span(&self, number: u32, offset: u32, length: u32) -> SegmentSpan<D::File> {
         let segment = self
             .segments
             .iter()
             .rfind(|own| own.live.name.number == number);
         let segment = segment.unwrap_or_else(|| panic!("segment {number} is needed and not alive"));
-        Span {
+        SegmentSpan {
             file: segment.live.file.clone(),
             segment: number,
             offset,
@@ -361,7 +363,7 @@ impl<D: Disk> Log<D> {
 
 /// The entries to pick from the spans.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct LoadRequest {
     group: GroupId,
     last: Index,
     bytes_max: usize,
@@ -369,25 +371,25 @@ struct Wanted {
 
 /// The entries to pick, and the place of the present span for errors.
 #[derive(Clone, Copy)]
-struct Picked {
+struct EntryPicker {
     group: GroupId,
     last: Index,
     bytes_max: usize,
     span: (u32, u32),
 }
 
-impl Picked {
-    fn of<F>(wanted: Wanted, span: &Span<F>) -> Self {
+impl EntryPicker {
+    fn of<F>(request: LoadRequest, span: &SegmentSpan<F>) -> Self {
         Self {
-            group: wanted.group,
-            last: wanted.last,
-            bytes_max: wanted.bytes_max,
+            group: request.group,
+            last: request.last,
+            bytes_max: request.bytes_max,
             span: (span.segment, span.offset),
         }
     }
 
     /// For the single record at the start of a span. It belongs to the checkpoint at `at`.
-    fn one<F>(group: GroupId, at: Index, span: &Span<F>) -> Self {
+    fn one<F>(group: GroupId, at: Index, span: &SegmentSpan<F>) -> Self {
         Self {
             group,
             last: at,
@@ -407,7 +409,7 @@ impl Picked {
         &self,
         item: &IndexItem,
         bytes: &[u8],
-        loaded: &mut Loaded,
+        loaded: &mut LoadedEntries,
     ) -> Result<bool, StorageError> {
         let mut offset = 0;
         while loaded.last < item.last.min(self.last) {

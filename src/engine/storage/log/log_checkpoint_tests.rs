@@ -13,7 +13,7 @@ pub(super) fn pointer(log: &Log<TestDisk>, group: GroupId, chunks: u32) -> Check
         stream_bytes: 3,
         chunks,
         replica: ReplicaNumber::new(1),
-        tail: Tail::Keep,
+        tail: TailAction::Keep,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],
@@ -24,7 +24,7 @@ pub(super) fn pointer(log: &Log<TestDisk>, group: GroupId, chunks: u32) -> Check
 pub(super) fn restarted(disk: &TestDisk, life: u64) -> (Log<TestDisk>, Position) {
     let options = RecoveryOptions {
         log: options(),
-        process_life: ProcessLife::new(life),
+        boot_id: ProcessLife::new(life),
         peers: Peers::Some,
     };
     let recovered = run(recover(disk.clone(), Path::new(DIRECTORY), &options)).unwrap();
@@ -52,7 +52,7 @@ pub(super) fn let_go(log: &mut Log<TestDisk>, disk: &TestDisk, group: GroupId) {
     rest(log, disk);
     let last = log.last(group).index;
     log.release(group, last);
-    log.tend();
+    log.reclaim_segments();
     disk.run_tasks();
 }
 
@@ -128,7 +128,7 @@ fn the_term_at_the_floor_is_known_after_every_restart() {
     checkpoint(&mut log, OTHER);
     settle(&mut log, &disk);
     rest(&mut log, &disk);
-    log.tend();
+    log.reclaim_segments();
     assert_eq!(log.segments.len(), 1, "the first is gone");
     disk.run_tasks();
     drop(log);
@@ -207,7 +207,7 @@ fn a_look_at_who_holds_room_sees_no_item_of_an_index() {
     assert_eq!(log.entry_holders(last), [GROUP]);
     assert_eq!(log.oldest_holders(), [GROUP, OTHER]);
     let _ = log.scattered_checkpoints(1);
-    log.tend();
+    log.reclaim_segments();
     assert_eq!(ITEMS_SEEN.get(), before);
 }
 
@@ -307,7 +307,7 @@ fn segments_of_a_large_checkpoint_are_held_by_right_and_what_is_between_them_goe
                 let last = log.last(group).index;
                 log.release(group, last);
             }
-            log.tend();
+            log.reclaim_segments();
             disk.run_tasks();
         }
         assert!(log.segments.len() <= with_chunks + 4, "{log:?}");
@@ -342,7 +342,7 @@ fn small_checkpoints_that_hold_a_segment_each_are_gathered_once() {
             let last = log.last(*group).index;
             log.release(*group, last);
         }
-        log.tend();
+        log.reclaim_segments();
         disk.run_tasks();
     };
     tend(&mut log);
@@ -383,14 +383,14 @@ fn a_stream_that_cuts_replaces_the_log_that_was_here() {
         at,
         stream_epoch: 1,
         first_origin: 2,
-        tail: Tail::Cut,
+        tail: TailAction::Cut,
         ..pointer(&log, GROUP, 1)
     };
     log.write_pointer(GROUP, &stream, Index::new(90)).unwrap();
     assert_eq!(log.last(GROUP), at);
     assert!(matches!(
         log.entries(GROUP, Index::new(2), Index::new(2), 1),
-        Lent::Absent
+        EntryLookup::Absent
     ));
     append_in(&mut log, GROUP, 5, b"new");
     settle(&mut log, &disk);

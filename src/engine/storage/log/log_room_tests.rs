@@ -10,23 +10,26 @@ fn a_full_index_passes_the_marks_as_a_full_disk_does() {
     let mut log = with_groups(&disk, options());
     log.index_items_max = 32;
     let mut marks = Vec::new();
-    while log.make_room(100) {
-        marks.push(log.room());
+    while log.make_space(100) {
+        marks.push(log.space_level());
         append(&mut log, GROUP, b"x");
         settle(&mut log, &disk);
     }
-    marks.push(log.room());
+    marks.push(log.space_level());
     marks.dedup();
-    assert_eq!(marks, [Room::Free, Room::Soft, Room::Hard]);
-    assert!(log.make_room_for_upkeep(100));
+    assert_eq!(
+        marks,
+        [SpaceLevel::Free, SpaceLevel::Soft, SpaceLevel::Hard]
+    );
+    assert!(log.make_space_using_reserve(100));
     promise(&mut log, &disk, 2);
     checkpoint(&mut log, GROUP);
     settle(&mut log, &disk);
     rest(&mut log, &disk);
     let last = log.last(GROUP).index;
     log.release(GROUP, last);
-    assert_eq!((log.index_items, log.room()), (0, Room::Free));
-    assert!(log.make_room(100));
+    assert_eq!((log.index_items, log.space_level()), (0, SpaceLevel::Free));
+    assert!(log.make_space(100));
 }
 
 /// No spare is made meanwhile, so the log has not yet failed to make one.
@@ -35,7 +38,7 @@ fn a_log_that_knows_its_free_space_reaches_the_soft_mark_before_its_last_spare()
     let disk = TestDisk::new();
     let mut log = with_groups(&disk, options());
     log.on_free_bytes(0);
-    assert_eq!(log.room(), Room::Free);
+    assert_eq!(log.space_level(), SpaceLevel::Free);
     let ready_bytes = log.spare_bytes();
     while log.spare_bytes() == ready_bytes {
         append(&mut log, GROUP, &[7; 9000]);
@@ -43,9 +46,9 @@ fn a_log_that_knows_its_free_space_reaches_the_soft_mark_before_its_last_spare()
         let write = disk.take_write().unwrap();
         log.on_written(write.token, Ok(write.bytes.len())).unwrap();
     }
-    assert_eq!(log.room(), Room::Soft);
+    assert_eq!(log.space_level(), SpaceLevel::Soft);
     log.on_free_bytes(log.segment_bytes());
-    assert_eq!(log.room(), Room::Free);
+    assert_eq!(log.space_level(), SpaceLevel::Free);
 }
 
 #[test]
@@ -53,16 +56,19 @@ fn a_full_disk_passes_the_marks_one_by_one_and_hard_states_still_go() {
     let disk = TestDisk::new();
     let mut log = with_groups(&disk, options());
     disk.free.set(0);
-    let mut marks = vec![log.room()];
-    while log.make_room(9100) {
+    let mut marks = vec![log.space_level()];
+    while log.make_space(9100) {
         append(&mut log, GROUP, &[7; 9000]);
         settle(&mut log, &disk);
-        log.tend();
+        log.reclaim_segments();
         disk.run_tasks();
-        marks.push(log.room());
+        marks.push(log.space_level());
     }
     marks.dedup();
-    assert_eq!(marks, [Room::Free, Room::Soft, Room::Hard]);
+    assert_eq!(
+        marks,
+        [SpaceLevel::Free, SpaceLevel::Soft, SpaceLevel::Hard]
+    );
     let hard_state = HardState {
         term: Term::new(4),
         ..HardState::default()
@@ -71,10 +77,10 @@ fn a_full_disk_passes_the_marks_one_by_one_and_hard_states_still_go() {
         .unwrap();
     assert_eq!(settle(&mut log, &disk), [(GROUP, WriteId(1 << 20))]);
     disk.free.set(u64::MAX);
-    log.tend();
+    log.reclaim_segments();
     disk.run_tasks();
-    assert_eq!(log.room(), Room::Free);
-    assert!(log.make_room(9100));
+    assert_eq!(log.space_level(), SpaceLevel::Free);
+    assert!(log.make_space(9100));
 }
 
 /// Makes a new term durable.
@@ -95,18 +101,18 @@ fn the_reserve_is_for_upkeep_even_while_it_is_written_to() {
     let mut log = with_groups(&disk, options());
     disk.free.set(0);
     let mut term = 1;
-    // `tend` is not called, so the segments of old terms are not freed.
-    while log.room() < Room::Reserve {
+    // `reclaim_segments` is not called, so the segments of old terms are not freed.
+    while log.space_level() < SpaceLevel::Reserve {
         term += 1;
         promise(&mut log, &disk, term);
         disk.run_tasks();
     }
-    assert!(!log.make_room(100), "an ordinary entry would use it up");
-    assert!(log.make_room_for_upkeep(9100));
+    assert!(!log.make_space(100), "an ordinary entry would use it up");
+    assert!(log.make_space_using_reserve(9100));
     disk.free.set(u64::MAX);
-    log.tend();
+    log.reclaim_segments();
     disk.run_tasks();
-    assert!(log.make_room(9100));
+    assert!(log.make_space(9100));
 }
 
 #[test]
@@ -114,14 +120,14 @@ fn mending_takes_only_a_part_of_the_reserve() {
     let disk = TestDisk::new();
     let mut log = with_groups(&disk, options());
     disk.free.set(0);
-    while log.make_room_for_mending(9100) {
+    while log.make_space_for_repair(9100) {
         append(&mut log, GROUP, &[7; 9000]);
         settle(&mut log, &disk);
-        log.tend();
+        log.reclaim_segments();
         disk.run_tasks();
     }
-    assert_eq!(log.room(), Room::Reserve);
-    assert!(log.make_room_for_upkeep(9100));
+    assert_eq!(log.space_level(), SpaceLevel::Reserve);
+    assert!(log.make_space_using_reserve(9100));
 }
 
 /// The checkpoint cannot be completed while the disk is full. Elections and restarts must still work.
@@ -132,7 +138,7 @@ fn a_checkpoint_that_is_larger_than_the_reserve_leaves_room_for_promises() {
     append(&mut log, GROUP, b"x");
     disk.free.set(0);
     let mut number = 0;
-    while log.make_room_for_upkeep(9100) {
+    while log.make_space_using_reserve(9100) {
         let header = ChunkHeader {
             stream_epoch: 0,
             number,
@@ -140,11 +146,11 @@ fn a_checkpoint_that_is_larger_than_the_reserve_leaves_room_for_promises() {
         log.write_chunk(GROUP, Index::new(1), header, &[7; 9000])
             .unwrap();
         settle(&mut log, &disk);
-        log.tend();
+        log.reclaim_segments();
         disk.run_tasks();
         number += 1;
     }
-    assert_eq!(log.room(), Room::Reserve);
+    assert_eq!(log.space_level(), SpaceLevel::Reserve);
     for term in 2..6 {
         promise(&mut log, &disk, term);
     }
@@ -159,18 +165,18 @@ fn a_used_up_quota_is_a_full_disk_and_no_failure() {
     let disk = TestDisk::new();
     let mut log = with_groups(&disk, options());
     disk.quota_is_used_up.set(true);
-    while log.make_room(9100) {
+    while log.make_space(9100) {
         append(&mut log, GROUP, &[7; 9000]);
         settle(&mut log, &disk);
-        log.tend();
+        log.reclaim_segments();
         disk.run_tasks();
     }
-    assert_eq!(log.room(), Room::Hard);
+    assert_eq!(log.space_level(), SpaceLevel::Hard);
     log.submit().unwrap();
     disk.quota_is_used_up.set(false);
-    log.tend();
+    log.reclaim_segments();
     disk.run_tasks();
-    assert_eq!(log.room(), Room::Free);
+    assert_eq!(log.space_level(), SpaceLevel::Free);
 }
 
 #[test]
@@ -182,7 +188,7 @@ fn memory_is_bounded_when_writes_do_not_return() {
     };
     let mut log = with_groups(&disk, options);
     let mut appended = 0;
-    while log.make_room(9100) {
+    while log.make_space(9100) {
         append(&mut log, GROUP, &[7; 9000]);
         log.submit().unwrap();
         appended += 9000;
@@ -192,7 +198,7 @@ fn memory_is_bounded_when_writes_do_not_return() {
         .unwrap();
     settle(&mut log, &disk);
     assert!(
-        log.make_room(9100),
+        log.make_space(9100),
         "everything was written, so memory is free again"
     );
 }
@@ -213,7 +219,7 @@ fn memory_for_elections_of_all_groups_is_kept_back() {
     }
     settle(&mut log, &disk);
     let first = groups[0];
-    while log.make_room(9100) {
+    while log.make_space(9100) {
         append(&mut log, first, &[7; 9000]);
         log.submit().unwrap();
     }
@@ -233,7 +239,7 @@ fn memory_for_elections_of_all_groups_is_kept_back() {
     let reported = settle(&mut log, &disk);
     let reported: Vec<GroupId> = reported.into_iter().map(|(group, _)| group).collect();
     assert!(groups.iter().all(|group| reported.contains(group)));
-    assert!(log.failure().is_none() && log.make_room(9100));
+    assert!(log.failure().is_none() && log.make_space(9100));
 }
 
 /// Under heavy load, every batch is full before its write can start. Head records must be written even then, because

@@ -1,13 +1,13 @@
 //! Tests of reading a segment again while its log runs.
 
 use super::*;
-use crate::storage::Chore;
+use crate::storage::BackgroundIo;
 use crate::storage::log::tests::checkpoints::fill;
 use crate::storage::recovery::is_intact;
 
 #[test]
 fn scrubbing_shares_the_budget_of_the_node() {
-    let [alone, shared] = [None, Some(Chore::Scrub)].map(|chore| {
+    let [alone, shared] = [None, Some(BackgroundIo::Scrub)].map(|io_kind| {
         let disk = TestDisk::new();
         let options = LogOptions {
             segment_bytes: 1 << 20,
@@ -16,9 +16,9 @@ fn scrubbing_shares_the_budget_of_the_node() {
         let mut log = with_groups(&disk, options);
         fill(&mut log, &disk, GROUP, 1);
         rest(&mut log, &disk);
-        disk.shared.set(chore);
+        disk.shared.set(io_kind);
         disk.paused.take();
-        let wanted = log.next_to_check(0).unwrap();
+        let wanted = log.next_to_scrub(0).unwrap();
         assert_eq!(run(is_intact(&disk, &wanted)), Some(true));
         disk.paused.get()
     });

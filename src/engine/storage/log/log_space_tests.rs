@@ -15,12 +15,12 @@ fn the_oldest_segment_goes_when_nobody_needs_it_and_comes_back_under_a_new_gener
     rest(&mut log, &disk);
     let last = log.last(GROUP).index;
     log.release(GROUP, last);
-    log.tend();
+    log.reclaim_segments();
     assert_eq!(log.oldest_holders(), [OTHER]);
     checkpoint(&mut log, OTHER);
     settle(&mut log, &disk);
     rest(&mut log, &disk);
-    log.tend();
+    log.reclaim_segments();
     assert_eq!(log.segments.len(), 1);
     disk.run_tasks();
     let (_, body) = run(ManifestFiles::open(
@@ -51,11 +51,11 @@ fn a_deleted_segment_is_in_doubt_until_the_manifest_has_dropped_it() {
     rest(&mut log, &disk);
     assert!(log.on_missing(log.segments[0].live.name));
     log.release(GROUP, log.last(GROUP).index);
-    log.tend();
+    log.reclaim_segments();
     assert_eq!(log.segments.len(), 1);
-    assert!(log.has_doubtful());
+    assert!(log.has_damaged_segments());
     disk.run_tasks();
-    assert!(!log.has_doubtful());
+    assert!(!log.has_damaged_segments());
 }
 
 /// The truncation is needed only because the entries that it removed are still on disk. The checkpoint of another group
@@ -121,11 +121,11 @@ fn a_read_under_way_keeps_its_segment() {
     rest(&mut log, &disk);
     let last = log.last(GROUP).index;
     log.release(GROUP, last);
-    log.tend();
+    log.reclaim_segments();
     disk.run_tasks();
     assert_eq!(run(read).unwrap().last, Index::new(1));
     let ready = log.spares.state().borrow().ready_count();
-    log.tend();
+    log.reclaim_segments();
     disk.run_tasks();
     assert_eq!(log.spares.state().borrow().ready_count(), ready.max(3));
     assert!(log.segments.len() == 1);
@@ -148,12 +148,12 @@ fn segments_are_used_anew_in_the_order_of_the_log_even_when_a_read_keeps_the_old
     rest(&mut log, &disk);
     let last = log.last(OTHER).index;
     log.release(OTHER, last);
-    log.tend();
+    log.reclaim_segments();
     assert_eq!(log.segments.len(), 1, "nobody needs the first two");
     disk.run_tasks();
     let options = RecoveryOptions {
         log: options(),
-        process_life: ProcessLife::new(2),
+        boot_id: ProcessLife::new(2),
         peers: Peers::Some,
     };
     let recovered = run(recover(disk.clone(), Path::new(DIRECTORY), &options)).unwrap();
@@ -164,7 +164,7 @@ fn segments_are_used_anew_in_the_order_of_the_log_even_when_a_read_keeps_the_old
         "the removed group is back"
     );
     drop(read);
-    log.tend();
+    log.reclaim_segments();
     disk.run_tasks();
     assert!(log.spares.state().borrow().ready_count() >= 3);
 }
@@ -210,7 +210,7 @@ fn the_manifest_tells_of_a_full_segment_only_when_its_last_batch_is_durable() {
     while log.segments.len() < 2 {
         append(&mut log, GROUP, &[7; 9000]);
         log.submit().unwrap();
-        while log.segments.len() < 2 && disk.writes_under_way() > 1 {
+        while log.segments.len() < 2 && disk.writes_in_flight() > 1 {
             let write = disk.take_write().unwrap();
             log.on_written(write.token, Ok(write.bytes.len())).unwrap();
         }
@@ -223,7 +223,7 @@ fn the_manifest_tells_of_a_full_segment_only_when_its_last_batch_is_durable() {
     assert!(log.segments[0].is_noted_full);
 }
 
-/// Room that `make_room` has promised is there, whatever the sizes and whenever writes return. All entries can be read
+/// Room that `make_space` has promised is there, whatever the sizes and whenever writes return. All entries can be read
 /// back.
 #[test]
 fn an_append_that_was_asked_for_never_fails_and_reads_back() {
@@ -249,13 +249,13 @@ fn an_append_that_was_asked_for_never_fails_and_reads_back() {
             let bound = if draw(4) == 0 { 16 << 10 } else { 300 };
             let length = draw(bound);
             let payload = vec![step.to_le_bytes()[0]; usize::try_from(length).unwrap()];
-            if log.make_room(record::record_bytes(payload.len())) {
+            if log.make_space(record::record_bytes(payload.len())) {
                 append(&mut log, group, &payload);
             } else {
                 refusals += 1;
                 settle(&mut log, &disk);
                 for holder in log.oldest_holders() {
-                    if log.make_room_for_upkeep(4096) {
+                    if log.make_space_using_reserve(4096) {
                         checkpoint(&mut log, holder);
                     }
                 }
@@ -265,7 +265,7 @@ fn an_append_that_was_asked_for_never_fails_and_reads_back() {
                     let last = log.last(holder).index;
                     log.release(holder, last);
                 }
-                log.tend();
+                log.reclaim_segments();
             }
             match draw(8) {
                 0 => drop(settle(&mut log, &disk)),
@@ -327,7 +327,7 @@ fn a_flipped_bit_in_an_empty_segment_damages_no_group() {
     drop(log);
     let empty = disk.names().pop().unwrap();
     let file = run(disk.open(&empty, OpenMode::Existing)).unwrap();
-    run(disk.write(&file, 100, Block::holding(&[1]).whole())).unwrap();
+    run(disk.write(&file, 100, Block::copy_of(&[1]).as_slice())).unwrap();
     let (log, _) = restarted(&disk, 2);
     assert_eq!(log.last(GROUP).index, Index::new(2));
 }
@@ -383,7 +383,7 @@ fn a_replica_takes_the_place_of_another_in_one_batch() {
     let born = |disk: &TestDisk| {
         let options = RecoveryOptions {
             log: options(),
-            process_life: ProcessLife::new(2),
+            boot_id: ProcessLife::new(2),
             peers: Peers::Some,
         };
         let recovered = run(recover(disk.clone(), Path::new(DIRECTORY), &options)).unwrap();
@@ -392,7 +392,7 @@ fn a_replica_takes_the_place_of_another_in_one_batch() {
         let found = groups.next().expect("it has a replica");
         (found.identity.unwrap().replica.number(), found.last.index)
     };
-    let next = Created {
+    let next = CreatedRecord {
         replica: ReplicaNumber::new(4),
         ..created()
     };

@@ -1,7 +1,7 @@
 //! Tests of one log on a disk without faults: writing, reporting, lending, reading back and freeing.
 
 use super::*;
-use crate::storage::batches::open_batch::{OpenBatch, Stamp};
+use crate::storage::batches::open_batch::{OpenBatch, SealContext};
 use crate::storage::contents::{LogContents, SpareSegment};
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::OpenMode;
@@ -9,14 +9,14 @@ use crate::storage::device::test_disk::{TestDisk, run};
 use crate::storage::format::batch::BatchView;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::format::names::SegmentName;
-use crate::storage::format::payload::{CheckpointPointer, ChunkHeader, Created, Tail};
+use crate::storage::format::payload::{CheckpointPointer, ChunkHeader, CreatedRecord, TailAction};
 use crate::storage::format::record::{RecordKind, RecordView, records};
 use crate::storage::format::segment::segment_path;
 use crate::storage::log::append::NewEntry;
-use crate::storage::log::lent::Lent;
-use crate::storage::log::room::Room;
+use crate::storage::log::capacity::SpaceLevel;
+use crate::storage::log::entry_lookup::EntryLookup;
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
-use crate::storage::memory::batch_memory::Entries;
+use crate::storage::memory::batch_cache::CachedEntries;
 use crate::storage::recovery::{Peers, RecoveryOptions, recover};
 use crate::storage::segments::filling::format_log;
 use margay_raft::{EntryKind, HardState};
@@ -66,8 +66,8 @@ fn begun(disk: &TestDisk, options: LogOptions, generation: u32) -> Log<TestDisk>
         .collect();
     let first = spares.remove(0);
     let block = Block::with_capacity(8192);
-    let batch = OpenBatch::new(block, Lead::SegmentHeader, 1, 4096, 0);
-    let stamp = Stamp {
+    let batch = OpenBatch::new(block, BatchPrefix::SegmentHeader, 1, 4096, 0);
+    let stamp = SealContext {
         log_id: 1,
         recovery_epoch: 1,
         segment: first.name,
@@ -86,7 +86,7 @@ fn begun(disk: &TestDisk, options: LogOptions, generation: u32) -> Log<TestDisk>
         last_sequence: 1,
         last_hash: sealed.item.hash,
         is_held: false,
-        keeps_dead: true,
+        has_cancellations: true,
     };
     let resume = LogContents {
         log_id: 1,
@@ -107,8 +107,8 @@ fn begun(disk: &TestDisk, options: LogOptions, generation: u32) -> Log<TestDisk>
     log
 }
 
-fn created() -> Created {
-    Created {
+fn created() -> CreatedRecord {
+    CreatedRecord {
         incarnation: Incarnation::new([1; 16]),
         replica: ReplicaNumber::new(1),
         recovery_number: 0,
@@ -163,7 +163,7 @@ fn settle(log: &mut Log<TestDisk>, disk: &TestDisk) -> Vec<(GroupId, WriteId)> {
 fn rest(log: &mut Log<TestDisk>, disk: &TestDisk) {
     loop {
         log.on_idle(Duration::from_millis(10)).unwrap();
-        if disk.writes_under_way() == 0 {
+        if disk.writes_in_flight() == 0 {
             break;
         }
         settle(log, disk);
@@ -172,12 +172,12 @@ fn rest(log: &mut Log<TestDisk>, disk: &TestDisk) {
 
 fn lent(log: &Log<TestDisk>, group: GroupId, first: u64, last: u64, bytes_max: usize) -> Vec<u64> {
     match log.entries(group, Index::new(first), Index::new(last), bytes_max) {
-        Lent::Memory(entries) => entries
+        EntryLookup::Memory(entries) => entries
             .records()
             .map(|record| record.unwrap().index().number())
             .collect(),
-        Lent::OnDisk => panic!("only on disk"),
-        Lent::Absent => panic!("absent"),
+        EntryLookup::OnDisk => panic!("only on disk"),
+        EntryLookup::Absent => panic!("absent"),
     }
 }
 
@@ -223,7 +223,7 @@ fn a_lone_append_starts_its_write_at_once_and_is_reported_when_it_returns() {
     let mut log = with_groups(&disk, options());
     append(&mut log, GROUP, b"alone");
     log.submit().unwrap();
-    assert_eq!(disk.writes_under_way(), 1);
+    assert_eq!(disk.writes_in_flight(), 1);
     let write = disk.take_write().unwrap();
     let reported = log.on_written(write.token, Ok(write.bytes.len())).unwrap();
     assert_eq!(reported, [(GROUP, WriteId(1))]);
@@ -240,7 +240,7 @@ fn what_arrives_during_a_write_leaves_in_the_next_and_each_group_is_reported_onc
         append(&mut log, OTHER, b"c");
         log.submit().unwrap();
     }
-    assert_eq!(disk.writes_under_way(), 1, "one write in flight");
+    assert_eq!(disk.writes_in_flight(), 1, "one write in flight");
     let first = disk.take_write().unwrap();
     log.on_written(first.token, Ok(first.bytes.len())).unwrap();
     log.submit().unwrap();
@@ -295,17 +295,19 @@ fn a_received_record_is_stored_byte_for_byte() {
     let disk = TestDisk::new();
     let mut leader = with_groups(&disk, options());
     append(&mut leader, GROUP, b"from the leader");
-    let Lent::Memory(entries) = leader.entries(GROUP, Index::new(1), Index::new(1), 999) else {
+    let EntryLookup::Memory(entries) = leader.entries(GROUP, Index::new(1), Index::new(1), 999)
+    else {
         panic!("in memory")
     };
     let other_disk = TestDisk::new();
     let mut follower = with_groups(&other_disk, options());
     let record = entries.records().next().unwrap().unwrap();
     follower.append_received(&record, WriteId(1)).unwrap();
-    let Lent::Memory(stored) = follower.entries(GROUP, Index::new(1), Index::new(1), 999) else {
+    let EntryLookup::Memory(stored) = follower.entries(GROUP, Index::new(1), Index::new(1), 999)
+    else {
         panic!("in memory")
     };
-    let bytes = |entries: &Entries| entries.pieces().next().unwrap().to_vec();
+    let bytes = |entries: &CachedEntries| entries.pieces().next().unwrap().to_vec();
     assert_eq!(bytes(&stored), bytes(&entries));
 }
 
@@ -403,7 +405,7 @@ fn every_segment_gets_a_head_of_every_group() {
     let view = BatchView::parse(&bytes[4096..]).unwrap();
     let heads: Vec<_> = records(view.record_bytes())
         .map(Result::unwrap)
-        .filter_map(|record| payload::Head::parse(&record).map(|head| (record.group(), head)))
+        .filter_map(|record| payload::HeadRecord::parse(&record).map(|head| (record.group(), head)))
         .collect();
     assert_eq!(
         heads.iter().map(|(group, _)| *group).collect::<Vec<_>>(),
@@ -432,7 +434,7 @@ fn a_failed_and_a_short_write_are_final() {
             log.save_hard_state(GROUP, HardState::default(), WriteId(9))
                 .is_err()
         );
-        assert!(!log.make_room(1));
+        assert!(!log.make_space(1));
     }
 }
 
@@ -469,15 +471,15 @@ fn an_idle_log_writes_one_witness_and_then_rests() {
     let durable = log.durable();
     assert!(log.covered() < durable);
     log.on_idle(Duration::from_millis(4)).unwrap();
-    assert_eq!(disk.writes_under_way(), 0, "not idle for long enough");
+    assert_eq!(disk.writes_in_flight(), 0, "not idle for long enough");
     log.on_idle(Duration::from_millis(5)).unwrap();
     append(&mut log, GROUP, b"y");
     log.submit().unwrap();
-    assert_eq!(disk.writes_under_way(), 2, "a witness takes no slot");
+    assert_eq!(disk.writes_in_flight(), 2, "a witness takes no slot");
     settle(&mut log, &disk);
     assert!(log.covered() >= durable);
     rest(&mut log, &disk);
-    assert_eq!(disk.writes_under_way(), 0);
+    assert_eq!(disk.writes_in_flight(), 0);
 }
 
 #[test]
@@ -515,7 +517,8 @@ fn a_truncation_hides_what_it_cut_in_memory_and_on_disk() {
             .map(|record| record.unwrap().term().number())
             .collect()
     };
-    let Lent::Memory(entries) = log.entries(GROUP, Index::new(1), Index::new(4), 9999) else {
+    let EntryLookup::Memory(entries) = log.entries(GROUP, Index::new(1), Index::new(4), 9999)
+    else {
         panic!("in memory")
     };
     let lent: Vec<u8> = entries.pieces().flat_map(|piece| piece.to_vec()).collect();
@@ -541,7 +544,7 @@ fn old_batches_leave_memory_and_are_read_from_disk() {
     let (first, last) = (Index::new(1), Index::new(8));
     assert!(matches!(
         log.entries(GROUP, first, last, 1 << 20),
-        Lent::OnDisk
+        EntryLookup::OnDisk
     ));
     assert_eq!(lent(&log, GROUP, 8, 8, 1 << 20), [8]);
     let loaded = run(log.load(GROUP, first, last, 1 << 20)).unwrap();
@@ -629,7 +632,7 @@ fn a_damaged_record_is_named_when_it_is_read() {
         .position(|window| window == [0x5A; 100])
         .unwrap();
     let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
-    run(disk.write(&file, at as u64, Block::holding(b"x").whole())).unwrap();
+    run(disk.write(&file, at as u64, Block::copy_of(b"x").as_slice())).unwrap();
     let loaded = run(log.load(GROUP, Index::new(1), bad, 9999));
     assert!(
         matches!(loaded, Err(StorageError::Record { group: GROUP, index, .. }) if index == bad)

@@ -17,29 +17,29 @@
 //! * Nothing is written before the restart batch of this process life is durable. Recovery sees to that.
 //! * After a failed write, nothing more is written, and every call returns the cause.
 //!
-//! The other methods of the log are in `append`, `checkpoint`, `tail`, `heads`, `room`, `space`, `lent`, `load`,
-//! `received`, `pinned`, `kept`, `copying`, `mending` and `doubtful`.
+//! The other methods of the log are in `append`, `checkpoint`, `tail`, `heads`, `capacity`, `reclamation`,
+//! `entry_lookup`, `load`, `received`, `pinned`, `kept`, `relocation`, `repair` and `damaged_segments`.
 
 pub(crate) mod append;
+pub(crate) mod capacity;
 pub(crate) mod checkpoint;
-pub(crate) mod copying;
-pub(crate) mod doubtful;
+pub(crate) mod damaged_segments;
+pub(crate) mod entry_lookup;
 pub(crate) mod heads;
 pub(crate) mod kept;
-pub(crate) mod lent;
 pub(crate) mod load;
-pub(in crate::storage) mod mending;
 mod opening;
 pub(crate) mod pinned;
 mod received;
-pub(crate) mod room;
-pub(crate) mod space;
+pub(crate) mod reclamation;
+pub(crate) mod relocation;
+pub(in crate::storage) mod repair;
 mod span;
 pub(crate) mod tail;
 
 use crate::limits;
 use crate::storage::batches::group_commit::{GroupCommit, WriteKind};
-use crate::storage::batches::open_batch::{Lead, OpenBatch};
+use crate::storage::batches::open_batch::{BatchPrefix, OpenBatch};
 use crate::storage::contents::LiveSegment;
 use crate::storage::device::block::{Block, Pool};
 use crate::storage::device::disk::{Disk, WriteToken};
@@ -47,10 +47,10 @@ use crate::storage::error::StorageError;
 use crate::storage::format::names::{HeaderHash, SegmentName};
 use crate::storage::format::payload;
 use crate::storage::format::record;
-use crate::storage::memory::batch_memory::BatchMemory;
+use crate::storage::memory::batch_cache::BatchCache;
 use crate::storage::memory::group_log::GroupLogs;
 use crate::storage::memory::kept::KeptEntries;
-use crate::storage::memory::ledger::Ledger;
+use crate::storage::memory::ledger::SegmentLedger;
 use crate::storage::options::{LogOptions, Sequence};
 use crate::storage::segments::spares::Spares;
 use margay_raft::{Position, WriteId};
@@ -78,7 +78,7 @@ pub(super) struct Segment<F> {
 
 /// A batch with its place in the log, and the writes to report when it is durable.
 #[derive(Debug)]
-pub(super) struct PlacedBatch {
+pub(super) struct PendingBatch {
     pub(super) batch: OpenBatch,
     pub(super) segment: SegmentName,
     pub(super) offset: u32,
@@ -87,7 +87,7 @@ pub(super) struct PlacedBatch {
 
 /// The batches that wait, if the first could be written now.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ready {
+pub(crate) struct ReadyBatches {
     /// Of all their records.
     pub(crate) bytes: u64,
     pub(crate) is_full: bool,
@@ -106,20 +106,20 @@ pub struct Log<D: Disk> {
     /// In order of use. Batches are written to the last one.
     pub(super) segments: VecDeque<Segment<D::File>>,
     pub(super) spares: Spares<D>,
-    pub(super) ledger: Ledger,
+    pub(super) ledger: SegmentLedger,
     pub(super) kept: KeptEntries,
     /// Spares that kept entries and large states add to the reserve.
     pub(super) added_reserve: usize,
     /// Those of them that the next checkpoints need.
     pub(super) checkpoint_reserve: usize,
     /// Bytes that were copied to free segments, in this process life.
-    pub(super) copied_bytes: u64,
+    pub(super) relocated_bytes: u64,
     /// Recovery found damage, so segments are freed oldest first for the rest of this process life.
     pub(super) frees_in_order: bool,
     /// Numbers of segments with damaged data.
-    pub(super) doubtful: BTreeSet<u32>,
+    pub(super) damaged_segments: BTreeSet<u32>,
     /// Numbers of listed segments that lost all their batches.
-    pub(super) lost: Vec<u32>,
+    pub(super) lost_segments: Vec<u32>,
     /// Bytes of all groups' checkpoints, including those still being written.
     pub(super) checkpoint_bytes: u64,
     /// Bytes of the largest record of recollections, without its header.
@@ -128,16 +128,16 @@ pub struct Log<D: Disk> {
     pub(super) index_items: usize,
     pub(super) index_items_max: usize,
     pub(super) commit: GroupCommit,
-    pub(super) memory: BatchMemory,
+    pub(super) memory: BatchCache,
     /// Blocks of the pool reserved for records that are written without a call to [`Log::make_room`].
-    pub(super) blocks_kept_back: usize,
+    pub(super) reserved_blocks: usize,
     /// Bytes reserved for the same records at the end of the last segment, while no spare is ready.
-    pub(super) unasked_bytes: u64,
-    pub(super) open: Option<PlacedBatch>,
+    pub(super) reserved_tail_bytes: u64,
+    pub(super) open: Option<PendingBatch>,
     /// Full batches that wait for a write slot, oldest first.
-    pub(super) full: VecDeque<PlacedBatch>,
+    pub(super) full: VecDeque<PendingBatch>,
     /// The unused part of the newest batch's block. The next batch may use it.
-    pub(super) rest: Option<Block>,
+    pub(super) leftover_block: Option<Block>,
     pub(super) next_sequence: u64,
     /// Offset in the last segment at which the next batch opens.
     pub(super) tail_offset: u64,
@@ -147,7 +147,7 @@ pub struct Log<D: Disk> {
     /// The next group to get a head record in this segment. `None` when every group has one.
     pub(super) heads_from: Option<GroupId>,
     pub(super) failure: Option<StorageError>,
-    half_read: span::HalfRead,
+    read_cache: span::ItemReadCache,
     reported: Vec<(GroupId, WriteId)>,
 }
 
@@ -232,7 +232,7 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// If the log has failed.
     pub fn submit(&mut self) -> Result<(), StorageError> {
-        self.check_alive()?;
+        self.check_not_failed()?;
         while self.commit.has_slot() {
             let full = self.full.pop_front();
             let is_full = full.is_some();
@@ -251,7 +251,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// What [`Self::submit`] would begin to write now.
-    pub(crate) fn ready(&self) -> Option<Ready> {
+    pub(crate) fn ready(&self) -> Option<ReadyBatches> {
         let is_full = !self.full.is_empty();
         let is_ready = is_full || (self.open.is_some() && !self.waits_for_spare());
         let bytes = self
@@ -259,7 +259,7 @@ impl<D: Disk> Log<D> {
             .iter()
             .chain(&self.open)
             .map(|it| it.batch.records_bytes() as u64);
-        (is_ready && self.commit.has_slot()).then(|| Ready {
+        (is_ready && self.commit.has_slot()).then(|| ReadyBatches {
             bytes: bytes.sum(),
             is_full,
             newest: self.newest(),
@@ -277,7 +277,7 @@ impl<D: Disk> Log<D> {
     /// The newest batch whose write is in progress, if any.
     #[must_use]
     pub fn newest_submitted(&self) -> Option<Sequence> {
-        self.commit.newest_under_way().map(Sequence)
+        self.commit.newest_in_flight().map(Sequence)
     }
 
     /// Called when a write returns. `result` is the number of bytes written, or the error. Returns the groups with
@@ -293,15 +293,15 @@ impl<D: Disk> Log<D> {
         token: WriteToken,
         result: io::Result<usize>,
     ) -> Result<&[(GroupId, WriteId)], StorageError> {
-        self.check_alive()?;
+        self.check_not_failed()?;
         let WriteToken(sequence) = token;
-        let item = self.commit.under_way(sequence);
+        let item = self.commit.in_flight(sequence);
         let item = item.unwrap_or_else(|| panic!("batch {sequence} is not under way"));
-        let lead = match item.offset as usize {
-            limits::SEGMENT_HEADER_BYTES => Lead::SegmentHeader,
-            _ => Lead::Nothing,
+        let prefix = match item.offset as usize {
+            limits::SEGMENT_HEADER_BYTES => BatchPrefix::SegmentHeader,
+            _ => BatchPrefix::Nothing,
         };
-        let whole = lead.bytes() + item.length as usize;
+        let whole = prefix.bytes() + item.length as usize;
         let cause = match result {
             Ok(written) if written == whole => None,
             Ok(_) => Some(io::ErrorKind::WriteZero.into()),
@@ -317,17 +317,17 @@ impl<D: Disk> Log<D> {
             self.failure = Some(failure.clone());
             return Err(failure);
         }
-        let durable = self.commit.on_returned(sequence);
+        let durable = self.commit.on_completed(sequence);
         let are_several = durable.len() > 1;
         self.reported.clear();
         self.reported
             .extend(durable.into_iter().flat_map(|durable| durable.groups));
         if are_several {
-            self.keep_latest();
+            self.dedup_reported();
         }
         self.note_full_segments();
         self.on_covered();
-        self.forget_old_batches(self.options.retained_bytes);
+        self.evict_old_batches(self.options.retained_bytes);
         Ok(&self.reported)
     }
 
@@ -337,10 +337,10 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// If the log has failed or has no room.
     pub fn on_idle(&mut self, elapsed: Duration) -> Result<(), StorageError> {
-        self.check_alive()?;
+        self.check_not_failed()?;
         let is_busy = self.commit.is_writing() || self.open.is_some() || !self.full.is_empty();
         let is_idle = !is_busy && elapsed >= self.options.witness_idle;
-        if !is_idle || !self.make_room_for_heads() {
+        if !is_idle || !self.make_space_for_heads() {
             return Ok(());
         }
         let needs_heads = self.heads_from.is_some() && self.segments.len() > 1;
@@ -365,12 +365,12 @@ impl<D: Disk> Log<D> {
             .or_else(|| self.spares.state().borrow().failure())
     }
 
-    pub(super) fn check_alive(&self) -> Result<(), StorageError> {
+    pub(super) fn check_not_failed(&self) -> Result<(), StorageError> {
         self.failure().map_or(Ok(()), Err)
     }
 
     /// Several batches became durable at once. Keeps one report per group, the one with its latest write.
-    fn keep_latest(&mut self) {
+    fn dedup_reported(&mut self) {
         self.reported.sort_unstable();
         self.reported.reverse();
         self.reported.dedup_by_key(|(group, _)| *group);
@@ -384,14 +384,14 @@ impl<D: Disk> Log<D> {
 
     /// Gives most of that cache back. It grows again with the next writes.
     pub(crate) fn shrink_cache(&mut self) {
-        self.forget_old_batches(self.options.retained_bytes / limits::SHRUNK_CACHE_SHARE);
+        self.evict_old_batches(self.options.retained_bytes / limits::SHRUNK_CACHE_SHARE);
         self.pool.trim();
     }
 
     /// Drops the oldest written batches from memory until the rest is within the limit.
-    fn forget_old_batches(&mut self, bytes_max: usize) {
-        while self.memory.kept_bytes() > bytes_max {
-            if !self.memory.forget_oldest(self.commit.durable()) {
+    fn evict_old_batches(&mut self, bytes_max: usize) {
+        while self.memory.cached_bytes() > bytes_max {
+            if !self.memory.evict_oldest(self.commit.durable()) {
                 return;
             }
         }

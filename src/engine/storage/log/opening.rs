@@ -7,10 +7,10 @@ use crate::storage::device::block::Pool;
 use crate::storage::device::disk::Disk;
 use crate::storage::format::log_manifest::{FullSegment, SegmentEntry};
 use crate::storage::log::{Log, Segment, groups_max};
-use crate::storage::memory::batch_memory::BatchMemory;
+use crate::storage::memory::batch_cache::BatchCache;
 use crate::storage::memory::group_log::{GroupLog, GroupLogs};
 use crate::storage::memory::kept::KeptEntries;
-use crate::storage::memory::ledger::{Ledger, Use};
+use crate::storage::memory::ledger::{SegmentLedger, UseKind};
 use crate::storage::options::LogOptions;
 use crate::storage::segments::spare_state::SpareState;
 use crate::storage::segments::spares::Spares;
@@ -49,14 +49,14 @@ impl<D: Disk> Log<D> {
             groups: GroupLogs::default(),
             segments: segments.map(Segment::new).collect(),
             spares,
-            ledger: Ledger::default(),
+            ledger: SegmentLedger::default(),
             kept: KeptEntries::default(),
             added_reserve: 0,
             checkpoint_reserve: 0,
-            copied_bytes: 0,
+            relocated_bytes: 0,
             frees_in_order: contents.is_damaged,
-            doubtful: BTreeSet::new(),
-            lost: contents.held.iter().map(|it| it.name.number).collect(),
+            damaged_segments: BTreeSet::new(),
+            lost_segments: contents.held.iter().map(|it| it.name.number).collect(),
             checkpoint_bytes: 0,
             recollection_bytes_max: 0,
             index_items: 0,
@@ -66,22 +66,22 @@ impl<D: Disk> Log<D> {
             written_bytes: 0,
             last_hash: restart.hash,
             commit: GroupCommit::new(options.writes_in_flight, restart, contents.covered_sequence),
-            memory: BatchMemory::default(),
-            blocks_kept_back: 0,
-            unasked_bytes: 0,
+            memory: BatchCache::default(),
+            reserved_blocks: 0,
+            reserved_tail_bytes: 0,
             open: None,
             full: VecDeque::new(),
-            rest: None,
+            leftover_block: None,
             heads_from: Some(GroupId::SYSTEM),
             failure: None,
-            half_read: super::span::HalfRead::default(),
+            read_cache: super::span::ItemReadCache::default(),
             reported: Vec::new(),
             options,
             disk,
         };
         contents.groups.into_iter().for_each(|it| log.add_group(it));
         log.adjust_reserve();
-        log.note_group_count();
+        log.update_reservations();
         log.note_full_segments();
         log.spares.wake();
         log.finish_heads();
@@ -128,11 +128,11 @@ impl<D: Disk> Log<D> {
         let recollections = contents.recollections.len();
         self.recollection_bytes_max = self.recollection_bytes_max.max(recollections);
         let kept = std::mem::take(&mut contents.kept);
-        self.kept.take_up(id, kept, &mut self.ledger);
+        self.kept.adopt_group(id, kept, &mut self.ledger);
         let group = GroupLog::new(contents);
-        self.ledger.add(Use::Entries, group.entry_segments());
+        self.ledger.add(UseKind::Entries, group.entry_segments());
         self.ledger
-            .add(Use::Checkpoint, group.checkpoint_segments());
+            .add(UseKind::Checkpoint, group.checkpoint_segments());
         self.index_items += group.tail.len();
         self.checkpoint_bytes += group.bytes_of_checkpoints();
         self.groups.insert(id, group);

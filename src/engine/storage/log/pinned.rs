@@ -1,11 +1,11 @@
 //! Checkpoints that stay readable after newer ones have replaced them, because a member or a backup is receiving them.
 
-use crate::storage::contents::RecordPlace;
+use crate::storage::contents::RecordAddress;
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::payload::CheckpointPointer;
 use crate::storage::log::Log;
-use crate::storage::memory::ledger::Use;
+use crate::storage::memory::ledger::UseKind;
 use margay_types::{GroupId, Index};
 
 /// A checkpoint that is kept. It must be given back with [`Log::unpin_checkpoint`].
@@ -15,14 +15,14 @@ pub struct PinnedCheckpoint {
     group: GroupId,
     /// Content of its pointer.
     pub pointer: CheckpointPointer,
-    chunks: Vec<RecordPlace>,
+    chunks: Vec<RecordAddress>,
 }
 
 impl<D: Disk> Log<D> {
     /// Keeps the group's newest checkpoint, if that is durable. `None` also while the `created` record is the
     /// checkpoint: then the log has all entries.
     pub fn pin_checkpoint(&mut self, group: GroupId) -> Option<PinnedCheckpoint> {
-        if self.groups.expect(group).checkpoint.place.sequence > self.commit.durable() {
+        if self.groups.expect(group).checkpoint.address.sequence > self.commit.durable() {
             return None;
         }
         self.pin_written_checkpoint(group)
@@ -34,7 +34,7 @@ impl<D: Disk> Log<D> {
         let pointer = checkpoint.pointer?;
         let chunks = checkpoint.chunks.clone();
         let segments = chunks.iter().map(|chunk| chunk.segment);
-        self.ledger.add(Use::Checkpoint, segments);
+        self.ledger.add(UseKind::Checkpoint, segments);
         Some(PinnedCheckpoint {
             group,
             pointer,
@@ -45,7 +45,7 @@ impl<D: Disk> Log<D> {
     /// Nobody needs the checkpoint any more.
     pub fn unpin_checkpoint(&mut self, pinned: PinnedCheckpoint) {
         let segments = pinned.chunks.into_iter().map(|chunk| chunk.segment);
-        self.ledger.drop(Use::Checkpoint, segments);
+        self.ledger.drop(UseKind::Checkpoint, segments);
     }
 
     /// Reads one of its chunks.
@@ -56,14 +56,14 @@ impl<D: Disk> Log<D> {
         pinned: &PinnedCheckpoint,
         number: u32,
     ) -> impl Future<Output = Result<Vec<u8>, StorageError>> + use<D> {
-        let place = pinned.chunks.get(number as usize).copied();
+        let address = pinned.chunks.get(number as usize).copied();
         let at = pinned.pointer.at.index;
-        self.load_chunk_at((pinned.group, at), number, place)
+        self.load_chunk_at((pinned.group, at), number, address)
     }
 
     /// The effect chain of the newest checkpoint, if that is at this index.
     #[must_use]
-    pub fn chain_of_checkpoint(&self, group: GroupId, at: Index) -> Option<[u8; 16]> {
+    pub fn checkpoint_effect_chain(&self, group: GroupId, at: Index) -> Option<[u8; 16]> {
         let pointer = self.groups.expect(group).checkpoint.pointer.as_ref();
         let pointer = pointer.filter(|pointer| pointer.at.index == at);
         pointer.map(|pointer| pointer.effect_chain)
@@ -84,6 +84,6 @@ impl<D: Disk> Log<D> {
             count += usize::from(before != Some(stretch.segment));
             before = Some(stretch.segment);
         }
-        count.max(self.waiting_behind(state.entry_segments()))
+        count.max(self.segments_blocked_by(state.entry_segments()))
     }
 }

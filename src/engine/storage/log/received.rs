@@ -47,8 +47,8 @@ impl<D: Disk> Log<D> {
             "a record of kind {:?} was received as an entry",
             record.kind()
         );
-        let placed = self.open_for(record.bytes().len())?.append_framed(record);
-        Ok(self.on_entry(record.fields(), placed, write))
+        let appended = self.open_for(record.bytes().len())?.append_encoded(record);
+        Ok(self.on_entry(record.fields(), appended, write))
     }
 
     /// Appends entries that continue the newest record, while the open batch has room. Returns how many.

@@ -10,11 +10,11 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// Beyond this, the oldest is dropped, and read again if it is needed.
-const HALF_READ_MAX: usize = 4;
+const CACHED_READS_MAX: usize = 4;
 
 /// A part of a segment. It keeps the file from being reused.
 #[derive(Clone)]
-pub(super) struct Span<F> {
+pub(super) struct SegmentSpan<F> {
     pub(super) file: F,
     pub(super) segment: u32,
     pub(super) offset: u32,
@@ -22,7 +22,7 @@ pub(super) struct Span<F> {
     pub(super) _pin: Rc<()>,
 }
 
-impl<F: Clone> Span<F> {
+impl<F: Clone> SegmentSpan<F> {
     /// Another part of the same segment.
     pub(super) fn part(&self, offset: u32, length: u32) -> Self {
         Self {
@@ -60,25 +60,25 @@ impl<F: Clone> Span<F> {
     }
 }
 
-/// What [`Span::read`] returns.
-type Read = (Block, usize);
+/// What [`SegmentSpan::read`] returns.
+type AlignedRead = (Block, usize);
 
 /// Items of which a load has taken only a part. The index knows no places within an item, so a follower that gets a
 /// large batch in thirty pieces would cost thirty reads of it.
 #[derive(Clone, Default)]
-pub(in crate::storage) struct HalfRead(Rc<RefCell<VecDeque<(IndexItem, Read)>>>);
+pub(in crate::storage) struct ItemReadCache(Rc<RefCell<VecDeque<(IndexItem, AlignedRead)>>>);
 
-impl HalfRead {
-    pub(super) fn take(&self, item: &IndexItem) -> Option<Read> {
-        let place = |it: &IndexItem| (it.sequence, it.segment, it.offset, it.length);
+impl ItemReadCache {
+    pub(super) fn take(&self, item: &IndexItem) -> Option<AlignedRead> {
+        let key = |it: &IndexItem| (it.sequence, it.segment, it.offset, it.length);
         let mut kept = self.0.borrow_mut();
-        let at = kept.iter().position(|it| place(&it.0) == place(item))?;
+        let at = kept.iter().position(|it| key(&it.0) == key(item))?;
         kept.remove(at).map(|it| it.1)
     }
 
-    pub(super) fn keep(&self, item: IndexItem, read: Read) {
+    pub(super) fn insert(&self, item: IndexItem, read: AlignedRead) {
         let mut kept = self.0.borrow_mut();
-        kept.truncate(HALF_READ_MAX - 1);
+        kept.truncate(CACHED_READS_MAX - 1);
         kept.push_front((item, read));
     }
 }

@@ -14,7 +14,7 @@
 
 use crate::limits;
 use crate::storage::batches::group_commit::WriteKind;
-use crate::storage::batches::open_batch::{Lead, OpenBatch, Stamp};
+use crate::storage::batches::open_batch::{BatchPrefix, OpenBatch, SealContext};
 use crate::storage::contents::LiveSegment;
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::{Disk, WriteToken};
@@ -25,7 +25,7 @@ use crate::storage::format::log_manifest::FullSegment;
 use crate::storage::format::names::HeaderHash;
 use crate::storage::format::record;
 use crate::storage::format::witness::ITEM_HEADER_BYTES;
-use crate::storage::log::{Log, PlacedBatch, Segment};
+use crate::storage::log::{Log, PendingBatch, Segment};
 use margay_types::GroupId;
 
 const _: () = assert!(
@@ -38,9 +38,9 @@ impl<D: Disk> Log<D> {
     /// new one. If no batch can be opened, the log fails, because the caller has already changed its own state.
     #[inline(always)]
     pub(super) fn open_for(&mut self, record_bytes: usize) -> Result<&mut OpenBatch, StorageError> {
-        self.check_alive()?;
+        self.check_not_failed()?;
         let open = self.open.as_ref();
-        if !open.is_some_and(|open| open.batch.has_room(record_bytes)) {
+        if !open.is_some_and(|open| open.batch.has_space(record_bytes)) {
             self.open_next(record_bytes)?;
         }
         let open = self.open.as_mut().expect("opened above");
@@ -62,7 +62,7 @@ impl<D: Disk> Log<D> {
     /// Makes sure that the next two records, of these sizes, go into the same batch.
     pub(super) fn open_for_two(&mut self, first: usize, second: usize) -> Result<(), StorageError> {
         let open = self.open.as_ref();
-        if open.is_some_and(|open| !open.batch.has_room_beside(first, second)) {
+        if open.is_some_and(|open| !open.batch.has_space_for_two(first, second)) {
             self.close();
         }
         self.open_for(first + second + directory::RUN_BYTES)?;
@@ -76,26 +76,26 @@ impl<D: Disk> Log<D> {
             return;
         };
         if open.batch.is_directory_full() {
-            self.rest = Some(open.batch.split_rest());
+            self.leftover_block = Some(open.batch.split_off_unused());
         }
         self.tail_offset += open.batch.closed_bytes() as u64;
         self.full.push_back(open);
     }
 
-    fn new_batch(&mut self, record_bytes: usize) -> Result<PlacedBatch, StorageError> {
+    fn new_batch(&mut self, record_bytes: usize) -> Result<PendingBatch, StorageError> {
         let witness_bytes = self.witness_bytes_max();
-        let least = OpenBatch::least_bytes(record_bytes, witness_bytes);
+        let least = OpenBatch::bytes_min(record_bytes, witness_bytes);
         assert!(
             least <= self.options.batch_bytes_max,
             "a record of {record_bytes} bytes"
         );
         let fits = self.tail_offset + least as u64 <= self.segment_bytes;
-        let lead = match fits && !self.leaves_unfilled() {
-            true => Lead::Nothing,
-            false => Lead::SegmentHeader,
+        let prefix = match fits && !self.should_leave_segment() {
+            true => BatchPrefix::Nothing,
+            false => BatchPrefix::SegmentHeader,
         };
         let block = self.take_block(least)?;
-        if lead == Lead::SegmentHeader {
+        if prefix == BatchPrefix::SegmentHeader {
             self.switch_segment()?;
         }
         if !fits {
@@ -105,16 +105,16 @@ impl<D: Disk> Log<D> {
         let bytes_max = usize::try_from(left)
             .unwrap_or(usize::MAX)
             .min(self.options.batch_bytes_max)
-            .min(block.room_bytes() - lead.bytes());
+            .min(block.space_bytes() - prefix.bytes());
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         let runs = self.memory.newest_runs();
         let segment = self.segments.back().expect("a log writes to a segment");
         let offset = u32::try_from(self.tail_offset).expect("segments are at most 2 GiB");
-        Ok(PlacedBatch {
-            batch: OpenBatch::new(block, lead, sequence, bytes_max, witness_bytes)
+        Ok(PendingBatch {
+            batch: OpenBatch::new(block, prefix, sequence, bytes_max, witness_bytes)
                 .with_runs_max(self.options.runs_max())
-                .expecting(runs),
+                .with_runs_capacity(runs),
             segment: segment.live.name,
             offset,
             waiting: Vec::with_capacity(runs),
@@ -124,10 +124,10 @@ impl<D: Disk> Log<D> {
     /// Is it time to leave an unfilled segment, because a filled one is ready? Durable writes to a filled segment are
     /// faster. A log that writes little stays until part of the segment is used: an almost empty segment takes as
     /// much of the disk as a full one.
-    fn leaves_unfilled(&self) -> bool {
+    fn should_leave_segment(&self) -> bool {
         let segment = self.segments.back().expect("a log writes to a segment");
-        let is_doubtful = self.doubtful.contains(&segment.live.name.number);
-        if is_doubtful && self.spares.state().borrow().ready_count() > limits::RESERVE_SEGMENTS {
+        let is_damaged = self.damaged_segments.contains(&segment.live.name.number);
+        if is_damaged && self.spares.state().borrow().ready_count() > limits::RESERVE_SEGMENTS {
             return true;
         }
         segment.live.name.is_unfilled()
@@ -148,21 +148,25 @@ impl<D: Disk> Log<D> {
     /// be worth it.
     fn take_block(&mut self, least: usize) -> Result<Block, StorageError> {
         let wanted = (least + limits::SEGMENT_HEADER_BYTES).max(self.options.block_bytes() / 4);
-        if let Some(rest) = self.rest.take().filter(|rest| rest.room_bytes() >= wanted) {
+        if let Some(rest) = self
+            .leftover_block
+            .take()
+            .filter(|rest| rest.space_bytes() >= wanted)
+        {
             return Ok(rest);
         }
         while self.pool.available() == 0 {
-            if !self.memory.forget_oldest(self.commit.durable()) {
-                return Err(StorageError::OutOfRoom);
+            if !self.memory.evict_oldest(self.commit.durable()) {
+                return Err(StorageError::OutOfSpace);
             }
         }
-        self.pool.try_take().ok_or(StorageError::OutOfRoom)
+        self.pool.try_take().ok_or(StorageError::OutOfSpace)
     }
 
     /// Continues in a spare segment, which the manifest already lists.
     fn switch_segment(&mut self) -> Result<(), StorageError> {
         let spare = self.spares.state().borrow_mut().take_ready();
-        let spare = spare.ok_or(StorageError::OutOfRoom)?;
+        let spare = spare.ok_or(StorageError::OutOfSpace)?;
         let mut alive = self.segments.iter().map(|own| own.live.name);
         assert!(
             alive.all(|name| name.number != spare.name.number),
@@ -179,7 +183,7 @@ impl<D: Disk> Log<D> {
             last_sequence: self.next_sequence,
             last_hash: HeaderHash::ZERO,
             is_held: false,
-            keeps_dead: false,
+            has_cancellations: false,
         }));
         self.tail_offset = limits::SEGMENT_HEADER_BYTES as u64;
         self.heads_from = Some(GroupId::SYSTEM);
@@ -188,22 +192,22 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    pub(super) fn write(&mut self, placed: PlacedBatch, kind: WriteKind, is_full: bool) {
+    pub(super) fn write(&mut self, pending: PendingBatch, kind: WriteKind, is_full: bool) {
         let witness = self.commit.take_witness();
-        let stamp = Stamp {
+        let context = SealContext {
             log_id: self.log_id,
             recovery_epoch: self.recovery_epoch,
-            segment: placed.segment,
-            offset: placed.offset,
+            segment: pending.segment,
+            offset: pending.offset,
             segment_bytes: self.segment_bytes,
             durable_sequence: self.commit.durable(),
             previous: self.last_hash,
-            length: is_full.then(|| placed.batch.closed_bytes()),
+            length: is_full.then(|| pending.batch.closed_bytes()),
         };
-        let (mut sealed, rest) = placed.batch.seal(&stamp, witness.as_ref());
+        let (mut sealed, rest) = pending.batch.seal(&context, witness.as_ref());
         if !is_full {
             self.tail_offset += sealed.bytes.len() as u64;
-            self.rest = Some(rest);
+            self.leftover_block = Some(rest);
         }
         self.last_hash = sealed.item.hash;
         self.written_bytes += u64::from(sealed.item.length);
@@ -212,26 +216,26 @@ impl<D: Disk> Log<D> {
         assert!(
             end <= self.segment_bytes,
             "batch {sequence} ends at {end} of {:?}",
-            placed.segment
+            pending.segment
         );
         let at = self
             .segments
             .iter()
-            .rposition(|own| own.live.name == placed.segment);
+            .rposition(|own| own.live.name == pending.segment);
         let at = at.expect("a batch's segment is alive");
         let segment = self.segments.get_mut(at).expect("found above");
         assert!(
             segment.live.last_sequence <= sequence,
             "batch {sequence} behind {} in {:?}",
             segment.live.last_sequence,
-            placed.segment
+            pending.segment
         );
         segment.live.last_sequence = sequence;
         segment.live.last_hash = sealed.item.hash;
         let token = WriteToken(sequence);
         let file = segment.live.file.clone();
         self.memory.push(&mut sealed);
-        self.commit.on_submitted(kind, sealed.item, placed.waiting);
+        self.commit.on_submitted(kind, sealed.item, pending.waiting);
         self.disk
             .write_durable(&file, sealed.write_offset, sealed.write, token);
     }

@@ -1,10 +1,10 @@
 //! What the log knows of one group: the identity of the replica, the places of its entries, and its checkpoints.
 
 use crate::storage::batches::open_batch::NO_RUN;
-use crate::storage::contents::{GroupContents, RecordPlace, ReplicaIdentity, StoredCheckpoint};
-use crate::storage::format::payload::Head;
+use crate::storage::contents::{GroupContents, RecordAddress, ReplicaIdentity, StoredCheckpoint};
+use crate::storage::format::payload::HeadRecord;
 use crate::storage::memory::group_table::GroupTable;
-use crate::storage::memory::index::{Gone, TailIndex};
+use crate::storage::memory::index::{RemovedItems, TailIndex};
 use margay_raft::{HardState, Position};
 use margay_types::{GroupId, Index};
 
@@ -13,7 +13,7 @@ use margay_types::{GroupId, Index};
 pub(crate) struct NextCheckpoint {
     pub(crate) at: Index,
     pub(crate) stream_epoch: u64,
-    pub(crate) chunks: Vec<RecordPlace>,
+    pub(crate) chunks: Vec<RecordAddress>,
     /// Bytes of all its chunks.
     pub(crate) bytes: u64,
 }
@@ -30,12 +30,12 @@ pub(crate) struct GroupLog {
     /// The run with the newest entries of the index, while its batch is open. [`NO_RUN`] if the last item must not
     /// grow.
     pub(crate) last_run: u32,
-    /// Where the batch `noted_in` lists the group's newest write.
-    pub(crate) noted_at: u32,
+    /// Where the batch `write_sequence` lists the group's newest write.
+    pub(crate) write_slot: u32,
     /// Sequence of the batch that will report the group's newest write.
-    pub(crate) noted_in: u64,
+    pub(crate) write_sequence: u64,
     /// Entries in batches up to this one are read from disk: the index does not know their runs in memory.
-    pub(crate) found_up_to: u64,
+    pub(crate) disk_only_up_to: u64,
     pub(crate) tail: TailIndex,
     pub(crate) hard_state: HardState,
     /// The last released position. The log of another member may end exactly there.
@@ -71,12 +71,12 @@ impl GroupLog {
             checkpoint: contents.checkpoint,
             checkpoint_covered,
             next_checkpoint: None,
-            noted_at: 0,
-            noted_in: 0,
-            found_up_to: 0,
+            write_slot: 0,
+            write_sequence: 0,
+            disk_only_up_to: 0,
         };
         assert!(
-            group.tail.is_whole(),
+            group.tail.is_contiguous(),
             "a gap in the tail, which ends at {:?}",
             group.last
         );
@@ -102,9 +102,9 @@ impl GroupLog {
     }
 
     /// The content of a head record for the group's present state.
-    pub(crate) fn head(&self) -> Head {
+    pub(crate) fn head(&self) -> HeadRecord {
         let pointer = self.checkpoint.pointer;
-        Head {
+        HeadRecord {
             incarnation: self.identity.incarnation,
             replica: self.identity.replica,
             recovery_number: self.identity.recovery_number,
@@ -128,8 +128,8 @@ impl GroupLog {
     }
 
     /// Removes the entries from `from` on.
-    pub(crate) fn truncate(&mut self, from: Index) -> Gone {
-        let gone = self.tail.truncate(from);
+    pub(crate) fn truncate(&mut self, from: Index) -> RemovedItems {
+        let removed = self.tail.truncate(from);
         self.last = self.position_at(from.previous());
         assert!(
             self.last.index == from.previous(),
@@ -138,26 +138,30 @@ impl GroupLog {
         );
         self.configurations.retain(|index| *index < from);
         self.last_run = NO_RUN;
-        gone
+        removed
     }
 
     /// Releases the entries up to `to`. The next recovery must know the term at `to`. If the newest pointer does not
     /// contain it, only the entry itself does, so that entry stays.
-    pub(crate) fn release(&mut self, to: Index) -> Gone {
+    pub(crate) fn release(&mut self, to: Index) -> RemovedItems {
         if to <= self.floor.index {
-            return Gone::default();
+            return RemovedItems::default();
         }
         let pointer = self.checkpoint.pointer.map(|pointer| pointer.at);
-        let told = pointer.filter(|at| at.index == to);
-        self.floor = told.unwrap_or_else(|| self.position_at(to));
+        let pointer_position = pointer.filter(|at| at.index == to);
+        self.floor = pointer_position.unwrap_or_else(|| self.position_at(to));
         assert!(
             self.floor.index == to,
             "entries are released up to {to}, which is not held"
         );
         let in_force = self.configurations.partition_point(|index| *index <= to);
         self.configurations.drain(..in_force.saturating_sub(1));
-        let gone_to = if told.is_some() { to } else { to.previous() };
-        self.tail.release(gone_to)
+        let removed_to = if pointer_position.is_some() {
+            to
+        } else {
+            to.previous()
+        };
+        self.tail.release(removed_to)
     }
 
     /// Number of the segment of each stretch of entries, oldest first.
@@ -187,8 +191,8 @@ impl GroupLog {
     pub(crate) fn checkpoint_segments(&self) -> impl Iterator<Item = u32> {
         let next = self.next_checkpoint.iter().flat_map(|next| &next.chunks);
         let chunks = self.checkpoint.chunks.iter().chain(next);
-        let chunks = chunks.map(|place| place.segment);
-        chunks.chain([self.checkpoint.place.segment])
+        let chunks = chunks.map(|address| address.segment);
+        chunks.chain([self.checkpoint.address.segment])
     }
 }
 

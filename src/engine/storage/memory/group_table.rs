@@ -32,7 +32,7 @@ impl<T> Default for GroupTable<T> {
 }
 
 /// The page of a group, and the group's place in that page.
-fn place_of(group: GroupId) -> (usize, usize) {
+fn slot_of(group: GroupId) -> (usize, usize) {
     let number = group.number() as usize;
     (number / PAGE_IDS, number % PAGE_IDS)
 }
@@ -45,12 +45,12 @@ fn group_at(page: usize, at: usize) -> GroupId {
 
 impl<T> GroupTable<T> {
     pub(crate) fn get(&self, group: &GroupId) -> Option<&T> {
-        let (page, at) = place_of(*group);
+        let (page, at) = slot_of(*group);
         self.pages.get(page)?.as_ref()?.get(at)?.as_ref()
     }
 
     pub(crate) fn get_mut(&mut self, group: &GroupId) -> Option<&mut T> {
-        let (page, at) = place_of(*group);
+        let (page, at) = slot_of(*group);
         self.pages.get_mut(page)?.as_mut()?.get_mut(at)?.as_mut()
     }
 
@@ -61,20 +61,20 @@ impl<T> GroupTable<T> {
     /// Sets the value of a group, and returns the previous one.
     pub(crate) fn insert(&mut self, group: GroupId, value: T) -> Option<T> {
         assert!(group < GroupId::LOG, "group {group} is the log itself");
-        let (page, at) = place_of(group);
+        let (page, at) = slot_of(group);
         if page >= self.pages.len() {
             self.pages.resize_with(page + 1, || None);
         }
         let page = self.pages.get_mut(page).expect("enlarged above");
         let page = page.get_or_insert_with(|| Box::new([const { None }; PAGE_IDS]));
-        let place = page.get_mut(at).expect("a page has a place for each id");
-        let before = place.replace(value);
+        let slot = page.get_mut(at).expect("a page has a place for each id");
+        let before = slot.replace(value);
         self.count += usize::from(before.is_none());
         before
     }
 
     pub(crate) fn remove(&mut self, group: &GroupId) -> Option<T> {
-        let (page, at) = place_of(*group);
+        let (page, at) = slot_of(*group);
         let gone = self.pages.get_mut(page)?.as_mut()?.get_mut(at)?.take()?;
         self.count -= 1;
         Some(gone)
@@ -90,23 +90,20 @@ impl<T> GroupTable<T> {
 
     /// The groups from `first` on, with their values.
     pub(crate) fn from(&self, first: GroupId) -> impl Iterator<Item = (GroupId, &T)> {
-        let pages = self.pages.iter().enumerate().skip(place_of(first).0);
-        let all = pages.flat_map(|(page, places)| {
-            let places = places.iter().flat_map(|places| places.iter().enumerate());
-            places.filter_map(move |(at, place)| Some((group_at(page, at), place.as_ref()?)))
+        let pages = self.pages.iter().enumerate().skip(slot_of(first).0);
+        let all = pages.flat_map(|(page, slots)| {
+            let slots = slots.iter().flat_map(|slots| slots.iter().enumerate());
+            slots.filter_map(move |(at, slot)| Some((group_at(page, at), slot.as_ref()?)))
         });
         all.skip_while(move |(group, _)| *group < first)
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (GroupId, &mut T)> {
-        self.pages
-            .iter_mut()
-            .enumerate()
-            .flat_map(|(page, places)| {
-                let places = places.iter_mut();
-                let places = places.flat_map(|places| places.iter_mut().enumerate());
-                places.filter_map(move |(at, place)| Some((group_at(page, at), place.as_mut()?)))
-            })
+        self.pages.iter_mut().enumerate().flat_map(|(page, slots)| {
+            let slots = slots.iter_mut();
+            let slots = slots.flat_map(|slots| slots.iter_mut().enumerate());
+            slots.filter_map(move |(at, slot)| Some((group_at(page, at), slot.as_mut()?)))
+        })
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = GroupId> {

@@ -57,7 +57,7 @@ pub struct IndexItem {
 ///  │ offset               │ length       │ first run │
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Span(u64);
+struct PackedSpan(u64);
 
 const UNIT: u32 = 8;
 const LENGTH_AT: u32 = 28;
@@ -67,7 +67,7 @@ const _: () = assert!(SEGMENT_BYTES_MAX / UNIT as u64 <= 1 << LENGTH_AT);
 const _: () = assert!(BATCH_BYTES_MAX / RECORD_ALIGNMENT < 1 << (RUN_AT - LENGTH_AT));
 const _: () = assert!(RUNS_MAX < 1 << (64 - RUN_AT));
 
-impl Span {
+impl PackedSpan {
     fn new(offset: u32, length: u32, first_run: u32) -> Self {
         assert!(
             offset.is_multiple_of(UNIT) && length.is_multiple_of(UNIT),
@@ -97,15 +97,15 @@ impl Span {
 
 /// An item, relative to its stretch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct PackedItem {
     /// Index of the first entry, minus `base` of the stretch.
     first: u32,
     /// Sequence of the batch, minus `base_sequence` of the stretch.
     sequence: u32,
-    span: Span,
+    span: PackedSpan,
 }
 
-const _: () = assert!(size_of::<Place>() == 16);
+const _: () = assert!(size_of::<PackedItem>() == 16);
 
 /// Items of one term in one segment, with consecutive entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,8 +120,8 @@ pub(crate) struct Stretch {
     /// Number of the segment.
     pub(crate) segment: u32,
     /// The last item. It is stored here because nearly all lookups ask for it.
-    newest: Place,
-    older: Vec<Place>,
+    newest: PackedItem,
+    older: Vec<PackedItem>,
 }
 
 impl Stretch {
@@ -132,10 +132,10 @@ impl Stretch {
             last: item.last,
             term: item.term,
             segment: item.segment,
-            newest: Place {
+            newest: PackedItem {
                 first: 0,
                 sequence: 0,
-                span: Span::new(item.offset, item.length, item.first_run),
+                span: PackedSpan::new(item.offset, item.length, item.first_run),
             },
             older: Vec::new(),
         }
@@ -157,7 +157,7 @@ impl Stretch {
         self.older.len() + 1
     }
 
-    fn place(&self, at: usize) -> Option<&Place> {
+    fn packed(&self, at: usize) -> Option<&PackedItem> {
         #[cfg(test)]
         ITEMS_SEEN.set(ITEMS_SEEN.get() + 1);
         match at == self.older.len() {
@@ -167,18 +167,18 @@ impl Stretch {
     }
 
     fn get(&self, at: usize) -> Option<IndexItem> {
-        let place = self.place(at)?;
-        let next = self.place(at + 1);
+        let packed = self.packed(at)?;
+        let next = self.packed(at + 1);
         let last = next.map(|next| self.base.plus(u64::from(next.first)).previous());
         Some(IndexItem {
-            first: self.base.plus(u64::from(place.first)),
+            first: self.base.plus(u64::from(packed.first)),
             last: last.unwrap_or(self.last),
             term: self.term,
-            sequence: self.base_sequence + u64::from(place.sequence),
+            sequence: self.base_sequence + u64::from(packed.sequence),
             segment: self.segment,
-            offset: place.span.offset(),
-            length: place.span.length(),
-            first_run: place.span.first_run(),
+            offset: packed.span.offset(),
+            length: packed.span.length(),
+            first_run: packed.span.first_run(),
         })
     }
 
@@ -188,7 +188,7 @@ impl Stretch {
     }
 
     /// Can the item be added to this stretch?
-    fn takes(&self, item: &IndexItem) -> bool {
+    fn can_append(&self, item: &IndexItem) -> bool {
         self.segment == item.segment
             && self.term == item.term
             && self.last.next() == item.first
@@ -198,12 +198,12 @@ impl Stretch {
     fn push(&mut self, item: &IndexItem) {
         let first = item.first.since(self.base);
         let sequence = item.sequence - self.base_sequence;
-        let place = Place {
+        let packed = PackedItem {
             first: u32::try_from(first).expect("a segment has fewer entries"),
             sequence: u32::try_from(sequence).expect("a segment has fewer batches"),
-            span: Span::new(item.offset, item.length, item.first_run),
+            span: PackedSpan::new(item.offset, item.length, item.first_run),
         };
-        self.older.push(std::mem::replace(&mut self.newest, place));
+        self.older.push(std::mem::replace(&mut self.newest, packed));
         self.last = item.last;
     }
 
@@ -211,9 +211,9 @@ impl Stretch {
     /// with a thousand groups the older ones are rarely in a cache.
     fn find(&self, wanted: Index) -> usize {
         let wanted = wanted.since(self.base);
-        let is_before = |place: &Place| u64::from(place.first) <= wanted;
+        let is_before = |packed: &PackedItem| u64::from(packed.first) <= wanted;
         let near = (0..self.len()).rev().take(NEAR_ITEMS);
-        let mut near = near.filter(|at| self.place(*at).is_some_and(is_before));
+        let mut near = near.filter(|at| self.packed(*at).is_some_and(is_before));
         near.next()
             .unwrap_or_else(|| self.older.partition_point(is_before).saturating_sub(1))
     }
@@ -232,12 +232,12 @@ impl Stretch {
     /// Removes the items that end at or before `to`. The last entry must be after `to`. Returns how many items were
     /// removed.
     fn release(&mut self, to: Index) -> usize {
-        let gone = match to < self.first() {
+        let removed = match to < self.first() {
             true => 0,
             false => self.find(to.next()),
         };
-        self.older.drain(..gone);
-        gone
+        self.older.drain(..removed);
+        removed
     }
 }
 
@@ -249,14 +249,14 @@ thread_local! {
 
 /// What was removed from an index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Gone {
+pub(crate) struct RemovedItems {
     /// The segments of the stretches that were removed completely, once per stretch.
     pub(crate) segments: Vec<u32>,
     /// Number of items.
     pub(crate) items: usize,
 }
 
-impl Gone {
+impl RemovedItems {
     fn add(&mut self, stretch: &Stretch) {
         self.segments.push(stretch.segment);
         self.items += stretch.len();
@@ -279,7 +279,7 @@ impl TailIndex {
     }
 
     /// Are all entries consecutive, with terms that never decrease?
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_contiguous(&self) -> bool {
         let mut pairs = self.stretches().zip(self.stretches().skip(1));
         pairs.all(|(one, next)| one.last.next() == next.first() && one.term <= next.term)
     }
@@ -312,7 +312,7 @@ impl TailIndex {
     pub(crate) fn grow(&mut self, last: Index, end: u32) {
         let stretch = self.newest.as_mut().expect("an item grows");
         let span = stretch.newest.span;
-        stretch.newest.span = Span::new(span.offset(), end - span.offset(), span.first_run());
+        stretch.newest.span = PackedSpan::new(span.offset(), end - span.offset(), span.first_run());
         stretch.last = last;
     }
 
@@ -325,7 +325,7 @@ impl TailIndex {
                 item.first,
                 last.last
             );
-            if last.takes(item) {
+            if last.can_append(item) {
                 last.push(item);
                 return false;
             }
@@ -384,33 +384,33 @@ impl TailIndex {
     }
 
     /// Removes the entries from `from` on.
-    pub(crate) fn truncate(&mut self, from: Index) -> Gone {
-        let mut gone = Gone::default();
+    pub(crate) fn truncate(&mut self, from: Index) -> RemovedItems {
+        let mut removed = RemovedItems::default();
         while let Some(stretch) = self.newest.take_if(|it| it.first() >= from) {
-            gone.add(&stretch);
+            removed.add(&stretch);
             self.newest = self.older.pop_back();
         }
         if let Some(last) = &mut self.newest
             && last.last >= from
         {
-            gone.items += last.truncate(from);
+            removed.items += last.truncate(from);
         }
-        gone
+        removed
     }
 
     /// Removes the entries up to `to`. An item that also has later entries stays whole.
-    pub(crate) fn release(&mut self, to: Index) -> Gone {
-        let mut gone = Gone::default();
+    pub(crate) fn release(&mut self, to: Index) -> RemovedItems {
+        let mut removed = RemovedItems::default();
         while let Some(stretch) = self.older.pop_front_if(|it| it.last <= to) {
-            gone.add(&stretch);
+            removed.add(&stretch);
         }
         if let Some(stretch) = self.newest.take_if(|it| it.last <= to) {
-            gone.add(&stretch);
+            removed.add(&stretch);
         }
         if let Some(first) = self.older.front_mut().or(self.newest.as_mut()) {
-            gone.items += first.release(to);
+            removed.items += first.release(to);
         }
-        gone
+        removed
     }
 }
 
@@ -497,12 +497,12 @@ mod tests {
     #[test]
     fn a_truncation_cuts_the_item_that_it_hits() {
         let mut index = index();
-        let gone = index.truncate(Index::new(9));
-        let stretch = |segments: &[u32], items| Gone {
+        let removed = index.truncate(Index::new(9));
+        let stretch = |segments: &[u32], items| RemovedItems {
             segments: segments.to_vec(),
             items,
         };
-        assert_eq!(gone, stretch(&[1], 1));
+        assert_eq!(removed, stretch(&[1], 1));
         let last = Position {
             term: Term::new(1),
             index: Index::new(8),
@@ -518,21 +518,25 @@ mod tests {
     #[test]
     fn a_release_takes_whole_items_only() {
         let mut index = index();
-        assert_eq!(index.release(Index::new(4)), Gone::default());
-        let gone = index.release(Index::new(8));
-        assert_eq!((gone.segments.len(), gone.items), (0, 1), "of a stretch");
+        assert_eq!(index.release(Index::new(4)), RemovedItems::default());
+        let removed = index.release(Index::new(8));
+        assert_eq!(
+            (removed.segments.len(), removed.items),
+            (0, 1),
+            "of a stretch"
+        );
         assert_eq!(index.first(), Some(Index::new(8)));
         assert_eq!(index.from(Index::new(7)).next(), None);
-        let gone = index.release(Index::new(20));
-        assert_eq!((gone.segments, gone.items), (vec![1, 1], 2));
+        let removed = index.release(Index::new(20));
+        assert_eq!((removed.segments, removed.items), (vec![1, 1], 2));
         assert_eq!(index.last(), None);
     }
 
     #[test]
     fn a_gap_is_seen() {
-        assert!(index().is_whole());
-        assert!(!with([item(1, 2, 1), item(4, 4, 1)]).is_whole());
-        assert!(!with([item(1, 2, 2), item(3, 3, 1)]).is_whole());
+        assert!(index().is_contiguous());
+        assert!(!with([item(1, 2, 1), item(4, 4, 1)]).is_contiguous());
+        assert!(!with([item(1, 2, 2), item(3, 3, 1)]).is_contiguous());
     }
 
     #[test]

@@ -3,14 +3,14 @@
 //! Every entry that may be kept gets a place here when it is appended or found. It holds its segment until a sweep
 //! removes it. A copy takes over when it is covered.
 
-use crate::storage::memory::kept_places::{EntryId, KeptPlace, KeptPlaces};
-use crate::storage::memory::ledger::{Ledger, Use};
+use crate::storage::memory::kept_addresses::{EntryId, KeptAddress, KeptAddresses};
+use crate::storage::memory::ledger::{SegmentLedger, UseKind};
 use margay_types::{GroupId, Index};
 use std::collections::{BTreeMap, VecDeque};
 
 /// What one group has in one segment.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::storage) struct Share {
+pub(in crate::storage) struct GroupUsage {
     pub(in crate::storage) bytes: u64,
     /// No entry is outside of these indexes.
     pub(in crate::storage) lowest: Index,
@@ -19,24 +19,24 @@ pub(in crate::storage) struct Share {
 
 /// What all groups have in one segment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::storage) struct Load {
+pub(in crate::storage) struct SegmentUsage {
     pub(in crate::storage) bytes: u64,
     /// The bytes that were copied here since the last entry here has died.
-    pub(in crate::storage) copied_bytes: u64,
+    pub(in crate::storage) relocated_bytes: u64,
 }
 
 #[derive(Debug, Default)]
-struct OfGroup {
-    places: KeptPlaces,
-    shares: BTreeMap<u32, Share>,
+struct GroupKeptEntries {
+    addresses: KeptAddresses,
+    shares: BTreeMap<u32, GroupUsage>,
 }
 
 /// Copies that are not covered yet.
 #[derive(Debug)]
-pub(in crate::storage) struct Copies {
+pub(in crate::storage) struct PendingRelocation {
     pub(in crate::storage) sequence: u64,
     pub(in crate::storage) group: GroupId,
-    pub(in crate::storage) places: Vec<KeptPlace>,
+    pub(in crate::storage) addresses: Vec<KeptAddress>,
     /// The segment that they were copied from. `None` if they came from another member.
     pub(in crate::storage) source: Option<u32>,
 }
@@ -44,34 +44,34 @@ pub(in crate::storage) struct Copies {
 /// See the module.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct KeptEntries {
-    groups: BTreeMap<GroupId, OfGroup>,
+    groups: BTreeMap<GroupId, GroupKeptEntries>,
     /// Each of these segments has one use in the ledger.
-    loads: BTreeMap<u32, Load>,
-    copies: VecDeque<Copies>,
+    usages: BTreeMap<u32, SegmentUsage>,
+    relocations: VecDeque<PendingRelocation>,
 }
 
 /// The sums that a change of one group's places affects.
-struct Sums<'a> {
-    shares: &'a mut BTreeMap<u32, Share>,
-    loads: &'a mut BTreeMap<u32, Load>,
-    ledger: &'a mut Ledger,
+struct UsageCounters<'a> {
+    shares: &'a mut BTreeMap<u32, GroupUsage>,
+    usages: &'a mut BTreeMap<u32, SegmentUsage>,
+    ledger: &'a mut SegmentLedger,
 }
 
-impl Sums<'_> {
-    fn add(&mut self, place: KeptPlace) {
-        let (segment, index) = (place.segment(), place.id().index);
-        let share = self.shares.entry(segment).or_insert(Share {
+impl UsageCounters<'_> {
+    fn add(&mut self, address: KeptAddress) {
+        let (segment, index) = (address.segment(), address.id().index);
+        let share = self.shares.entry(segment).or_insert(GroupUsage {
             bytes: 0,
             lowest: index,
             highest: index,
         });
-        share.bytes += u64::from(place.length());
+        share.bytes += u64::from(address.length());
         (share.lowest, share.highest) = (share.lowest.min(index), share.highest.max(index));
-        let load = self.loads.entry(segment).or_default();
-        if load.bytes == 0 {
-            self.ledger.add(Use::Kept, [segment]);
+        let usage = self.usages.entry(segment).or_default();
+        if usage.bytes == 0 {
+            self.ledger.add(UseKind::Kept, [segment]);
         }
-        load.bytes += u64::from(place.length());
+        usage.bytes += u64::from(address.length());
     }
 
     fn subtract(&mut self, segment: u32, bytes: u64) {
@@ -80,116 +80,135 @@ impl Sums<'_> {
         if share.bytes == 0 {
             self.shares.remove(&segment);
         }
-        let load = self.loads.get_mut(&segment).expect("it was added");
-        (load.bytes, load.copied_bytes) = (load.bytes - bytes, 0);
-        if load.bytes == 0 {
-            self.loads.remove(&segment);
-            self.ledger.drop(Use::Kept, [segment]);
+        let usage = self.usages.get_mut(&segment).expect("it was added");
+        (usage.bytes, usage.relocated_bytes) = (usage.bytes - bytes, 0);
+        if usage.bytes == 0 {
+            self.usages.remove(&segment);
+            self.ledger.drop(UseKind::Kept, [segment]);
         }
     }
 }
 
 impl KeptEntries {
-    fn open<'a>(
+    fn group_mut<'a>(
         &'a mut self,
         id: GroupId,
-        ledger: &'a mut Ledger,
-    ) -> (&'a mut KeptPlaces, Sums<'a>) {
-        let OfGroup { places, shares } = self.groups.entry(id).or_default();
-        let sums = Sums {
+        ledger: &'a mut SegmentLedger,
+    ) -> (&'a mut KeptAddresses, UsageCounters<'a>) {
+        let GroupKeptEntries { addresses, shares } = self.groups.entry(id).or_default();
+        let counters = UsageCounters {
             shares,
-            loads: &mut self.loads,
+            usages: &mut self.usages,
             ledger,
         };
-        (places, sums)
+        (addresses, counters)
     }
 
     /// Adds a group with what recovery has found of it.
-    pub(in crate::storage) fn take_up(
+    pub(in crate::storage) fn adopt_group(
         &mut self,
         id: GroupId,
-        found: KeptPlaces,
-        ledger: &mut Ledger,
+        found: KeptAddresses,
+        ledger: &mut SegmentLedger,
     ) {
         if found.len() > 0 {
-            let (places, mut sums) = self.open(id, ledger);
-            found.from(EntryId::default()).for_each(|it| sums.add(it));
-            *places = found;
+            let (addresses, mut counters) = self.group_mut(id, ledger);
+            found
+                .from(EntryId::default())
+                .for_each(|it| counters.add(it));
+            *addresses = found;
         }
     }
 
     /// Sets the place of an entry.
-    pub(in crate::storage) fn put(&mut self, id: GroupId, place: KeptPlace, ledger: &mut Ledger) {
-        let (places, mut sums) = self.open(id, ledger);
-        sums.add(place);
-        if let Some(before) = places.put(place) {
-            sums.subtract(before.segment(), u64::from(before.length()));
+    pub(in crate::storage) fn put(
+        &mut self,
+        id: GroupId,
+        address: KeptAddress,
+        ledger: &mut SegmentLedger,
+    ) {
+        let (addresses, mut counters) = self.group_mut(id, ledger);
+        counters.add(address);
+        if let Some(before) = addresses.put(address) {
+            counters.subtract(before.segment(), u64::from(before.length()));
         }
     }
 
     /// Forgets a group. Its segments stay in use until batch `sequence` is covered.
-    pub(in crate::storage) fn remove(&mut self, id: GroupId, sequence: u64, ledger: &mut Ledger) {
-        self.copies.retain(|copies| copies.group != id);
-        let (_, mut sums) = self.open(id, ledger);
-        for (segment, share) in sums.shares.clone() {
-            sums.ledger.hold(sequence, Use::Kept, segment);
-            sums.subtract(segment, share.bytes);
+    pub(in crate::storage) fn remove(
+        &mut self,
+        id: GroupId,
+        sequence: u64,
+        ledger: &mut SegmentLedger,
+    ) {
+        self.relocations.retain(|relocation| relocation.group != id);
+        let (_, mut counters) = self.group_mut(id, ledger);
+        for (segment, share) in counters.shares.clone() {
+            counters.ledger.hold(sequence, UseKind::Kept, segment);
+            counters.subtract(segment, share.bytes);
         }
         self.groups.remove(&id);
     }
 
-    /// See [`KeptPlaces::sweep_page`].
+    /// See [`KeptAddresses::sweep_page`].
     pub(in crate::storage) fn sweep_page(
         &mut self,
         (id, first): (GroupId, EntryId),
-        ledger: &mut Ledger,
+        ledger: &mut SegmentLedger,
         mut is_needed: impl FnMut(EntryId) -> bool,
     ) -> Option<EntryId> {
         self.groups.get(&id)?;
-        let (places, mut sums) = self.open(id, ledger);
-        places.sweep_page(first, |place| {
-            let stays = is_needed(place.id());
+        let (addresses, mut counters) = self.group_mut(id, ledger);
+        addresses.sweep_page(first, |address| {
+            let stays = is_needed(address.id());
             if !stays {
-                sums.subtract(place.segment(), u64::from(place.length()));
+                counters.subtract(address.segment(), u64::from(address.length()));
             }
             stays
         })
     }
 
-    pub(in crate::storage) fn expect_copies(&mut self, copies: Copies) {
-        self.copies.push_back(copies);
+    pub(in crate::storage) fn expect_relocation(&mut self, relocation: PendingRelocation) {
+        self.relocations.push_back(relocation);
     }
 
-    pub(in crate::storage) fn has_uncovered_copies(&self) -> bool {
-        !self.copies.is_empty()
+    pub(in crate::storage) fn has_uncovered_relocations(&self) -> bool {
+        !self.relocations.is_empty()
     }
 
     /// The batch with the last copies that are not covered.
-    pub(in crate::storage) fn newest_copies(&self) -> Option<u64> {
-        self.copies.back().map(|copies| copies.sequence)
+    pub(in crate::storage) fn newest_relocation(&self) -> Option<u64> {
+        self.relocations
+            .back()
+            .map(|relocation| relocation.sequence)
     }
 
     /// Covered copies take over. An entry that has died since it was read stays dead.
-    pub(in crate::storage) fn on_covered(&mut self, covered: u64, ledger: &mut Ledger) {
-        while let Some(copies) = self.copies.pop_front_if(|it| it.sequence <= covered) {
-            for place in copies.places {
-                let now = self.places(copies.group).and_then(|it| it.get(place.id()));
-                if copies.source.is_none() || copies.source == now.map(KeptPlace::segment) {
-                    self.put(copies.group, place, ledger);
-                    let load = self.loads.get_mut(&place.segment()).expect("it was put");
-                    load.copied_bytes += u64::from(place.length());
+    pub(in crate::storage) fn on_covered(&mut self, covered: u64, ledger: &mut SegmentLedger) {
+        while let Some(relocation) = self.relocations.pop_front_if(|it| it.sequence <= covered) {
+            for address in relocation.addresses {
+                let now = self
+                    .addresses(relocation.group)
+                    .and_then(|it| it.get(address.id()));
+                if relocation.source.is_none() || relocation.source == now.map(KeptAddress::segment)
+                {
+                    self.put(relocation.group, address, ledger);
+                    let usage = self.usages.get_mut(&address.segment()).expect("it was put");
+                    usage.relocated_bytes += u64::from(address.length());
                 }
             }
         }
     }
 
     /// The groups that have had a place.
-    pub(in crate::storage) fn groups(&self) -> impl Iterator<Item = (GroupId, &KeptPlaces)> {
-        self.groups.iter().map(|(id, group)| (*id, &group.places))
+    pub(in crate::storage) fn groups(&self) -> impl Iterator<Item = (GroupId, &KeptAddresses)> {
+        self.groups
+            .iter()
+            .map(|(id, group)| (*id, &group.addresses))
     }
 
-    pub(in crate::storage) fn places(&self, id: GroupId) -> Option<&KeptPlaces> {
-        self.groups.get(&id).map(|group| &group.places)
+    pub(in crate::storage) fn addresses(&self, id: GroupId) -> Option<&KeptAddresses> {
+        self.groups.get(&id).map(|group| &group.addresses)
     }
 
     /// The groups from `first` on that have entries in a segment.
@@ -197,12 +216,12 @@ impl KeptEntries {
         &self,
         segment: u32,
         first: GroupId,
-    ) -> impl Iterator<Item = (GroupId, Share)> {
+    ) -> impl Iterator<Item = (GroupId, GroupUsage)> {
         let groups = self.groups.range(first..);
         groups.filter_map(move |(id, group)| Some((*id, *group.shares.get(&segment)?)))
     }
 
-    pub(in crate::storage) fn load(&self, segment: u32) -> Load {
-        self.loads.get(&segment).copied().unwrap_or_default()
+    pub(in crate::storage) fn usage(&self, segment: u32) -> SegmentUsage {
+        self.usages.get(&segment).copied().unwrap_or_default()
     }
 }

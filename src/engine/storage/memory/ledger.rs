@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Why a segment is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::storage) enum Use {
+pub(in crate::storage) enum UseKind {
     /// It holds entries of a group.
     Entries,
     /// It holds chunks or the pointer of a checkpoint, or a `created` record.
@@ -20,49 +20,57 @@ pub(in crate::storage) enum Use {
 
 /// How many uses one segment has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::storage) struct Uses {
+pub(in crate::storage) struct UseCounts {
     pub(in crate::storage) entries: u64,
     pub(in crate::storage) checkpoints: u64,
     pub(in crate::storage) kept: u64,
 }
 
-impl Uses {
-    fn of(&mut self, what: Use) -> &mut u64 {
+impl UseCounts {
+    fn of(&mut self, what: UseKind) -> &mut u64 {
         match what {
-            Use::Entries => &mut self.entries,
-            Use::Checkpoint => &mut self.checkpoints,
-            Use::Kept => &mut self.kept,
+            UseKind::Entries => &mut self.entries,
+            UseKind::Checkpoint => &mut self.checkpoints,
+            UseKind::Kept => &mut self.kept,
         }
     }
 }
 
 /// The uses of all segments of a log.
 #[derive(Debug, Default)]
-pub(in crate::storage) struct Ledger {
+pub(in crate::storage) struct SegmentLedger {
     /// By segment number. Segments without uses are not in the map.
-    uses: BTreeMap<u32, Uses>,
+    uses: BTreeMap<u32, UseCounts>,
     /// Uses that end when the batch with this sequence is covered.
-    retired: VecDeque<(u64, Use, Vec<u32>)>,
+    retired: VecDeque<(u64, UseKind, Vec<u32>)>,
     /// Checkpoints that become valid when the batch with this sequence is covered.
     pointers: VecDeque<(u64, GroupId, Index)>,
 }
 
-impl Ledger {
+impl SegmentLedger {
     /// Adds one use to each of the segments.
-    pub(in crate::storage) fn add(&mut self, what: Use, segments: impl IntoIterator<Item = u32>) {
+    pub(in crate::storage) fn add(
+        &mut self,
+        what: UseKind,
+        segments: impl IntoIterator<Item = u32>,
+    ) {
         for segment in segments {
             *self.uses.entry(segment).or_default().of(what) += 1;
         }
     }
 
     /// Removes one use from each of the segments.
-    pub(in crate::storage) fn drop(&mut self, what: Use, segments: impl IntoIterator<Item = u32>) {
+    pub(in crate::storage) fn drop(
+        &mut self,
+        what: UseKind,
+        segments: impl IntoIterator<Item = u32>,
+    ) {
         for segment in segments {
             let uses = self.uses.get_mut(&segment).map(|uses| uses.of(what));
             let uses = uses.filter(|uses| **uses > 0);
             *uses.unwrap_or_else(|| panic!("{what:?} in segment {segment} are used by nobody")) -=
                 1;
-            if self.uses(segment) == Uses::default() {
+            if self.uses(segment) == UseCounts::default() {
                 self.uses.remove(&segment);
             }
         }
@@ -72,7 +80,7 @@ impl Ledger {
     pub(in crate::storage) fn retire(
         &mut self,
         sequence: u64,
-        what: Use,
+        what: UseKind,
         segments: impl IntoIterator<Item = u32>,
     ) {
         let segments: Vec<u32> = segments.into_iter().collect();
@@ -87,7 +95,7 @@ impl Ledger {
     }
 
     /// Keeps a segment in use until `sequence` is covered.
-    pub(in crate::storage) fn hold(&mut self, sequence: u64, what: Use, segment: u32) {
+    pub(in crate::storage) fn hold(&mut self, sequence: u64, what: UseKind, segment: u32) {
         self.add(what, [segment]);
         self.retire(sequence, what, [segment]);
     }
@@ -114,14 +122,14 @@ impl Ledger {
     }
 
     pub(in crate::storage) fn drop_retired(&mut self, covered: u64) {
-        let is_covered = |(sequence, ..): &mut (u64, Use, Vec<u32>)| *sequence <= covered;
+        let is_covered = |(sequence, ..): &mut (u64, UseKind, Vec<u32>)| *sequence <= covered;
         while let Some((_, what, segments)) = self.retired.pop_front_if(is_covered) {
             self.drop(what, segments);
         }
     }
 
     /// The uses of a segment.
-    pub(in crate::storage) fn uses(&self, segment: u32) -> Uses {
+    pub(in crate::storage) fn uses(&self, segment: u32) -> UseCounts {
         self.uses.get(&segment).copied().unwrap_or_default()
     }
 }
@@ -132,13 +140,13 @@ mod tests {
 
     #[test]
     fn what_is_retired_is_needed_until_it_is_covered() {
-        let mut ledger = Ledger::default();
-        ledger.add(Use::Entries, [1, 1, 2]);
-        ledger.add(Use::Checkpoint, [1]);
-        ledger.drop(Use::Entries, [1]);
-        ledger.retire(5, Use::Entries, [1, 2]);
-        ledger.retire(7, Use::Checkpoint, [1]);
-        let uses = |entries, checkpoints| Uses {
+        let mut ledger = SegmentLedger::default();
+        ledger.add(UseKind::Entries, [1, 1, 2]);
+        ledger.add(UseKind::Checkpoint, [1]);
+        ledger.drop(UseKind::Entries, [1]);
+        ledger.retire(5, UseKind::Entries, [1, 2]);
+        ledger.retire(7, UseKind::Checkpoint, [1]);
+        let uses = |entries, checkpoints| UseCounts {
             entries,
             checkpoints,
             kept: 0,
@@ -154,8 +162,8 @@ mod tests {
     #[test]
     #[should_panic(expected = "used by nobody")]
     fn to_let_go_of_what_nobody_needs_is_our_own_mistake() {
-        let mut ledger = Ledger::default();
-        ledger.add(Use::Entries, [1]);
-        ledger.drop(Use::Checkpoint, [1]);
+        let mut ledger = SegmentLedger::default();
+        ledger.add(UseKind::Entries, [1]);
+        ledger.drop(UseKind::Checkpoint, [1]);
     }
 }

@@ -25,18 +25,18 @@
 //! is reported and does not serve, and none of its data is freed. All other groups serve. If only entries are missing,
 //! those of others repair it.
 
+pub mod analysis;
 pub mod inspecting;
-pub mod judging;
 pub mod reading;
 mod restarting;
 
-pub use judging::merge::FoundCheckpoint;
-pub use judging::verdict::{Damage, GroupStatus, RecoveredGroup, TermRun};
-pub use judging::wound::{Hole, Wound};
-pub use reading::check::is_intact;
-pub use reading::fact::{Origin, Place};
+pub use analysis::log_damage::{Hole, LogDamage};
+pub use analysis::merge::FoundCheckpoint;
+pub use analysis::verdict::{Damage, GroupStatus, RecoveredGroup, TermRun};
+pub use reading::fact::{FoundAddress, Origin};
+pub use reading::scrub::is_intact;
 pub(crate) use restarting::buffered::rewrite_manifest;
-pub use restarting::order::{Peers, RecoveryError, RecoveryOptions};
+pub use restarting::options::{Peers, RecoveryError, RecoveryOptions};
 
 use crate::storage::contents::{GroupContents, LogContents};
 use crate::storage::device::disk::Disk;
@@ -44,11 +44,11 @@ use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::log::Log;
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
-use judging::findings::{Findings, find};
+use analysis::findings::{Findings, analyze};
 use margay_types::GroupId;
 use restarting::files::LogFiles;
 use restarting::group::contents_of;
-use restarting::restart::Restarted;
+use restarting::restart::RestartOutcome;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -63,7 +63,7 @@ pub struct RecoveryReport {
     pub damaged_count: usize,
     /// Number of batches with losses that cannot be identified. If a replica should be in this log but is not found,
     /// its `created` record may have been in one of them. That replica is lost, and must not be created again.
-    pub unnamed_count: usize,
+    pub unidentified_count: usize,
     /// Sequence of the restart batch.
     pub restart_sequence: u64,
     /// Recovery epoch of this process life.
@@ -72,7 +72,7 @@ pub struct RecoveryReport {
 
 /// A recovered log, and what its groups may do.
 #[derive(Debug)]
-pub struct Recovered<D: Disk> {
+pub struct RecoveredLog<D: Disk> {
     /// The log, ready for reads and writes.
     pub log: Log<D>,
     /// Every replica in this log, by group.
@@ -90,7 +90,7 @@ pub async fn recover<D: Disk>(
     disk: D,
     directory: &Path,
     options: &RecoveryOptions,
-) -> Result<Recovered<D>, RecoveryError> {
+) -> Result<RecoveredLog<D>, RecoveryError> {
     rewrite_manifest(&disk, directory, ManifestKind::Log).await?;
     let (files, body) = ManifestFiles::open(disk.clone(), directory, ManifestKind::Log).await?;
     let manifest = LogManifest::parse(&body).map_err(|cause| StorageError::Manifest {
@@ -100,37 +100,37 @@ pub async fn recover<D: Disk>(
     let Findings {
         live,
         chain,
-        unnamed,
+        unidentified,
         damaged_count,
-        keepers,
+        cancelling_segments,
         mut groups,
-    } = find(&disk, directory, &manifest).await?;
-    refuse_alone(directory, &groups, options.peers)?;
+    } = analyze(&disk, directory, &manifest).await?;
+    refuse_damage_without_peers(directory, &groups, options.peers)?;
     let mut files = LogFiles {
         disk,
         directory: directory.to_owned(),
         files,
         manifest,
     };
-    let restarted = files.restart(&chain, &live, options).await?;
+    let outcome = files.restart(&chain, &live, options).await?;
     let report = RecoveryReport {
         batch_count: chain.links.len(),
         cut_count: chain.cut.len(),
         damaged_count,
-        unnamed_count: unnamed.len(),
-        restart_sequence: restarted.batch.item.sequence,
-        recovery_epoch: restarted.recovery_epoch,
+        unidentified_count: unidentified.len(),
+        restart_sequence: outcome.batch.item.sequence,
+        recovery_epoch: outcome.recovery_epoch,
     };
     let disk = files.disk.clone();
-    let contents = contents(files, restarted, &keepers, &mut groups).await?;
-    Ok(Recovered {
+    let contents = contents(files, outcome, &cancelling_segments, &mut groups).await?;
+    Ok(RecoveredLog {
         log: Log::with_contents(disk, options.log, contents),
         groups,
         report,
     })
 }
 
-fn refuse_alone(
+fn refuse_damage_without_peers(
     directory: &Path,
     groups: &[RecoveredGroup],
     peers: Peers,
@@ -152,8 +152,8 @@ fn refuse_alone(
 
 async fn contents<D: Disk>(
     files: LogFiles<D>,
-    restarted: Restarted,
-    keepers: &BTreeSet<u32>,
+    outcome: RestartOutcome,
+    cancelling_segments: &BTreeSet<u32>,
     groups: &mut [RecoveredGroup],
 ) -> Result<LogContents<D>, StorageError> {
     // It is not known what a damaged group needs, so none of these segments is freed until it is repaired.
@@ -161,20 +161,23 @@ async fn contents<D: Disk>(
         .iter()
         .any(|group| group.status != GroupStatus::Serves);
     // Beside a segment whose batches are unknown, a freed segment would look lost, too.
-    let is_damaged = restarted.roles.has_lost_name;
-    let segments = restarted.roles.open_used(&files, is_held, keepers).await?;
-    let spares = restarted.roles.open_spares(&files).await?;
+    let is_damaged = outcome.roles.has_unidentified_loss;
+    let segments = outcome
+        .roles
+        .open_used(&files, is_held, cancelling_segments)
+        .await?;
+    let spares = outcome.roles.open_spares(&files).await?;
     let groups: Vec<GroupContents> = groups.iter_mut().filter_map(contents_of).collect();
     Ok(LogContents {
         log_id: files.manifest.log_id,
         directory: files.directory,
         segment_bytes: files.manifest.segment_bytes,
         manifest: files.files,
-        recovery_epoch: restarted.recovery_epoch,
-        covered_sequence: restarted.batch.item.sequence - 1,
-        restart: restarted.batch.item,
+        recovery_epoch: outcome.recovery_epoch,
+        covered_sequence: outcome.batch.item.sequence - 1,
+        restart: outcome.batch.item,
         segments,
-        held: restarted.roles.held,
+        held: outcome.roles.held,
         spares,
         is_damaged,
         groups,

@@ -14,8 +14,8 @@
 //! the segment. It has generation 1 all the same: the log's own large batches fill the rest.
 
 use crate::limits;
+use crate::storage::device::background_io::BackgroundIo;
 use crate::storage::device::block::Block;
-use crate::storage::device::budgets::Chore;
 use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{LogManifest, SegmentEntry};
@@ -29,7 +29,7 @@ use std::time::Duration;
 
 /// How filling goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pace {
+pub(crate) enum FillPace {
     AtOnce,
     After(Duration),
     /// The rest stays only reserved. It reads as zeros, too.
@@ -42,12 +42,12 @@ pub(crate) async fn fill<D: Disk>(
     disk: &D,
     path: &Path,
     size_bytes: u64,
-    pace: impl Fn() -> Pace,
+    pace: impl Fn() -> FillPace,
 ) -> io::Result<D::File> {
     let (file, is_allocated) = reserve(disk, path, size_bytes).await?;
     let pace = || match pace() {
-        Pace::Stop if !is_allocated => Pace::AtOnce,
-        pace @ (Pace::AtOnce | Pace::After(_) | Pace::Stop) => pace,
+        FillPace::Stop if !is_allocated => FillPace::AtOnce,
+        pace @ (FillPace::AtOnce | FillPace::After(_) | FillPace::Stop) => pace,
     };
     write_zeros(disk, &file, size_bytes, pace).await?;
     Ok(file)
@@ -79,11 +79,11 @@ pub(crate) async fn write_zeros<D: Disk>(
     disk: &D,
     file: &D::File,
     size_bytes: u64,
-    pace: impl Fn() -> Pace,
+    pace: impl Fn() -> FillPace,
 ) -> io::Result<()> {
     let mut zeros = Block::with_capacity(limits::FILL_BYTES);
     zeros.append_zeros(limits::FILL_BYTES);
-    let zeros = zeros.whole();
+    let zeros = zeros.as_slice();
     let mut at = 0;
     while at < size_bytes {
         let left = usize::try_from(size_bytes - at).unwrap_or(usize::MAX);
@@ -95,13 +95,14 @@ pub(crate) async fn write_zeros<D: Disk>(
         }
         at += length as u64;
         match pace() {
-            Pace::AtOnce => {}
-            Pace::After(pause) => {
-                let is_urgent = || !matches!(pace(), Pace::After(_));
-                disk.wait_for_turn(Chore::Filling, pause, is_urgent).await;
+            FillPace::AtOnce => {}
+            FillPace::After(pause) => {
+                let is_urgent = || !matches!(pace(), FillPace::After(_));
+                disk.wait_for_turn(BackgroundIo::Filling, pause, is_urgent)
+                    .await;
                 disk.pause(pause).await?;
             }
-            Pace::Stop => break,
+            FillPace::Stop => break,
         }
     }
     disk.sync(file).await.map_err(full_by_quota)
@@ -140,7 +141,7 @@ pub async fn format_log<D: Disk>(
         let (file, is_allocated) = reserved.map_err(|error| failed("reserve", error))?;
         let synced = match is_allocated {
             true => disk.sync(&file).await,
-            false => write_zeros(disk, &file, options.segment_bytes, || Pace::AtOnce).await,
+            false => write_zeros(disk, &file, options.segment_bytes, || FillPace::AtOnce).await,
         };
         synced.map_err(|error| failed("sync", error))?;
         let name = SegmentName {

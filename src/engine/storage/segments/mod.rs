@@ -2,6 +2,6 @@
 
 pub(crate) mod filling;
 pub(crate) mod spare_state;
+pub(crate) mod spare_trimmer;
 pub(crate) mod spares;
 pub(crate) mod surplus;
-pub(crate) mod thrift;

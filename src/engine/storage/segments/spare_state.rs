@@ -5,8 +5,8 @@ use crate::storage::contents::SpareSegment;
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{FullSegment, SegmentEntry};
 use crate::storage::format::names::SegmentName;
-use crate::storage::segments::surplus::Surplus;
-use crate::storage::segments::thrift::Thrift;
+use crate::storage::segments::spare_trimmer::SpareTrimmer;
+use crate::storage::segments::surplus::SurplusSegment;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
@@ -29,7 +29,7 @@ pub(crate) struct SpareState<F> {
     pub(super) ready: VecDeque<SpareSegment<F>>,
     freed: VecDeque<FreedSegment<F>>,
     /// Segments in use whose files were deleted. They are not used again.
-    gone: BTreeSet<u32>,
+    deleted: BTreeSet<u32>,
     /// Damaged or deleted segments that are given up, but that the manifest on disk may still list.
     pub(crate) unlisting: Vec<SegmentName>,
     /// Somebody has deleted files, perhaps also one that is being made ready.
@@ -42,16 +42,16 @@ pub(crate) struct SpareState<F> {
     taken: usize,
     fewest_ready: usize,
     /// Number of spares that were not needed for a long time.
-    pub(super) too_many: usize,
-    pub(crate) thrift: Thrift,
+    pub(super) excess_count: usize,
+    pub(crate) trimmer: SpareTrimmer,
     /// The spare that is being removed, between two pieces.
-    pub(super) surplus: Option<Surplus<F>>,
+    pub(super) surplus: Option<SurplusSegment<F>>,
     /// The disk has so little room that the removal hurries.
-    pub(super) is_room_missed: bool,
+    pub(super) is_space_needed: bool,
     /// For this many more switches, new segments are not filled.
     pub(super) outrun_switches: usize,
     /// An earlier process life may have left a file behind that it was filling or removing.
-    pub(super) may_have_remains: bool,
+    pub(super) may_have_orphans: bool,
     pub(super) is_running: bool,
     /// The last attempt to create a segment found no room on the disk.
     pub(super) is_disk_full: bool,
@@ -59,16 +59,16 @@ pub(crate) struct SpareState<F> {
     may_try_again: bool,
     pub(super) failure: Option<StorageError>,
     /// The manifest lists files that are not needed any more.
-    pub(crate) is_stale: bool,
+    pub(crate) is_manifest_stale: bool,
 }
 
 /// The next piece of work for the task.
 #[derive(Debug)]
-pub(super) enum Step<F> {
+pub(super) enum SpareStep<F> {
     List,
     Recycle(FreedSegment<F>),
-    Unlist(Surplus<F>),
-    Shrink(Surplus<F>),
+    Unlist(SurplusSegment<F>),
+    Shrink(SurplusSegment<F>),
     Fill(u32),
     Sweep,
 }
@@ -87,25 +87,25 @@ impl<F: Clone> SpareState<F> {
                 .collect(),
             taken: 0,
             fewest_ready: ready.len(),
-            too_many: 0,
-            thrift: Thrift::default(),
+            excess_count: 0,
+            trimmer: SpareTrimmer::default(),
             surplus: None,
-            is_room_missed: false,
+            is_space_needed: false,
             outrun_switches: 0,
             ready: ready.into(),
             freed: VecDeque::new(),
-            gone: BTreeSet::new(),
+            deleted: BTreeSet::new(),
             unlisting: Vec::new(),
             has_lost_files: false,
             wanted,
             segments_max,
             segments_possible: usize::MAX,
-            may_have_remains: true,
+            may_have_orphans: true,
             is_running: false,
             is_disk_full: false,
             may_try_again: false,
             failure: None,
-            is_stale: false,
+            is_manifest_stale: false,
         }
     }
 
@@ -115,9 +115,9 @@ impl<F: Clone> SpareState<F> {
         let taken = self.ready.remove(filled.unwrap_or(0));
         self.taken += usize::from(taken.is_some());
         self.fewest_ready = self.fewest_ready.min(self.ready.len());
-        self.too_many = (self.too_many).min(self.ready.len().saturating_sub(self.wanted));
+        self.excess_count = (self.excess_count).min(self.ready.len().saturating_sub(self.wanted));
         if self.taken >= limits::SPARES_REVIEW_SEGMENTS {
-            self.too_many = self.fewest_ready.saturating_sub(self.wanted);
+            self.excess_count = self.fewest_ready.saturating_sub(self.wanted);
             (self.taken, self.fewest_ready) = (0, self.ready.len());
         }
         taken
@@ -132,7 +132,7 @@ impl<F: Clone> SpareState<F> {
     }
 
     /// From now on `now` spares are wanted beyond the usual ones, instead of `before`.
-    pub(crate) fn want_more(&mut self, before: usize, now: usize) {
+    pub(crate) fn set_extra_wanted(&mut self, before: usize, now: usize) {
         self.wanted = self.wanted - before + now;
     }
 
@@ -142,7 +142,7 @@ impl<F: Clone> SpareState<F> {
     }
 
     /// The disk has room for so many segments more.
-    pub(crate) fn on_room_for(&mut self, segments: usize) {
+    pub(crate) fn on_space_for(&mut self, segments: usize) {
         self.segments_possible = self.entries.len().saturating_add(segments);
     }
 
@@ -184,8 +184,8 @@ impl<F: Clone> SpareState<F> {
     pub(crate) fn forget(&mut self, numbers: &[u32]) {
         let lost = numbers.iter().filter_map(|it| self.entries.remove(it));
         self.unlisting.extend(lost.map(|it| it.name));
-        self.gone.retain(|number| !numbers.contains(number));
-        self.is_stale = true;
+        self.deleted.retain(|number| !numbers.contains(number));
+        self.is_manifest_stale = true;
     }
 
     pub(crate) fn ready_names(&self) -> impl Iterator<Item = SegmentName> {
@@ -193,7 +193,7 @@ impl<F: Clone> SpareState<F> {
     }
 
     /// The file of a segment was deleted. A spare is given up at once, and another segment when it is freed.
-    pub(crate) fn on_gone(&mut self, name: SegmentName) {
+    pub(crate) fn on_file_deleted(&mut self, name: SegmentName) {
         self.has_lost_files = true;
         if let Some(at) = self
             .ready
@@ -203,7 +203,7 @@ impl<F: Clone> SpareState<F> {
             self.ready.remove(at);
             self.forget(&[name.number]);
         } else if self.entries.contains_key(&name.number) {
-            self.gone.insert(name.number);
+            self.deleted.insert(name.number);
         }
     }
 
@@ -224,14 +224,14 @@ impl<F: Clone> SpareState<F> {
 
     /// Is there work that must not wait for a removal?
     pub(super) fn has_urgent_work(&self) -> bool {
-        self.is_stale || self.can_reuse() || self.must_fill()
+        self.is_manifest_stale || self.can_reuse() || self.must_fill()
     }
 
     pub(super) fn has_work(&self) -> bool {
         self.has_urgent_work()
             || self.surplus_count() > 0
             || self.unfilled().is_some()
-            || self.may_have_remains
+            || self.may_have_orphans
     }
 
     /// Position of an unfilled spare, if there are enough spares to fill it now.
@@ -243,9 +243,9 @@ impl<F: Clone> SpareState<F> {
 
     /// Number of spares that are to be removed.
     pub(super) fn surplus_count(&self) -> usize {
-        let by_time = self.thrift.surplus_count(self.entries.len(), self.wanted);
+        let by_time = self.trimmer.surplus_count(self.entries.len(), self.wanted);
         let unwanted = self.ready.len().saturating_sub(self.wanted);
-        self.too_many.max(by_time).min(unwanted)
+        self.excess_count.max(by_time).min(unwanted)
     }
 
     /// Only the oldest freed segment may be reused. A later one may contain records that cancel records in an earlier
@@ -264,41 +264,41 @@ impl<F: Clone> SpareState<F> {
             && (!self.is_disk_full || self.may_try_again)
     }
 
-    pub(super) fn next_step(&mut self) -> Option<Step<F>> {
-        if std::mem::take(&mut self.is_stale) {
-            return Some(Step::List);
+    pub(super) fn next_step(&mut self) -> Option<SpareStep<F>> {
+        if std::mem::take(&mut self.is_manifest_stale) {
+            return Some(SpareStep::List);
         }
         if let Some(freed) = self.freed.pop_front_if(|freed| is_unpinned(freed)) {
-            if self.gone.remove(&freed.name.number) {
+            if self.deleted.remove(&freed.name.number) {
                 self.entries.remove(&freed.name.number);
-                return Some(Step::List);
+                return Some(SpareStep::List);
             }
-            return Some(Step::Recycle(freed));
+            return Some(SpareStep::Recycle(freed));
         }
         // A new segment comes first, unless it may need the room of this one.
         let must_fill = self.must_fill();
-        if let Some(surplus) = self.surplus.take_if(|_| self.is_room_missed || !must_fill) {
-            return Some(Step::Shrink(surplus));
+        if let Some(surplus) = self.surplus.take_if(|_| self.is_space_needed || !must_fill) {
+            return Some(SpareStep::Shrink(surplus));
         }
         if self.surplus_count() > 0 {
-            self.too_many = self.too_many.saturating_sub(1);
-            self.thrift.on_removed();
+            self.excess_count = self.excess_count.saturating_sub(1);
+            self.trimmer.on_removed();
             self.fewest_ready = self.fewest_ready.saturating_sub(1);
             let SpareSegment { name, file } = self.ready.pop_back()?;
-            return Some(Step::Unlist(Surplus::new(name.number, file)));
+            return Some(SpareStep::Unlist(SurplusSegment::new(name.number, file)));
         }
         self.may_try_again = false;
         if must_fill {
             let mut taken: BTreeSet<u32> = self.entries.keys().copied().collect();
-            taken.extend(self.surplus.as_ref().map(Surplus::number));
-            return Some(Step::Fill(free_number(taken.into_iter())));
+            taken.extend(self.surplus.as_ref().map(SurplusSegment::number));
+            return Some(SpareStep::Fill(free_number(taken.into_iter())));
         }
         let Some(unfilled) = self.unfilled() else {
-            return std::mem::take(&mut self.may_have_remains).then_some(Step::Sweep);
+            return std::mem::take(&mut self.may_have_orphans).then_some(SpareStep::Sweep);
         };
         let SpareSegment { name, file } = self.ready.remove(unfilled)?;
         let pin = Rc::new(());
-        Some(Step::Recycle(FreedSegment { name, file, pin }))
+        Some(SpareStep::Recycle(FreedSegment { name, file, pin }))
     }
 }
 

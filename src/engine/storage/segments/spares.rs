@@ -20,23 +20,23 @@
 //! The number of segments in use rises and falls with every checkpoint. So a spare is surplus only if it was not needed
 //! during many switches. If spares were removed as soon as there are more than wanted, they would soon have to be
 //! filled again, and every byte of the log would be written twice. A quiet log, and one whose groups were deleted,
-//! does not wait for switches: see [`super::thrift`]. A removal takes seconds, so other work goes on between its
+//! does not wait for switches: see [`super::trimmer`]. A removal takes seconds, so other work goes on between its
 //! pieces: see [`super::surplus`].
 //!
 //! The log and a background task share [`SpareState`]. The task runs only while there is work.
 
 use crate::limits;
 use crate::storage::contents::SpareSegment;
-use crate::storage::device::budgets::Chore;
+use crate::storage::device::background_io::BackgroundIo;
 use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{LogManifest, SegmentEntry};
 use crate::storage::format::names::SegmentName;
 use crate::storage::format::segment::segment_path;
 use crate::storage::manifest::ManifestFiles;
-use crate::storage::segments::filling::{Pace, fill, write_zeros};
-use crate::storage::segments::spare_state::{FreedSegment, SpareState, Step};
-use crate::storage::segments::surplus::{self, Surplus};
+use crate::storage::segments::filling::{FillPace, fill, write_zeros};
+use crate::storage::segments::spare_state::{FreedSegment, SpareState, SpareStep};
+use crate::storage::segments::surplus::{self, SurplusSegment};
 use std::cell::RefCell;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -116,8 +116,8 @@ impl<D: Disk> Spares<D> {
         loop {
             let step = self.state.borrow_mut().next_step();
             let Some(step) = step else { break };
-            if let Err(failure) = self.carry_out(step, &mut manifest).await {
-                if failure.is_given_up() {
+            if let Err(failure) = self.run_step(step, &mut manifest).await {
+                if failure.is_cancelled() {
                     // It still counts as running, so nobody starts it again.
                     return;
                 }
@@ -129,21 +129,21 @@ impl<D: Disk> Spares<D> {
         self.state.borrow_mut().is_running = false;
     }
 
-    async fn carry_out(
+    async fn run_step(
         &self,
-        step: Step<D::File>,
+        step: SpareStep<D::File>,
         manifest: &mut ManifestFiles<D>,
     ) -> Result<(), StorageError> {
         match step {
-            Step::List => self.write_manifest(manifest).await,
-            Step::Recycle(freed) => self.recycle(freed, manifest).await,
-            Step::Unlist(surplus) => self.unlist(surplus, manifest).await,
-            Step::Sweep => self.sweep(manifest).await,
-            Step::Shrink(surplus) => {
+            SpareStep::List => self.write_manifest(manifest).await,
+            SpareStep::Recycle(freed) => self.recycle(freed, manifest).await,
+            SpareStep::Unlist(surplus) => self.unlist(surplus, manifest).await,
+            SpareStep::Sweep => self.sweep(manifest).await,
+            SpareStep::Shrink(surplus) => {
                 self.shrink(surplus).await;
                 Ok(())
             }
-            Step::Fill(number) => self.add(number, manifest).await,
+            SpareStep::Fill(number) => self.add(number, manifest).await,
         }
     }
 
@@ -154,7 +154,7 @@ impl<D: Disk> Spares<D> {
         manifest: &mut ManifestFiles<D>,
     ) -> Result<(), StorageError> {
         let FreedSegment { name, file, .. } = freed;
-        let (was_unfilled, name) = (name.is_unfilled(), name.used_anew());
+        let (was_unfilled, name) = (name.is_unfilled(), name.next_generation());
         let entry = SegmentEntry { name, full: None };
         self.state.borrow_mut().entries.insert(name.number, entry);
         self.write_manifest(manifest).await?;
@@ -169,7 +169,7 @@ impl<D: Disk> Spares<D> {
                 Ok(()) | Err(_) => {}
             }
         }
-        if self.is_gone(name.number).await {
+        if self.is_file_deleted(name.number).await {
             self.state.borrow_mut().forget(&[name.number]);
             return Ok(());
         }
@@ -179,7 +179,7 @@ impl<D: Disk> Spares<D> {
     }
 
     /// Was the file deleted while it was made ready?
-    async fn is_gone(&self, number: u32) -> bool {
+    async fn is_file_deleted(&self, number: u32) -> bool {
         if !self.state.borrow().has_lost_files {
             return false;
         }
@@ -193,7 +193,7 @@ impl<D: Disk> Spares<D> {
     /// Starts the removal of a file, once no manifest lists it.
     async fn unlist(
         &self,
-        surplus: Surplus<D::File>,
+        surplus: SurplusSegment<D::File>,
         manifest: &mut ManifestFiles<D>,
     ) -> Result<(), StorageError> {
         self.state.borrow_mut().entries.remove(&surplus.number());
@@ -205,33 +205,34 @@ impl<D: Disk> Spares<D> {
     /// Starts the removal of one file that an earlier process life left behind, if there is one.
     async fn sweep(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let is_listed = |number| self.state.borrow().entries.contains_key(&number);
-        let Some(remain) = Surplus::find(&self.disk, &self.directory, is_listed).await else {
+        let Some(orphan) = SurplusSegment::find(&self.disk, &self.directory, is_listed).await
+        else {
             return Ok(());
         };
-        self.state.borrow_mut().may_have_remains = true;
-        self.unlist(remain, manifest).await
+        self.state.borrow_mut().may_have_orphans = true;
+        self.unlist(orphan, manifest).await
     }
 
     /// Gives back a piece of a surplus spare, or removes its file after the last one.
-    async fn shrink(&self, mut surplus: Surplus<D::File>) {
+    async fn shrink(&self, mut surplus: SurplusSegment<D::File>) {
         let free_bytes = self.disk.free_bytes(&self.directory).await.unwrap_or(0);
-        let is_hurried = {
+        let is_expedited = {
             let mut state = self.state.borrow_mut();
             let surplus_bytes = (state.surplus_count() as u64 + 1) * self.segment_bytes;
-            state.is_room_missed =
-                state.is_disk_full || surplus::is_missed(surplus_bytes, free_bytes);
-            state.is_room_missed || state.thrift.is_clearing_out()
+            state.is_space_needed =
+                state.is_disk_full || surplus::is_space_needed(surplus_bytes, free_bytes);
+            state.is_space_needed || state.trimmer.is_idle_after_deletions()
         };
-        let pause = surplus::pause_of(self.pause, is_hurried);
-        let is_urgent = || is_hurried || self.state.borrow().has_urgent_work();
+        let pause = surplus::pause_of(self.pause, is_expedited);
+        let is_urgent = || is_expedited || self.state.borrow().has_urgent_work();
         self.disk
-            .wait_for_turn(Chore::Removal, pause, is_urgent)
+            .wait_for_turn(BackgroundIo::Removal, pause, is_urgent)
             .await;
         if surplus.shrink(&self.disk, self.segment_bytes, pause).await {
             self.state.borrow_mut().surplus = Some(surplus);
         } else if surplus.remove(&self.disk, &self.directory).await.is_err() {
             // The log does not need the file. But a sweep would find it again and again.
-            self.state.borrow_mut().may_have_remains = false;
+            self.state.borrow_mut().may_have_orphans = false;
         }
     }
 
@@ -248,7 +249,7 @@ impl<D: Disk> Spares<D> {
             }
             Err(error) => return Err(StorageError::io("fill", &path, error)),
         };
-        if self.is_gone(number).await {
+        if self.is_file_deleted(number).await {
             return Ok(());
         }
         let synced = self.disk.sync_directory(&self.directory).await;
@@ -270,14 +271,17 @@ impl<D: Disk> Spares<D> {
 
     /// The pause between two pieces, as long as there is a spare besides the reserve. Without one, the log may soon
     /// have to stop, which is worse than slow writes.
-    fn pace(&self) -> Pace {
+    fn pace(&self) -> FillPace {
         let state = self.state.borrow();
         if state.outrun_switches > 0 {
-            Pace::Stop
+            FillPace::Stop
         } else if state.ready_count() > limits::RESERVE_SEGMENTS {
-            Pace::After(self.disk.chore_pause(limits::FILL_BYTES, self.pause))
+            FillPace::After(
+                self.disk
+                    .background_io_pause(limits::FILL_BYTES, self.pause),
+            )
         } else {
-            Pace::AtOnce
+            FillPace::AtOnce
         }
     }
 

@@ -5,7 +5,7 @@ use crate::storage::device::test_disk::{TestDisk, TestFile, run};
 use crate::storage::manifest::{FILE_NAMES, ManifestCopy, ManifestKind};
 use crate::storage::options::LogOptions;
 use crate::storage::segments::filling::format_log;
-use crate::storage::segments::thrift::QUIET_BYTES_PER_SECOND;
+use crate::storage::segments::spare_trimmer::QUIET_BYTES_PER_SECOND;
 use std::ops::Range;
 
 const DIRECTORY: &str = "data/log-1";
@@ -16,7 +16,7 @@ fn spares(disk: &TestDisk, ready: usize, wanted: usize) -> Spares<TestDisk> {
     let directory = Path::new(DIRECTORY);
     let segments = (1..=4).map(|number| {
         let path = segment_path(directory, number);
-        run(fill(disk, &path, SEGMENT_BYTES, || Pace::AtOnce)).unwrap();
+        run(fill(disk, &path, SEGMENT_BYTES, || FillPace::AtOnce)).unwrap();
         let name = SegmentName {
             number,
             generation: 1,
@@ -133,16 +133,16 @@ fn a_new_log_has_its_spares_filled_while_it_serves() {
 fn filling_stops_while_the_log_outruns_it() {
     let disk = TestDisk::new();
     let spares = spares(&disk, 1, 3);
-    assert_eq!(spares.pace(), Pace::AtOnce);
+    assert_eq!(spares.pace(), FillPace::AtOnce);
     spares.state().borrow_mut().on_used_up();
     spares.wake();
     disk.run_tasks();
     assert_eq!(spares.state().borrow().ready_count(), 3);
     for _ in 0..limits::OUTRUN_SEGMENTS {
-        assert_eq!(spares.pace(), Pace::Stop);
+        assert_eq!(spares.pace(), FillPace::Stop);
         spares.state().borrow_mut().on_used_up();
     }
-    assert_eq!(spares.pace(), Pace::After(Duration::ZERO));
+    assert_eq!(spares.pace(), FillPace::After(Duration::ZERO));
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn a_remain_of_an_interrupted_filling_is_filled_anew() {
     let spares = spares(&disk, 1, 2);
     let path = segment_path(Path::new(DIRECTORY), 5);
     let remain = run(disk.open(&path, OpenMode::New)).unwrap();
-    run(disk.write(&remain, 0, Block::holding(b"half").whole())).unwrap();
+    run(disk.write(&remain, 0, Block::copy_of(b"half").as_slice())).unwrap();
     spares.wake();
     disk.run_tasks();
     assert_eq!(spares.state().borrow().ready_count(), 2);
@@ -206,7 +206,7 @@ fn live(spares: &Spares<TestDisk>, disk: &TestDisk, seconds: Range<u64>, pace_by
     for second in seconds {
         let mut state = spares.state().borrow_mut();
         let written_bytes = (second + 1) * pace_bytes;
-        state.thrift.on_time(Duration::from_secs(1), written_bytes);
+        state.trimmer.on_time(Duration::from_secs(1), written_bytes);
         drop(state);
         spares.wake();
         disk.run_tasks();
@@ -215,8 +215,8 @@ fn live(spares: &Spares<TestDisk>, disk: &TestDisk, seconds: Range<u64>, pace_by
 }
 
 fn delete(spares: &Spares<TestDisk>, bytes: u64) {
-    let thrift = &mut spares.state().borrow_mut().thrift;
-    thrift.on_deleted(bytes, SEGMENT_BYTES);
+    let trimmer = &mut spares.state().borrow_mut().trimmer;
+    trimmer.on_deleted(bytes, SEGMENT_BYTES);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn a_checkpoint_does_not_make_a_log_busy() {
     let disk = TestDisk::new();
     let spares = after_a_burst(&disk);
     live(&spares, &disk, 0..9, 0);
-    spares.state().borrow_mut().thrift.on_chunk(100 << 20);
+    spares.state().borrow_mut().trimmer.on_chunk(100 << 20);
     assert!(live(&spares, &disk, 9..10, 10 << 20) < 12);
 }
 
@@ -258,7 +258,7 @@ fn a_change_of_the_manifest_writes_only_what_is_listed() {
     let path = Path::new(DIRECTORY).join(FILE_NAMES[0]);
     let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
     let unit = limits::WRITE_UNIT_BYTES;
-    let mark = Block::holding(&vec![7; unit]).whole();
+    let mark = Block::copy_of(&vec![7; unit]).as_slice();
     run(disk.write(&file, unit as u64, mark)).unwrap();
     switch(&spares, &disk, 1);
     let bytes = disk.contents(&path).unwrap();
@@ -288,7 +288,7 @@ fn with_surplus(disk: &TestDisk) -> Spares<TestDisk> {
     spares.pause = Duration::from_millis(8);
     // Four pieces each. The files are shorter, which does not matter to a removal.
     spares.segment_bytes = 4 * limits::REMOVE_BYTES;
-    spares.state().borrow_mut().too_many = 2;
+    spares.state().borrow_mut().excess_count = 2;
     spares
 }
 
@@ -297,7 +297,7 @@ fn take_steps(spares: &Spares<TestDisk>, count: usize) {
     let mut manifest = spares.manifest.take().unwrap();
     for _ in 0..count {
         let step = spares.state().borrow_mut().next_step().unwrap();
-        run(spares.carry_out(step, &mut manifest)).unwrap();
+        run(spares.run_step(step, &mut manifest)).unwrap();
     }
     spares.manifest.replace(Some(manifest));
 }
@@ -321,7 +321,7 @@ fn spares_are_removed_slowly_unless_their_room_is_missed() {
 fn a_removal_shares_the_budget_of_the_node_unless_it_is_hurried() {
     let disk = TestDisk::new();
     let spares = with_surplus(&disk);
-    disk.shared.set(Some(Chore::Removal));
+    disk.shared.set(Some(BackgroundIo::Removal));
     disk.free.set(31 * spares.segment_bytes);
     spares.wake();
     disk.run_tasks();
@@ -330,10 +330,10 @@ fn a_removal_shares_the_budget_of_the_node_unless_it_is_hurried() {
 
 #[test]
 fn filling_shares_the_budget_of_the_node() {
-    let [alone, shared] = [None, Some(Chore::Filling)].map(|chore| {
+    let [alone, shared] = [None, Some(BackgroundIo::Filling)].map(|io_kind| {
         let disk = TestDisk::new();
-        disk.shared.set(chore);
-        let (own, pace) = (disk.clone(), || Pace::After(Duration::from_millis(1)));
+        disk.shared.set(io_kind);
+        let (own, pace) = (disk.clone(), || FillPace::After(Duration::from_millis(1)));
         disk.spawn(Box::pin(async move {
             fill(&own, "spare".as_ref(), 1 << 20, pace).await.unwrap();
         }));
@@ -346,12 +346,12 @@ fn filling_shares_the_budget_of_the_node() {
 #[test]
 fn filling_that_becomes_urgent_waits_for_no_other_shard() {
     let (disk, pause) = (TestDisk::new(), Duration::from_millis(1));
-    disk.shared.set(Some(Chore::Filling));
+    disk.shared.set(Some(BackgroundIo::Filling));
     let own = disk.clone();
     disk.spawn(Box::pin(async move {
         let pace = || match own.paused.get() < 3 * pause {
-            true => Pace::After(pause),
-            false => Pace::AtOnce,
+            true => FillPace::After(pause),
+            false => FillPace::AtOnce,
         };
         fill(&own, "spare".as_ref(), 1 << 20, pace).await.unwrap();
     }));
@@ -404,7 +404,7 @@ fn a_surplus_file_that_cannot_be_removed_is_no_failure() {
     spares.wake();
     disk.run_tasks();
     assert!(spares.state().borrow().failure().is_none());
-    spares.state().borrow_mut().may_have_remains = true;
+    spares.state().borrow_mut().may_have_orphans = true;
     spares.wake();
     disk.run_tasks();
     assert!(spares.state().borrow().failure().is_none());
@@ -418,7 +418,7 @@ fn the_next_life_removes_what_an_interrupted_removal_left_and_nothing_else() {
     let directory = Path::new(DIRECTORY);
     let put = |name: &str, mode, bytes: &[u8]| {
         let file = run(disk.open(&directory.join(name), mode)).unwrap();
-        run(disk.write(&file, 0, Block::holding(bytes).whole())).unwrap();
+        run(disk.write(&file, 0, Block::copy_of(bytes).as_slice())).unwrap();
     };
     put("00000001.segment", OpenMode::Existing, b"was in use");
     put("00000007.segment", OpenMode::New, b"unknown");

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// A segment that is being removed.
 #[derive(Debug)]
-pub(crate) struct Surplus<F> {
+pub(crate) struct SurplusSegment<F> {
     number: u32,
     file: F,
     /// The part at the start of the file that takes no room any more.
@@ -26,19 +26,19 @@ pub(crate) struct Surplus<F> {
 }
 
 /// Is the room of surplus spares so much of what the disk has left that others may miss it?
-pub(crate) fn is_missed(surplus_bytes: u64, free_bytes: u64) -> bool {
+pub(crate) fn is_space_needed(surplus_bytes: u64, free_bytes: u64) -> bool {
     surplus_bytes > free_bytes / SURPLUS_SHARE
 }
 
 /// The pause after each piece, given the one between the pieces of a filling.
-pub(crate) fn pause_of(fill_pause: Duration, is_hurried: bool) -> Duration {
-    match is_hurried {
+pub(crate) fn pause_of(fill_pause: Duration, is_expedited: bool) -> Duration {
+    match is_expedited {
         true => fill_pause / REMOVE_PAUSES,
         false => fill_pause * REMOVE_PAUSES,
     }
 }
 
-impl<F> Surplus<F> {
+impl<F> SurplusSegment<F> {
     pub(crate) fn new(number: u32, file: F) -> Self {
         Self {
             number,
@@ -81,7 +81,9 @@ impl<F> Surplus<F> {
         pause: Duration,
     ) -> bool {
         let piece_bytes = (size_bytes - self.freed_bytes).min(REMOVE_BYTES);
-        let punched = disk.punch(&self.file, self.freed_bytes, piece_bytes).await;
+        let punched = disk
+            .punch_hole(&self.file, self.freed_bytes, piece_bytes)
+            .await;
         self.freed_bytes += piece_bytes;
         // A file system that lacks this operation frees the room at the removal.
         punched.is_ok() && disk.pause(pause).await.is_ok() && self.freed_bytes < size_bytes

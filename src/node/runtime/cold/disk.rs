@@ -12,8 +12,8 @@ use crate::runtime::kernel::ring::Product;
 use margay_engine::limits::MemoryUse;
 use margay_engine::shard::Clock;
 use margay_engine::storage::{
-    Aside, Block, Budgets, Chore, ColdTask, Disk, DiskBudget, FileAccess, OpenMode, Slice,
-    WriteToken,
+    BackgroundIo, BackgroundIoBudgets, Block, BlockingJob, ColdTask, Disk, DiskBudget, FileAccess,
+    OpenMode, Slice, WriteToken,
 };
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -38,7 +38,7 @@ pub struct RingDisk {
     io: Rc<Io>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
     /// `None` if the node has no other shard.
-    budgets: Option<Arc<Budgets>>,
+    budgets: Option<Arc<BackgroundIoBudgets>>,
     budget: Option<Arc<DiskBudget>>,
     /// Until the log writes, there is no command to protect: recovery reads as fast as it can.
     has_written: Rc<Cell<bool>>,
@@ -49,7 +49,7 @@ impl RingDisk {
     /// The disk whose cold operations go through `io`.
     pub(crate) fn new(
         io: Rc<Io>,
-        budgets: Option<Arc<Budgets>>,
+        budgets: Option<Arc<BackgroundIoBudgets>>,
         budget: Option<Arc<DiskBudget>>,
         access: FileAccess,
     ) -> Self {
@@ -144,7 +144,12 @@ impl Disk for RingDisk {
         self.run(Operation::Allocate { file, size_bytes }).await
     }
 
-    async fn punch(&self, file: &RingFile, offset_bytes: u64, size_bytes: u64) -> io::Result<()> {
+    async fn punch_hole(
+        &self,
+        file: &RingFile,
+        offset_bytes: u64,
+        size_bytes: u64,
+    ) -> io::Result<()> {
         self.run(Operation::Punch {
             file: Rc::clone(&file.0),
             offset_bytes,
@@ -210,7 +215,7 @@ impl Disk for RingDisk {
 
     const HAS_THREADS: bool = true;
 
-    async fn aside(&self, work: Aside) -> io::Result<()> {
+    async fn spawn_blocking(&self, work: BlockingJob) -> io::Result<()> {
         let JobAnswer::Begun(begun) = self.io.ask(Job::Aside(work)).await? else {
             unreachable!("a thread was asked for")
         };
@@ -233,7 +238,7 @@ impl Disk for RingDisk {
         memory::usage()
     }
 
-    fn share_holes(&self) {
+    fn share_free_pages(&self) {
         allocator::share_pages();
     }
 
@@ -261,16 +266,19 @@ impl Disk for RingDisk {
         self.budget.clone()
     }
 
-    fn book(&self, chore: Chore, pause: Duration) -> Duration {
+    fn book(&self, chore: BackgroundIo, pause: Duration) -> Duration {
         // A removal moves no bytes.
         if let Some(budget) = self
             .budget
             .as_ref()
-            .filter(|it| it.has_both_limits() && chore != Chore::Removal)
+            .filter(|it| it.has_both_limits() && chore != BackgroundIo::Removal)
         {
-            return Duration::from_nanos(budget.book_chore(nanoseconds(pause), BootClock.now_ns()));
+            return Duration::from_nanos(
+                budget.book_background_io(nanoseconds(pause), BootClock.now_ns()),
+            );
         }
-        let book = |it: &Budgets| it.book(chore, nanoseconds(pause), BootClock.now_ns());
+        let book =
+            |it: &BackgroundIoBudgets| it.book(chore, nanoseconds(pause), BootClock.now_ns());
         Duration::from_nanos(self.budgets.as_deref().map_or(0, book))
     }
 

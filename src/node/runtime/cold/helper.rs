@@ -9,7 +9,7 @@ use crate::runtime::kernel::priority;
 use crate::runtime::mailbox::MailboxSender;
 use crate::runtime::slots::Key;
 use margay_engine::shard::Clock;
-use margay_engine::storage::Aside;
+use margay_engine::storage::BlockingJob;
 use rustix::fs::{CWD, Dir, Mode, OFlags, openat, statvfs};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,7 +35,7 @@ pub(crate) enum Job {
     /// Ask how much room a file system has.
     FreeBytes(PathBuf),
     /// Compute on a thread of its own.
-    Aside(Aside),
+    Aside(BlockingJob),
 }
 
 impl fmt::Debug for Job {
@@ -139,7 +139,7 @@ impl Job {
 }
 
 /// Starts the thread from here: one that a shard started would inherit its core.
-fn begin(work: Aside) -> io::Result<()> {
+fn begin(work: BlockingJob) -> io::Result<()> {
     let thread = std::thread::Builder::new().name("aside".to_owned());
     thread.spawn(move || {
         priority::run_as_batch();

@@ -31,7 +31,7 @@ use crate::runtime::sockets::outbox::{BacklogLimits, Outgoing, RingOutbox};
 use crate::runtime::sockets::tls::Securing;
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
-use margay_engine::storage::{Budgets, DiskBudget, FileAccess};
+use margay_engine::storage::{BackgroundIoBudgets, DiskBudget, FileAccess};
 use margay_types::ShardId;
 use std::any::Any;
 use std::cell::RefCell;
@@ -149,7 +149,7 @@ struct Start<C> {
     shard: ShardId,
     address: SocketAddr,
     listener: OwnedFd,
-    budgets: Option<Arc<Budgets>>,
+    budgets: Option<Arc<BackgroundIoBudgets>>,
     mailbox: Mailbox<Letter<C>>,
     helper: Helper<Letter<C>>,
 }

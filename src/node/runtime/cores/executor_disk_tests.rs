@@ -18,14 +18,14 @@ async fn exercise_disk(seams: &CoreSeams, directory: std::path::PathBuf) {
     assert_eq!(disk.list(&inner).await.unwrap(), ["1.segment"]);
     assert!(disk.free_bytes(&inner).await.unwrap() > 0);
     let written = disk
-        .write(&file, 4096, Block::holding(&[5; 4096]).whole())
+        .write(&file, 4096, Block::copy_of(&[5; 4096]).as_slice())
         .await;
     assert_eq!(written.unwrap(), 4096);
     let (read, block) = disk.read(&file, 4096, Block::for_reading(8192)).await;
     assert_eq!(read.unwrap(), 8192);
     assert_eq!(block.bytes()[..4096], [5; 4096]);
     assert_eq!(block.bytes()[4096..], [0; 4096]);
-    disk.punch(&file, 4096, 4096).await.unwrap();
+    disk.punch_hole(&file, 4096, 4096).await.unwrap();
     let (read, block) = disk.read(&file, 4096, Block::for_reading(4096)).await;
     assert_eq!((read.unwrap(), block.bytes()[0]), (4096, 0), "it is gone");
     assert_eq!(disk.size_bytes(&file).await.unwrap(), 65_536);
@@ -63,7 +63,7 @@ fn durable_writes_complete_and_read_back_beside_load_and_cold_work() {
         for (token, place) in (0..2_u8).zip([0, 8192]) {
             let mut block = pool.try_take().unwrap();
             block.append(&[token + 1; 8192]);
-            disk.write_durable(&file, place, block.whole(), WriteToken(u64::from(token)));
+            disk.write_durable(&file, place, block.as_slice(), WriteToken(u64::from(token)));
         }
         let cold = disk.clone();
         disk.spawn(Box::pin(async move {

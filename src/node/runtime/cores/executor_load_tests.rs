@@ -185,10 +185,12 @@ fn another_core_accepts_while_the_first_hangs() {
 
 #[test]
 fn the_disks_of_all_cores_have_one_budget() {
-    use margay_engine::storage::{Chore, Disk};
+    use margay_engine::storage::{BackgroundIo, Disk};
     let (tell, told) = channel();
     let executor = Executor::<Echo>::start(two_shards(), None, move |seams| {
-        let wait = seams.disk.book(Chore::Filling, Duration::from_hours(1));
+        let wait = seams
+            .disk
+            .book(BackgroundIo::Filling, Duration::from_hours(1));
         tell.send(wait > Duration::from_mins(30)).unwrap();
         std::future::ready(Err(RuntimeError::PortInUse {
             address: seams.address,

@@ -26,7 +26,7 @@ fn peers_find_each_other_and_notice_the_end() {
     assert_eq!(first.event(), Event::PeerUp(peer(2), ProcessLife::new(2)));
     assert_eq!(second.event(), Event::PeerUp(peer(1), ProcessLife::new(1)));
     first.visit(|core| {
-        let records = Block::holding(&[3; 10_000]).whole();
+        let records = Block::copy_of(&[3; 10_000]).as_slice();
         let header =
             margay_wire::frame::header(FrameKind::PeerAppend, 0, records.len() + APPEND_HEAD_BYTES);
         core.outbox

@@ -75,7 +75,7 @@ fn write(file: &ProbeFile, bytes: usize, begin_ns: u64) -> io::Result<u64> {
     // Some disks do not store zeros, or compress.
     let mut noise = vec![0; bytes];
     rustix::rand::getrandom(&mut noise[..], rustix::rand::GetRandomFlags::empty())?;
-    let (block, mut offset, mut count) = (Block::holding(&noise), 0, 0);
+    let (block, mut offset, mut count) = (Block::copy_of(&noise), 0, 0);
     loop {
         file.write(&block, offset, ReadWriteFlags::DSYNC)?;
         offset = (offset + bytes as u64) % FILE_BYTES;

@@ -158,7 +158,7 @@ fn durable(file: &Descriptor) -> Operation {
     Operation::WriteDurable {
         file: Rc::clone(file),
         offset_bytes: 4096,
-        bytes: Block::holding(&[7; 4096]).whole(),
+        bytes: Block::copy_of(&[7; 4096]).as_slice(),
     }
 }
 

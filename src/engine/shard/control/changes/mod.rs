@@ -30,7 +30,7 @@ use crate::limits::TICK_NS;
 use crate::shard::control::{NOT_READY, SystemGroup};
 use crate::shard::parts::Seams;
 use crate::shard::replica::{Group, ShardContext};
-use crate::storage::Room;
+use crate::storage::SpaceLevel;
 use layout::{Layout, Liveness};
 use margay_types::{GroupId, Incarnation, Index, NodeId, Rules, Term};
 use margay_wire::admin::placement::{Edit, PlacementsEdit, Wanted};
@@ -238,7 +238,7 @@ impl Driver {
             let known = self.heard.entry(row.incarnation);
             let (heard_tick, liveness) = known.or_insert((tick, Liveness::Down));
             let has_room = if row.node == context.node {
-                context.log.room() == Room::Free && !context.memory.is_full()
+                context.log.space_level() == SpaceLevel::Free && !context.memory.is_full()
             } else {
                 context.peers.has_room(row.node, GroupId::SYSTEM) != Some(false)
             };

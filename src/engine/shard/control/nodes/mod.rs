@@ -72,7 +72,7 @@ impl<D: Disk> NodeCopy<D> {
             own_moves: kept.moves.of(own),
             kept,
             files: Some(files),
-            is_unwritten: chosen.is_some_and(|chosen| !chosen.agree),
+            is_unwritten: chosen.is_some_and(|chosen| !chosen.copies_agree),
             places: Vec::new(),
             fork: None,
         })

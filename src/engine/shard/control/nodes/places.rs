@@ -113,5 +113,5 @@ impl<D: Disk> NodeCopy<D> {
 
 /// The places in the manifest.
 fn kept_places<D: Disk>(manifest: &Manifest<D>) -> Vec<Placed> {
-    postcard::from_bytes(&manifest.current().places).unwrap_or_default()
+    postcard::from_bytes(&manifest.current().replacements).unwrap_or_default()
 }

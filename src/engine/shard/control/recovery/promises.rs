@@ -42,10 +42,12 @@ impl Promise {
     ) -> Result<Ballot, Refusal> {
         self.greater_ballot(system.context, asked.0)?;
         let promised = self.ballot;
-        if manifest.current().promised == promised || !system.context.format.knows(Rules::MEMBERS) {
+        if manifest.current().promised_ballot == promised
+            || !system.context.format.knows(Rules::MEMBERS)
+        {
             return Ok(promised);
         }
-        manifest.try_write(system, |it| it.promised = promised);
+        manifest.try_write(system, |it| it.promised_ballot = promised);
         let retry_after_ms = NOT_READY_RETRY_MS;
         Err(Refusal::NotReady { retry_after_ms })
     }

@@ -54,11 +54,11 @@ impl SystemHistory {
             .row_of(system.context.facts.incarnation);
         let NodeManifest {
             created_up_to,
-            promised,
+            promised_ballot,
             ..
         } = *manifest.current();
         let is_new = recorded == 0
-            && promised == Ballot::default()
+            && promised_ballot == Ballot::default()
             && own.is_some_and(|it| it.since == created_up_to);
         let kept = if is_new {
             kept.max(created_up_to)

@@ -8,7 +8,7 @@
 use crate::limits::{FOLLOWER_WINDOW_BYTES, PEER_BACKLOG_BYTES_MAX};
 use crate::shard::parts::links::address::{PeerAddress, PeerId};
 use crate::shard::parts::links::outbox::Outbox;
-use crate::storage::{Entries, Loaded};
+use crate::storage::{CachedEntries, LoadedEntries};
 use margay_raft::{AppendEntries, Message};
 use margay_types::{GroupId, NodeId, Rules, ShardId};
 use margay_wire::admin::MapNode;
@@ -423,7 +423,7 @@ impl Peers {
         &mut self,
         route: Route,
         append: AppendEntries,
-        entries: &Entries,
+        entries: &CachedEntries,
         outbox: &mut impl Outbox,
     ) {
         let last = entries.last;
@@ -443,7 +443,7 @@ impl Peers {
         &mut self,
         route: Route,
         append: AppendEntries,
-        loaded: &Loaded,
+        loaded: &LoadedEntries,
         outbox: &mut impl Outbox,
     ) {
         let last = loaded.last;

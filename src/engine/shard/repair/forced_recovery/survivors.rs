@@ -36,7 +36,7 @@ pub(crate) fn survivor_of_damaged<S: Seams>(
 ) -> Option<Survivor> {
     let damaged = repairs.find(group)?;
     let wound = repairs.wound_of(group);
-    let end = wound.map(|wound| wound.end()).unwrap_or_default();
+    let end = wound.map(|wound| wound.intact_end()).unwrap_or_default();
     let unknown = Configuration::default();
     let members = damaged.members.as_ref().unwrap_or(&unknown);
     let mut survivor = Survivor::from(Remains {

@@ -297,7 +297,10 @@ impl TakeOvers {
         if !is_named || group.replica.lacks_first_state() {
             return Ok(RecoveryAnswer::Step(ReplicaRecovered::NoVote));
         }
-        if !context.log.make_room_for_upkeep(record::record_bytes(0)) {
+        if !context
+            .log
+            .make_space_using_reserve(record::record_bytes(0))
+        {
             return Err(NOT_READY);
         }
         let mut history = group.whole_history();
@@ -334,13 +337,13 @@ impl TakeOvers {
         asked: TakeOver,
     ) -> Result<RecoveryAnswer, Refusal> {
         const TOO_DAMAGED: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::TooDamaged);
-        if !context.log.make_room_for_upkeep(0) {
+        if !context.log.make_space_using_reserve(0) {
             return Err(NOT_READY);
         }
         let Some(wound) = repairs.take_wound(group) else {
             return Ok(TOO_DAMAGED);
         };
-        match wound.keep(&mut context.log) {
+        match wound.accept_losses(&mut context.log) {
             Ok(found) if found.status == GroupStatus::Serves => {
                 self.taking_over.insert(group, asked);
                 repairs.read_repaired(context, &found);
@@ -395,11 +398,11 @@ pub(crate) fn stand_aside<S: Seams>(
         }
         return true;
     }
-    if replicas.repairs.is_reading(id) || !replicas.context.log.make_room_for_upkeep(0) {
+    if replicas.repairs.is_reading(id) || !replicas.context.log.make_space_using_reserve(0) {
         return false;
     }
     if let Some(mut wound) = replicas.repairs.take_wound(id) {
-        let written = wound.stand_aside(&mut replicas.context.log);
+        let written = wound.give_up_vote(&mut replicas.context.log);
         replicas.context.fail_on_error(written);
         replicas.repairs.give_back_wound(id, wound);
     }

@@ -21,7 +21,7 @@ use crate::limits::{FEED_ENTRIES_LEFT, FEED_ENTRIES_MIN, FEED_PIECE_BYTES};
 use crate::shard::parts::Seams;
 use crate::shard::replica::cold::LoadFor;
 use crate::shard::replica::{ColdDone, Group, Groups, Leader, ShardContext};
-use crate::storage::{Disk, Lent, Loaded, Room};
+use crate::storage::{Disk, EntryLookup, LoadedEntries, SpaceLevel};
 use follower::CatchUp;
 use margay_raft::{AppendEntries, Position};
 use margay_types::{Index, ReplicaNumber};
@@ -137,17 +137,19 @@ impl Leader<'_> {
                 .log
                 .entries(self.id(), first, append.last, FEED_PIECE_BYTES);
             match lent {
-                Lent::Memory(lent) => {
+                EntryLookup::Memory(lent) => {
                     context
                         .peers
                         .append(route, append, &lent, &mut context.outbox);
                     self.on_piece_sent(context, to, lent.last, lent.bytes);
                 }
-                Lent::OnDisk => {
+                EntryLookup::OnDisk => {
                     self.load_piece(context, to, append);
                     return;
                 }
-                Lent::Absent => unreachable!("entry {first} is sent, although it was released"),
+                EntryLookup::Absent => {
+                    unreachable!("entry {first} is sent, although it was released")
+                }
             }
         }
     }
@@ -162,7 +164,7 @@ impl Leader<'_> {
             // them.
             context.pacer.on_durable(context.log.durable(), now_ns);
             let is_free = reason == Some(Turn::Free)
-                || context.log.room() > Room::Free
+                || context.log.space_level() > SpaceLevel::Free
                 || context.pacer.is_idle(now_ns);
             catch_up.turn = if is_free {
                 Some(Turn::Free)
@@ -282,7 +284,7 @@ impl Leader<'_> {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
         append: AppendEntries,
-        loaded: &Loaded,
+        loaded: &LoadedEntries,
     ) {
         if self.replica.term() != append.term {
             return;

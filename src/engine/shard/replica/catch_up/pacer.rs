@@ -14,7 +14,7 @@ use crate::limits::{FEED_LATE_NS, FEED_PATIENCE_NS, FEED_PIECE_BYTES};
 use crate::shard::parts::Seams;
 use crate::shard::replica::catch_up::rate::Rate;
 use crate::shard::replica::{ColdDone, ShardContext};
-use crate::storage::{Chore, Disk, Sequence};
+use crate::storage::{BackgroundIo, Disk, Sequence};
 use margay_types::{GroupId, Index, ReplicaNumber, Term};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -177,26 +177,26 @@ impl<S: Seams> ShardContext<S> {
     pub(crate) fn on_paced_piece(&mut self, bytes: usize) {
         if self.log.disk().budget().is_some() {
             let usual_ns = self.pacer.rate.cost_ns(bytes);
-            self.pacer.due_ns = self.now_ns + self.pace_ns(Chore::CatchUp, bytes, usual_ns);
+            self.pacer.due_ns = self.now_ns + self.pace_ns(BackgroundIo::CatchUp, bytes, usual_ns);
             return;
         }
         self.pacer.on_sent(bytes);
-        let wait_ns = self.book_ns(Chore::CatchUp, self.pacer.rate.cost_ns(bytes));
+        let wait_ns = self.book_ns(BackgroundIo::CatchUp, self.pacer.rate.cost_ns(bytes));
         self.pacer.on_booked(bytes, wait_ns, self.now_ns);
     }
 
     /// Books the pause after a piece of a chore. Returns the time until it ends.
-    pub(crate) fn pace_ns(&self, chore: Chore, bytes: usize, usual_ns: u64) -> u64 {
+    pub(crate) fn pace_ns(&self, chore: BackgroundIo, bytes: usize, usual_ns: u64) -> u64 {
         let pause = self
             .log
             .disk()
-            .chore_pause(bytes, Duration::from_nanos(usual_ns));
+            .background_io_pause(bytes, Duration::from_nanos(usual_ns));
         let pause_ns = u64::try_from(pause.as_nanos()).expect("a pause takes seconds at most");
         pause_ns + self.book_ns(chore, pause_ns)
     }
 
     /// [`Disk::book`], in the unit of the shard's clock.
-    fn book_ns(&self, chore: Chore, pause_ns: u64) -> u64 {
+    fn book_ns(&self, chore: BackgroundIo, pause_ns: u64) -> u64 {
         let wait = self.log.disk().book(chore, Duration::from_nanos(pause_ns));
         u64::try_from(wait.as_nanos()).expect("each shard has booked only a few pauses")
     }
@@ -218,7 +218,7 @@ impl<S: Seams> ShardContext<S> {
 mod tests {
     use super::*;
     use crate::limits::FEED_BYTES_PER_SECOND;
-    use crate::storage::Budgets;
+    use crate::storage::BackgroundIoBudgets;
 
     /// Sends as much as possible for one second, in turns that are `turn_ns` apart. Returns the bytes that were sent.
     fn fed_in_a_second(turn_ns: usize, piece_bytes: usize) -> u64 {
@@ -246,13 +246,13 @@ mod tests {
     #[test]
     fn the_catch_ups_of_all_shards_keep_to_one_budget() {
         for count in [1, 2, 32] {
-            let budgets = Budgets::default();
+            let budgets = BackgroundIoBudgets::default();
             let mut shards: Vec<_> = (0..count).map(|_| (Pacer::default(), 0)).collect();
             for now_ns in (1_000_000_000..11_000_000_000).step_by(3_000_000) {
                 for (pace, bytes) in &mut shards {
                     while pace.try_take(now_ns) {
                         let cost_ns = pace.rate.cost_ns(FEED_PIECE_BYTES);
-                        let wait_ns = budgets.book(Chore::CatchUp, cost_ns, now_ns);
+                        let wait_ns = budgets.book(BackgroundIo::CatchUp, cost_ns, now_ns);
                         pace.on_booked(FEED_PIECE_BYTES, wait_ns, now_ns);
                         *bytes += FEED_PIECE_BYTES as u64;
                     }

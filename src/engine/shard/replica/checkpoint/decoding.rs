@@ -7,7 +7,7 @@
 use crate::shard::parts::Seams;
 use crate::shard::replica::{ColdDone, ShardContext};
 use crate::shard::stored::checkpoint_format::Opening;
-use crate::storage::{ChunkReader, Disk, room_for_states};
+use crate::storage::{ChunkReader, Disk, memory_left_for_states};
 use crossbeam::channel::{self, TryRecvError, TrySendError};
 use margay_machine::{Host, HostError, Registry, Stream, ThawedHost};
 use margay_raft::Configuration;
@@ -93,7 +93,9 @@ pub(crate) async fn read<D: Disk>(
         // The shard may have ended.
         let _ = done.send(arrived);
     });
-    disk.aside(work).await.map_err(|_| NotRead::GivenUp)?;
+    disk.spawn_blocking(work)
+        .await
+        .map_err(|_| NotRead::GivenUp)?;
     while let Some(chunk) = next(disk, group, &mut chunks).await? {
         let mut offered = to_read.try_send(chunk);
         while let Err(TrySendError::Full(chunk)) = offered {
@@ -125,11 +127,11 @@ async fn next<D: Disk>(
     group: GroupId,
     chunks: &mut ChunkReader<D>,
 ) -> Result<Option<Vec<u8>>, NotRead> {
-    if room_for_states(disk, group) == 0 {
+    if memory_left_for_states(disk, group) == 0 {
         return Err(NotRead::NoMemory);
     }
     let chunk = chunks.next().await.transpose();
-    chunk.map_err(|error| match error.is_given_up() {
+    chunk.map_err(|error| match error.is_cancelled() {
         true => NotRead::GivenUp,
         false => NotRead::Bad(error.to_string()),
     })

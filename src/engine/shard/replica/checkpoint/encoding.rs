@@ -20,7 +20,7 @@ use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::encoders::CHUNK_PAUSE;
 use crate::shard::replica::cold::ColdInbox;
 use crate::shard::replica::{ColdDone, ShardContext};
-use crate::storage::{Chore, Disk};
+use crate::storage::{BackgroundIo, Disk};
 use crossbeam::channel::{self, Receiver, Sender, TryRecvError};
 use margay_machine::{DecodeError, FrozenHost, Host, HostError, Registry, Sink, Stream, guard};
 use margay_types::{GroupId, ReplicaNumber};
@@ -280,7 +280,7 @@ async fn deliver_pieces<D: Disk>(
 ) -> io::Result<()> {
     let (sender, receiver) = Encoding::queue();
     let work = Box::new(move || encoding.run_aside(&sender));
-    if disk.aside(work).await.is_err() {
+    if disk.spawn_blocking(work).await.is_err() {
         let piece = Piece::GivenUp;
         inbox.push(ColdDone::Encoded {
             group,
@@ -291,13 +291,13 @@ async fn deliver_pieces<D: Disk>(
     }
     let hurried_ns = disk
         .budget()
-        .map_or(0, |it| it.hurried_ns(CHECKPOINT_CHUNK_BYTES as u64));
+        .map_or(0, |it| it.urgent_pause_ns(CHECKPOINT_CHUNK_BYTES as u64));
     let hurried_pause = HURRIED_PAUSE.max(Duration::from_nanos(hurried_ns));
     loop {
         let pause = match flow.is_hurried.get() {
             true => hurried_pause,
             false => disk
-                .chore_pause(CHECKPOINT_CHUNK_BYTES, CHUNK_PAUSE)
+                .background_io_pause(CHECKPOINT_CHUNK_BYTES, CHUNK_PAUSE)
                 .max(hurried_pause),
         };
         let piece = if flow.is_given_up.get() {
@@ -325,7 +325,7 @@ async fn deliver_pieces<D: Disk>(
         if is_over {
             return Ok(());
         }
-        disk.wait_for_turn(Chore::Checkpoint, pause, || flow.is_hurried.get())
+        disk.wait_for_turn(BackgroundIo::Checkpoint, pause, || flow.is_hurried.get())
             .await;
         disk.pause(pause).await?;
     }
@@ -553,7 +553,7 @@ mod tests {
         for is_hurried in [false, true] {
             let mut disk = TestDisk::new();
             disk.is_concurrent = true;
-            disk.shared.set(Some(Chore::Checkpoint));
+            disk.shared.set(Some(BackgroundIo::Checkpoint));
             let (inbox, flow) = (ColdInbox::default(), Rc::<Flow>::default());
             flow.is_hurried.set(is_hurried);
             let (group, replica) = (GroupId::new(1), ReplicaNumber::new(1));

@@ -14,7 +14,7 @@ use crate::shard::replica::checkpoint::incoming::{Sender, Stage};
 use crate::shard::replica::cleaning::{Next, id_of};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record::RecordView;
-use crate::storage::{Copied, Disk, EntryId, Log, Sequence};
+use crate::storage::{Disk, EntryId, Log, RelocationReason, Sequence};
 use margay_machine::LiveSet;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
@@ -189,8 +189,8 @@ impl Group {
             .as_ref()
             .and_then(|it| it.fetch.as_ref());
         let why = match fetch.is_some_and(|it| self.may_shrink_by(context, it.live.bytes())) {
-            true => Copied::ForRepair,
-            false => Copied::ForStream,
+            true => RelocationReason::Repair,
+            false => RelocationReason::Stream,
         };
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
@@ -206,7 +206,7 @@ impl Group {
         entries.retain(|entry| {
             fetch.lists(entry) && context.log.kept_bytes(group, EntryId::of(entry)).is_none()
         });
-        let written = context.log.write_copies(group, &entries, why);
+        let written = context.log.write_relocated(group, &entries, why);
         let count = *written.as_ref().unwrap_or(&0);
         context.fail_on_error(written);
         if count > 0 {

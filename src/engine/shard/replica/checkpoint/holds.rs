@@ -20,7 +20,7 @@ use crate::shard::parts::{Requester, Seams};
 use crate::shard::replica::checkpoint::pins::{Claim, PIN_GONE, PinKey};
 use crate::shard::replica::cold::ForBackup;
 use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
-use crate::storage::{Disk, Room};
+use crate::storage::{Disk, SpaceLevel};
 use margay_raft::{Position, ReadId};
 use margay_types::GroupId;
 use margay_types::mutant::{self, Mutant};
@@ -156,7 +156,7 @@ impl Group {
     /// Must the next checkpoint wait for that of a backup? Among many busy groups, one would always be writing.
     pub(super) fn is_quiet_for_backup<S: Seams>(&self, context: &ShardContext<S>) -> bool {
         let until_ns = self.leader_state().map(|it| it.hold.end_ns());
-        until_ns > Some(context.now_ns) && context.log.room() == Room::Free
+        until_ns > Some(context.now_ns) && context.log.space_level() == SpaceLevel::Free
     }
 
     fn prepare_hold<S: Seams>(&mut self, context: &mut ShardContext<S>) -> HoldStage {
@@ -182,7 +182,7 @@ impl Group {
                 true => HoldStage::Busy,
                 false => HoldStage::Stopped,
             }
-        } else if context.log.room() > Room::Free || context.pins.left() == 0 {
+        } else if context.log.space_level() > SpaceLevel::Free || context.pins.left() == 0 {
             HoldStage::NoRoom
         } else if is_writing {
             let progress = context.workers.written_bytes;

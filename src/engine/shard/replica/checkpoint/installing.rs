@@ -3,7 +3,7 @@
 use crate::shard::parts::Seams;
 use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage};
 use crate::shard::replica::{Group, ShardContext};
-use crate::storage::payload::{CheckpointPointer, Tail};
+use crate::storage::payload::{CheckpointPointer, TailAction};
 use margay_raft::{Configuration, RefillMode, Role};
 use margay_types::{Index, Rules};
 
@@ -69,8 +69,8 @@ impl Group {
             chunks: incoming.offer.chunks,
             replica: self.identity.created().replica,
             tail: match refill {
-                RefillMode::KeepsLog => Tail::Keep,
-                RefillMode::ReplacesLog => Tail::Cut,
+                RefillMode::KeepsLog => TailAction::Keep,
+                RefillMode::ReplacesLog => TailAction::Cut,
             },
             stream_hash: incoming.offer.hash,
             live_hash: [0; 16],

@@ -16,7 +16,7 @@ use crate::shard::replica::checkpoint::digest::Digest;
 use crate::shard::replica::checkpoint::holds::Moment;
 use crate::shard::replica::checkpoint::reading::{Reader, Wanted};
 use crate::shard::replica::{Group, Groups, ShardContext};
-use crate::storage::{PinnedCheckpoint, Room, Sequence};
+use crate::storage::{PinnedCheckpoint, Sequence, SpaceLevel};
 use margay_machine::LiveSet;
 use margay_raft::Position;
 use margay_types::mutant::{self, Mutant};
@@ -141,7 +141,7 @@ impl Pins {
 
 /// Periodic: gives back what no backup needs any more, or may keep.
 pub(crate) fn end_pins<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
-    let is_short = context.log.room() > Room::Free;
+    let is_short = context.log.space_level() > SpaceLevel::Free;
     let over = context.pins.0.iter().filter(|((id, _), pin)| {
         let group = groups.get(id).filter(|it| !it.is_set_aside());
         let Some(group) = group.filter(|it| it.replica.number() == pin.replica) else {
@@ -206,7 +206,7 @@ impl Group {
             return Err(NOT_READY);
         }
         // Its chunks would use up the reserve with which other groups free space.
-        if !self.can_take_checkpoint(context.log.upkeep_bytes_left()) {
+        if !self.can_take_checkpoint(context.log.bytes_left_with_reserve()) {
             context.unpin(key);
             return Ok(BackupAnswer::Ended(BackupAnswer::SHORT_OF_SPACE.to_owned()));
         }

@@ -156,9 +156,9 @@ pub(crate) fn on_read_for_backup<S: Seams>(
         ForBackup::Entries(Ok(loaded)) => {
             context.doubt_segments(&loaded.damaged);
             if let Some(pin) = context.pins.get_mut(key) {
-                pin.reader.on_entries_read(&loaded.lacking, context.now_ns);
+                pin.reader.on_entries_read(&loaded.missing, context.now_ns);
             }
-            loaded.lacking.is_empty().then_some(Ok(loaded.bytes))
+            loaded.missing.is_empty().then_some(Ok(loaded.bytes))
         }
     };
     if let Some(pin) = context.pins.get_mut(key) {

@@ -7,7 +7,7 @@ use crate::shard::replica::checkpoint::fetching::Fetch;
 use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage, StreamNumber};
 use crate::shard::replica::{ColdDone, Group, ShardContext};
 use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
-use crate::storage::{Room, record, room_for_states};
+use crate::storage::{SpaceLevel, memory_left_for_states, record};
 use margay_machine::StopReason;
 use margay_raft::{Position, RefillMode};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
@@ -98,7 +98,8 @@ impl Group {
         }
         let now_ns = context.now_ns;
         // No chunk would find space, and a checkpoint of the present state may be about to free some.
-        let is_full = context.log.room() >= Room::Hard && !self.may_shrink_by(context, offer.bytes);
+        let is_full = context.log.space_level() >= SpaceLevel::Hard
+            && !self.may_shrink_by(context, offer.bytes);
         let is_refused = match &self.checkpoints.incoming {
             Some(it) if it.is_of(at, &offer) || !it.is_replaceable(now_ns) => false,
             None if is_full => true,
@@ -132,9 +133,9 @@ impl Group {
         at: Position,
         bytes: u64,
     ) -> bool {
-        let is_short = room_for_states(context.log.disk(), self.id()) / 2 <= bytes;
+        let is_short = memory_left_for_states(context.log.disk(), self.id()) / 2 <= bytes;
         // Only a machine can take the checkpoint that frees the log for the chunks.
-        if context.log.room() > Room::Free {
+        if context.log.space_level() > SpaceLevel::Free {
             if self.machine.state.is_running() {
                 return !is_short;
             }
@@ -175,7 +176,7 @@ impl Group {
             self.is_unloaded() || self.replica.last_index() > self.replica.commit_index();
         let is_small =
             kept_bytes > segment_bytes + bytes || (cannot_apply && bytes <= segment_bytes / 2);
-        is_small && context.log.room() >= Room::Hard
+        is_small && context.log.space_level() >= SpaceLevel::Hard
     }
 
     /// Discards what has arrived of a stream.
@@ -219,8 +220,8 @@ impl Group {
         }
         let needed = record::record_bytes(CHUNK_HEADER_BYTES + bytes.len());
         let has_room = match may_shrink {
-            true => context.log.make_room_for_mending(needed),
-            false => context.log.room() < Room::Hard && context.log.make_room(needed),
+            true => context.log.make_space_for_repair(needed),
+            false => context.log.space_level() < SpaceLevel::Hard && context.log.make_space(needed),
         };
         if !has_room {
             incoming.without_space_ns.get_or_insert(now_ns);
@@ -286,7 +287,7 @@ impl Group {
             Stage::Stored(batch) if batch <= context.log.durable() => {
                 incoming.stage = Stage::Reading;
                 let stream = incoming.number;
-                incoming.room_bytes = room_for_states(context.log.disk(), group);
+                incoming.room_bytes = memory_left_for_states(context.log.disk(), group);
                 let chunks = context.log.read_unfinished(group);
                 let replica = self.replica.number();
                 context.decode_checkpoint(group, chunks, move |result| ColdDone::Arrived {

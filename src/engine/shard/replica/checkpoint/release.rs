@@ -10,7 +10,7 @@ use crate::shard::replica::cleaning::{self, KeptEntries};
 use crate::shard::replica::pressure::headroom::Headroom;
 use crate::shard::replica::pressure::space::Space;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
-use crate::storage::Room;
+use crate::storage::SpaceLevel;
 use margay_raft::Position;
 use margay_types::{GroupId, Index, Rules};
 
@@ -66,8 +66,9 @@ impl Group {
             return false;
         }
         let held = context.log.segments_for_members(self.id());
-        let is_short = context.log.room() > Room::Free || context.log.segments_left() < 2 * held;
-        let is_needed = is_short || context.log.is_in_doubt(self.id());
+        let is_short =
+            context.log.space_level() > SpaceLevel::Free || context.log.segments_left() < 2 * held;
+        let is_needed = is_short || context.log.uses_damaged_segment(self.id());
         self.checkpoints.lag_of(context, &self.kept, held) > Lag::Usual || (held > 0 && is_needed)
     }
 }
@@ -102,12 +103,12 @@ fn holders<S: Seams>(
     let log = &context.log;
     let bytes_max = match space.is_free() {
         true => log.entry_bytes(),
-        false => log.upkeep_bytes_left(),
+        false => log.bytes_left_with_reserve(),
     };
     log.oldest_holders_for_checkpoint(|id| match groups.get(&id) {
         Some(group)
-            if group.can_take_checkpoint(match log.is_in_doubt(id) {
-                true => log.upkeep_bytes_left(),
+            if group.can_take_checkpoint(match log.uses_damaged_segment(id) {
+                true => log.bytes_left_with_reserve(),
                 false => bytes_max,
             }) =>
         {

@@ -3,7 +3,7 @@
 use crate::shard::replica::group::applying::keeping_entry;
 use crate::shard::stored::identity::is_tombstone;
 use crate::shard::stored::recovery::{Base, ReplicaError};
-use crate::storage::payload::Created;
+use crate::storage::payload::CreatedRecord;
 use crate::storage::record::RecordView;
 use margay_machine::{Answers, Host, HostError, Input, Registry, Stopped, Stream};
 use margay_raft::{Configuration, EntryKind};
@@ -22,7 +22,7 @@ impl StoredReplica {
     /// Decodes a checkpoint, or else a creation. `None` if the replica has left its group, and has no data.
     pub fn of(
         group: GroupId,
-        created: Option<Created>,
+        created: Option<CreatedRecord>,
         checkpoint: Option<VecDeque<Vec<u8>>>,
     ) -> Result<Option<Self>, ReplicaError> {
         let mut base = match checkpoint {

@@ -4,7 +4,7 @@
 use crate::limits::{CHECKPOINT_DELAY_BYTES_MAX, CHECKPOINT_DELAY_NS_MAX};
 use crate::shard::parts::Seams;
 use crate::shard::replica::{Group, Leader, ShardContext};
-use crate::storage::Room;
+use crate::storage::SpaceLevel;
 use margay_raft::{EntryKind, MemberProgress, Position, Round};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 
@@ -55,8 +55,8 @@ impl Group {
             .is_some_and(|leader| leader.is_housekeeping() || leader.replica.is_transferring());
         let helps = applied > self.checkpoints.newest || applied == self.replica.last_index();
         let waits = waits || (helps && self.replica.leader().is_none());
-        let is_stuck =
-            context.log.room() >= Room::Hard || (waits && context.log.is_in_doubt(self.id()));
+        let is_stuck = context.log.space_level() >= SpaceLevel::Hard
+            || (waits && context.log.uses_damaged_segment(self.id()));
         let has_applied =
             applied > Index::ZERO && !self.is_rebuilding() && !self.machine.host.is_paused();
         if is_stuck
@@ -93,10 +93,10 @@ impl Group {
         let now = self.machine.host.log_time();
         let has_backlog = self.machine.host.tick_due().is_some_and(|due| due <= now);
         let log = &context.log;
-        let may_grow = log.room() == Room::Free
+        let may_grow = log.space_level() == SpaceLevel::Free
             && log.entry_bytes() < CHECKPOINT_DELAY_BYTES_MAX
             && log.used_segments() < log.segments_left();
-        if !has_backlog || !may_grow || log.is_in_doubt(self.id()) {
+        if !has_backlog || !may_grow || log.uses_damaged_segment(self.id()) {
             return false;
         }
         let since_ns = self

@@ -16,7 +16,7 @@ use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage};
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::checkpoint_format;
 use crate::storage::record::{self, RecordView};
-use crate::storage::{Copied, Room};
+use crate::storage::{RelocationReason, SpaceLevel};
 use margay_raft::{EntryKind, Position};
 use margay_types::{Index, Rules};
 use margay_wire::admin::backup::{RestoreAction, RestoreStage, RestoreStep};
@@ -232,7 +232,9 @@ impl Group {
                 .kept_bytes(group, crate::storage::EntryId::of(it))
                 .is_none()
         });
-        let written = context.log.write_copies(group, &entries, Copied::ForStream);
+        let written = context
+            .log
+            .write_relocated(group, &entries, RelocationReason::Stream);
         let count = *written.as_ref().unwrap_or(&0);
         context.fail_on_error(written);
         if count > 0 {
@@ -261,7 +263,7 @@ impl Group {
     /// A restore must not take the space that lets the other groups free some. If none comes, what has arrived is
     /// dropped, so that they can write again.
     fn demand_space<S: Seams>(&mut self, context: &ShardContext<S>) -> Result<(), Refusal> {
-        let has_space = context.log.room() == Room::Free && !context.memory.is_full();
+        let has_space = context.log.space_level() == SpaceLevel::Free && !context.memory.is_full();
         if let Some(incoming) = &mut self.checkpoints.incoming {
             incoming.without_space_ns =
                 (!has_space).then(|| incoming.without_space_ns.unwrap_or(context.now_ns));

@@ -10,7 +10,7 @@ use crate::shard::replica::checkpoint::release::Lag;
 use crate::shard::replica::cold::LoadFor;
 use crate::shard::replica::group::members::Routing;
 use crate::shard::replica::{ColdDone, Group, Leader, ShardContext};
-use crate::storage::{Disk, Loaded, Room, StorageError};
+use crate::storage::{Disk, LoadedEntries, SpaceLevel, StorageError};
 use margay_machine::StopReason;
 use margay_raft::{Member, MemberProgress, Position, Replica, ReplicationMode};
 use margay_types::mutant::{self, Mutant};
@@ -33,7 +33,7 @@ impl Group {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
         number: u32,
-        result: Result<Loaded, StorageError>,
+        result: Result<LoadedEntries, StorageError>,
     ) {
         let Some(mut leader) = self.as_leader() else {
             return;
@@ -44,7 +44,7 @@ impl Group {
         stream.is_waiting = false;
         match result {
             Ok(loaded) => leader.send_chunk(context, to, number, &loaded),
-            Err(error) if error.is_given_up() => {}
+            Err(error) if error.is_cancelled() => {}
             Err(_) => {
                 leader.end_streams(context, |stream, _| stream.to == to);
                 self.hand_over(context, |member| member.applies);
@@ -95,7 +95,8 @@ impl Leader<'_> {
         let mut late = Vec::new();
         self.end_streams(context, |stream, context| {
             // What is kept for an older checkpoint takes space that others need.
-            let is_costly = stream.at.index < newest && context.log.room() > Room::Free;
+            let is_costly =
+                stream.at.index < newest && context.log.space_level() > SpaceLevel::Free;
             let member = members.iter().find(|member| member.number == stream.to);
             let is_over = member.is_none_or(|member| is_over(stream, member, commit, context));
             let is_stuck = lag > Lag::Usual && stream.is_stuck(context.now_ns);
@@ -247,7 +248,7 @@ impl Leader<'_> {
         let is_reached = self.routing().route_for_append(context, to).is_some();
         let group = self.id();
         // Behind the state, the log is kept and grows.
-        let is_hurried = context.log.room() > Room::Free
+        let is_hurried = context.log.space_level() > SpaceLevel::Free
             || self.lag(context) > Lag::Usual
             || waits_for_stream(&self.replica);
         let Some(stream) = self.stream_to(to).filter(|_| is_reached) else {
@@ -273,7 +274,7 @@ impl Leader<'_> {
         let (load, last) = (context.log.load_pinned(checkpoint, number), stream.at.index);
         let (inbox, replica) = (context.cold.clone(), self.replica.number());
         context.log.disk().spawn(Box::pin(async move {
-            let result = load.await.map(|bytes| Loaded { bytes, last });
+            let result = load.await.map(|bytes| LoadedEntries { bytes, last });
             let purpose = LoadFor::Stream { to, number };
             inbox.push(ColdDone::Loaded {
                 group,
@@ -290,7 +291,7 @@ impl Leader<'_> {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
         number: u32,
-        loaded: &Loaded,
+        loaded: &LoadedEntries,
     ) {
         let Some(stream) = self.stream_to(to) else {
             return;

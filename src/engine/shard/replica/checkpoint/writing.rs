@@ -21,9 +21,9 @@ use crate::shard::replica::checkpoint::encoding::{Encoding, Flow, Piece, deliver
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::checkpoint_format;
 use crate::storage::payload::{
-    CHUNK_HEADER_BYTES, CheckpointPointer, ChunkHeader, POINTER_BYTES, Tail,
+    CHUNK_HEADER_BYTES, CheckpointPointer, ChunkHeader, POINTER_BYTES, TailAction,
 };
-use crate::storage::{Disk, Room, record};
+use crate::storage::{Disk, SpaceLevel, record};
 use margay_machine::{LiveSet, StopReason};
 use margay_raft::Position;
 use margay_types::{Index, Rules};
@@ -228,7 +228,7 @@ impl Group {
         };
         let since_ns = *writing.without_space_ns.get_or_insert(context.now_ns);
         let is_hopeless = context.now_ns.saturating_sub(since_ns) > WITHOUT_SPACE_NS_MAX;
-        if is_hopeless && context.log.room() > Room::Free {
+        if is_hopeless && context.log.space_level() > SpaceLevel::Free {
             self.give_up_for_space(context);
         }
     }
@@ -236,7 +236,7 @@ impl Group {
     /// Is the checkpoint that is being written large, and far from its end, while only the last segments are left? It
     /// would use them up in vain, and no group of the shard could renew a session meanwhile.
     fn would_waste_reserve<S: Seams>(&self, context: &ShardContext<S>) -> bool {
-        let (left_bytes, known) = (context.log.upkeep_bytes_left(), &self.checkpoints);
+        let (left_bytes, known) = (context.log.bytes_left_with_reserve(), &self.checkpoints);
         // Only an earlier large checkpoint shows what the size of the machine means in bytes.
         let told_before = known
             .newest_state_bytes
@@ -246,7 +246,7 @@ impl Group {
         };
         let expected_bytes = u128::from(known.newest_bytes) * u128::from(writing.state_bytes)
             / u128::from(told_before);
-        context.log.room() > Room::Free
+        context.log.space_level() > SpaceLevel::Free
             && !matches!(writing.pieces.back(), Some(Piece::End(_)))
             && expected_bytes > u128::from(writing.stream_bytes + left_bytes)
     }
@@ -290,7 +290,7 @@ impl Group {
         };
         if !context
             .log
-            .make_room_for_upkeep(record::record_bytes(piece_bytes))
+            .make_space_using_reserve(record::record_bytes(piece_bytes))
         {
             return self.wait_for_space(context);
         }
@@ -315,8 +315,8 @@ impl Group {
                 }
                 context.workers.written_bytes += chunk.len() as u64;
                 let is_ahead = self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
-                let is_short = context.log.room() > Room::Free
-                    || context.log.has_doubtful()
+                let is_short = context.log.space_level() > SpaceLevel::Free
+                    || context.log.has_damaged_segments()
                     || context.memory.hurries(group);
                 let is_hurried = is_ahead || is_short || context.workers.encoders.is_waited_for();
                 writing.flow.is_hurried.set(is_hurried);
@@ -348,7 +348,7 @@ impl Group {
             stream_bytes: writing.stream_bytes,
             chunks: writing.chunks_written,
             replica: self.identity.created().replica,
-            tail: Tail::Keep,
+            tail: TailAction::Keep,
             stream_hash: writing.stream_hash.digest128().to_le_bytes(),
             live_hash: [0; 16],
             effect_chain: writing.effect_chain,

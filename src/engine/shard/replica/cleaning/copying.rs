@@ -9,14 +9,17 @@ use crate::shard::replica::cleaning::Next;
 use crate::shard::replica::cold::Cleaned;
 use crate::shard::replica::{Groups, ShardContext};
 use crate::storage::record::{self, RecordView};
-use crate::storage::{Chore, Copied, EntryId, LoadedKept, Room, SegmentName, Source};
+use crate::storage::{
+    BackgroundIo, EntryId, LoadedKeptEntries, RelocationReason, RelocationSource, SegmentName,
+    SpaceLevel,
+};
 use margay_types::GroupId;
 use std::collections::BTreeMap;
 
 /// The copying of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Copier {
-    source: Option<Source>,
+    source: Option<RelocationSource>,
     /// The entries for the next read, and their size.
     found: BTreeMap<GroupId, Vec<EntryId>>,
     found_bytes: usize,
@@ -67,8 +70,9 @@ pub(super) fn choose_source<S: Seams>(groups: &Groups, context: &mut ShardContex
     if let Some(source) = &mut copier.source {
         // Beside many busy shards a source takes most of a minute, and garbage may outgrow it meanwhile.
         let best = || log.segment_to_clean(|_| true);
-        source.is_urgent =
-            source.is_urgent || log.room() > Room::Free || best().is_some_and(|it| it.is_urgent);
+        source.is_urgent = source.is_urgent
+            || log.space_level() > SpaceLevel::Free
+            || best().is_some_and(|it| it.is_urgent);
         return;
     }
     let since_ns = copier.asked_ns.map_or(u64::MAX, |at_ns| now_ns - at_ns);
@@ -85,7 +89,7 @@ pub(super) fn choose_source<S: Seams>(groups: &Groups, context: &mut ShardContex
         let group = groups.get(&id).filter(|it| !it.is_set_aside());
         group.is_some_and(|it| it.kept.sweeps.are_pending())
     };
-    if !source.is_urgent && log.keepers_of(source.name).any(is_being_swept) {
+    if !source.is_urgent && log.kept_bytes_by_group(source.name).any(is_being_swept) {
         return;
     }
     if since_ns >= COPY_CHECKPOINT_PAUSE_NS {
@@ -93,7 +97,7 @@ pub(super) fn choose_source<S: Seams>(groups: &Groups, context: &mut ShardContex
             let group = groups.get(id);
             group.is_some_and(|it| it.unswept_bytes().min(*bytes) > it.checkpoints.bytes())
         };
-        let keepers = log.keepers_of(source.name).filter(may_save);
+        let keepers = log.kept_bytes_by_group(source.name).filter(may_save);
         copier.asked = keepers.map(|(id, _)| id).collect();
     }
     match copier.asked.is_empty() {
@@ -105,13 +109,13 @@ pub(super) fn choose_source<S: Seams>(groups: &Groups, context: &mut ShardContex
 /// Searches the next entries of the source, and reads them when they are enough.
 pub(super) fn step_copying<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) -> Next {
     if context.cleaner.copier.goes_on {
-        if context.log.has_uncovered_copies() {
+        if context.log.has_uncovered_relocations() {
             return Next::Soon;
         }
         context.cleaner.copier.goes_on = false;
-        if context.log.room() > Room::Free {
+        if context.log.space_level() > SpaceLevel::Free {
             // Frees the last source now. Otherwise more copies would reach the hard mark, which refuses deletions.
-            context.log.tend();
+            context.log.reclaim_segments();
         }
         choose_source(groups, context);
     }
@@ -129,7 +133,7 @@ pub(super) fn step_copying<S: Seams>(groups: &Groups, context: &mut ShardContext
         copier.found_bytes += bytes;
         copier.found_bytes < piece_bytes
     });
-    if copier.found_bytes < piece_bytes && !source.is_searched() {
+    if copier.found_bytes < piece_bytes && !source.is_exhausted() {
         return Next::Soon;
     }
     (copier.found_bytes, copier.is_reading) = (0, true);
@@ -152,7 +156,7 @@ pub(super) fn step_copying<S: Seams>(groups: &Groups, context: &mut ShardContext
 pub(super) fn on_source_read<S: Seams>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    loaded: Vec<(GroupId, LoadedKept)>,
+    loaded: Vec<(GroupId, LoadedKeptEntries)>,
 ) {
     context.cleaner.copier.is_reading = false;
     let Some(source) = context.cleaner.copier.source else {
@@ -167,22 +171,23 @@ pub(super) fn on_source_read<S: Seams>(
             group.on_kept_read(context, &loaded);
         }
         let is_needed = |it: &RecordView<'_>| context.log.kept_bytes(id, EntryId::of(it)).is_some();
-        let entries: Vec<_> = record::lent_records(&loaded.bytes)
+        let entries: Vec<_> = record::trusted_records(&loaded.bytes)
             .filter(is_needed)
             .collect();
-        let written = context
-            .log
-            .write_copies(id, &entries, Copied::From(source.name));
+        let written =
+            context
+                .log
+                .write_relocated(id, &entries, RelocationReason::Cleaning(source.name));
         has_room &= written.as_ref().is_ok_and(|count| *count == entries.len());
         context.fail_on_error(written);
     }
     let pause_ns = match source.is_urgent {
         true => 0,
-        false => context.pace_ns(Chore::Copying, moved_bytes, COPY_PAUSE_NS),
+        false => context.pace_ns(BackgroundIo::Relocation, moved_bytes, COPY_PAUSE_NS),
     };
     let (copier, now_ns) = (&mut context.cleaner.copier, context.now_ns);
     copier.next_ns = now_ns + pause_ns;
-    if source.is_searched() || !has_room {
+    if source.is_exhausted() || !has_room {
         (copier.source, copier.goes_on) = (None, has_room);
         copier.resting.insert(source.name, now_ns + COPY_RETRY_NS);
     }

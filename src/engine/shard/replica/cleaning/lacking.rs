@@ -14,7 +14,7 @@ use crate::shard::parts::{News, Seams};
 use crate::shard::replica::cleaning::{Next, id_of};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record::{self, RecordKind, RecordView};
-use crate::storage::{Copied, EntryId, LoadedKept};
+use crate::storage::{EntryId, LoadedKeptEntries, RelocationReason};
 use margay_raft::EntryKind;
 use margay_types::{Index, ReplicaNumber};
 use margay_wire::peer::KeptSays;
@@ -47,18 +47,18 @@ impl Group {
     pub(super) fn on_kept_read<S: Seams>(
         &mut self,
         context: &mut ShardContext<S>,
-        loaded: &LoadedKept,
+        loaded: &LoadedKeptEntries,
     ) {
         let lacking = &mut self.kept.lacking;
         if lacking.ids.is_empty() {
             lacking.since_ns = context.now_ns;
         } else {
-            for record in record::lent_records(&loaded.bytes) {
+            for record in record::trusted_records(&loaded.bytes) {
                 lacking.ids.remove(&EntryId::of(&record));
             }
         }
-        lacking.ids.extend(&loaded.lacking);
-        if !loaded.lacking.is_empty() {
+        lacking.ids.extend(&loaded.missing);
+        if !loaded.missing.is_empty() {
             context.clean(self.id());
         }
     }
@@ -69,9 +69,9 @@ impl Group {
         context: &mut ShardContext<S>,
         ids: Vec<EntryId>,
     ) {
-        let loaded = LoadedKept {
-            lacking: ids,
-            ..LoadedKept::default()
+        let loaded = LoadedKeptEntries {
+            missing: ids,
+            ..LoadedKeptEntries::default()
         };
         self.on_kept_read(context, &loaded);
     }
@@ -192,7 +192,9 @@ impl Group {
         let (mended, others): (Vec<RecordView<'_>>, _) =
             entries.partition(|it| self.kept.lacking.ids.contains(&EntryId::of(it)));
         self.on_fetched(context, others);
-        let written = context.log.write_copies(group, &mended, Copied::ForRepair);
+        let written = context
+            .log
+            .write_relocated(group, &mended, RelocationReason::Repair);
         let count = *written.as_ref().unwrap_or(&0);
         context.fail_on_error(written);
         let lacking = &mut self.kept.lacking;

@@ -6,7 +6,7 @@ use crate::shard::replica::checkpoint::waits_for_stream;
 use crate::shard::replica::cleaning::Next;
 use crate::shard::replica::cold::Cleaned;
 use crate::shard::replica::{Group, Groups, ShardContext};
-use crate::storage::{EntryId, LoadedKept, Room};
+use crate::storage::{EntryId, LoadedKeptEntries, SpaceLevel};
 use margay_types::ReplicaNumber;
 use margay_wire::peer::{self, Envelope, KeptSays, Repack};
 use std::collections::VecDeque;
@@ -94,7 +94,7 @@ pub(super) fn step_lending<S: Seams>(groups: &Groups, context: &mut ShardContext
             continue;
         };
         // Behind a state, the log is kept and grows.
-        let is_hurried = log.room() > Room::Free
+        let is_hurried = log.space_level() > SpaceLevel::Free
             || log.segments_for_members(group) > LAG_SEGMENTS_MIN
             || waits_for_stream(&lender.replica);
         context.pacer.on_durable(log.durable(), now_ns);
@@ -129,7 +129,7 @@ pub(super) fn on_read_for_member<S: Seams>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     to: (PeerId, Envelope),
-    loaded: LoadedKept,
+    loaded: LoadedKeptEntries,
 ) {
     context.doubt_segments(&loaded.damaged);
     context.cleaner.lendings.reads -= 1;

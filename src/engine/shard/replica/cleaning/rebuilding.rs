@@ -17,7 +17,7 @@ use crate::shard::replica::cold::{Cleaned, PieceId};
 use crate::shard::replica::group::applying::keeping_entry;
 use crate::shard::replica::group::machine_state::MachineState;
 use crate::shard::replica::{Group, ShardContext};
-use crate::storage::{LoadedKept, Sequence, record};
+use crate::storage::{LoadedKeptEntries, Sequence, record};
 use margay_machine::{StopReason, Stopped};
 use margay_raft::ApplyStatus;
 use margay_types::{GroupId, Index};
@@ -67,7 +67,7 @@ impl Rebuild {
 struct Piece {
     last: Index,
     /// `None` while they are read.
-    loaded: Option<LoadedKept>,
+    loaded: Option<LoadedKeptEntries>,
     /// The offset of the first record that is not reinstated.
     at: usize,
 }
@@ -79,7 +79,7 @@ enum Pause {
     /// The next piece is not read yet, or there is none.
     Reading,
     /// The next entry is not in its piece.
-    Lacking(LoadedKept),
+    Lacking(LoadedKeptEntries),
     Stopped(Stopped),
 }
 
@@ -141,7 +141,11 @@ impl Group {
         }
     }
 
-    pub(super) fn on_piece_to_reinstate(&mut self, (number, last): PieceId, loaded: LoadedKept) {
+    pub(super) fn on_piece_to_reinstate(
+        &mut self,
+        (number, last): PieceId,
+        loaded: LoadedKeptEntries,
+    ) {
         let rebuild = self.kept.rebuild.as_mut().filter(|it| it.number == number);
         let piece = rebuild.and_then(|it| it.pieces.iter_mut().find(|piece| piece.last == last));
         if let Some(piece) = piece {
@@ -231,7 +235,7 @@ impl Group {
             if context.budget.is_spent() {
                 return Pause::Budget;
             }
-            let record = record::lent_records(&loaded.bytes[piece.at..]).next();
+            let record = record::trusted_records(&loaded.bytes[piece.at..]).next();
             let record = record.filter(|it| it.index() == next.index);
             match record.as_ref().map(keeping_entry) {
                 Some(Ok(entry)) => {
@@ -298,7 +302,7 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         rebuild: &mut Rebuild,
-        loaded: &LoadedKept,
+        loaded: &LoadedKeptEntries,
     ) {
         self.on_kept_read(context, loaded);
         context.cleaner.rebuilds += 1;

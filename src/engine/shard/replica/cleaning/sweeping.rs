@@ -7,7 +7,7 @@ use crate::limits::{CHECKPOINT_TRIGGER_FACTOR, STREAM_RESUME_NS, SWEEP_PAGES_PER
 use crate::shard::parts::Seams;
 use crate::shard::replica::cleaning::{KeptEntries, Next, id_of};
 use crate::shard::replica::{Group, Groups, ShardContext};
-use crate::storage::{EntryId, Room, Sequence};
+use crate::storage::{EntryId, Sequence, SpaceLevel};
 use margay_machine::LiveSet;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index};
@@ -137,7 +137,7 @@ impl Group {
         }
         let may_resume = context.now_ns < sweeps.resume_until_ns
             && log.last_kept(group) > Some(log.last(group).index)
-            && log.room() == Room::Free;
+            && log.space_level() == SpaceLevel::Free;
         if may_resume {
             return Next::Later;
         }
@@ -206,10 +206,10 @@ pub(crate) fn releasers<S: Seams>(
     context: &ShardContext<S>,
 ) -> impl Iterator<Item = GroupId> {
     let log = &context.log;
-    let is_short = log.room() > Room::Free;
+    let is_short = log.space_level() > SpaceLevel::Free;
     log.keeping_groups().filter(move |id| {
         let group = groups.get(id).filter(|it| !it.is_writing_checkpoint());
-        let group = group.filter(|it| it.can_take_checkpoint(log.upkeep_bytes_left()));
+        let group = group.filter(|it| it.can_take_checkpoint(log.bytes_left_with_reserve()));
         group.is_some_and(|group| {
             let bytes = group.unswept_bytes();
             let cost = group.checkpoints.bytes() * CHECKPOINT_TRIGGER_FACTOR;

@@ -409,7 +409,7 @@ impl Leader<'_> {
             .filter(|voter| *voter != own && !self.state.chains.is_equal(*voter, at))
             .collect();
         let missing_count = (voters.len() / 2 + 1).saturating_sub(voters.len() - silent.len());
-        let chain = context.log.chain_of_checkpoint(self.id(), at);
+        let chain = context.log.checkpoint_effect_chain(self.id(), at);
         let Some(chain) = chain.filter(|_| missing_count > 0) else {
             return !self.state.chains.is_disputed();
         };
@@ -470,7 +470,7 @@ fn chain_at<S: Seams>(
     if let Some(chain) = applied_chain(host).filter(|_| index == host.applied_index()) {
         return Some(chain);
     }
-    if let Some(chain) = context.log.chain_of_checkpoint(group, index) {
+    if let Some(chain) = context.log.checkpoint_effect_chain(group, index) {
         return Some(chain);
     }
     let mut history = host.chain_history().chain(host.recent_chains());

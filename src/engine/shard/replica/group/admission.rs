@@ -15,7 +15,7 @@ use crate::shard::capacity::disk;
 use crate::shard::parts::Seams;
 use crate::shard::parts::requests::waiters::Waiters;
 use crate::shard::replica::{Leader, ShardContext};
-use crate::storage::{Room, record};
+use crate::storage::{SpaceLevel, record};
 use margay_machine::{CheckedCommand, CommandView, Shortage};
 use margay_types::{GroupId, SessionId};
 use margay_wire::refusal::Refusal;
@@ -85,9 +85,11 @@ impl Leader<'_> {
         let waits_for_members = self.state.waiters.oldest_ns().is_some_and(is_old)
             && self.tail.last.since(commit) > commit.since(self.machine.host.applied_index())
             && !self.has_space_for_commands(context);
-        (waits_for_members || context.log.room() >= Room::Hard).then_some(Refusal::NoSpace {
-            retry_after_ms: NO_SPACE_RETRY_MS,
-        })
+        (waits_for_members || context.log.space_level() >= SpaceLevel::Hard).then_some(
+            Refusal::NoSpace {
+                retry_after_ms: NO_SPACE_RETRY_MS,
+            },
+        )
     }
 
     /// Commands that do not grow the state are accepted up to the hard mark. Without them nobody could give up a lock,
@@ -102,14 +104,14 @@ impl Leader<'_> {
         let left_bytes = if context.memory.is_exhausted() {
             0
         } else {
-            log.upkeep_bytes_left()
+            log.bytes_left_with_reserve()
         };
         let shortage = Shortage::new(disk::checkpoint_bytes_max(left_bytes, segment_bytes))
             .with_tight_memory(context.memory.is_tight());
         // Members do not say whether it is their memory that is full, from which group 0 is exempt.
-        let is_exempt = self.id() == GroupId::SYSTEM && log.room() == Room::Free;
+        let is_exempt = self.id() == GroupId::SYSTEM && log.space_level() == SpaceLevel::Free;
         is_exempt
-            || (log.room() < Room::Hard
+            || (log.space_level() < SpaceLevel::Hard
                 && !self
                     .machine
                     .host
@@ -123,7 +125,7 @@ impl Leader<'_> {
         context: &mut ShardContext<S>,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
-        let has_room = context.log.make_room(record::record_bytes(payload_bytes));
+        let has_room = context.log.make_space(record::record_bytes(payload_bytes));
         self.admit_if(context, has_room)
     }
 
@@ -134,7 +136,7 @@ impl Leader<'_> {
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
         let bytes = record::record_bytes(payload_bytes);
-        let has_room = context.log.make_room(bytes) || context.log.make_room_for_upkeep(bytes);
+        let has_room = context.log.make_space(bytes) || context.log.make_space_using_reserve(bytes);
         self.admit_if(context, has_room)
     }
 

@@ -13,7 +13,7 @@ use crate::shard::replica::group::backlog::Backlog;
 use crate::shard::replica::slow_machine::BUDGET_NS;
 use crate::shard::replica::{ColdDone, Group, ShardContext};
 use crate::storage::record::{self, RecordKind, RecordView};
-use crate::storage::{Disk, Lent, Loaded, StorageError};
+use crate::storage::{Disk, EntryLookup, LoadedEntries, StorageError};
 use margay_machine::{
     Answers, CommandView, Host, Input, InputError, KeepingEntry, Recipient, Stopped,
 };
@@ -109,15 +109,15 @@ impl Group {
             .log
             .entries(self.id(), first, last, APPLY_BYTES_PER_TURN)
         {
-            Lent::Memory(lent) => {
+            EntryLookup::Memory(lent) => {
                 for piece in lent.pieces() {
                     if self.apply_records(context, piece) < piece.len() {
                         break;
                     }
                 }
             }
-            Lent::OnDisk => self.load_committed(context, first, last),
-            Lent::Absent => unreachable!("entry {first} is not applied, and yet released"),
+            EntryLookup::OnDisk => self.load_committed(context, first, last),
+            EntryLookup::Absent => unreachable!("entry {first} is not applied, and yet released"),
         }
     }
 
@@ -158,7 +158,7 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         purpose: LoadFor,
-        result: Result<Loaded, StorageError>,
+        result: Result<LoadedEntries, StorageError>,
     ) {
         match (purpose, result) {
             (LoadFor::Skips, result) => self.on_skips_loaded(context, result),
@@ -206,7 +206,7 @@ impl Group {
         let mut answers = context.answers.take().unwrap_or_default();
         let (mut applied_bytes, mut since_ns) = (0, context.budget.begin_timing(&context.clock));
         let mut shown_bytes = 0;
-        for entry in record::lent_records(bytes) {
+        for entry in record::trusted_records(bytes) {
             if entry.index() > self.replica.commit_index()
                 || !self.machine.state.is_running()
                 || context.budget.is_spent()
@@ -366,7 +366,7 @@ impl Group {
 fn look_ahead(host: &Host, records: &[u8], from: usize) -> usize {
     let (ahead, seen_bytes) = (&records[from..], Cell::new(None));
     host.look_ahead(&|offset| {
-        record::lent_records(&ahead[*offset..]).find_map(|record| {
+        record::trusted_records(&ahead[*offset..]).find_map(|record| {
             *offset += record.bytes().len();
             seen_bytes.set(seen_bytes.get().max(Some(*offset)));
             let is_command = record.kind() == RecordKind::Entry(EntryKind::CommandPlain);

@@ -65,7 +65,7 @@ impl Group {
 
     /// Periodic: keeps leadership away from a replica that replays, or writes a lost segment again.
     pub(super) fn avoid_leading<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        let is_rewriting = context.log.has_doubtful() && self.machine.state.is_running();
+        let is_rewriting = context.log.has_damaged_segments() && self.machine.state.is_running();
         if !(self.is_replaying() || is_rewriting) || context.versions.rules() < Rules::KEEPING {
             return;
         }

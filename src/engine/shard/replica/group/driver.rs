@@ -9,7 +9,7 @@ use crate::shard::parts::Seams;
 use crate::shard::parts::stages::Stages;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::record::{self, RecordView};
-use crate::storage::{Entries, Lent, NewEntry};
+use crate::storage::{CachedEntries, EntryLookup, NewEntry};
 use margay_raft::{
     AppendEntries, Effect, EntryKind, EntryView, Message, ProposedEntry, Replica, Standing, WriteId,
 };
@@ -25,7 +25,7 @@ const DEFERRED_BYTES_MAX: usize = 64 << 10;
 struct LentEntries {
     /// First index, last index and maximum size in bytes.
     asked: (Index, Index, usize),
-    entries: Entries,
+    entries: CachedEntries,
 }
 
 impl Group {
@@ -407,9 +407,11 @@ impl Group {
             Some(_) | None => {
                 let (last, log) = (append.last, &context.log);
                 let entries = match log.entries(self.id(), first, last, bytes_max) {
-                    Lent::Memory(entries) => entries,
-                    Lent::OnDisk => return self.catch_up(context, to, append),
-                    Lent::Absent => unreachable!("entry {first} is sent, although it was released"),
+                    EntryLookup::Memory(entries) => entries,
+                    EntryLookup::OnDisk => return self.catch_up(context, to, append),
+                    EntryLookup::Absent => {
+                        unreachable!("entry {first} is sent, although it was released")
+                    }
                 };
                 &lent.insert(LentEntries { asked, entries }).entries
             }

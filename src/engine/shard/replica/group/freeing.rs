@@ -9,12 +9,12 @@
 
 use crate::shard::parts::Seams;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
-use crate::storage::Room;
+use crate::storage::SpaceLevel;
 use margay_raft::EntryKind;
 
 /// Periodic: lets the machines free room where there is none.
 pub(crate) fn clean_up_full_groups<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
-    let may_lack_room = context.log.room() > Room::Free
+    let may_lack_room = context.log.space_level() > SpaceLevel::Free
         || context.memory.holds_up_a_group()
         || context.peers.is_any_full();
     if may_lack_room {
@@ -25,7 +25,7 @@ pub(crate) fn clean_up_full_groups<S: Seams>(groups: &mut Groups, context: &mut 
 }
 
 fn clean_up<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
-    let may_append = group.may_maintain() && context.log.room() < Room::Hard;
+    let may_append = group.may_maintain() && context.log.space_level() < SpaceLevel::Hard;
     let Some(mut leader) = group
         .as_leader()
         .filter(|it| !it.has_space_for_commands(context))
@@ -55,6 +55,6 @@ impl Leader<'_> {
     /// Returns whether a timer that is due gets its tick.
     pub(super) fn take_tick_for_timer<S: Seams>(&mut self, context: &ShardContext<S>) -> bool {
         let has_space = self.has_space_for_commands(context);
-        context.log.room() < Room::Hard && self.state.freeing.take_tick(has_space)
+        context.log.space_level() < SpaceLevel::Hard && self.state.freeing.take_tick(has_space)
     }
 }

@@ -35,7 +35,7 @@ use crate::shard::replica::pressure::memory::Holders;
 use crate::shard::replica::skip::AppendedSkips;
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::identity::Identity;
-use crate::storage::{Lent, record};
+use crate::storage::{EntryLookup, record};
 use margay_machine::{CommandView, KeepAlives};
 use margay_raft::{EntryKind, MemberProgress, ProposeError, ProposedEntry, Replica};
 use margay_types::mutant::{self, Mutant};
@@ -260,9 +260,10 @@ impl Group {
         if applied >= last {
             return Sequencing::from_tail(std::iter::empty());
         }
-        let Lent::Memory(lent) = context
-            .log
-            .entries(self.id(), applied.next(), last, usize::MAX)
+        let EntryLookup::Memory(lent) =
+            context
+                .log
+                .entries(self.id(), applied.next(), last, usize::MAX)
         else {
             return Sequencing::waiting(last);
         };
@@ -271,7 +272,7 @@ impl Group {
         }
         let mut commands: Vec<(SessionId, SequenceNumber)> = Vec::new();
         for piece in lent.pieces() {
-            for entry in record::lent_records(piece) {
+            for entry in record::trusted_records(piece) {
                 let Some(view) = entry.entry() else { continue };
                 if !view.kind.is_command() {
                     continue;

@@ -184,7 +184,7 @@ impl Group {
         context: &mut ShardContext<S>,
         error: &StorageError,
     ) {
-        if error.is_given_up() {
+        if error.is_cancelled() {
             return;
         }
         let stopped = Stopped {
@@ -223,7 +223,7 @@ impl<S: Seams> ShardContext<S> {
             let disk = self.log.disk().clone();
             self.log.disk().spawn(Box::pin(async move {
                 // Without a thread it is dropped here.
-                let _ = disk.aside(Box::new(move || drop(value))).await;
+                let _ = disk.spawn_blocking(Box::new(move || drop(value))).await;
             }));
         }
     }

@@ -79,7 +79,7 @@ impl Groups {
 /// Takes the id apart from the group, because reading it there would wait.
 fn prefetch_log<S: Seams>(context: &ShardContext<S>, id: GroupId, group: &Group) {
     prefetch_ends(&group.machine.triggers);
-    if let Some(memory) = context.log.memory_of(id) {
+    if let Some(memory) = context.log.prefetch_target(id) {
         prefetch(memory);
     }
 }

@@ -441,7 +441,7 @@ impl Leader<'_> {
         kind: EntryKind,
         payload: &[u8],
     ) {
-        if !context.log.make_room(record::record_bytes(payload.len())) {
+        if !context.log.make_space(record::record_bytes(payload.len())) {
             return;
         }
         if let Ok(index) = self.append(context, kind, payload) {

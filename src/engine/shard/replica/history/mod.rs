@@ -36,7 +36,11 @@ impl Group {
     /// A configuration is in force. If its history is a descendant, this replica has taken over.
     pub(crate) fn follow_history<S: Seams>(&mut self, context: &mut ShardContext<S>) {
         // The configuration says the same at the next start, so this record may be lost.
-        if self.adopt_history() && context.log.make_room_for_upkeep(record::record_bytes(0)) {
+        if self.adopt_history()
+            && context
+                .log
+                .make_space_using_reserve(record::record_bytes(0))
+        {
             let written = context.log.recover_group(self.id(), self.recovery_number());
             context.fail_on_error(written);
         }

@@ -216,7 +216,7 @@ impl Group {
         }
         // A full node needs this to get rid of its replicas, so it may use the reserve.
         let (log, bytes) = (&mut context.log, 2 * CONFIGURATION_BYTES_MAX);
-        if !log.make_room(bytes) && !log.make_room_for_upkeep(bytes) {
+        if !log.make_space(bytes) && !log.make_space_using_reserve(bytes) {
             return Err(ChangeError::TooEarly);
         }
         let expected = self.replica.configuration_index();

@@ -14,7 +14,7 @@ use crate::shard::capacity::disk;
 use crate::shard::parts::Seams;
 use crate::shard::parts::reason::reason;
 use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
-use crate::storage::{Disk, Log, Room};
+use crate::storage::{Disk, Log, SpaceLevel};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::HealthReason;
 
@@ -60,13 +60,15 @@ impl Headroom {
         let room_bytes =
             disk::room_bytes(self.free_bytes? + log.spare_bytes(), log.segment_bytes());
         let is_large = self.needed_bytes > log.segment_bytes();
-        (is_large && log.room() == Room::Free && room_bytes < self.needed_bytes / 100 * percent)
+        (is_large
+            && log.space_level() == SpaceLevel::Free
+            && room_bytes < self.needed_bytes / 100 * percent)
             .then_some(room_bytes)
     }
 
     /// Is there room for checkpoints that the log does not need?
     pub(crate) fn is_ample<D: Disk>(&self, log: &Log<D>) -> bool {
-        log.room() == Room::Free && self.room_below(log, 125).is_none()
+        log.space_level() == SpaceLevel::Free && self.room_below(log, 125).is_none()
     }
 
     /// The groups that should take a checkpoint now, because a later one may not fit.

@@ -14,7 +14,7 @@ use crate::shard::parts::{News, PeerId, Seams};
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
 use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::record::{RecordKind, RecordView};
-use crate::storage::{Disk, Log, Room};
+use crate::storage::{Disk, Log, SpaceLevel};
 use margay_raft::{EntryKind, MemberProgress};
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
 use margay_wire::admin::HealthReason;
@@ -107,7 +107,7 @@ impl Space {
 
 /// Does the log accept commands?
 fn takes_commands<D: Disk>(log: &Log<D>) -> bool {
-    log.room() == Room::Free
+    log.space_level() == SpaceLevel::Free
 }
 
 impl Group {
@@ -159,8 +159,8 @@ impl<S: Seams> ShardContext<S> {
         let bytes = records.iter().map(|record| record.bytes().len()).sum();
         let log = &mut self.log;
         let has_space = records.is_empty()
-            || (log.room() < Room::Hard && log.make_room(bytes))
-            || (group == GroupId::SYSTEM && log.make_room_for_upkeep(bytes));
+            || (log.space_level() < SpaceLevel::Hard && log.make_space(bytes))
+            || (group == GroupId::SYSTEM && log.make_space_using_reserve(bytes));
         let is_plain =
             |it: &RecordView<'_>| matches!(it.kind(), RecordKind::Entry(EntryKind::CommandPlain));
         has_space && (records.iter().all(is_plain) || self.knows_format_of(records))
@@ -203,14 +203,14 @@ pub(crate) fn little_space<S: Seams>(
     context: &ShardContext<S>,
     damaged: &[DamagedGroup],
 ) -> Option<HealthReason> {
-    let mark = match context.log.room() {
-        Room::Free => return None,
-        Room::Soft => "ordinary commands are refused",
-        Room::Hard => "appends are refused",
-        Room::Reserve => "only the reserve is left",
+    let mark = match context.log.space_level() {
+        SpaceLevel::Free => return None,
+        SpaceLevel::Soft => "ordinary commands are refused",
+        SpaceLevel::Hard => "appends are refused",
+        SpaceLevel::Reserve => "only the reserve is left",
     };
     let mut holders = context.log.oldest_holders();
-    holders.extend(context.log.oldest_keepers());
+    holders.extend(context.log.groups_keeping_oldest());
     holders.sort_unstable();
     holders.dedup();
     let damaged = damaged.iter().map(|damaged| damaged.group);

@@ -28,7 +28,7 @@ pub(crate) fn report_kept<S: Seams>(
     report.held = asked.sought;
     report.held.retain(|index| group.holds(context, *index));
     report.written_bytes = context.log.written_bytes();
-    report.copied_bytes = context.log.copied_bytes();
+    report.copied_bytes = context.log.relocated_bytes();
     Ok(report)
 }
 

@@ -9,7 +9,7 @@ use crate::shard::parts::links::question::StatusPart;
 use crate::shard::parts::{Clock, Seams};
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::turn::shard::Shard;
-use crate::storage::Room;
+use crate::storage::SpaceLevel;
 use margay_raft::{Role, Standing};
 use margay_types::Ticks;
 use margay_wire::admin::{
@@ -106,10 +106,10 @@ impl<S: Seams> Shard<S> {
             hopped_requests: self.siblings.hopped_requests(),
             requests: self.requests,
             turns: self.turns,
-            space: match self.context.log.room() {
-                Room::Free => SpaceMark::Free,
-                Room::Soft => SpaceMark::Soft,
-                Room::Hard | Room::Reserve => SpaceMark::Hard,
+            space: match self.context.log.space_level() {
+                SpaceLevel::Free => SpaceMark::Free,
+                SpaceLevel::Soft => SpaceMark::Soft,
+                SpaceLevel::Hard | SpaceLevel::Reserve => SpaceMark::Hard,
             },
             durability: self.context.facts.durability,
             io: self.context.facts.io.clone(),

@@ -127,7 +127,7 @@ impl<S: Seams> Shard<S> {
         if !self
             .context
             .log
-            .make_room_for_upkeep(record::record_bytes(0))
+            .make_space_using_reserve(record::record_bytes(0))
         {
             self.membership.is_behind = true;
             return;
@@ -152,7 +152,7 @@ impl<S: Seams> Shard<S> {
         self.remove_replica(group);
         let is_removed = std::mem::replace(&mut self.membership.deleted, deleted) > deleted;
         if is_removed && self.repairs.damaged().is_empty() {
-            self.context.log.let_go_of_damage();
+            self.context.log.release_held_segments();
         }
         is_removed
     }

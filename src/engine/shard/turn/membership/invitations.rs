@@ -150,7 +150,7 @@ impl<S: Seams> Shard<S> {
             }
         }
         if self.repairs.damaged().is_empty() && !self.membership.pending.has_invited() {
-            self.context.log.let_go_of_damage();
+            self.context.log.release_held_segments();
         }
     }
 

@@ -52,7 +52,7 @@ impl<S: Seams> Shard<S> {
         // The end of a damaged replica frees segments, so it may use the reserve.
         let frees_room = self.repairs.is_damaged(new_replica.group);
         let log = &mut self.context.log;
-        has_slot && (log.make_room(bytes) || (frees_room && log.make_room_for_upkeep(bytes)))
+        has_slot && (log.make_space(bytes) || (frees_room && log.make_space_using_reserve(bytes)))
     }
 
     /// Can the log hold this group? A tombstone takes a slot, too.

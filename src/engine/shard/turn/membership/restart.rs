@@ -7,8 +7,8 @@ use crate::shard::stored::NewReplica;
 use crate::shard::stored::identity::{Description, Identity, is_tombstone};
 use crate::shard::stored::recovery::{Base, RecoveredReplica, ReplicaError};
 use crate::shard::turn::shard::Shard;
-use crate::storage::payload::Created;
-use crate::storage::{EntryId, room_for_states};
+use crate::storage::payload::CreatedRecord;
+use crate::storage::{EntryId, memory_left_for_states};
 use margay_machine::{Host, HostError, LiveSet, Registry, Stream};
 use margay_raft::Replica;
 use margay_types::{GroupId, Index, Term};
@@ -148,7 +148,7 @@ fn recovered_host<S: Seams>(
     let (is_cut, disk) = (Rc::new(Cell::new(found.is_cut)), context.log.disk().clone());
     let was_cut = Rc::clone(&is_cut);
     let has_room = move |_: &Vec<u8>| {
-        is_cut.set(is_cut.get() || room_for_states(&disk, id) == 0);
+        is_cut.set(is_cut.get() || memory_left_for_states(&disk, id) == 0);
         !is_cut.get()
     };
     let state = pieces.map(|it| Stream::new(it.into_iter().take_while(has_room)));
@@ -177,7 +177,7 @@ fn recovered_host<S: Seams>(
 /// If this binary cannot run the group.
 fn host_of(
     registry: &Registry,
-    created: &Created,
+    created: &CreatedRecord,
     description: &Description,
     checkpoint: Option<Stream>,
 ) -> Result<Host, HostError> {
@@ -192,7 +192,7 @@ fn host_of(
 pub fn trial_of(
     registry: &Registry,
     group: GroupId,
-    created: Option<Created>,
+    created: Option<CreatedRecord>,
     checkpoint: Option<VecDeque<Vec<u8>>>,
 ) -> (Option<String>, Vec<EntryId>) {
     let base = match checkpoint {

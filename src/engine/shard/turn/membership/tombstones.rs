@@ -168,7 +168,7 @@ impl Tombstones {
     ) -> bool {
         let bytes = record::record_bytes(tombstone.created.encode().len());
         let log = &mut context.log;
-        let has_room = log.make_room_for_upkeep(record::record_bytes(0) + bytes);
+        let has_room = log.make_space_using_reserve(record::record_bytes(0) + bytes);
         if has_room {
             let written = log.replace_group(tombstone.group, &tombstone.created);
             context.fail_on_error(written);
@@ -207,7 +207,9 @@ impl Tombstones {
             {
                 return true;
             }
-            let has_room = context.log.make_room_for_upkeep(record::record_bytes(0));
+            let has_room = context
+                .log
+                .make_space_using_reserve(record::record_bytes(0));
             had_room &= has_room;
             if has_room {
                 let written = context.log.remove_group(*id);

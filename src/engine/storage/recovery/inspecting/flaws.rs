@@ -6,12 +6,12 @@
 
 use crate::storage::device::disk::Disk;
 use crate::storage::format::names::SegmentName;
+use crate::storage::recovery::analysis::chain::{ScannedSegment, SegmentCondition};
 use crate::storage::recovery::inspecting::outline::{
-    BatchPlace, Fate, Outline, ReadBatch, WitnessState,
+    BatchContents, BatchOutcome, BatchOutline, Outline, WitnessState,
 };
-use crate::storage::recovery::judging::chain::{LiveSegment, Look};
 use crate::storage::recovery::reading::runs::BadRecords;
-use crate::storage::recovery::reading::window::Window;
+use crate::storage::recovery::reading::window::ReadWindow;
 use std::collections::BTreeSet;
 
 /// What is damaged.
@@ -47,36 +47,42 @@ pub struct Flaw {
 }
 
 /// All flaws of a log. Those of segments come first, then those of batches in the order of the log.
-pub async fn flaws<D: Disk>(outline: &Outline, window: &mut Window<'_, D>) -> Vec<Flaw> {
+pub async fn flaws<D: Disk>(outline: &Outline, window: &mut ReadWindow<'_, D>) -> Vec<Flaw> {
     let holding: BTreeSet<SegmentName> = outline
-        .places
+        .batches
         .iter()
-        .filter(|place| place.fate != Fate::Cut)
-        .filter_map(|place| Some(place.extent?.segment))
+        .filter(|batch| batch.outcome != BatchOutcome::Cut)
+        .filter_map(|batch| Some(batch.extent?.segment))
         .collect();
     let segments = outline.live.iter();
     let mut flaws: Vec<Flaw> = segments
         .filter_map(|segment| flaw_of_segment(segment, holding.contains(&segment.entry.name)))
         .collect();
-    for place in &outline.places {
-        match place.fate {
-            Fate::Kept | Fate::Cut => {}
-            Fate::Damaged | Fate::Lost => {
-                let read = place.read(window).await;
-                flaws.extend(flaws_of_batch(place, read));
+    for batch in &outline.batches {
+        match batch.outcome {
+            BatchOutcome::Kept | BatchOutcome::Cut => {}
+            BatchOutcome::Damaged | BatchOutcome::Lost => {
+                let read = batch.read(window).await;
+                flaws.extend(flaws_of_batch(batch, read));
             }
         }
     }
     flaws
 }
 
-fn flaw_of_segment(segment: &LiveSegment, holds_batches: bool) -> Option<Flaw> {
-    let kind = match segment.look {
-        Look::Missing => FlawKind::SegmentMissing,
-        Look::Unreadable | Look::Worn => FlawKind::SegmentUnreadable,
-        Look::Torn if segment.entry.full.is_some() => FlawKind::SegmentHeader,
-        Look::Written if segment.header.is_none() && holds_batches => FlawKind::SegmentHeader,
-        Look::Written | Look::Spare | Look::Torn => return None,
+fn flaw_of_segment(segment: &ScannedSegment, holds_batches: bool) -> Option<Flaw> {
+    let kind = match segment.condition {
+        SegmentCondition::Missing => FlawKind::SegmentMissing,
+        SegmentCondition::Unreadable | SegmentCondition::UnreadableSpare => {
+            FlawKind::SegmentUnreadable
+        }
+        SegmentCondition::Torn if segment.entry.full.is_some() => FlawKind::SegmentHeader,
+        SegmentCondition::Written if segment.header.is_none() && holds_batches => {
+            FlawKind::SegmentHeader
+        }
+        SegmentCondition::Written | SegmentCondition::Spare | SegmentCondition::Torn => {
+            return None;
+        }
     };
     Some(Flaw {
         kind,
@@ -85,11 +91,11 @@ fn flaw_of_segment(segment: &LiveSegment, holds_batches: bool) -> Option<Flaw> {
     })
 }
 
-fn flaws_of_batch(place: &BatchPlace, read: Option<ReadBatch>) -> Vec<Flaw> {
+fn flaws_of_batch(batch: &BatchOutline, read: Option<BatchContents>) -> Vec<Flaw> {
     let flaw = |kind, offset: u32| Flaw {
         kind,
-        sequence: Some(place.sequence),
-        at: place
+        sequence: Some(batch.sequence),
+        at: batch
             .extent
             .map(|extent| (extent.segment, extent.offset.saturating_add(offset))),
     };

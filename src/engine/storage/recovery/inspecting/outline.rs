@@ -13,19 +13,19 @@ use crate::storage::error::StorageError;
 use crate::storage::format::batch::BatchHeader;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::format::witness::WitnessItem;
-use crate::storage::recovery::judging::chain;
-use crate::storage::recovery::judging::chain::{Chain, Link, LiveSegment};
-use crate::storage::recovery::judging::gather;
-use crate::storage::recovery::judging::gather::Detail;
+use crate::storage::recovery::analysis::chain;
+use crate::storage::recovery::analysis::chain::{Chain, Link, ScannedSegment};
+use crate::storage::recovery::analysis::gather;
+use crate::storage::recovery::analysis::gather::Detail;
 use crate::storage::recovery::reading::runs::FoundRecords;
 use crate::storage::recovery::reading::scan::Extent;
 use crate::storage::recovery::reading::scan::{FoundBatch, batch_at, read_witnessed};
-use crate::storage::recovery::reading::window::Window;
+use crate::storage::recovery::reading::window::ReadWindow;
 use std::path::Path;
 
 /// How recovery treats a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum BatchOutcome {
     /// Part of the log, and completely good.
     Kept,
     /// Part of the log, but something in it is damaged.
@@ -38,11 +38,11 @@ pub enum Fate {
 
 /// A batch of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BatchPlace {
+pub struct BatchOutline {
     /// Sequence of the batch.
     pub sequence: u64,
     /// How recovery treats the batch.
-    pub fate: Fate,
+    pub outcome: BatchOutcome,
     /// Place of the batch. `None` if the batch is lost and its place is unknown.
     pub extent: Option<Extent>,
     /// The witness's description of a lost batch, if there is one.
@@ -53,16 +53,16 @@ pub struct BatchPlace {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outline {
     /// The segments that the manifest lists, in its order.
-    pub live: Vec<LiveSegment>,
+    pub live: Vec<ScannedSegment>,
     /// The batches in the order of the log, followed by those that are cut off.
-    pub places: Vec<BatchPlace>,
+    pub batches: Vec<BatchOutline>,
     /// Sequence of the next batch that will be written.
     pub next_sequence: u64,
 }
 
 /// The content of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReadBatch {
+pub struct BatchContents {
     /// The header, if it is good.
     pub header: Option<BatchHeader>,
     /// The records, found with the batch's own directory or with a witness's copy.
@@ -89,52 +89,54 @@ impl Outline {
     ///
     /// # Errors
     /// If a segment has a newer format, or may not be opened. Unreadable data is not an error here.
-    pub async fn take<D: Disk>(
+    pub async fn read<D: Disk>(
         disk: &D,
         directory: &Path,
         manifest: &LogManifest,
     ) -> Result<Self, StorageError> {
-        let gathered = gather::gather(disk, directory, manifest, Detail::Headers).await?;
+        let gathered = gather::scan_segments(disk, directory, manifest, Detail::Headers).await?;
         let chain = chain::follow(gathered.batches, &gathered.live, 1);
         Ok(Self::of(&chain, gathered.live))
     }
 
     /// Creates the outline of a chain.
-    pub fn of(chain: &Chain, live: Vec<LiveSegment>) -> Self {
-        let cut = chain.cut.iter().map(|(sequence, extent)| BatchPlace {
+    pub fn of(chain: &Chain, live: Vec<ScannedSegment>) -> Self {
+        let cut = chain.cut.iter().map(|(sequence, extent)| BatchOutline {
             sequence: *sequence,
-            fate: Fate::Cut,
+            outcome: BatchOutcome::Cut,
             extent: Some(*extent),
             item: None,
         });
         Self {
             live,
-            places: chain.links.iter().map(place_of).chain(cut).collect(),
+            batches: chain.links.iter().map(outline_of).chain(cut).collect(),
             next_sequence: chain.tail.sequence,
         }
     }
 
     /// The batches that recovery treats in this way.
-    pub fn with_fate(&self, fate: Fate) -> impl Iterator<Item = &BatchPlace> {
-        self.places.iter().filter(move |place| place.fate == fate)
+    pub fn with_outcome(&self, outcome: BatchOutcome) -> impl Iterator<Item = &BatchOutline> {
+        self.batches
+            .iter()
+            .filter(move |batch| batch.outcome == outcome)
     }
 }
 
-fn place_of(link: &Link) -> BatchPlace {
+fn outline_of(link: &Link) -> BatchOutline {
     match link {
-        Link::Kept(batch) => BatchPlace {
+        Link::Kept(batch) => BatchOutline {
             sequence: batch.header.sequence,
-            fate: if batch.is_whole {
-                Fate::Kept
+            outcome: if batch.is_intact {
+                BatchOutcome::Kept
             } else {
-                Fate::Damaged
+                BatchOutcome::Damaged
             },
             extent: Some(batch.extent()),
             item: None,
         },
-        Link::Lost { sequence, item, .. } => BatchPlace {
+        Link::Lost { sequence, item, .. } => BatchOutline {
             sequence: *sequence,
-            fate: Fate::Lost,
+            outcome: BatchOutcome::Lost,
             extent: item.as_ref().map(|item| Extent {
                 segment: item.segment,
                 offset: item.offset,
@@ -145,9 +147,9 @@ fn place_of(link: &Link) -> BatchPlace {
     }
 }
 
-impl BatchPlace {
+impl BatchOutline {
     /// Reads the batch. `None` if its place is unknown.
-    pub async fn read<D: Disk>(&self, window: &mut Window<'_, D>) -> Option<ReadBatch> {
+    pub async fn read<D: Disk>(&self, window: &mut ReadWindow<'_, D>) -> Option<BatchContents> {
         let extent = self.extent?;
         let log_id = window.log_id();
         let bytes = window.bytes(&extent).await;
@@ -158,11 +160,11 @@ impl BatchPlace {
             .item
             .as_ref()
             .and_then(|item| read_witnessed(bytes, item));
-        Some(ReadBatch::new(found, by_witness))
+        Some(BatchContents::new(found, by_witness))
     }
 }
 
-impl ReadBatch {
+impl BatchContents {
     fn new(found: Option<(FoundBatch, FoundRecords)>, by_witness: Option<FoundRecords>) -> Self {
         let Some((found, records)) = found else {
             return Self {

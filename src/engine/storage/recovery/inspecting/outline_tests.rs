@@ -3,16 +3,16 @@ use crate::storage::Block;
 use crate::storage::device::disk::OpenMode;
 use crate::storage::device::test_disk::{TestDisk, run};
 use crate::storage::format::names::SegmentName;
-use crate::storage::format::payload::Created;
+use crate::storage::format::payload::CreatedRecord;
 use crate::storage::format::record;
 use crate::storage::format::segment::segment_path;
 use crate::storage::log::Log;
 use crate::storage::log::append::NewEntry;
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::options::LogOptions;
+use crate::storage::recovery::analysis::findings::analyze;
 use crate::storage::recovery::inspecting::flaws::{Flaw, FlawKind, flaws};
-use crate::storage::recovery::judging::findings::find;
-use crate::storage::recovery::reading::summary::Summary;
+use crate::storage::recovery::reading::summary::BatchSummary;
 use crate::storage::recovery::{GroupStatus, Peers, RecoveryOptions, recover};
 use crate::storage::segments::filling::format_log;
 use margay_raft::{EntryKind, Position, WriteId};
@@ -31,7 +31,7 @@ fn settle(log: &mut Log<TestDisk>, disk: &TestDisk) {
         log.on_written(write.token, Ok(write.bytes.len())).unwrap();
         log.submit().unwrap();
     }
-    log.tend();
+    log.reclaim_segments();
     disk.run_tasks();
 }
 
@@ -42,13 +42,13 @@ fn written(entries: u64) -> TestDisk {
     run(format_log(&disk, directory(), 1, &options)).unwrap();
     let recovery = RecoveryOptions {
         log: options,
-        process_life: ProcessLife::new(1),
+        boot_id: ProcessLife::new(1),
         peers: Peers::Some,
     };
     let mut log = run(recover(disk.clone(), directory(), &recovery))
         .unwrap()
         .log;
-    let created = Created {
+    let created = CreatedRecord {
         incarnation: Incarnation::new([1; 16]),
         replica: ReplicaNumber::new(1),
         recovery_number: 0,
@@ -81,22 +81,22 @@ fn manifest(disk: &TestDisk) -> LogManifest {
 }
 
 fn outline(disk: &TestDisk) -> Outline {
-    run(Outline::take(disk, directory(), &manifest(disk))).unwrap()
+    run(Outline::read(disk, directory(), &manifest(disk))).unwrap()
 }
 
-fn read(disk: &TestDisk, place: &BatchPlace) -> Option<ReadBatch> {
+fn read(disk: &TestDisk, address: &BatchOutline) -> Option<BatchContents> {
     let manifest = manifest(disk);
-    run(place.read(&mut Window::new(disk, directory(), &manifest)))
+    run(address.read(&mut ReadWindow::new(disk, directory(), &manifest)))
 }
 
 fn all_flaws(disk: &TestDisk) -> Vec<Flaw> {
     let manifest = manifest(disk);
-    let mut window = Window::new(disk, directory(), &manifest);
+    let mut window = ReadWindow::new(disk, directory(), &manifest);
     run(flaws(&outline(disk), &mut window))
 }
 
 fn status(disk: &TestDisk) -> GroupStatus {
-    let found = run(find(disk, directory(), &manifest(disk))).unwrap();
+    let found = run(analyze(disk, directory(), &manifest(disk))).unwrap();
     found.groups[0].status.clone()
 }
 
@@ -106,20 +106,20 @@ fn flip(disk: &TestDisk, segment: SegmentName, at: u32) {
     let mut bytes = disk.contents(&path).unwrap();
     bytes[at as usize] ^= 1;
     let file = run(disk.open(&path, OpenMode::Existing)).unwrap();
-    run(disk.write(&file, 0, Block::holding(&bytes).whole())).unwrap();
+    run(disk.write(&file, 0, Block::copy_of(&bytes).as_slice())).unwrap();
 }
 
 /// The place of the batch with entry `index`, and the offset of the record in it.
-fn place_of_entry(disk: &TestDisk, index: u64) -> (BatchPlace, u32) {
-    let found = outline(disk).places.into_iter().find_map(|place| {
-        let read = read(disk, &place)?;
+fn place_of_entry(disk: &TestDisk, index: u64) -> (BatchOutline, u32) {
+    let found = outline(disk).batches.into_iter().find_map(|address| {
+        let read = read(disk, &address)?;
         let mut records = read.records.good.iter();
         let record = records.find(|record| {
             let is_entry = matches!(record.fields.kind, record::RecordKind::Entry(_));
             is_entry && record.fields.index == Index::new(index)
         });
         let offset = record?.offset;
-        Some((place, offset))
+        Some((address, offset))
     });
     found.expect("it was written")
 }
@@ -128,14 +128,23 @@ fn place_of_entry(disk: &TestDisk, index: u64) -> (BatchPlace, u32) {
 fn batches_come_in_the_order_of_the_log_whatever_segment_they_stand_in() {
     let disk = written(60);
     let outline = outline(&disk);
-    let sequences: Vec<u64> = outline.places.iter().map(|place| place.sequence).collect();
+    let sequences: Vec<u64> = outline
+        .batches
+        .iter()
+        .map(|address| address.sequence)
+        .collect();
     let expected: Vec<u64> = (1..outline.next_sequence).collect();
     assert_eq!(sequences, expected);
-    let segments = outline.places.iter().filter_map(|place| place.extent);
+    let segments = outline.batches.iter().filter_map(|address| address.extent);
     let mut segments: Vec<u32> = segments.map(|extent| extent.segment.number).collect();
     segments.dedup();
     assert!(segments.len() > 2, "{segments:?}");
-    assert!(outline.places.iter().all(|place| place.fate == Fate::Kept));
+    assert!(
+        outline
+            .batches
+            .iter()
+            .all(|address| address.outcome == BatchOutcome::Kept)
+    );
     assert_eq!(all_flaws(&disk), []);
 }
 
@@ -147,15 +156,15 @@ fn every_life_of_a_log_has_an_epoch_of_its_own() {
     for life in 2..=3 {
         let recovery = RecoveryOptions {
             log: LogOptions::small(),
-            process_life: ProcessLife::new(life),
+            boot_id: ProcessLife::new(life),
             peers: Peers::Some,
         };
         run(recover(disk.clone(), directory(), &recovery)).unwrap();
     }
-    let places = outline(&disk).places;
-    let headers = places
+    let addresses = outline(&disk).batches;
+    let headers = addresses
         .iter()
-        .filter_map(|place| read(&disk, place)?.header)
+        .filter_map(|address| read(&disk, address)?.header)
         .map(|header| header.recovery_epoch);
     let mut epochs: Vec<u64> = headers.collect();
     epochs.dedup();
@@ -166,7 +175,7 @@ fn every_life_of_a_log_has_an_epoch_of_its_own() {
 fn what_is_read_batch_by_batch_is_what_recovery_finds() {
     let disk = written(60);
     let manifest = manifest(&disk);
-    let gathered = run(gather::gather(
+    let gathered = run(gather::scan_segments(
         &disk,
         directory(),
         &manifest,
@@ -176,12 +185,12 @@ fn what_is_read_batch_by_batch_is_what_recovery_finds() {
     let chain = chain::follow(gathered.batches, &gathered.live, 1);
     let outline = outline(&disk);
     assert_eq!(Outline::of(&chain, gathered.live), outline);
-    let mut window = Window::new(&disk, directory(), &manifest);
-    for (place, link) in outline.places.iter().zip(&chain.links) {
-        let read = run(place.read(&mut window)).unwrap();
+    let mut window = ReadWindow::new(&disk, directory(), &manifest);
+    for (address, link) in outline.batches.iter().zip(&chain.links) {
+        let read = run(address.read(&mut window)).unwrap();
         let kept = link.kept().unwrap();
         assert_eq!(read.header, Some(kept.header));
-        assert_eq!(Summary::of(read.records), kept.summary);
+        assert_eq!(BatchSummary::of(read.records), kept.summary);
         assert!(read.directory_is_good);
     }
 }
@@ -189,8 +198,8 @@ fn what_is_read_batch_by_batch_is_what_recovery_finds() {
 #[test]
 fn a_damaged_record_is_named_with_its_place() {
     let disk = written(20);
-    let (place, offset) = place_of_entry(&disk, 9);
-    let extent = place.extent.unwrap();
+    let (address, offset) = place_of_entry(&disk, 9);
+    let extent = address.extent.unwrap();
     flip(&disk, extent.segment, extent.offset + offset + 100);
     let found = all_flaws(&disk);
     let [
@@ -207,7 +216,7 @@ fn a_damaged_record_is_named_with_its_place() {
         (bad.group, bad.first, bad.last),
         (GROUP, Index::new(9), Index::new(9))
     );
-    assert_eq!(sequence, Some(place.sequence));
+    assert_eq!(sequence, Some(address.sequence));
     assert_eq!(at, Some((extent.segment, extent.offset + offset)));
     assert!(matches!(status(&disk), GroupStatus::Damaged { .. }));
 }
@@ -215,8 +224,8 @@ fn a_damaged_record_is_named_with_its_place() {
 #[test]
 fn a_damaged_header_or_directory_is_read_along_its_witness() {
     let disk = written(20);
-    let (place, _) = place_of_entry(&disk, 9);
-    let (extent, whole) = (place.extent.unwrap(), read(&disk, &place).unwrap());
+    let (address, _) = place_of_entry(&disk, 9);
+    let (extent, whole) = (address.extent.unwrap(), read(&disk, &address).unwrap());
     let directory_offset = whole.header.unwrap().directory_offset;
     for (at, kind) in [
         (0, FlawKind::BatchHeader),
@@ -228,7 +237,7 @@ fn a_damaged_header_or_directory_is_read_along_its_witness() {
         let kinds: Vec<FlawKind> = found.iter().map(|flaw| flaw.kind).collect();
         assert_eq!(kinds, [kind], "at {at}");
         let outline = outline(&disk);
-        let lost = outline.with_fate(Fate::Lost).next().unwrap();
+        let lost = outline.with_outcome(BatchOutcome::Lost).next().unwrap();
         assert_eq!(read(&disk, lost).unwrap().records, whole.records);
         assert_eq!(status(&disk), GroupStatus::Serves);
     }
@@ -237,9 +246,13 @@ fn a_damaged_header_or_directory_is_read_along_its_witness() {
 #[test]
 fn a_damaged_witness_hurts_nobody_and_is_named() {
     let disk = written(20);
-    let (place, _) = place_of_entry(&disk, 9);
-    let extent = place.extent.unwrap();
-    let witness_offset = read(&disk, &place).unwrap().header.unwrap().witness_offset;
+    let (address, _) = place_of_entry(&disk, 9);
+    let extent = address.extent.unwrap();
+    let witness_offset = read(&disk, &address)
+        .unwrap()
+        .header
+        .unwrap()
+        .witness_offset;
     assert!(witness_offset > 0, "it tells of the batch before");
     flip(&disk, extent.segment, extent.offset + witness_offset + 40);
     let found = all_flaws(&disk);
@@ -255,13 +268,16 @@ fn a_damaged_witness_hurts_nobody_and_is_named() {
 fn a_torn_end_is_cut_and_no_flaw() {
     let disk = written(20);
     let before = outline(&disk);
-    let last = before.places.last().unwrap();
+    let last = before.batches.last().unwrap();
     let extent = last.extent.unwrap();
     let witness_offset = read(&disk, last).unwrap().header.unwrap().witness_offset;
     flip(&disk, extent.segment, extent.offset + witness_offset + 40);
     let after = outline(&disk);
     assert_eq!(after.next_sequence, before.next_sequence - 1);
-    let cut: Vec<u64> = after.with_fate(Fate::Cut).map(|it| it.sequence).collect();
+    let cut: Vec<u64> = after
+        .with_outcome(BatchOutcome::Cut)
+        .map(|it| it.sequence)
+        .collect();
     assert_eq!(cut, [last.sequence]);
     assert_eq!(all_flaws(&disk), []);
 }
@@ -269,7 +285,7 @@ fn a_torn_end_is_cut_and_no_flaw() {
 #[test]
 fn a_missing_segment_is_named_and_its_batches_are_gone() {
     let disk = written(60);
-    let first = outline(&disk).places[0].extent.unwrap().segment;
+    let first = outline(&disk).batches[0].extent.unwrap().segment;
     run(disk.remove(&segment_path(directory(), first.number))).unwrap();
     let found = all_flaws(&disk);
     assert_eq!(found[0].kind, FlawKind::SegmentMissing);

@@ -7,22 +7,22 @@ use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::device::disk::Disk;
 use crate::storage::format::payload::ChunkHeader;
 use crate::storage::format::record::RecordView;
-use crate::storage::recovery::judging::merge::FoundCheckpoint;
-use crate::storage::recovery::reading::fact::Place;
+use crate::storage::recovery::analysis::merge::FoundCheckpoint;
+use crate::storage::recovery::reading::fact::FoundAddress;
 use crate::storage::recovery::reading::scan::Extent;
-use crate::storage::recovery::reading::window::Window;
+use crate::storage::recovery::reading::window::ReadWindow;
 use std::collections::VecDeque;
 use xxhash_rust::xxh3::Xxh3;
 
 /// Reads the chunks of the stream. `None` if a chunk is missing or damaged, or the hash differs.
 pub async fn read<D: Disk>(
     checkpoint: &FoundCheckpoint,
-    window: &mut Window<'_, D>,
+    window: &mut ReadWindow<'_, D>,
 ) -> Option<VecDeque<Vec<u8>>> {
     let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
     for number in 0..checkpoint.pointer.chunks {
-        let place = checkpoint.chunks.get(&number)?;
-        let (extent, skip) = units_around(place);
+        let address = checkpoint.chunks.get(&number)?;
+        let (extent, skip) = units_around(address);
         let bytes = window.bytes(&extent).await;
         let record = RecordView::parse(bytes.get(skip..)?).ok()?;
         let (_, chunk) = ChunkHeader::parse(&record)?;
@@ -34,13 +34,13 @@ pub async fn read<D: Disk>(
 }
 
 /// The write units that contain a record, and the record's offset in them.
-fn units_around(place: &Place) -> (Extent, usize) {
+fn units_around(address: &FoundAddress) -> (Extent, usize) {
     let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
-    let skip = place.offset % unit;
+    let skip = address.offset % unit;
     let extent = Extent {
-        segment: place.segment,
-        offset: place.offset - skip,
-        length: (skip + place.bytes).next_multiple_of(unit),
+        segment: address.segment,
+        offset: address.offset - skip,
+        length: (skip + address.bytes).next_multiple_of(unit),
     };
     (extent, usize::try_from(skip).expect("less than a unit"))
 }
@@ -53,7 +53,7 @@ mod tests {
     use crate::storage::device::test_disk::{TestDisk, run};
     use crate::storage::format::log_manifest::LogManifest;
     use crate::storage::format::names::SegmentName;
-    use crate::storage::format::payload::{CheckpointPointer, Tail};
+    use crate::storage::format::payload::{CheckpointPointer, TailAction};
     use crate::storage::format::record;
     use crate::storage::format::record::{RecordFields, RecordKind, encode};
     use crate::storage::format::segment::segment_path;
@@ -92,14 +92,14 @@ mod tests {
     }
 
     fn checkpoint() -> FoundCheckpoint {
-        let place = |offset: usize, chunk: &[u8]| Place {
+        let address = |offset: usize, chunk: &[u8]| FoundAddress {
             segment: SEGMENT,
             offset: u32::try_from(offset).unwrap(),
             bytes: u32::try_from(record::record_bytes(16 + chunk.len())).unwrap(),
             sequence: 3,
         };
-        let first = place(FIRST_AT, CHUNKS[0]);
-        let second = place(FIRST_AT + first.bytes as usize, CHUNKS[1]);
+        let first = address(FIRST_AT, CHUNKS[0]);
+        let second = address(FIRST_AT + first.bytes as usize, CHUNKS[1]);
         let at = Position {
             term: Term::new(1),
             index: Index::new(9),
@@ -112,14 +112,14 @@ mod tests {
             stream_bytes: 5300,
             chunks: 2,
             replica: ReplicaNumber::new(1),
-            tail: Tail::Keep,
+            tail: TailAction::Keep,
             stream_hash: xxh3_128(&CHUNKS.concat()).to_le_bytes(),
             live_hash: [0; 16],
             effect_chain: [0; 16],
         };
         FoundCheckpoint {
             pointer,
-            place: second,
+            address: second,
             chunks: BTreeMap::from([(0, first), (1, second)]),
         }
     }
@@ -128,13 +128,13 @@ mod tests {
         let (disk, directory) = (TestDisk::new(), Path::new("data/log-1"));
         let path = segment_path(directory, SEGMENT.number);
         let file = run(disk.open(&path, OpenMode::New)).unwrap();
-        run(disk.write(&file, 0, Block::holding(segment).whole())).unwrap();
+        run(disk.write(&file, 0, Block::copy_of(segment).as_slice())).unwrap();
         let manifest = LogManifest {
             log_id: 1,
             segment_bytes: segment.len() as u64,
             segments: Vec::new(),
         };
-        let mut window = Window::new(&disk, directory, &manifest);
+        let mut window = ReadWindow::new(&disk, directory, &manifest);
         run(read(checkpoint, &mut window)) == Some(CHUNKS.map(<[u8]>::to_vec).into())
     }
 

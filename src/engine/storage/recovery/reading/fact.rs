@@ -1,9 +1,9 @@
 //! What a single record says about a group, and where the record was found.
 
-use crate::storage::contents::RecordPlace;
+use crate::storage::contents::RecordAddress;
 use crate::storage::format::names::SegmentName;
 use crate::storage::format::record::RecordFields;
-use crate::storage::memory::kept_places::EntryId;
+use crate::storage::memory::kept_addresses::EntryId;
 use crate::storage::recovery::reading::runs::{BadRecords, Content, FoundRecord};
 use margay_types::{GroupId, Index, Term};
 
@@ -18,7 +18,7 @@ pub struct Origin {
 
 /// The place of a record's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct FoundAddress {
     /// The segment that contains the record.
     pub segment: SegmentName,
     /// Offset of the record in the segment.
@@ -29,10 +29,10 @@ pub struct Place {
     pub sequence: u64,
 }
 
-impl Place {
+impl FoundAddress {
     /// The place in the form that the log uses.
-    pub(crate) fn of_record(&self) -> RecordPlace {
-        RecordPlace {
+    pub(crate) fn record_address(&self) -> RecordAddress {
+        RecordAddress {
             segment: self.segment.number,
             offset: self.offset,
             length: self.bytes,
@@ -45,18 +45,18 @@ impl Place {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fact {
     /// Good entries and their place.
-    Entries(EntryRun, Place, Between),
+    Entries(EntryRun, FoundAddress, GapCondition),
     /// One of those entries may be kept.
-    Keeping(EntryId, Place),
+    Keeping(EntryId, FoundAddress),
     /// Another good record and its place.
-    Record(FoundRecord, Place),
+    Record(FoundRecord, FoundAddress),
     /// Damaged records that are known only from a directory.
     Bad(BadRecords),
 }
 
 /// What is between two entries of a group in the same batch. If it is readable, a single read fetches both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Between {
+pub(crate) enum GapCondition {
     /// Only good records of other groups.
     Good,
     /// The batch is damaged, so only adjacent entries are read together.

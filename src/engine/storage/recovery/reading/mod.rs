@@ -6,11 +6,11 @@
 //!                       └──window──> one batch after the other
 //! ```
 
-pub(crate) mod check;
-pub(crate) mod copies;
 pub(crate) mod fact;
 pub(crate) mod read;
+pub(crate) mod relocated;
 pub mod runs;
 pub mod scan;
+pub(crate) mod scrub;
 pub(crate) mod summary;
 pub mod window;

@@ -23,7 +23,7 @@ pub(crate) struct SegmentBytes {
     /// The content of the file, always with the full size.
     pub(crate) bytes: Vec<u8>,
     /// Does the file exist, with at least the expected size?
-    pub(crate) is_there: bool,
+    pub(crate) exists: bool,
     /// Could the whole file be read?
     pub(crate) is_readable: bool,
     /// Could the segment's header be read?
@@ -82,17 +82,19 @@ pub(crate) async fn read_segment<D: Disk>(
     let path = segment_path(directory, number);
     let file = match disk.open(&path, OpenMode::Existing).await {
         Ok(file) => file,
-        Err(error) if is_refusal(&error) => return Err(StorageError::io("open", &path, error)),
+        Err(error) if is_process_error(&error) => {
+            return Err(StorageError::io("open", &path, error));
+        }
         Err(_) => {
             return Ok(SegmentBytes {
                 bytes,
-                is_there: false,
+                exists: false,
                 is_readable: false,
                 is_header_readable: false,
             });
         }
     };
-    let is_there = disk
+    let exists = disk
         .size_bytes(&file)
         .await
         .is_ok_and(|size| size >= size_bytes);
@@ -101,7 +103,7 @@ pub(crate) async fn read_segment<D: Disk>(
     let is_header_readable = is_readable || read_into(disk, &file, 0, header).await;
     Ok(SegmentBytes {
         bytes,
-        is_there,
+        exists,
         is_readable,
         is_header_readable,
     })
@@ -109,7 +111,7 @@ pub(crate) async fn read_segment<D: Disk>(
 
 /// Does the error concern this process and not the file? Examples are permissions, a read-only mount and too many open
 /// files.
-pub(crate) fn is_refusal(error: &io::Error) -> bool {
+pub(crate) fn is_process_error(error: &io::Error) -> bool {
     let is_used_up = matches!(error.raw_os_error(), Some(ENFILE | EMFILE));
     is_used_up
         || matches!(
@@ -128,7 +130,7 @@ pub(crate) async fn read_into<D: Disk>(
     start: usize,
     into: &mut [u8],
 ) -> bool {
-    let mut is_whole = true;
+    let mut is_complete = true;
     let mut buffer = Block::for_reading(READ_BYTES.min(into.len()));
     for (piece, target) in into.chunks_mut(READ_BYTES).enumerate() {
         let offset = start + piece * READ_BYTES;
@@ -136,15 +138,15 @@ pub(crate) async fn read_into<D: Disk>(
         buffer = returned;
         match (result, buffer.bytes().get(..target.len())) {
             (Ok(count), Some(read)) if count >= target.len() => target.copy_from_slice(read),
-            _ => is_whole &= read_units(disk, file, offset, target).await,
+            _ => is_complete &= read_units(disk, file, offset, target).await,
         }
     }
-    is_whole
+    is_complete
 }
 
 /// Reads a piece one write unit at a time, and leaves zeros where that fails. Returns whether everything could be read.
 async fn read_units<D: Disk>(disk: &D, file: &D::File, offset: usize, into: &mut [u8]) -> bool {
-    let mut is_whole = true;
+    let mut is_complete = true;
     let mut buffer = Block::for_reading(WRITE_UNIT_BYTES);
     for (unit, target) in into.chunks_mut(WRITE_UNIT_BYTES).enumerate() {
         let at = offset + unit * WRITE_UNIT_BYTES;
@@ -152,8 +154,8 @@ async fn read_units<D: Disk>(disk: &D, file: &D::File, offset: usize, into: &mut
         buffer = returned;
         match (result, buffer.bytes().get(..target.len())) {
             (Ok(count), Some(read)) if count >= target.len() => target.copy_from_slice(read),
-            _ => is_whole = false,
+            _ => is_complete = false,
         }
     }
-    is_whole
+    is_complete
 }

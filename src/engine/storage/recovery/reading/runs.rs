@@ -14,12 +14,12 @@
 
 use crate::storage::format::directory::{Directory, Run, RunClass};
 use crate::storage::format::payload::{
-    CheckpointPointer, ChunkHeader, Created, Head, parse_hard_state,
+    CheckpointPointer, ChunkHeader, CreatedRecord, HeadRecord, parse_hard_state,
 };
 use crate::storage::format::record::{
     RECORD_ALIGNMENT, RecordFields, RecordKind, RecordView, records,
 };
-use crate::storage::recovery::reading::copies::{FoundKept, copies_in};
+use crate::storage::recovery::reading::relocated::{FoundKeptEntry, relocated_entries_in};
 use margay_raft::{EntryKind, HardState};
 use margay_types::{GroupId, Index, Term};
 
@@ -56,15 +56,15 @@ pub enum Content {
     /// An entry that may be kept, with its checksum.
     Keeping(u32),
     /// Copies of such entries.
-    Copies(Box<[FoundKept]>),
+    Relocated(Box<[FoundKeptEntry]>),
     /// An entry that changes the members, with its payload.
     Configuration(Vec<u8>),
     /// A replica was created.
-    Created(Box<Created>),
+    Created(Box<CreatedRecord>),
     /// Term and vote.
     HardState(HardState),
     /// State of the group when a segment began.
-    Head(Box<Head>),
+    Head(Box<HeadRecord>),
     /// The entries from the record's index on were removed.
     Truncation,
     /// A piece of the checkpoint at the record's index.
@@ -92,10 +92,12 @@ impl Content {
             }
             RecordKind::Entry(EntryKind::CommandKeeping) => Self::Keeping(record.checksum()),
             RecordKind::Entry(kind) => Self::Entry(kind),
-            RecordKind::Copy => Self::Copies(copies_in(record.bytes(), record.group())),
-            RecordKind::Created => Self::Created(Box::new(Created::parse(record)?)),
+            RecordKind::Relocated => {
+                Self::Relocated(relocated_entries_in(record.bytes(), record.group()))
+            }
+            RecordKind::Created => Self::Created(Box::new(CreatedRecord::parse(record)?)),
             RecordKind::HardState => Self::HardState(parse_hard_state(record)?),
-            RecordKind::Head => Self::Head(Box::new(Head::parse(record)?)),
+            RecordKind::Head => Self::Head(Box::new(HeadRecord::parse(record)?)),
             RecordKind::Truncation => Self::Truncation,
             RecordKind::CheckpointChunk => Self::Chunk(ChunkHeader::parse(record)?.0),
             RecordKind::CheckpointPointer => {
@@ -115,7 +117,7 @@ impl Content {
 impl Content {
     /// Does this record cancel older ones? Without it, they could come back: remains of the previous life may follow
     /// the start of a life, and removed or truncated entries are on disk until their segment is freed.
-    pub(crate) fn keeps_dead(&self) -> bool {
+    pub(crate) fn has_cancellations(&self) -> bool {
         match self {
             Self::Configuration(_)
             | Self::Truncation
@@ -126,7 +128,7 @@ impl Content {
             Self::Pointer(pointer) => pointer.first_origin > 0,
             Self::Entry(_)
             | Self::Keeping(_)
-            | Self::Copies(_)
+            | Self::Relocated(_)
             | Self::Created(_)
             | Self::HardState(_)
             | Self::Head(_)
@@ -195,7 +197,7 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
     while index <= last {
         let Some(record) = bytes
             .get(at..)
-            .and_then(|bytes| belonging(bytes, run, index))
+            .and_then(|bytes| parse_in_run(bytes, run, index))
         else {
             break;
         };
@@ -213,10 +215,10 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
     if index > last && at == bytes.len() {
         return;
     }
-    if run.class == RunClass::Copies {
+    if run.class == RunClass::Relocated {
         into.good.push(salvaged(bytes, run, sequence));
     }
-    let suffix = resume(bytes, run, at, index);
+    let suffix = records_after_damage(bytes, run, at, index);
     let bad_last = suffix
         .first()
         .map_or(last, |record| record.fields.index.number() - 1);
@@ -241,7 +243,7 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
 fn salvaged(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
     FoundRecord {
         fields: RecordFields {
-            kind: RecordKind::Copy,
+            kind: RecordKind::Relocated,
             group: run.group,
             term: run.term,
             index: run.first,
@@ -249,13 +251,13 @@ fn salvaged(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
         },
         offset: run.offset,
         bytes: run.bytes,
-        content: Content::Copies(copies_in(bytes, run.group)),
+        content: Content::Relocated(relocated_entries_in(bytes, run.group)),
     }
 }
 
 /// The records after the bad one at `at`, if they end exactly where the run ends. Offsets count from the start of the
 /// run.
-fn resume(bytes: &[u8], run: &Run, at: usize, expected: u64) -> Vec<FoundRecord> {
+fn records_after_damage(bytes: &[u8], run: &Run, at: usize, expected: u64) -> Vec<FoundRecord> {
     let candidates = (at + RECORD_ALIGNMENT..bytes.len()).step_by(RECORD_ALIGNMENT);
     let mut chains = candidates.filter_map(|start| chain_to_end(bytes, run, start, expected));
     chains.next().unwrap_or_default()
@@ -274,7 +276,7 @@ fn chain_to_end(bytes: &[u8], run: &Run, start: usize, expected: u64) -> Option<
     let mut at = start;
     let mut chain = Vec::new();
     for index in first..=last {
-        let record = belonging(bytes.get(at..)?, run, index)?;
+        let record = parse_in_run(bytes.get(at..)?, run, index)?;
         chain.push(found(&record, at)?);
         at += record.bytes().len();
     }
@@ -282,7 +284,7 @@ fn chain_to_end(bytes: &[u8], run: &Run, start: usize, expected: u64) -> Option<
 }
 
 /// The record at the start of `bytes`, if it belongs to this run and has this index.
-fn belonging<'a>(bytes: &'a [u8], run: &Run, index: u64) -> Option<RecordView<'a>> {
+fn parse_in_run<'a>(bytes: &'a [u8], run: &Run, index: u64) -> Option<RecordView<'a>> {
     let record = RecordView::parse(bytes).ok()?;
     let fits = record.group() == run.group
         && record.term() == run.term

@@ -10,7 +10,7 @@ use crate::storage::format::directory::Directory;
 use crate::storage::format::names::{HeaderHash, SegmentName};
 use crate::storage::format::witness::{Witness, WitnessItem};
 use crate::storage::recovery::reading::runs::{FoundRecords, read_prefix, read_runs};
-use crate::storage::recovery::reading::summary::Summary;
+use crate::storage::recovery::reading::summary::BatchSummary;
 
 /// The bytes of a batch in its segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,11 +33,11 @@ pub(crate) struct FoundBatch {
     /// The witness. `None` if the batch has none, or a damaged one.
     pub(crate) witness: Option<Witness>,
     /// Is everything in the batch good?
-    pub(crate) is_whole: bool,
+    pub(crate) is_intact: bool,
     /// Is the directory good? If not, only the good records before the first bad one are known.
     pub(crate) has_directory: bool,
     /// The records of the batch, in compact form.
-    pub(crate) summary: Summary,
+    pub(crate) summary: BatchSummary,
 }
 
 impl FoundBatch {
@@ -69,7 +69,7 @@ pub(crate) fn scan(
         let rest = rest.filter(|rest| rest.len() >= BATCH_HEADER_BYTES)?;
         let batch = batch_at(rest, at, log_id, segment);
         at += match &batch {
-            Some((batch, _)) if batch.is_whole => batch.header.length as usize,
+            Some((batch, _)) if batch.is_intact => batch.header.length as usize,
             Some(_) | None => limits::WRITE_UNIT_BYTES,
         };
         Some(batch)
@@ -114,9 +114,9 @@ pub(crate) fn batch_at(
         header,
         hash: view.hash(),
         witness,
-        is_whole: witness_is_good && has_directory && records.bad.is_empty(),
+        is_intact: witness_is_good && has_directory && records.bad.is_empty(),
         has_directory,
-        summary: Summary::default(),
+        summary: BatchSummary::default(),
     };
     Some((batch, records))
 }

@@ -10,26 +10,26 @@
 //!
 //! All other records are rare, and are kept as they were found.
 
-use crate::storage::memory::kept_places::EntryId;
-use crate::storage::recovery::reading::copies::FoundKept;
-use crate::storage::recovery::reading::fact::{Between, EntryRun, Fact, Origin, Place};
+use crate::storage::memory::kept_addresses::EntryId;
+use crate::storage::recovery::reading::fact::{EntryRun, Fact, FoundAddress, GapCondition, Origin};
+use crate::storage::recovery::reading::relocated::FoundKeptEntry;
 use crate::storage::recovery::reading::runs::{BadRecords, Content, FoundRecord, FoundRecords};
 use margay_types::GroupId;
 
 /// The records of one batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Summary {
+pub(crate) struct BatchSummary {
     /// Runs of entries, encoded.
     entries: Box<[u8]>,
     /// Those that may be kept. Their offsets count from the start of the batch.
-    keeping: Box<[(GroupId, FoundKept)]>,
+    keeping: Box<[(GroupId, FoundKeptEntry)]>,
     /// All other good records, in order.
     rare: Box<[FoundRecord]>,
     /// The damaged records, in order.
     pub(crate) bad: Box<[BadRecords]>,
 }
 
-impl Summary {
+impl BatchSummary {
     /// Compresses the records of a batch.
     pub(crate) fn of(records: FoundRecords) -> Self {
         let (mut entries, mut keeping, mut rare) = (Vec::new(), Vec::new(), Vec::new());
@@ -38,7 +38,7 @@ impl Summary {
             if let Content::Keeping(checksum) = record.content {
                 let (index, offset, bytes) = (record.fields.index, record.offset, record.bytes);
                 let id = EntryId { index, checksum };
-                keeping.push((record.fields.group, FoundKept { id, offset, bytes }));
+                keeping.push((record.fields.group, FoundKeptEntry { id, offset, bytes }));
             }
             let Some(run) = EntryRun::of(&record) else {
                 rare.push(record);
@@ -64,24 +64,31 @@ impl Summary {
     }
 
     /// Does the batch cancel records in older segments? Damaged records may, so they count.
-    pub(crate) fn keeps_dead(&self) -> bool {
-        !self.bad.is_empty() || self.rare.iter().any(|record| record.content.keeps_dead())
+    pub(crate) fn has_cancellations(&self) -> bool {
+        !self.bad.is_empty()
+            || self
+                .rare
+                .iter()
+                .any(|record| record.content.has_cancellations())
     }
 
     /// What the batch says about groups, in any order. `batch` is the place of its header.
-    pub(crate) fn into_facts(self, batch: Place) -> impl Iterator<Item = (GroupId, Origin, Fact)> {
+    pub(crate) fn into_facts(
+        self,
+        batch: FoundAddress,
+    ) -> impl Iterator<Item = (GroupId, Origin, Fact)> {
         let origin = move |offset| Origin {
             sequence: batch.sequence,
             offset,
         };
-        let place = move |offset, bytes| Place {
+        let address = move |offset, bytes| FoundAddress {
             offset: batch.offset.saturating_add(offset),
             bytes,
             ..batch
         };
-        let between = match self.bad.is_empty() {
-            true => Between::Good,
-            false => Between::Damaged,
+        let gap = match self.bad.is_empty() {
+            true => GapCondition::Good,
+            false => GapCondition::Damaged,
         };
         let mut bytes = self.entries.into_iter();
         let mut before = EntryRun::default();
@@ -90,18 +97,18 @@ impl Summary {
             Some(before)
         });
         let entries = runs.map(move |run| {
-            let fact = Fact::Entries(run, place(run.offset, run.bytes), between);
+            let fact = Fact::Entries(run, address(run.offset, run.bytes), gap);
             (run.group, origin(run.offset), fact)
         });
         let rare = self.rare.into_iter().map(move |record| {
             let (group, offset, bytes) = (record.fields.group, record.offset, record.bytes);
-            let fact = Fact::Record(record, place(offset, bytes));
+            let fact = Fact::Record(record, address(offset, bytes));
             (group, origin(offset), fact)
         });
         let bad = self.bad.into_iter();
         let bad = bad.map(move |bad| (bad.group, origin(bad.offset), Fact::Bad(bad)));
         let keeping = self.keeping.into_iter().map(move |(group, it)| {
-            let fact = Fact::Keeping(it.id, place(it.offset, it.bytes));
+            let fact = Fact::Keeping(it.id, address(it.offset, it.bytes));
             (group, origin(it.offset), fact)
         });
         entries.chain(keeping).chain(rare).chain(bad)
@@ -118,7 +125,7 @@ mod tests {
     use margay_types::{Index, Term};
     use proptest::prelude::*;
 
-    const BATCH: Place = Place {
+    const BATCH: FoundAddress = FoundAddress {
         segment: SegmentName {
             number: 1,
             generation: 1,
@@ -167,14 +174,14 @@ mod tests {
                     expected.push((group, term, index, 4096 + offset));
                 }
             }
-            let summary = Summary::of(FoundRecords { good, bad: Vec::new() });
+            let summary = BatchSummary::of(FoundRecords { good, bad: Vec::new() });
             let told = summary.into_facts(BATCH).flat_map(|(group, _, fact)| {
-                let Fact::Entries(run, place, Between::Good) = fact else { panic!("{fact:?}") };
+                let Fact::Entries(run, address, GapCondition::Good) = fact else { panic!("{fact:?}") };
                 let count = u32::try_from(run.last.since(run.first)).unwrap() + 1;
-                assert_eq!(place.bytes, 40 * count);
+                assert_eq!(address.bytes, 40 * count);
                 (0..count).map(move |at| {
                     let index = run.first.number() + u64::from(at);
-                    (group.number(), run.term.number(), index, place.offset + 40 * at)
+                    (group.number(), run.term.number(), index, address.offset + 40 * at)
                 })
             });
             prop_assert_eq!(told.collect::<Vec<_>>(), expected);
@@ -188,7 +195,7 @@ mod tests {
             record((at, 3, 1_000_000 + u64::from(at % 7)), 96 + 40 * at, kind)
         };
         let good = (0..1000).map(entry).collect();
-        let summary = Summary::of(FoundRecords {
+        let summary = BatchSummary::of(FoundRecords {
             good,
             bad: Vec::new(),
         });
@@ -203,12 +210,12 @@ mod tests {
     fn a_truncation_keeps_dead_what_is_older_and_entries_do_not() {
         let summary = |content| {
             let good = vec![record((1, 1, 1), 96, content)];
-            Summary::of(FoundRecords {
+            BatchSummary::of(FoundRecords {
                 good,
                 bad: Vec::new(),
             })
         };
-        assert!(summary(Content::Truncation).keeps_dead());
-        assert!(!summary(Content::Entry(EntryKind::CommandPlain)).keeps_dead());
+        assert!(summary(Content::Truncation).has_cancellations());
+        assert!(!summary(Content::Entry(EntryKind::CommandPlain)).has_cancellations());
     }
 }

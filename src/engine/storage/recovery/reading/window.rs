@@ -10,7 +10,7 @@ use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::format::segment::segment_path;
-use crate::storage::recovery::reading::read::{is_refusal, read_into};
+use crate::storage::recovery::reading::read::{is_process_error, read_into};
 use crate::storage::recovery::reading::scan::Extent;
 use std::io;
 use std::path::Path;
@@ -19,7 +19,7 @@ use std::path::Path;
 const WINDOW_BYTES: usize = 2 * BATCH_BYTES_MAX;
 
 /// The part of a log that is in memory.
-pub struct Window<'a, D: Disk> {
+pub struct ReadWindow<'a, D: Disk> {
     disk: &'a D,
     directory: &'a Path,
     manifest: &'a LogManifest,
@@ -27,10 +27,10 @@ pub struct Window<'a, D: Disk> {
     file: Option<(u32, Option<D::File>)>,
     start: usize,
     bytes: Vec<u8>,
-    refusal: Option<StorageError>,
+    open_error: Option<StorageError>,
 }
 
-impl<'a, D: Disk> Window<'a, D> {
+impl<'a, D: Disk> ReadWindow<'a, D> {
     /// Creates a window without reading anything.
     pub fn new(disk: &'a D, directory: &'a Path, manifest: &'a LogManifest) -> Self {
         Self {
@@ -40,14 +40,14 @@ impl<'a, D: Disk> Window<'a, D> {
             file: None,
             start: 0,
             bytes: Vec::new(),
-            refusal: None,
+            open_error: None,
         }
     }
 
     /// The error if a file exists but could not be opened. That says nothing about its content, which must not be
     /// treated as lost.
-    pub(crate) fn refusal(&self) -> Option<StorageError> {
-        self.refusal.clone()
+    pub(crate) fn open_error(&self) -> Option<StorageError> {
+        self.open_error.clone()
     }
 
     /// Id of the log.
@@ -82,10 +82,10 @@ impl<'a, D: Disk> Window<'a, D> {
             let path = segment_path(self.directory, number);
             let opened = self.disk.open(&path, OpenMode::Existing).await;
             if let Err(error) = &opened
-                && is_refusal(error)
+                && is_process_error(error)
             {
                 let error = io::Error::from(error.kind());
-                self.refusal = Some(StorageError::io("open", &path, error));
+                self.open_error = Some(StorageError::io("open", &path, error));
             }
             self.file = Some((number, opened.ok()));
         }

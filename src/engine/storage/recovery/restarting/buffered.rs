@@ -10,7 +10,7 @@ use crate::storage::device::disk::{Disk, FileAccess};
 use crate::storage::error::StorageError;
 use crate::storage::format::segment::segment_path;
 use crate::storage::manifest::{self, ManifestCopy, ManifestKind};
-use crate::storage::recovery::judging::chain::{Chain, Link};
+use crate::storage::recovery::analysis::chain::{Chain, Link};
 use crate::storage::recovery::reading::read::read_into;
 use crate::storage::recovery::reading::scan::{FoundBatch, batch_at};
 use crate::storage::recovery::restarting::files::LogFiles;
@@ -51,7 +51,7 @@ pub(super) async fn rewrite_tail<D: Disk>(
     }
     let kept = || chain.links.iter().filter_map(Link::kept);
     let covered = kept().map(|it| it.header.durable_sequence).max();
-    for batch in kept().filter(|it| it.is_whole && Some(it.header.sequence) > covered) {
+    for batch in kept().filter(|it| it.is_intact && Some(it.header.sequence) > covered) {
         rewrite_batch(log, batch).await?;
     }
     Ok(())
@@ -70,11 +70,15 @@ async fn rewrite_batch<D: Disk>(log: &LogFiles<D>, batch: &FoundBatch) -> Result
     let is_read = read_into(&log.disk, &file, start, &mut bytes).await;
     let again = bytes.get(offset - start..);
     let again = again.and_then(|it| batch_at(it, offset, log.manifest.log_id, segment));
-    if !is_read || !again.is_some_and(|(it, _)| it.is_whole && it.hash == batch.hash) {
+    if !is_read || !again.is_some_and(|(it, _)| it.is_intact && it.hash == batch.hash) {
         let error = io::Error::other("the page cache showed a batch that the disk lacks");
         let path = segment_path(&log.directory, segment.number);
         return Err(StorageError::io("read", &path, error));
     }
-    log.write(segment.number, start as u64, Block::holding(&bytes).whole())
-        .await
+    log.write(
+        segment.number,
+        start as u64,
+        Block::copy_of(&bytes).as_slice(),
+    )
+    .await
 }

@@ -1,8 +1,8 @@
 //! Gives the log what it needs to know of a recovered group.
 
 use crate::storage::contents::{GroupContents, StoredCheckpoint};
-use crate::storage::recovery::judging::verdict::{GroupStatus, RecoveredGroup};
-use crate::storage::recovery::reading::fact::Place;
+use crate::storage::recovery::analysis::verdict::{GroupStatus, RecoveredGroup};
+use crate::storage::recovery::reading::fact::FoundAddress;
 use margay_types::Index;
 
 /// What the log needs to know of a group. Takes the index out of `group`. `None` for a damaged group: if the log knew
@@ -43,12 +43,16 @@ fn checkpoint(group: &RecoveredGroup) -> Option<StoredCheckpoint> {
     match (&group.checkpoint, &group.created) {
         (Some(found), _) => Some(StoredCheckpoint {
             pointer: Some(found.pointer),
-            place: found.place.of_record(),
-            chunks: found.chunks.values().map(Place::of_record).collect(),
+            address: found.address.record_address(),
+            chunks: found
+                .chunks
+                .values()
+                .map(FoundAddress::record_address)
+                .collect(),
         }),
-        (None, Some((_, place))) => Some(StoredCheckpoint {
+        (None, Some((_, address))) => Some(StoredCheckpoint {
             pointer: None,
-            place: place.of_record(),
+            address: address.record_address(),
             chunks: Vec::new(),
         }),
         (None, None) => None,

@@ -8,7 +8,7 @@
 pub(crate) mod buffered;
 pub(crate) mod files;
 pub(crate) mod group;
-mod mending;
-pub(crate) mod order;
+pub(crate) mod options;
+mod repair;
 pub(crate) mod restart;
 pub(crate) mod roles;

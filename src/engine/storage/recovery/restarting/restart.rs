@@ -11,35 +11,37 @@
 //! any point, the next start repeats these steps. Steps 1 and 2 do not change where the log ends.
 
 use crate::limits::{SEGMENT_HEADER_BYTES, SEGMENTS_MAX};
-use crate::storage::batches::open_batch::{Lead, OpenBatch, SealedBatch, Stamp};
+use crate::storage::batches::open_batch::{BatchPrefix, OpenBatch, SealContext, SealedBatch};
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::directory;
 use crate::storage::format::log_manifest::SegmentEntry;
 use crate::storage::format::names::{HeaderHash, SegmentName};
-use crate::storage::format::payload::Restart;
+use crate::storage::format::payload::RestartRecord;
 use crate::storage::format::record::{RecordFields, RecordKind, record_bytes};
 use crate::storage::format::segment::segment_path;
 use crate::storage::format::witness::{Witness, WitnessItem};
-use crate::storage::recovery::judging::chain::{Chain, Link, LiveSegment, Look, WINDOW};
+use crate::storage::recovery::analysis::chain::{
+    Chain, IN_FLIGHT_WINDOW, Link, ScannedSegment, SegmentCondition,
+};
 use crate::storage::recovery::reading::scan::FoundBatch;
-use crate::storage::recovery::reading::window::Window;
+use crate::storage::recovery::reading::window::ReadWindow;
 use crate::storage::recovery::restarting::buffered::rewrite_tail;
 use crate::storage::recovery::restarting::files::LogFiles;
-use crate::storage::recovery::restarting::order::{RecoveryError, RecoveryOptions};
-use crate::storage::recovery::restarting::roles::{Roles, assign};
-use crate::storage::segments::filling::{Pace, fill};
+use crate::storage::recovery::restarting::options::{RecoveryError, RecoveryOptions};
+use crate::storage::recovery::restarting::roles::{SegmentRoles, assign};
+use crate::storage::segments::filling::{FillPace, fill};
 use crate::storage::segments::spare_state::free_number;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Term};
 use std::io;
 
 /// The restart batch, and the state of the log after it.
-pub(crate) struct Restarted {
+pub(crate) struct RestartOutcome {
     pub(crate) batch: SealedBatch,
     pub(crate) recovery_epoch: u64,
-    pub(crate) roles: Roles,
+    pub(crate) roles: SegmentRoles,
 }
 
 impl<D: Disk> LogFiles<D> {
@@ -47,9 +49,9 @@ impl<D: Disk> LogFiles<D> {
     pub(crate) async fn restart(
         &mut self,
         chain: &Chain,
-        live: &[LiveSegment],
+        live: &[ScannedSegment],
         options: &RecoveryOptions,
-    ) -> Result<Restarted, RecoveryError> {
+    ) -> Result<RestartOutcome, RecoveryError> {
         let mut roles = assign(chain, live);
         rewrite_tail(self, chain).await?;
         self.sync_tail(chain).await?;
@@ -64,7 +66,7 @@ impl<D: Disk> LogFiles<D> {
         let batch = self
             .write_restart(chain, &mut roles, recovery_epoch, options)
             .await?;
-        Ok(Restarted {
+        Ok(RestartOutcome {
             batch,
             recovery_epoch,
             roles,
@@ -76,7 +78,7 @@ impl<D: Disk> LogFiles<D> {
             .links
             .iter()
             .rev()
-            .take_while(|link| link.sequence() + 2 * WINDOW >= chain.tail.sequence);
+            .take_while(|link| link.sequence() + 2 * IN_FLIGHT_WINDOW >= chain.tail.sequence);
         let kept = recent.filter_map(Link::kept);
         let mut numbers: Vec<u32> = kept.map(|batch| batch.header.segment.number).collect();
         numbers.sort_unstable();
@@ -90,8 +92,8 @@ impl<D: Disk> LogFiles<D> {
     /// Gives a new generation to spares with remains of the last life, so that these remains never count again.
     async fn refresh_spares(
         &mut self,
-        roles: &mut Roles,
-        live: &[LiveSegment],
+        roles: &mut SegmentRoles,
+        live: &[ScannedSegment],
     ) -> Result<(), StorageError> {
         let mut is_changed = false;
         for segment in live {
@@ -99,12 +101,12 @@ impl<D: Disk> LogFiles<D> {
             let Some(spare) = roles.spares.iter_mut().find(|spare| **spare == name) else {
                 continue;
             };
-            if segment.look == Look::Spare {
+            if segment.condition == SegmentCondition::Spare {
                 continue;
             }
             if segment.header.is_none() {
-                let zeros = Block::holding(&[0; SEGMENT_HEADER_BYTES]);
-                self.write(name.number, 0, zeros.whole()).await?;
+                let zeros = Block::copy_of(&[0; SEGMENT_HEADER_BYTES]);
+                self.write(name.number, 0, zeros.as_slice()).await?;
             }
             spare.generation += 1;
             let entry = self
@@ -128,7 +130,7 @@ impl<D: Disk> LogFiles<D> {
     async fn write_restart(
         &mut self,
         chain: &Chain,
-        roles: &mut Roles,
+        roles: &mut SegmentRoles,
         recovery_epoch: u64,
         options: &RecoveryOptions,
     ) -> Result<SealedBatch, RecoveryError> {
@@ -139,10 +141,10 @@ impl<D: Disk> LogFiles<D> {
             "epoch {recovery_epoch} begins, and {} was seen",
             chain.epoch_max
         );
-        let restart = Restart {
+        let restart = RestartRecord {
             last_kept: sequence - 1,
             last_hash,
-            process_life: options.process_life,
+            boot_id: options.boot_id,
             recovery_epoch,
         };
         let witness = Witness {
@@ -151,10 +153,10 @@ impl<D: Disk> LogFiles<D> {
         };
         let witness_bytes = witness.encode(sequence).len();
         let payload = restart.encode();
-        let length = OpenBatch::least_bytes(record_bytes(payload.len()), witness_bytes);
-        let (segment, offset, lead) = self.place(chain, roles, length).await?;
-        let block = Block::with_capacity(lead.bytes() + length);
-        let mut batch = OpenBatch::new(block, lead, sequence, length, witness_bytes);
+        let length = OpenBatch::bytes_min(record_bytes(payload.len()), witness_bytes);
+        let (segment, offset, prefix) = self.choose_address(chain, roles, length).await?;
+        let block = Block::with_capacity(prefix.bytes() + length);
+        let mut batch = OpenBatch::new(block, prefix, sequence, length, witness_bytes);
         let fields = RecordFields {
             kind: RecordKind::Restart,
             group: GroupId::LOG,
@@ -163,7 +165,7 @@ impl<D: Disk> LogFiles<D> {
             time: sequence,
         };
         batch.append(&fields, &[&payload]);
-        let stamp = Stamp {
+        let context = SealContext {
             log_id: self.manifest.log_id,
             recovery_epoch,
             segment,
@@ -173,7 +175,7 @@ impl<D: Disk> LogFiles<D> {
             previous: last_hash,
             length: None,
         };
-        let (sealed, _) = batch.seal(&stamp, Some(&witness));
+        let (sealed, _) = batch.seal(&context, Some(&witness));
         self.write(segment.number, sealed.write_offset, sealed.write.clone())
             .await?;
         roles.extend(segment, sequence, sealed.item.hash);
@@ -185,7 +187,7 @@ impl<D: Disk> LogFiles<D> {
         let kept = || chain.links.iter().filter_map(Link::kept);
         let covered = kept().map(|batch| batch.header.durable_sequence).max();
         let covered = covered.unwrap_or(0);
-        let mut window = Window::new(&self.disk, &self.directory, &self.manifest);
+        let mut window = ReadWindow::new(&self.disk, &self.directory, &self.manifest);
         let mut items = Vec::new();
         for batch in kept().filter(|batch| batch.header.sequence > covered) {
             let bytes = window.bytes(&batch.extent()).await;
@@ -196,24 +198,24 @@ impl<D: Disk> LogFiles<D> {
 
     /// The place for the restart batch: after the last batch, if that place is known and there is room, otherwise at
     /// the start of a spare.
-    async fn place(
+    async fn choose_address(
         &mut self,
         chain: &Chain,
-        roles: &mut Roles,
+        roles: &mut SegmentRoles,
         length: usize,
-    ) -> Result<(SegmentName, u32, Lead), RecoveryError> {
-        if let Some((segment, offset)) = chain.tail.place
+    ) -> Result<(SegmentName, u32, BatchPrefix), RecoveryError> {
+        if let Some((segment, offset)) = chain.tail.address
             && u64::from(offset) + length as u64 <= self.manifest.segment_bytes
             && roles.is_last_used(segment)
         {
             self.reopen(segment).await?;
-            return Ok((segment, offset, Lead::Nothing));
+            return Ok((segment, offset, BatchPrefix::Nothing));
         }
         if roles.spares.is_empty() {
             self.make_spare(roles).await?;
         }
         let offset = u32::try_from(SEGMENT_HEADER_BYTES).expect("one write unit");
-        Ok((roles.spares.remove(0), offset, Lead::SegmentHeader))
+        Ok((roles.spares.remove(0), offset, BatchPrefix::SegmentHeader))
     }
 
     /// The log continues in a segment that was full before, because all later batches were cut off. The manifest must
@@ -229,7 +231,7 @@ impl<D: Disk> LogFiles<D> {
 
     /// Creates a spare. This is necessary if a full disk used up the reserve. If there is room again, a new one is
     /// made, as the log itself would.
-    async fn make_spare(&mut self, roles: &mut Roles) -> Result<(), RecoveryError> {
+    async fn make_spare(&mut self, roles: &mut SegmentRoles) -> Result<(), RecoveryError> {
         let no_spare = || RecoveryError::NoSpare {
             directory: self.directory.clone(),
         };
@@ -240,7 +242,7 @@ impl<D: Disk> LogFiles<D> {
         let number = free_number(segments.iter().map(|entry| entry.name.number));
         let path = segment_path(&self.directory, number);
         let filled = fill(&self.disk, &path, self.manifest.segment_bytes, || {
-            Pace::AtOnce
+            FillPace::AtOnce
         })
         .await;
         match filled {
@@ -265,7 +267,7 @@ impl<D: Disk> LogFiles<D> {
     }
 }
 
-fn greatest_epoch(chain: &Chain, live: &[LiveSegment]) -> u64 {
+fn greatest_epoch(chain: &Chain, live: &[ScannedSegment]) -> u64 {
     let headers = live.iter().filter_map(|segment| segment.header);
     headers
         .map(|header| header.recovery_epoch)

@@ -5,13 +5,13 @@ use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{FullSegment, SegmentEntry};
 use crate::storage::format::names::{HeaderHash, SegmentName};
-use crate::storage::recovery::judging::chain::{Chain, Link, LiveSegment, Look};
+use crate::storage::recovery::analysis::chain::{Chain, Link, ScannedSegment, SegmentCondition};
 use crate::storage::recovery::restarting::files::LogFiles;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How each segment is used from now on.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Roles {
+pub(crate) struct SegmentRoles {
     /// Segments with batches: first and last sequence, lost ones included, and the hash of the last header.
     pub(crate) used: Vec<(SegmentName, u64, u64, HeaderHash)>,
     /// Segments that can be written to.
@@ -19,13 +19,13 @@ pub(crate) struct Roles {
     /// Segments that may have held lost data. They are not touched.
     pub(crate) held: Vec<SegmentEntry>,
     /// One of the held segments may have held batches, and nothing shows which.
-    pub(crate) has_lost_name: bool,
+    pub(crate) has_unidentified_loss: bool,
     /// From this batch on, the end of the log is lost. These batches count as part of the segment where the log
     /// continues.
     lost_from: Option<u64>,
 }
 
-impl Roles {
+impl SegmentRoles {
     /// Can the log continue in this segment? That is possible only in the segment that was used last.
     pub(crate) fn is_last_used(&self, segment: SegmentName) -> bool {
         self.used.last().is_some_and(|(name, ..)| *name == segment)
@@ -47,7 +47,7 @@ impl Roles {
         &self,
         log: &LogFiles<D>,
         is_held: bool,
-        keepers: &BTreeSet<u32>,
+        cancelling_segments: &BTreeSet<u32>,
     ) -> Result<Vec<contents::LiveSegment<D::File>>, StorageError> {
         let mut opened = Vec::new();
         for (name, first_sequence, last_sequence, last_hash) in self.used.iter().copied() {
@@ -59,7 +59,8 @@ impl Roles {
                 last_sequence,
                 last_hash,
                 is_held,
-                keeps_dead: keepers.contains(&name.number) || self.is_last_used(name),
+                has_cancellations: cancelling_segments.contains(&name.number)
+                    || self.is_last_used(name),
             });
         }
         Ok(opened)
@@ -97,7 +98,7 @@ fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
     let mut lost_from = None;
     for link in &chain.links {
         let sequence = link.sequence();
-        let Some((name, hash)) = link.placed() else {
+        let Some((name, hash)) = link.segment_and_hash() else {
             let first = match link {
                 Link::Lost { first, .. } => *first,
                 Link::Kept(_) => sequence,
@@ -134,24 +135,26 @@ impl BatchSpan {
 }
 
 /// Decides which segments hold the log, which can be written to, and which must not be touched.
-pub(crate) fn assign(chain: &Chain, live: &[LiveSegment]) -> Roles {
+pub(crate) fn assign(chain: &Chain, live: &[ScannedSegment]) -> SegmentRoles {
     let (mut spans, lost_from) = spans(chain);
     let is_damaged = chain.links.iter().any(|link| link.kept().is_none());
-    let mut roles = Roles {
+    let mut roles = SegmentRoles {
         lost_from,
-        ..Roles::default()
+        ..SegmentRoles::default()
     };
     for segment in live {
         let entry = segment.entry;
-        let may_be_written = match segment.look {
-            Look::Written | Look::Spare => entry.full.is_none(),
-            Look::Torn => entry.full.is_none() && !is_damaged,
-            Look::Unreadable | Look::Worn | Look::Missing => false,
+        let may_be_written = match segment.condition {
+            SegmentCondition::Written | SegmentCondition::Spare => entry.full.is_none(),
+            SegmentCondition::Torn => entry.full.is_none() && !is_damaged,
+            SegmentCondition::Unreadable
+            | SegmentCondition::UnreadableSpare
+            | SegmentCondition::Missing => false,
         };
         let span = spans.remove(&entry.name);
         match span.map(|span| span.widened(entry.full)) {
             // The records of a batch with a bad header or directory may all be good, and in use.
-            Some(span) if span.is_kept || segment.look == Look::Written => {
+            Some(span) if span.is_kept || segment.condition == SegmentCondition::Written => {
                 roles
                     .used
                     .push((entry.name, span.first, span.last, span.last_hash));
@@ -162,7 +165,8 @@ pub(crate) fn assign(chain: &Chain, live: &[LiveSegment]) -> Roles {
             }),
             None if may_be_written => roles.spares.push(entry.name),
             None => {
-                roles.has_lost_name |= segment.look != Look::Worn;
+                roles.has_unidentified_loss |=
+                    segment.condition != SegmentCondition::UnreadableSpare;
                 roles.held.push(entry);
             }
         }

@@ -16,7 +16,7 @@ use crate::shard::parts::{News, Seams};
 use crate::shard::replica::checkpoint::{DecodedState, NotRead};
 use crate::shard::replica::group::machine_state::MachineState;
 use crate::shard::replica::{ColdDone, Group, ShardContext, Task};
-use crate::storage::room_for_states;
+use crate::storage::memory_left_for_states;
 use margay_machine::Host;
 use margay_raft::Configuration;
 use margay_types::Index;
@@ -157,7 +157,7 @@ impl Group {
     fn attempt<S: Seams>(&self, context: &ShardContext<S>, state_bytes: u64) -> Attempt {
         Attempt::new(
             state_bytes,
-            room_for_states(context.log.disk(), self.id()),
+            memory_left_for_states(context.log.disk(), self.id()),
             context.now_ns,
         )
     }

@@ -70,7 +70,7 @@ pub(super) fn serves<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool
             || group.is_replaying()
             || group.is_being_refilled())
         && group.news_of_lost_entries(context.now_ns).is_none()
-        && !context.log.has_doubtful()
+        && !context.log.has_damaged_segments()
 }
 
 /// What a member can see for itself, before it takes a checkpoint in vain.

@@ -69,7 +69,7 @@ impl Repacking {
             }
             return;
         };
-        context.log.disk().share_holes();
+        context.log.disk().share_free_pages();
         pass.dropped
             .take_if(|id| groups.get(id).is_none_or(|it| !it.is_starting()));
         if pass.dropped.is_some() {

@@ -2,7 +2,7 @@
 
 use crate::storage::error::StorageError;
 use crate::storage::options::LogOptions;
-use crate::storage::recovery::judging::verdict::GroupStatus;
+use crate::storage::recovery::analysis::verdict::GroupStatus;
 use margay_types::{GroupId, ProcessLife};
 use std::path::PathBuf;
 
@@ -21,7 +21,7 @@ pub struct RecoveryOptions {
     /// Settings of the recovered log.
     pub log: LogOptions,
     /// Random; drawn at the start of this process.
-    pub process_life: ProcessLife,
+    pub boot_id: ProcessLife,
     /// Do other members have copies of damaged data?
     pub peers: Peers,
 }
@@ -34,7 +34,7 @@ pub enum RecoveryError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// A cluster of one lost acknowledged data, and there is no other copy. The operator must decide.
-    #[error("{} is damaged, and there is no other copy: {}", directory.display(), named(groups))]
+    #[error("{} is damaged, and there is no other copy: {}", directory.display(), damage_list(groups))]
     AloneAndDamaged {
         /// Directory of the log.
         directory: PathBuf,
@@ -50,7 +50,7 @@ pub enum RecoveryError {
     },
 }
 
-fn named(groups: &[(GroupId, GroupStatus)]) -> String {
+fn damage_list(groups: &[(GroupId, GroupStatus)]) -> String {
     let names = groups.iter().filter_map(|(group, status)| match status {
         GroupStatus::Serves => None,
         GroupStatus::Damaged { range, reason } => Some(format!(

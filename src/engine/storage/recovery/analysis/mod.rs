@@ -6,8 +6,8 @@
 
 pub mod chain;
 pub mod findings;
+pub(crate) mod found_entries;
 pub(crate) mod gather;
-pub(crate) mod held;
+pub(crate) mod log_damage;
 pub(crate) mod merge;
 pub(crate) mod verdict;
-pub(crate) mod wound;

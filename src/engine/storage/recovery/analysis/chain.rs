@@ -31,18 +31,18 @@ use std::collections::BTreeMap;
 
 /// A segment of the manifest's live set, with what the manifest and the file say about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LiveSegment {
+pub struct ScannedSegment {
     /// The segment's entry in the manifest.
     pub entry: SegmentEntry,
     /// The segment's header, if it is good and has the expected number and generation.
     pub(crate) header: Option<SegmentHeader>,
     /// What the file looks like.
-    pub look: Look,
+    pub condition: SegmentCondition,
 }
 
 /// What the file of a live segment looks like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Look {
+pub enum SegmentCondition {
     /// It has a header or batches of this generation.
     Written,
     /// It looks like a spare: blank, or with the header of an earlier generation.
@@ -52,19 +52,21 @@ pub enum Look {
     /// Parts of it cannot be read, and the rest has no batches.
     Unreadable,
     /// Parts of it cannot be read, but it starts like a spare. It was never used, and must not be used.
-    Worn,
+    UnreadableSpare,
     /// It is missing or too short. Segments are listed only when they are complete, so its batches are lost.
     Missing,
 }
 
-impl LiveSegment {
+impl ScannedSegment {
     /// May the segment have held batches of which there is no trace?
     pub(crate) fn is_suspect(&self) -> bool {
-        match self.look {
-            Look::Torn | Look::Unreadable | Look::Missing => {
+        match self.condition {
+            SegmentCondition::Torn | SegmentCondition::Unreadable | SegmentCondition::Missing => {
                 self.entry.full.is_none() && self.header.is_none()
             }
-            Look::Written | Look::Spare | Look::Worn => false,
+            SegmentCondition::Written
+            | SegmentCondition::Spare
+            | SegmentCondition::UnreadableSpare => false,
         }
     }
 
@@ -86,7 +88,7 @@ impl LiveSegment {
 
 /// The most batches that can be in flight at once, including an idle witness. A batch this far after another was only
 /// written when the other was durable.
-pub(crate) const WINDOW: u64 = WITNESSED_BATCHES_MAX as u64;
+pub(crate) const IN_FLIGHT_WINDOW: u64 = WITNESSED_BATCHES_MAX as u64;
 
 /// One batch of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,7 +116,7 @@ impl Link {
     }
 
     /// The segment and the header hash of the batch, if they are known.
-    pub(crate) fn placed(&self) -> Option<(SegmentName, HeaderHash)> {
+    pub(crate) fn segment_and_hash(&self) -> Option<(SegmentName, HeaderHash)> {
         match self {
             Self::Kept(batch) => Some((batch.header.segment, batch.hash)),
             Self::Lost { item, .. } => item.as_ref().map(|item| (item.segment, item.hash)),
@@ -132,13 +134,13 @@ impl Link {
 
 /// Where the log continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Tail {
+pub(crate) struct ChainTail {
     /// Sequence of the next batch.
     pub(crate) sequence: u64,
     /// The hash that the next batch must chain to. Unknown if the last batch is lost and no witness describes it.
     pub(crate) previous: Option<HeaderHash>,
     /// Segment and offset of the end of the last batch. `None` if there is no batch, or its place is not known.
-    pub(crate) place: Option<(SegmentName, u32)>,
+    pub(crate) address: Option<(SegmentName, u32)>,
 }
 
 /// The log as it was found.
@@ -147,7 +149,7 @@ pub struct Chain {
     /// The batches of the log, in order.
     pub(crate) links: Vec<Link>,
     /// Where the log continues.
-    pub(crate) tail: Tail,
+    pub(crate) tail: ChainTail,
     /// Sequence and place of each batch that was cut off. They belong to the last life and were never acknowledged.
     pub(crate) cut: Vec<(u64, Extent)>,
     /// The greatest epoch of all batches found, kept or not.
@@ -156,34 +158,34 @@ pub struct Chain {
 
 /// Follows the log through all batches found. It starts at sequence `first` if neither the segments nor the batches
 /// show another start.
-pub(crate) fn follow(found: Vec<FoundBatch>, live: &[LiveSegment], first: u64) -> Chain {
-    Walk::new(found, live, first).run()
+pub(crate) fn follow(found: Vec<FoundBatch>, live: &[ScannedSegment], first: u64) -> Chain {
+    ChainWalk::new(found, live, first).run()
 }
 
 /// How a later batch describes this one.
-struct Told {
+struct WitnessedBatch {
     epoch: u64,
-    carrier: u64,
+    witness_sequence: u64,
     item: WitnessItem,
 }
 
 /// The walk along the batches, from the oldest to the end of the log.
-struct Walk<'a> {
+struct ChainWalk<'a> {
     batches: BTreeMap<u64, Vec<FoundBatch>>,
-    told: BTreeMap<u64, Vec<Told>>,
+    witnessed: BTreeMap<u64, Vec<WitnessedBatch>>,
     epoch_starts: BTreeMap<u64, u64>,
-    live: &'a [LiveSegment],
+    live: &'a [ScannedSegment],
     links: Vec<Link>,
-    tail: Tail,
+    tail: ChainTail,
     epoch: u64,
     epoch_max: u64,
 }
 
-impl<'a> Walk<'a> {
-    fn new(found: Vec<FoundBatch>, live: &'a [LiveSegment], first: u64) -> Self {
+impl<'a> ChainWalk<'a> {
+    fn new(found: Vec<FoundBatch>, live: &'a [ScannedSegment], first: u64) -> Self {
         let mut batches: BTreeMap<u64, Vec<FoundBatch>> = BTreeMap::new();
         let mut epoch_starts: BTreeMap<u64, u64> = BTreeMap::new();
-        let mut told: BTreeMap<u64, Vec<Told>> = BTreeMap::new();
+        let mut witnessed: BTreeMap<u64, Vec<WitnessedBatch>> = BTreeMap::new();
         for mut batch in found {
             let (epoch, sequence) = (batch.header.recovery_epoch, batch.header.sequence);
             for item in batch
@@ -192,12 +194,12 @@ impl<'a> Walk<'a> {
                 .into_iter()
                 .flat_map(|witness| witness.items)
             {
-                let tellers = told
+                let descriptions = witnessed
                     .entry(item.sequence)
                     .or_insert_with(|| Vec::with_capacity(1));
-                tellers.push(Told {
+                descriptions.push(WitnessedBatch {
                     epoch,
-                    carrier: sequence,
+                    witness_sequence: sequence,
                     item,
                 });
             }
@@ -210,7 +212,7 @@ impl<'a> Walk<'a> {
         }
         let oldest = live
             .iter()
-            .filter_map(LiveSegment::start)
+            .filter_map(ScannedSegment::start)
             .min_by_key(|(first, _)| *first);
         let headless = batches
             .keys()
@@ -223,14 +225,14 @@ impl<'a> Walk<'a> {
             (None, headless) => headless.unwrap_or((first, Some(HeaderHash::ZERO))),
         };
         let epoch_max = epoch_starts.keys().next_back().copied().unwrap_or(0);
-        let tail = Tail {
+        let tail = ChainTail {
             sequence,
             previous,
-            place: None,
+            address: None,
         };
         Self {
             batches,
-            told,
+            witnessed,
             epoch_starts,
             live,
             links: Vec::new(),
@@ -262,13 +264,13 @@ impl<'a> Walk<'a> {
     fn step(&mut self) -> bool {
         let sequence = self.tail.sequence;
         match self.take_best(sequence) {
-            Some(batch) if batch.is_whole => self.keep(batch),
+            Some(batch) if batch.is_intact => self.keep(batch),
             Some(batch) if self.is_covered(sequence) => self.keep_damaged(batch),
             None if self.is_covered(sequence) => match self.freed_until(sequence) {
                 Some((next, previous)) => {
                     (self.tail.sequence, self.tail.previous) = (next, previous);
                 }
-                None => self.lose(sequence),
+                None => self.skip_lost(sequence),
             },
             Some(torn) if mutant::is(Mutant::TornTailKept) => self.keep_damaged(torn),
             Some(torn) => {
@@ -324,7 +326,7 @@ impl<'a> Walk<'a> {
     fn is_covered(&self, sequence: u64) -> bool {
         self.full().any(|full| full.last_sequence >= sequence)
             || self.evidence(sequence).any(|batch| {
-                let sent_behind = batch.header.sequence.saturating_sub(WINDOW);
+                let sent_behind = batch.header.sequence.saturating_sub(IN_FLIGHT_WINDOW);
                 batch.header.durable_sequence.max(sent_behind) >= sequence
             })
     }
@@ -342,12 +344,19 @@ impl<'a> Walk<'a> {
 
     /// The description of the batch in the latest witness.
     fn witness_item(&self, sequence: u64) -> Option<&WitnessItem> {
-        let told = self.told.get(&sequence)?.iter().filter(|told| {
-            let Told { epoch, carrier, .. } = told;
-            *epoch >= self.epoch && *carrier > sequence && !self.is_overwritten(*epoch, *carrier)
+        let witnessed = self.witnessed.get(&sequence)?.iter().filter(|witnessed| {
+            let WitnessedBatch {
+                epoch,
+                witness_sequence,
+                ..
+            } = witnessed;
+            *epoch >= self.epoch
+                && *witness_sequence > sequence
+                && !self.is_overwritten(*epoch, *witness_sequence)
         });
-        told.max_by_key(|told| (told.epoch, told.carrier))
-            .map(|told| &told.item)
+        witnessed
+            .max_by_key(|witnessed| (witnessed.epoch, witnessed.witness_sequence))
+            .map(|witnessed| &witnessed.item)
     }
 
     /// If the segments with `sequence` were freed, returns where the log continues. That requires that the manifest
@@ -360,13 +369,13 @@ impl<'a> Walk<'a> {
         if !is_behind_full || is_listed {
             return None;
         }
-        let starts = || self.live.iter().filter_map(LiveSegment::start);
+        let starts = || self.live.iter().filter_map(ScannedSegment::start);
         let behind = starts().filter(|(first, _)| *first > sequence);
         let next = behind.min_by_key(|(first, _)| *first)?;
         // The manifest lists full segments in the order of their use. A segment without that entry was used after all
         // of them, or never.
         let is_next_listed = self.full().any(|full| full.first_sequence == next.0);
-        if !is_next_listed && self.live.iter().any(LiveSegment::is_suspect) {
+        if !is_next_listed && self.live.iter().any(ScannedSegment::is_suspect) {
             return None;
         }
         let mut between = self.batches.range(sequence..next.0);
@@ -384,10 +393,10 @@ impl<'a> Walk<'a> {
             self.epoch
         );
         self.epoch = batch.header.recovery_epoch;
-        self.tail = Tail {
+        self.tail = ChainTail {
             sequence: batch.header.sequence + 1,
             previous: Some(batch.hash),
-            place: Some((batch.header.segment, batch.end())),
+            address: Some((batch.header.segment, batch.end())),
         };
         self.links.push(Link::Kept(batch));
     }
@@ -409,7 +418,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn lose(&mut self, first: u64) {
+    fn skip_lost(&mut self, first: u64) {
         let item = self.witness_item(first).cloned();
         // Nothing is known of the batches up to the next one that a batch, a witness or a segment names.
         let known = [
@@ -417,10 +426,13 @@ impl<'a> Walk<'a> {
                 .range(first + 1..)
                 .next()
                 .map(|(next, _)| *next),
-            self.told.range(first + 1..).next().map(|(next, _)| *next),
+            self.witnessed
+                .range(first + 1..)
+                .next()
+                .map(|(next, _)| *next),
             self.live
                 .iter()
-                .filter_map(LiveSegment::start)
+                .filter_map(ScannedSegment::start)
                 .map(|(next, _)| next)
                 .filter(|next| *next > first)
                 .min(),
@@ -439,10 +451,10 @@ impl<'a> Walk<'a> {
             false => first,
         };
         self.epoch = item.as_ref().map_or(self.epoch, |item| item.recovery_epoch);
-        self.tail = Tail {
+        self.tail = ChainTail {
             sequence: sequence + 1,
             previous: item.as_ref().map(|item| item.hash),
-            place: item
+            address: item
                 .as_ref()
                 .map(|item| (item.segment, item.offset + item.length)),
         };

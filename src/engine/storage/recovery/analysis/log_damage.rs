@@ -10,20 +10,20 @@
 //! at every later start.
 
 use crate::storage::memory::index::IndexItem;
-use crate::storage::recovery::judging::merge::{Loss, Merged};
-use crate::storage::recovery::reading::fact::{Origin, Place};
+use crate::storage::recovery::analysis::merge::{Loss, MergedGroup};
+use crate::storage::recovery::reading::fact::{FoundAddress, Origin};
 use crate::storage::recovery::reading::runs::FoundRecord;
 use margay_raft::{Memory, Position, Standing};
 use margay_types::{GroupId, Index, Term};
 
 /// What is left of a damaged replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wound {
+pub struct LogDamage {
     /// The group of the replica.
     pub group: GroupId,
-    pub(crate) merged: Merged,
+    pub(crate) merged: MergedGroup,
     /// Sequences of the batches with losses that cannot be identified.
-    pub(crate) unnamed: Vec<u64>,
+    pub(crate) unidentified: Vec<u64>,
     /// Would the replica be whole with some entries of others?
     pub lacks_only_entries: bool,
 }
@@ -40,9 +40,9 @@ pub struct Hole {
 /// Entries behind a hole, while it is being filled.
 #[derive(Debug)]
 #[must_use = "they are part of the replica"]
-pub struct Behind(Vec<IndexItem>);
+pub struct EntriesAfterHole(Vec<IndexItem>);
 
-impl Wound {
+impl LogDamage {
     /// The first entries that are missing. `None` if all are there.
     #[must_use]
     pub fn hole(&self) -> Option<Hole> {
@@ -84,13 +84,13 @@ impl Wound {
             | Loss::Truncation(_)
             | Loss::Other(_)
             | Loss::Pointer(_)
-            | Loss::Birth => None,
+            | Loss::Creation => None,
         })
     }
 
     /// The last entry before the first missing one.
     #[must_use]
-    pub fn end(&self) -> Position {
+    pub fn intact_end(&self) -> Position {
         let Some(hole) = self.hole() else {
             return self.merged.last();
         };
@@ -105,7 +105,7 @@ impl Wound {
         })
     }
 
-    /// The last of the entries up to [`Self::end`] that is known to be committed.
+    /// The last of the entries up to [`Self::intact_end`] that is known to be committed.
     #[must_use]
     pub fn committed(&self) -> Index {
         let remembered = Memory::decode(&self.merged.recollections).unwrap_or_default();
@@ -115,7 +115,7 @@ impl Wound {
             .committed
             .index
             .max(checkpoint)
-            .min(self.end().index)
+            .min(self.intact_end().index)
     }
 
     /// Forgets everything that is uncertain, and what is behind the first missing entry.
@@ -125,7 +125,7 @@ impl Wound {
             self.merged.configurations.split_off(&hole.first);
         }
         self.merged.losses.clear();
-        self.unnamed.clear();
+        self.unidentified.clear();
         // It must not vote as one of many again, whatever happens before it takes over.
         self.merged.hard_state.standing = Standing::Split;
     }
@@ -134,7 +134,10 @@ impl Wound {
     /// entry that looks alive may have been deleted.
     #[must_use]
     pub fn knows(&self, entry: Position) -> bool {
-        if !self.lacks_only_entries || !self.unnamed.is_empty() || !self.merged.losses.is_empty() {
+        if !self.lacks_only_entries
+            || !self.unidentified.is_empty()
+            || !self.merged.losses.is_empty()
+        {
             return false;
         }
         let spans = self.merged.entries.spans();
@@ -144,11 +147,11 @@ impl Wound {
     }
 
     /// The places of the good entries from `first` on, up to the next hole.
-    pub(crate) fn from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
+    pub(crate) fn items_from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
         let mut expected = first;
         let items = self.merged.entries.items();
-        let behind = items.filter(move |item| item.last >= first);
-        behind.take_while(move |item| {
+        let later = items.filter(move |item| item.last >= first);
+        later.take_while(move |item| {
             let follows = item.first <= expected;
             expected = item.last.next();
             follows
@@ -156,25 +159,25 @@ impl Wound {
     }
 
     /// Takes out the entries behind a hole, so that many can be filled in at the cost of one.
-    pub fn open(&mut self, hole: Hole) -> Behind {
-        Behind(self.merged.entries.take_behind(hole.last.index))
+    pub fn detach_after(&mut self, hole: Hole) -> EntriesAfterHole {
+        EntriesAfterHole(self.merged.entries.take_after(hole.last.index))
     }
 
     /// Puts the entries back that were behind the hole.
-    pub fn close(&mut self, behind: &Behind) {
-        self.merged.entries.put_back(&behind.0);
+    pub fn reattach(&mut self, later: &EntriesAfterHole) {
+        self.merged.entries.put_back(&later.0);
     }
 
     /// A missing entry was written again.
-    pub(crate) fn fill(&mut self, origin: Origin, record: FoundRecord, place: Place) {
-        self.merged.apply(origin, record, place);
+    pub(crate) fn fill(&mut self, origin: Origin, record: FoundRecord, address: FoundAddress) {
+        self.merged.apply(origin, record, address);
     }
 }
 
 impl Hole {
     /// Could this be the next entry of the hole, behind one of term `before`? Terms never fall along a log.
     #[must_use]
-    pub fn takes(&self, index: Index, term: Term, before: Term) -> bool {
+    pub fn accepts_next(&self, index: Index, term: Term, before: Term) -> bool {
         let is_last = index == self.last.index;
         let fits = (before..=self.last.term).contains(&term);
         index == self.first && fits && (!is_last || term == self.last.term)
@@ -182,5 +185,5 @@ impl Hole {
 }
 
 #[cfg(test)]
-#[path = "wound_tests.rs"]
+#[path = "log_damage_tests.rs"]
 mod tests;

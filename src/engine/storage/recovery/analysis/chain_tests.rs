@@ -1,7 +1,7 @@
 use super::*;
 use crate::storage::format::batch::BatchHeader;
 use crate::storage::format::witness::Witness;
-use crate::storage::recovery::reading::summary::Summary;
+use crate::storage::recovery::reading::summary::BatchSummary;
 use proptest::prelude::*;
 
 const SEGMENT: SegmentName = SegmentName {
@@ -37,9 +37,9 @@ fn batch(sequence: u64, epoch: u64, previous: HeaderHash) -> FoundBatch {
         header,
         hash: hash(sequence, epoch),
         witness: None,
-        is_whole: true,
+        is_intact: true,
         has_directory: true,
-        summary: Summary::default(),
+        summary: BatchSummary::default(),
     }
 }
 
@@ -81,7 +81,7 @@ fn a_whole_log_is_kept_to_its_end() {
     let chain = follow_all(life(1, 4, 1, HeaderHash::ZERO));
     assert_eq!(kept(&chain), vec![(1, 1), (2, 1), (3, 1), (4, 1)]);
     assert_eq!(chain.tail.sequence, 5);
-    assert_eq!(chain.tail.place, Some((SEGMENT, 5 * 4096)));
+    assert_eq!(chain.tail.address, Some((SEGMENT, 5 * 4096)));
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn an_uncovered_bad_batch_and_all_behind_it_are_cut() {
         // Four writes in flight: no batch after 2 was known to be durable.
         batch.header.durable_sequence = batch.header.durable_sequence.min(2);
     }
-    found[2].is_whole = false;
+    found[2].is_intact = false;
     let chain = follow_all(found);
     assert_eq!(kept(&chain), vec![(1, 1), (2, 1)]);
     assert_eq!(chain.cut.len(), 4);
@@ -101,7 +101,7 @@ fn an_uncovered_bad_batch_and_all_behind_it_are_cut() {
 #[test]
 fn a_bad_batch_that_a_later_one_covers_is_damage() {
     let mut found = life(1, 4, 1, HeaderHash::ZERO);
-    found[1].is_whole = false;
+    found[1].is_intact = false;
     let chain = follow_all(found.clone());
     assert_eq!(kept(&chain).len(), 4);
     found.remove(1);
@@ -160,13 +160,13 @@ fn a_full_segment_that_lost_its_end_has_lost_acknowledged_batches() {
         last_sequence: 4,
         last_hash: hash(4, 1),
     };
-    let live = LiveSegment {
+    let live = ScannedSegment {
         entry: SegmentEntry {
             name: SEGMENT,
             full: Some(full),
         },
         header: None,
-        look: Look::Written,
+        condition: SegmentCondition::Written,
     };
     let chain = follow(life(1, 3, 1, HeaderHash::ZERO), &[live], 1);
     assert_eq!(lost(&chain), vec![4]);
@@ -179,7 +179,7 @@ fn freed_segments_leave_no_damage_behind() {
         last_sequence,
         last_hash: hash(last_sequence, 1),
     };
-    let segment = |number, full| LiveSegment {
+    let segment = |number, full| ScannedSegment {
         entry: SegmentEntry {
             name: SegmentName {
                 number,
@@ -188,7 +188,7 @@ fn freed_segments_leave_no_damage_behind() {
             full: Some(full),
         },
         header: None,
-        look: Look::Written,
+        condition: SegmentCondition::Written,
     };
     let mut found = life(3, 9, 1, hash(2, 1));
     found.retain(|batch| batch.header.sequence != 5 && batch.header.sequence != 6);
@@ -196,7 +196,7 @@ fn freed_segments_leave_no_damage_behind() {
     let chain = follow(found.clone(), &live, 1);
     assert!(lost(&chain).is_empty());
     assert_eq!(kept(&chain).len(), 5);
-    let suspect = LiveSegment {
+    let suspect = ScannedSegment {
         entry: SegmentEntry {
             name: SegmentName {
                 number: 5,
@@ -205,7 +205,7 @@ fn freed_segments_leave_no_damage_behind() {
             full: None,
         },
         header: None,
-        look: Look::Torn,
+        condition: SegmentCondition::Torn,
     };
     let with_suspect = [live.to_vec(), vec![suspect.clone()]].concat();
     let chain = follow(found.clone(), &with_suspect, 1);
@@ -232,7 +232,7 @@ fn a_lost_first_batch_is_not_taken_for_a_freed_segment() {
         last_sequence: 2,
         last_hash: hash(2, 1),
     };
-    let segment = |number, full, first_sequence| LiveSegment {
+    let segment = |number, full, first_sequence| ScannedSegment {
         entry: SegmentEntry {
             name: SegmentName {
                 number,
@@ -251,7 +251,7 @@ fn a_lost_first_batch_is_not_taken_for_a_freed_segment() {
             recovery_epoch: 1,
             previous: hash(first_sequence - 1, 1),
         }),
-        look: Look::Written,
+        condition: SegmentCondition::Written,
     };
     let mut found = life(1, 8, 1, HeaderHash::ZERO);
     found.remove(2);
@@ -267,10 +267,10 @@ fn a_lost_first_batch_is_not_taken_for_a_freed_segment() {
 fn an_empty_log_starts_at_its_first_sequence() {
     let chain = follow_all(Vec::new());
     assert_eq!(chain.links, vec![]);
-    let tail = Tail {
+    let tail = ChainTail {
         sequence: 1,
         previous: Some(HeaderHash::ZERO),
-        place: None,
+        address: None,
     };
     assert_eq!(chain.tail, tail);
 }
@@ -285,7 +285,7 @@ proptest! {
             for (batch, (durable, damage)) in found.iter_mut().zip(choices) {
                 let before = batch.header.sequence - 1;
                 batch.header.durable_sequence = before.min(durable);
-                batch.is_whole = damage > 0;
+                batch.is_intact = damage > 0;
             }
             found
         }).prop_flat_map(|found| (Just(found.clone()), Just(found).prop_shuffle()))

@@ -1,19 +1,19 @@
 use super::*;
 use crate::storage::format::directory::RunClass;
 use crate::storage::format::names::SegmentName;
-use crate::storage::format::payload::Created;
+use crate::storage::format::payload::CreatedRecord;
 use crate::storage::format::record::{RecordFields, RecordKind};
-use crate::storage::recovery::judging::merge::Facts;
-use crate::storage::recovery::judging::verdict::{GroupStatus, RecoveredGroup, judge};
-use crate::storage::recovery::reading::fact::{Between, EntryRun, Fact};
+use crate::storage::recovery::analysis::merge::FactMerger;
+use crate::storage::recovery::analysis::verdict::{GroupStatus, RecoveredGroup, evaluate_group};
+use crate::storage::recovery::reading::fact::{EntryRun, Fact, GapCondition};
 use crate::storage::recovery::reading::runs::{BadRecords, Content};
 use margay_raft::EntryKind;
 use margay_types::{Incarnation, ReplicaNumber};
 
 const GROUP: GroupId = GroupId::new(3);
 
-fn place(sequence: u64) -> Place {
-    Place {
+fn address(sequence: u64) -> FoundAddress {
+    FoundAddress {
         segment: SegmentName {
             number: 1,
             generation: 1,
@@ -55,7 +55,7 @@ fn good(first: u64, last: u64, term: u32) -> Fact {
         offset: 0,
         bytes: 64,
     };
-    Fact::Entries(run, place(first), Between::Damaged)
+    Fact::Entries(run, address(first), GapCondition::Damaged)
 }
 
 fn bad(first: u64, last: u64, term: u32) -> Fact {
@@ -71,7 +71,7 @@ fn bad(first: u64, last: u64, term: u32) -> Fact {
 
 /// What recovery finds in a log with these records after the birth, one in each batch.
 fn judged(facts: Vec<Fact>) -> RecoveredGroup {
-    let created = Created {
+    let created = CreatedRecord {
         incarnation: Incarnation::new([1; 16]),
         replica: ReplicaNumber::new(1),
         recovery_number: 0,
@@ -83,13 +83,13 @@ fn judged(facts: Vec<Fact>) -> RecoveredGroup {
         (0, 0),
         Content::Created(Box::new(created)),
     );
-    let mut all = Facts::default();
-    all.tell(GROUP, origin(1), Fact::Record(created, place(1)));
+    let mut all = FactMerger::default();
+    all.add(GROUP, origin(1), Fact::Record(created, address(1)));
     for (at, fact) in facts.into_iter().enumerate() {
-        all.tell(GROUP, origin(at as u64 + 2), fact);
+        all.add(GROUP, origin(at as u64 + 2), fact);
     }
     let merged = all.merge().remove(&GROUP).unwrap();
-    judge(GROUP, merged, &[])
+    evaluate_group(GROUP, merged, &[])
 }
 
 fn hole(first: u64, last: u64, term: u32) -> Option<Hole> {
@@ -101,10 +101,10 @@ fn hole(first: u64, last: u64, term: u32) -> Option<Hole> {
     Some(Hole { first, last })
 }
 
-fn fill(wound: &mut Wound, index: u64, term: u32) {
+fn fill(damage: &mut LogDamage, index: u64, term: u32) {
     let kind = EntryKind::CommandPlain;
     let entry = found(RecordKind::Entry(kind), (index, term), Content::Entry(kind));
-    wound.fill(origin(100 + index), entry, place(100 + index));
+    damage.fill(origin(100 + index), entry, address(100 + index));
 }
 
 #[test]
@@ -115,31 +115,31 @@ fn faulty_entries_are_one_hole_up_to_the_last_of_them() {
         bad(7, 7, 2),
         good(8, 9, 2),
     ]);
-    let mut wound = *found.wound.unwrap();
-    assert_eq!(wound.hole(), hole(5, 7, 2));
+    let mut damage = *found.damage.unwrap();
+    assert_eq!(damage.hole(), hole(5, 7, 2));
     for (index, term) in [(5, 1), (6, 1), (7, 2)] {
-        fill(&mut wound, index, term);
+        fill(&mut damage, index, term);
     }
-    assert_eq!(wound.hole(), None);
-    let whole = judge(GROUP, wound.merged, &[]);
+    assert_eq!(damage.hole(), None);
+    let whole = evaluate_group(GROUP, damage.merged, &[]);
     assert_eq!(whole.status, GroupStatus::Serves);
     assert_eq!(whole.last.index, Index::new(9));
-    assert_eq!(whole.wound, None);
+    assert_eq!(whole.damage, None);
 }
 
 /// Nothing shows what was in the gap, but a log with the entry behind it is the same before it.
 #[test]
 fn a_gap_reaches_to_the_first_known_entry_behind_it() {
     let found = judged(vec![good(1, 4, 1), good(8, 9, 3)]);
-    assert_eq!(found.wound.unwrap().hole(), hole(5, 8, 3));
+    assert_eq!(found.damage.unwrap().hole(), hole(5, 8, 3));
 }
 
 #[test]
 fn a_member_lends_what_it_has_up_to_its_own_hole() {
     let found = judged(vec![good(1, 4, 1), bad(5, 5, 1), good(6, 9, 2)]);
-    let wound = found.wound.unwrap();
+    let damage = found.damage.unwrap();
     let lent = |first| {
-        let items = wound.from(Index::new(first));
+        let items = damage.items_from(Index::new(first));
         items.last().map(|item| item.last.number())
     };
     assert_eq!((lent(2), lent(5), lent(6)), (Some(4), None, Some(9)));
@@ -148,19 +148,19 @@ fn a_member_lends_what_it_has_up_to_its_own_hole() {
         index: Index::new(index),
     };
     let known = [entry(5, 1), entry(5, 2), entry(9, 2), entry(10, 2)];
-    assert_eq!(known.map(|it| wound.knows(it)), [true, false, true, false]);
+    assert_eq!(known.map(|it| damage.knows(it)), [true, false, true, false]);
 }
 
 #[test]
 fn a_hole_takes_only_its_next_entry_and_no_later_term() {
     let hole = hole(5, 7, 2).unwrap();
-    let takes = |index, term| hole.takes(Index::new(index), Term::new(term), Term::new(1));
+    let takes = |index, term| hole.accepts_next(Index::new(index), Term::new(term), Term::new(1));
     assert!(takes(5, 1) && takes(5, 2));
     assert!(!takes(5, 3) && !takes(5, 0) && !takes(6, 2) && !takes(4, 1));
     let last = super::Hole {
         first: Index::new(7),
         ..hole
     };
-    let takes = |term| last.takes(Index::new(7), Term::new(term), Term::new(1));
+    let takes = |term| last.accepts_next(Index::new(7), Term::new(term), Term::new(1));
     assert!(takes(2) && !takes(1));
 }

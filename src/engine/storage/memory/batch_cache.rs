@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 /// A sealed batch.
 #[derive(Debug)]
-struct KeptBatch {
+struct CachedBatch {
     sequence: u64,
     bytes: Slice,
     runs: Vec<Run>,
@@ -21,12 +21,12 @@ struct KeptBatch {
 
 /// The newest sealed batches, with consecutive sequences.
 #[derive(Debug, Default)]
-pub(crate) struct BatchMemory {
-    batches: VecDeque<KeptBatch>,
-    kept_bytes: usize,
+pub(crate) struct BatchCache {
+    batches: VecDeque<CachedBatch>,
+    cached_bytes: usize,
 }
 
-impl BatchMemory {
+impl BatchCache {
     /// Adds a batch that was submitted.
     pub(crate) fn push(&mut self, sealed: &mut SealedBatch) {
         let newest = self.batches.back().map(|batch| batch.sequence);
@@ -35,8 +35,8 @@ impl BatchMemory {
             "batch {} is kept behind {newest:?}",
             sealed.item.sequence
         );
-        self.kept_bytes += sealed.bytes.len();
-        self.batches.push_back(KeptBatch {
+        self.cached_bytes += sealed.bytes.len();
+        self.batches.push_back(CachedBatch {
             sequence: sealed.item.sequence,
             bytes: sealed.bytes.clone(),
             runs: std::mem::take(&mut sealed.runs),
@@ -50,26 +50,26 @@ impl BatchMemory {
     }
 
     /// Bytes of all kept batches.
-    pub(crate) fn kept_bytes(&self) -> usize {
-        self.kept_bytes
+    pub(crate) fn cached_bytes(&self) -> usize {
+        self.cached_bytes
     }
 
     /// Drops the oldest batch if its write has returned. Returns whether it did.
-    pub(crate) fn forget_oldest(&mut self, durable: u64) -> bool {
+    pub(crate) fn evict_oldest(&mut self, durable: u64) -> bool {
         let Some(oldest) = self.batches.pop_front_if(|batch| batch.sequence <= durable) else {
             return false;
         };
-        self.kept_bytes -= oldest.bytes.len();
+        self.cached_bytes -= oldest.bytes.len();
         true
     }
 
     /// Gives access to the entries of a batch, if it is in memory.
-    pub(crate) fn lender(&self, sequence: u64) -> Option<Lender<'_>> {
+    pub(crate) fn lender(&self, sequence: u64) -> Option<BatchLender<'_>> {
         let oldest = self.batches.front()?.sequence;
         let at = usize::try_from(sequence.checked_sub(oldest)?).ok()?;
         let batch = self.batches.get(at)?;
-        let bytes = Bytes::Sealed(&batch.bytes);
-        Some(Lender {
+        let bytes = BatchBytes::Sealed(&batch.bytes);
+        Some(BatchLender {
             runs: &batch.runs,
             next_runs: &batch.next_runs,
             bytes,
@@ -79,12 +79,12 @@ impl BatchMemory {
 
 /// The memory from which a batch's bytes are lent.
 #[derive(Clone, Copy, Debug)]
-enum Bytes<'a> {
+enum BatchBytes<'a> {
     Sealed(&'a Slice),
     Open(&'a OpenBatch),
 }
 
-impl Bytes<'_> {
+impl BatchBytes<'_> {
     fn lend(&self, offset: u32, bytes: u32) -> Slice {
         match self {
             Self::Sealed(slice) => slice.part(offset as usize..offset as usize + bytes as usize),
@@ -95,19 +95,19 @@ impl Bytes<'_> {
 
 /// Lends entries of a batch in memory, sealed or open.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Lender<'a> {
+pub(crate) struct BatchLender<'a> {
     runs: &'a [Run],
     next_runs: &'a [u32],
-    bytes: Bytes<'a>,
+    bytes: BatchBytes<'a>,
 }
 
-impl<'a> Lender<'a> {
+impl<'a> BatchLender<'a> {
     /// Lends from a batch that still takes records.
     pub(crate) fn open(batch: &'a OpenBatch) -> Self {
         Self {
             runs: batch.runs(),
             next_runs: batch.next_runs(),
-            bytes: Bytes::Open(batch),
+            bytes: BatchBytes::Open(batch),
         }
     }
 
@@ -117,7 +117,7 @@ impl<'a> Lender<'a> {
         &self,
         item: &IndexItem,
         wanted: (Index, Index),
-        lent: &mut Entries,
+        lent: &mut CachedEntries,
     ) -> bool {
         let (first, last) = (wanted.0.max(item.first), wanted.1.min(item.last));
         let mut at = item.first_run;
@@ -130,7 +130,7 @@ impl<'a> Lender<'a> {
             }
             if run.last() >= first {
                 let whole = self.bytes.lend(run.offset, run.bytes);
-                if first <= run.first && run.last() <= last && lent.has_room_for(run) {
+                if first <= run.first && run.last() <= last && lent.has_space_for(run) {
                     lent.add(whole);
                     lent.last = run.last();
                 } else {
@@ -154,7 +154,7 @@ impl<'a> Lender<'a> {
 
 /// Entries of a group, lent from memory. The records are in index order.
 #[derive(Clone, Debug)]
-pub struct Entries {
+pub struct CachedEntries {
     /// Nearly always there is only one piece. It is stored here to avoid an allocation.
     first: Option<Slice>,
     others: Vec<Slice>,
@@ -165,7 +165,7 @@ pub struct Entries {
     bytes_max: usize,
 }
 
-impl Entries {
+impl CachedEntries {
     pub(crate) fn new(before: Index, bytes_max: usize) -> Self {
         Self {
             first: None,
@@ -195,7 +195,7 @@ impl Entries {
     }
 
     /// Do all records of the run fit? As in `take`, a single record always fits if it is the first.
-    fn has_room_for(&self, run: &Run) -> bool {
+    fn has_space_for(&self, run: &Run) -> bool {
         let is_first_and_only = self.bytes == 0 && run.count == 1;
         is_first_and_only || self.bytes + run.bytes as usize <= self.bytes_max
     }

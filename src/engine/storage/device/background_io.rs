@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Background work that has a pace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Chore {
+pub enum BackgroundIo {
     /// Filling spare segments.
     Filling,
     /// Giving back the room of surplus segments.
@@ -17,14 +17,14 @@ pub enum Chore {
     /// Writing large checkpoints.
     Checkpoint,
     /// Copying kept entries.
-    Copying,
+    Relocation,
     /// Sending old entries and checkpoints to other members.
     CatchUp,
     /// Reading segments again.
     Scrub,
 }
 
-const CHORES: usize = Chore::Scrub as usize + 1;
+const BACKGROUND_IO_KINDS: usize = BackgroundIo::Scrub as usize + 1;
 
 /// Spans of time that are booked one behind the other, by any thread.
 #[derive(Debug, Default)]
@@ -45,19 +45,19 @@ impl Timeline {
         self.0.load(Ordering::Relaxed).saturating_sub(now_ns)
     }
 
-    pub(super) fn forget_after(&self, end_ns: u64) {
+    pub(super) fn truncate_at(&self, end_ns: u64) {
         self.0.fetch_min(end_ns, Ordering::Relaxed);
     }
 }
 
 /// The pauses of each chore.
 #[derive(Debug, Default)]
-pub struct Budgets([Timeline; CHORES]);
+pub struct BackgroundIoBudgets([Timeline; BACKGROUND_IO_KINDS]);
 
-impl Budgets {
+impl BackgroundIoBudgets {
     /// Books a pause. Returns the time until it begins.
-    pub fn book(&self, chore: Chore, pause_ns: u64, now_ns: u64) -> u64 {
-        self.0[chore as usize].book(pause_ns, now_ns)
+    pub fn book(&self, io_kind: BackgroundIo, pause_ns: u64, now_ns: u64) -> u64 {
+        self.0[io_kind as usize].book(pause_ns, now_ns)
     }
 }
 
@@ -67,9 +67,9 @@ mod tests {
 
     /// The pieces that each shard does in the time of 3,200 pauses.
     fn pieces(shards: usize) -> Vec<u64> {
-        let (budgets, mut shards) = (Budgets::default(), vec![(0, 0); shards]);
+        let (budgets, mut shards) = (BackgroundIoBudgets::default(), vec![(0, 0); shards]);
         while let Some((now_ns, pieces)) = shards.iter_mut().min().filter(|it| it.0 < 32_000) {
-            *now_ns += budgets.book(Chore::Filling, 10, *now_ns) + 10;
+            *now_ns += budgets.book(BackgroundIo::Filling, 10, *now_ns) + 10;
             *pieces += u64::from(*now_ns <= 32_000);
         }
         shards.into_iter().map(|it| it.1).collect()
@@ -83,8 +83,12 @@ mod tests {
 
     #[test]
     fn a_budget_is_of_one_chore_and_is_not_saved_up() {
-        let budgets = Budgets::default();
-        let chores = [Chore::Filling, Chore::Scrub, Chore::Filling];
+        let budgets = BackgroundIoBudgets::default();
+        let chores = [
+            BackgroundIo::Filling,
+            BackgroundIo::Scrub,
+            BackgroundIo::Filling,
+        ];
         assert_eq!(chores.map(|it| budgets.book(it, 10, 500)), [0, 0, 10]);
     }
 }

@@ -5,14 +5,14 @@
 //! may replace any other. That also works here, but is slower.
 
 use crate::storage::memory::index::{IndexItem, Stretch, TailIndex};
-use crate::storage::recovery::reading::fact::Between;
+use crate::storage::recovery::reading::fact::GapCondition;
 use margay_raft::Position;
 use margay_types::{Index, Term};
 use std::collections::BTreeMap;
 
 /// A durable entry that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Faulty {
+pub(crate) struct FaultyEntry {
     /// Term of the entry.
     pub(crate) term: Term,
     /// Does the entry change the members?
@@ -23,7 +23,7 @@ pub(crate) struct Faulty {
 
 /// Consecutive entries of one term. They are either all good or all faulty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Span {
+pub(crate) struct EntrySpan {
     /// Index of the first entry.
     pub(crate) first: Index,
     /// Index of the last entry.
@@ -33,10 +33,10 @@ pub(crate) struct Span {
     /// Sequences of the batches with the first and the last entry.
     pub(crate) sequences: (u64, u64),
     /// Set if the entries are faulty.
-    pub(crate) faulty: Option<Faulty>,
+    pub(crate) faulty: Option<FaultyEntry>,
 }
 
-impl Span {
+impl EntrySpan {
     fn good(stretch: &Stretch) -> Self {
         Self {
             first: stretch.first(),
@@ -47,7 +47,7 @@ impl Span {
         }
     }
 
-    fn faulty(index: Index, faulty: Faulty) -> Self {
+    fn faulty(index: Index, faulty: FaultyEntry) -> Self {
         Self {
             first: index,
             last: index,
@@ -60,43 +60,43 @@ impl Span {
 
 /// All entries of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Held {
+pub(crate) struct FoundEntries {
     index: TailIndex,
-    faulty: BTreeMap<Index, Faulty>,
+    faulty: BTreeMap<Index, FaultyEntry>,
     /// Does the last item end with the newest entry? If so, the next entry of the same batch may join the item, because
     /// no removed entry is between the two.
-    grows: bool,
+    can_extend_last: bool,
 }
 
-impl Held {
+impl FoundEntries {
     /// Stores entries, and replaces earlier ones with the same indexes.
-    pub(crate) fn store(&mut self, item: &IndexItem, between: Between) {
+    pub(crate) fn store(&mut self, item: &IndexItem, gap: GapCondition) {
         if self.last().is_some_and(|last| last.index >= item.first) {
             self.cut_out(item.first, item.last);
-            self.grows = false;
+            self.can_extend_last = false;
         }
         let joins = |last: &IndexItem| {
             (last.sequence, last.term) == (item.sequence, item.term)
                 && last.last.next() == item.first
-                && match between {
-                    Between::Good => last.offset < item.offset,
-                    Between::Damaged => last.offset + last.length == item.offset,
+                && match gap {
+                    GapCondition::Good => last.offset < item.offset,
+                    GapCondition::Damaged => last.offset + last.length == item.offset,
                 }
         };
-        if self.grows && self.index.newest().is_some_and(|last| joins(&last)) {
+        if self.can_extend_last && self.index.newest().is_some_and(|last| joins(&last)) {
             self.index.grow(item.last, item.offset + item.length);
             return;
         }
-        let behind = self.take_behind(item.last);
+        let later = self.take_after(item.last);
         self.index.push(item);
-        self.grows = true;
-        self.put_back(&behind);
+        self.can_extend_last = true;
+        self.put_back(&later);
     }
 
     /// Marks the entries from `first` to `last` as faulty.
-    pub(crate) fn lose(&mut self, (first, last): (Index, Index), faulty: Faulty) {
+    pub(crate) fn mark_faulty(&mut self, (first, last): (Index, Index), faulty: FaultyEntry) {
         self.cut_out(first, last);
-        self.grows = false;
+        self.can_extend_last = false;
         let indexes = (first.number()..=last.number()).map(Index::new);
         self.faulty.extend(indexes.map(|index| (index, faulty)));
     }
@@ -105,11 +105,11 @@ impl Held {
     pub(crate) fn truncate(&mut self, from: Index) {
         self.index.truncate(from);
         self.faulty.split_off(&from);
-        self.grows = false;
+        self.can_extend_last = false;
     }
 
     /// Removes the entries up to `to` whose batch is dead according to `is_dead`.
-    pub(crate) fn bury(&mut self, to: Index, is_dead: impl Fn(u64) -> bool) {
+    pub(crate) fn remove_dead(&mut self, to: Index, is_dead: impl Fn(u64) -> bool) {
         let items: Vec<IndexItem> = self.index.all().collect();
         self.index = TailIndex::default();
         for item in items {
@@ -123,19 +123,19 @@ impl Held {
         }
         self.faulty
             .retain(|index, faulty| *index > to || !is_dead(faulty.sequence));
-        self.grows = false;
+        self.can_extend_last = false;
     }
 
     fn cut_out(&mut self, first: Index, last: Index) {
-        let behind = self.take_behind(last);
+        let later = self.take_after(last);
         self.index.truncate(first);
-        self.put_back(&behind);
+        self.put_back(&later);
         let mut there = self.faulty.split_off(&first);
         self.faulty.append(&mut there.split_off(&last.next()));
     }
 
     /// Removes the entries after `last` from the index, and returns them as items.
-    pub(crate) fn take_behind(&mut self, last: Index) -> Vec<IndexItem> {
+    pub(crate) fn take_after(&mut self, last: Index) -> Vec<IndexItem> {
         let first = last.next();
         if self.index.last().is_none_or(|last| last.index < first) {
             return Vec::new();
@@ -145,14 +145,14 @@ impl Held {
             first: item.first.max(first),
             ..item
         });
-        let behind = items.collect();
+        let later = items.collect();
         self.index.truncate(first);
-        behind
+        later
     }
 
     /// Adds these entries behind all others.
     pub(crate) fn put_back(&mut self, items: &[IndexItem]) {
-        self.grows &= items.is_empty();
+        self.can_extend_last &= items.is_empty();
         for item in items {
             self.index.push(item);
         }
@@ -178,11 +178,11 @@ impl Held {
     }
 
     /// All entries, in order.
-    pub(crate) fn spans(&self) -> Vec<Span> {
-        let good = self.index.stretches().map(Span::good);
+    pub(crate) fn spans(&self) -> Vec<EntrySpan> {
+        let good = self.index.stretches().map(EntrySpan::good);
         let faulty = self.faulty.iter();
-        let faulty = faulty.map(|(index, faulty)| Span::faulty(*index, *faulty));
-        let mut spans: Vec<Span> = good.chain(faulty).collect();
+        let faulty = faulty.map(|(index, faulty)| EntrySpan::faulty(*index, *faulty));
+        let mut spans: Vec<EntrySpan> = good.chain(faulty).collect();
         spans.sort_unstable_by_key(|span| span.first);
         spans
     }
@@ -240,7 +240,7 @@ mod tests {
 
     type Model = BTreeMap<Index, (Term, bool)>;
 
-    fn entries(held: &Held) -> Model {
+    fn entries(held: &FoundEntries) -> Model {
         let spans = held.spans().into_iter().flat_map(|span| {
             let indexes = (span.first.number()..=span.last.number()).map(Index::new);
             indexes.map(move |index| (index, (span.term, span.faulty.is_some())))
@@ -254,7 +254,7 @@ mod tests {
         fn whatever_comes_takes_the_place_of_what_was_there(
             steps in prop::collection::vec(any_step(), 0..30)
         ) {
-            let (mut held, mut model) = (Held::default(), BTreeMap::new());
+            let (mut held, mut model) = (FoundEntries::default(), BTreeMap::new());
             for (number, step) in (0..).zip(steps) {
                 let sequence = u64::from(number / 2);
                 match step {
@@ -264,9 +264,9 @@ mod tests {
                         let is_faulty = matches!(step, Step::Lose(..));
                         if is_faulty {
                             let is_configuration = false;
-                            held.lose(range, Faulty { term, is_configuration, sequence });
+                            held.mark_faulty(range, FaultyEntry { term, is_configuration, sequence });
                         } else {
-                            held.store(&item(range, term, number), Between::Good);
+                            held.store(&item(range, term, number), GapCondition::Good);
                         }
                         let indexes = (at..=at + more).map(Index::new);
                         model.extend(indexes.map(|index| (index, (term, is_faulty, sequence))));
@@ -276,7 +276,7 @@ mod tests {
                         model.split_off(&Index::new(from));
                     }
                     Step::Bury(to, before) => {
-                        held.bury(Index::new(to), |sequence| sequence < before);
+                        held.remove_dead(Index::new(to), |sequence| sequence < before);
                         model.retain(|index, it| *index > Index::new(to) || it.2 >= before);
                     }
                 }
@@ -292,10 +292,10 @@ mod tests {
     /// The batch has two entries with index 2, and the first one was cut off. It is between the entries that remain.
     #[test]
     fn entries_are_not_joined_over_one_that_was_cut_off() {
-        let mut held = Held::default();
+        let mut held = FoundEntries::default();
         let one = |index| (Index::new(index), Index::new(index));
-        held.store(&item(one(1), Term::new(2), 0), Between::Good);
-        held.store(&item(one(2), Term::new(2), 1), Between::Good);
+        held.store(&item(one(1), Term::new(2), 0), GapCondition::Good);
+        held.store(&item(one(2), Term::new(2), 1), GapCondition::Good);
         assert_eq!(
             held.clone().into_index().len(),
             1,
@@ -306,7 +306,7 @@ mod tests {
             sequence: 0,
             ..item(one(2), Term::new(2), 2)
         };
-        held.store(&again, Between::Good);
+        held.store(&again, GapCondition::Good);
         assert_eq!(held.into_index().len(), 2);
     }
 }

@@ -32,9 +32,9 @@ use crate::limits;
 use crate::storage::contents::LiveSegment;
 use crate::storage::device::disk::Disk;
 use crate::storage::log::Log;
-use crate::storage::log::room::Room;
-use crate::storage::memory::index::Gone;
-use crate::storage::memory::ledger::{Use, Uses};
+use crate::storage::log::capacity::SpaceLevel;
+use crate::storage::memory::index::RemovedItems;
+use crate::storage::memory::ledger::{UseCounts, UseKind};
 use crate::storage::segments::spare_state::FreedSegment;
 use margay_raft::Position;
 use margay_types::mutant::{self, Mutant};
@@ -50,22 +50,23 @@ impl<D: Disk> Log<D> {
     pub fn release(&mut self, group: GroupId, to: Index) -> Index {
         let state = self.groups.expect_mut(group);
         let to = to.min(state.checkpoint_covered);
-        let gone = state.release(to);
+        let removed = state.release(to);
         let first = state.tail.first();
         assert!(
             first.is_none_or(|first| first <= state.floor.index.next()),
             "group {group} holds entries from {first:?} on, behind the floor {:?}",
             state.floor
         );
-        self.index_items -= gone.items;
-        self.ledger.drop(Use::Entries, gone.segments);
+        self.index_items -= removed.items;
+        self.ledger.drop(UseKind::Entries, removed.segments);
         to
     }
 
     /// Frees the room of these entries once batch `sequence` is covered.
-    pub(super) fn retire_entries(&mut self, sequence: u64, gone: Gone) {
-        self.index_items -= gone.items;
-        self.ledger.retire(sequence, Use::Entries, gone.segments);
+    pub(super) fn retire_entries(&mut self, sequence: u64, removed: RemovedItems) {
+        self.index_items -= removed.items;
+        self.ledger
+            .retire(sequence, UseKind::Entries, removed.segments);
     }
 
     /// Index of the group's newest covered checkpoint.
@@ -106,12 +107,15 @@ impl<D: Disk> Log<D> {
     /// the reserve.
     #[must_use]
     pub fn entry_holders(&self, applied: impl Fn(GroupId) -> Index) -> Vec<GroupId> {
-        self.oldest_to_win(applied)
+        self.oldest_reclaimable(applied)
             .map(|(_, holders)| holders)
             .unwrap_or_default()
     }
 
-    fn oldest_to_win(&self, applied: impl Fn(GroupId) -> Index) -> Option<(u32, Vec<GroupId>)> {
+    fn oldest_reclaimable(
+        &self,
+        applied: impl Fn(GroupId) -> Index,
+    ) -> Option<(u32, Vec<GroupId>)> {
         let last = self.segments.back()?.live.name.number;
         let groups = self.groups.from(GroupId::SYSTEM);
         let holders =
@@ -119,7 +123,7 @@ impl<D: Disk> Log<D> {
         let holders: Vec<((u64, u32), GroupId)> = holders
             .filter(|((_, segment), _)| *segment != last)
             .collect();
-        let (_, oldest) = holders.iter().map(|(place, _)| *place).min()?;
+        let (_, oldest) = holders.iter().map(|(address, _)| *address).min()?;
         let there = holders
             .iter()
             .filter(|((_, segment), _)| *segment == oldest);
@@ -127,7 +131,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// The segments that take no more batches, oldest first, each with its uses.
-    pub(super) fn full_segments(&self) -> impl Iterator<Item = (&LiveSegment<D::File>, Uses)> {
+    pub(super) fn full_segments(&self) -> impl Iterator<Item = (&LiveSegment<D::File>, UseCounts)> {
         let full = self.segments.len().saturating_sub(1);
         let full = self.segments.iter().take(full);
         full.map(|own| (&own.live, self.ledger.uses(own.live.name.number)))
@@ -136,10 +140,10 @@ impl<D: Disk> Log<D> {
     /// Number of full segments that are needed only for live checkpoints, not for entries.
     #[must_use]
     pub fn checkpoint_segments(&self) -> usize {
-        self.for_checkpoints().count()
+        self.checkpoint_only_segments().count()
     }
 
-    fn for_checkpoints(&self) -> impl Iterator<Item = u32> {
+    fn checkpoint_only_segments(&self) -> impl Iterator<Item = u32> {
         let full = self.full_segments();
         let held = full.filter(|(_, uses)| uses.entries == 0 && uses.checkpoints > 0);
         held.map(|(live, _)| live.name.number)
@@ -150,7 +154,7 @@ impl<D: Disk> Log<D> {
     #[must_use]
     pub fn scattered_checkpoints(&self, enough: usize) -> Vec<GroupId> {
         let enough = enough.max(1);
-        if self.for_checkpoints().count() < enough {
+        if self.checkpoint_only_segments().count() < enough {
             return Vec::new();
         }
         let bytes_max = self.segment_bytes / 2;
@@ -164,7 +168,7 @@ impl<D: Disk> Log<D> {
             }
         }
         let (mut gathered, mut bytes, mut freed) = (BTreeSet::new(), 0, 0);
-        for segment in self.for_checkpoints() {
+        for segment in self.checkpoint_only_segments() {
             let Some(holders) = small.get(&segment) else {
                 continue;
             };
@@ -184,40 +188,44 @@ impl<D: Disk> Log<D> {
     }
 
     /// Segments that are unused but must wait for older ones: their number, and the uses of those older ones.
-    pub(super) fn waiting(&self) -> (usize, BTreeMap<u32, Uses>) {
-        let (mut waiting, mut in_front, mut older) = (0, 0, Vec::new());
+    pub(super) fn blocked_segments(&self) -> (usize, BTreeMap<u32, UseCounts>) {
+        let (mut waiting, mut blockers, mut older) = (0, 0, Vec::new());
         for (live, uses) in self.full_segments() {
-            let waits = live.keeps_dead || self.frees_in_order;
-            if uses != Uses::default() {
+            let waits = live.has_cancellations || self.frees_in_order;
+            if uses != UseCounts::default() {
                 older.push((live.name.number, uses));
             } else if waits && !older.is_empty() {
                 waiting += 1;
-                in_front = older.len();
+                blockers = older.len();
             }
         }
-        older.truncate(in_front);
+        older.truncate(blockers);
         (waiting, older.into_iter().collect())
     }
 
     /// Number of unused segments that wait for older ones, if these are among them.
-    pub(super) fn waiting_behind(&self, mut segments: impl Iterator<Item = u32>) -> usize {
-        let (waiting, in_front) = self.waiting();
-        match segments.any(|segment| in_front.contains_key(&segment)) {
+    pub(super) fn segments_blocked_by(&self, mut segments: impl Iterator<Item = u32>) -> usize {
+        let (waiting, blockers) = self.blocked_segments();
+        match segments.any(|segment| blockers.contains_key(&segment)) {
             true => waiting,
             false => 0,
         }
     }
 
-    /// Groups whose checkpoints keep `waiting` unused segments from being freed. Empty if entries keep them, too, or
-    /// if the checkpoints are as large as the segments that wait.
-    fn checkpoints_in_front(&self, waiting: usize, in_front: &BTreeMap<u32, Uses>) -> Vec<GroupId> {
-        if in_front.values().any(|uses| uses.entries > 0) {
+    /// Groups whose checkpoints keep `blocked_segments` unused segments from being freed. Empty if entries keep them,
+    /// too, or if the checkpoints are as large as the segments that wait.
+    fn blocking_checkpoints(
+        &self,
+        waiting: usize,
+        blockers: &BTreeMap<u32, UseCounts>,
+    ) -> Vec<GroupId> {
+        if blockers.values().any(|uses| uses.entries > 0) {
             return Vec::new();
         }
         let groups = self.groups.from(GroupId::SYSTEM);
         let holders = groups.filter(|(_, group)| {
             let mut segments = group.checkpoint_segments();
-            segments.any(|segment| in_front.contains_key(&segment))
+            segments.any(|segment| blockers.contains_key(&segment))
         });
         let holders: Vec<(GroupId, u64)> = holders
             .map(|(id, group)| (id, group.checkpoint_bytes))
@@ -240,22 +248,27 @@ impl<D: Disk> Log<D> {
         applied: impl Fn(GroupId) -> Index,
     ) -> Vec<GroupId> {
         debug_assert_eq!(self.checkpoint_bytes, self.count_checkpoint_bytes());
-        let is_clearing_out = self.spares.state().borrow().thrift.is_clearing_out();
-        let (enough, least_bytes) = match self.room() {
+        let is_idle_after_deletions = self
+            .spares
+            .state()
+            .borrow()
+            .trimmer
+            .is_idle_after_deletions();
+        let (enough, least_bytes) = match self.space_level() {
             // A few entries of other groups must not keep the segments of deleted ones.
-            Room::Free if is_clearing_out => (1, self.checkpoint_bytes),
+            SpaceLevel::Free if is_idle_after_deletions => (1, self.checkpoint_bytes),
             // Segments with entries are also full of remains of earlier checkpoints.
-            Room::Free => (
+            SpaceLevel::Free => (
                 limits::SEGMENTS_BEFORE_CHECKPOINT,
                 self.checkpoint_bytes * (limits::CHECKPOINT_TRIGGER_FACTOR + 1),
             ),
-            Room::Soft | Room::Hard | Room::Reserve => {
+            SpaceLevel::Soft | SpaceLevel::Hard | SpaceLevel::Reserve => {
                 (limits::SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT, 0)
             }
         };
-        let (waiting, in_front) = self.waiting();
+        let (waiting, blockers) = self.blocked_segments();
         let is_blocked = waiting >= enough;
-        let has_entries = |uses: Uses| uses.entries > 0;
+        let has_entries = |uses: UseCounts| uses.entries > 0;
         let with_entries = self.full_segments().filter(|(_, uses)| has_entries(*uses));
         let with_entries = with_entries.count();
         // No checkpoint frees entries that a stopped machine has not applied.
@@ -266,20 +279,20 @@ impl<D: Disk> Log<D> {
         };
         let mut holders = Vec::new();
         if (is_much(0) || is_blocked)
-            && let Some((segment, there)) = self.oldest_to_win(&applied)
+            && let Some((segment, there)) = self.oldest_reclaimable(&applied)
         {
             let older = self.full_segments();
             let older = older.take_while(|(live, _)| live.name.number != segment);
             let stuck = older.filter(|(_, uses)| has_entries(*uses)).count();
-            if is_much(stuck) || in_front.contains_key(&segment) {
+            if is_much(stuck) || blockers.contains_key(&segment) {
                 holders = there;
             }
         }
         let mut moved = self.scattered_checkpoints(enough);
         if is_blocked {
-            moved.extend(self.checkpoints_in_front(waiting, &in_front));
+            moved.extend(self.blocking_checkpoints(waiting, &blockers));
         }
-        moved.extend(self.doubted_holders());
+        moved.extend(self.damaged_segment_holders());
         holders.extend(moved.into_iter().filter(|id| applied(*id) > Index::ZERO));
         holders.sort_unstable();
         holders.dedup();
@@ -295,7 +308,7 @@ impl<D: Disk> Log<D> {
     /// Bytes of the segments in use, without checkpoints and without the segments that only kept entries hold.
     #[must_use]
     pub fn entry_bytes(&self) -> u64 {
-        let is_kept = |uses: &Uses| uses.kept > 0 && uses.entries == 0;
+        let is_kept = |uses: &UseCounts| uses.kept > 0 && uses.entries == 0;
         let kept = self.full_segments().filter(|(_, uses)| is_kept(uses));
         let others = self.checkpoint_bytes + kept.count() as u64 * self.segment_bytes;
         self.used_bytes().saturating_sub(others)
@@ -342,12 +355,12 @@ impl<D: Disk> Log<D> {
 
     /// No damaged group needs its records any more: new replicas have taken the places of all. Their segments can be
     /// freed.
-    pub fn let_go_of_damage(&mut self) {
+    pub fn release_held_segments(&mut self) {
         for segment in &mut self.segments {
             segment.live.is_held = false;
         }
-        if !self.lost.is_empty() {
-            let lost = std::mem::take(&mut self.lost);
+        if !self.lost_segments.is_empty() {
+            let lost = std::mem::take(&mut self.lost_segments);
             self.spares.state().borrow_mut().forget(&lost);
             self.spares.wake();
         }
@@ -355,21 +368,21 @@ impl<D: Disk> Log<D> {
 
     /// Tells the log that more time has passed. A quiet log needs fewer spares.
     pub fn on_time(&mut self, elapsed: Duration) {
-        let thrift = &mut self.spares.state().borrow_mut().thrift;
-        thrift.on_time(elapsed, self.written_bytes);
+        let trimmer = &mut self.spares.state().borrow_mut().trimmer;
+        trimmer.on_time(elapsed, self.written_bytes);
     }
 
     /// A group with about this many bytes was deleted, so its segments will not be needed again.
     pub fn on_deleted(&mut self, bytes: u64) {
-        let thrift = &mut self.spares.state().borrow_mut().thrift;
-        thrift.on_deleted(bytes, self.segment_bytes);
+        let trimmer = &mut self.spares.state().borrow_mut().trimmer;
+        trimmer.on_deleted(bytes, self.segment_bytes);
     }
 
     /// Frees unused segments and has spares filled. Called now and then, and when room is short.
-    pub fn tend(&mut self) {
+    pub fn reclaim_segments(&mut self) {
         let mut at = 0;
-        while at < self.told_again() {
-            if !self.is_free(at) {
+        while at < self.segments_with_heads_repeated() {
+            if !self.can_free(at) {
                 if self.frees_in_order {
                     break;
                 }
@@ -380,7 +393,7 @@ impl<D: Disk> Log<D> {
                 break;
             };
             let mut spares = self.spares.state().borrow_mut();
-            if self.doubtful.remove(&freed.live.name.number) {
+            if self.damaged_segments.remove(&freed.live.name.number) {
                 spares.unlisting.push(freed.live.name);
             }
             spares.free(FreedSegment {
@@ -395,7 +408,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Number of segments, from the oldest on, that have a later one with covered head records of all groups.
-    fn told_again(&self) -> usize {
+    fn segments_with_heads_repeated(&self) -> usize {
         let covered = self.commit.covered();
         let is_complete = |sequence: u64| sequence <= covered;
         let mut newest_first = self.segments.iter().rev();
@@ -405,7 +418,7 @@ impl<D: Disk> Log<D> {
 
     /// May the segment at position `at` be freed? The next write of the manifest must say where the segment before it
     /// ends. That shows the next start that this segment was freed and not lost.
-    fn is_free(&self, at: usize) -> bool {
+    fn can_free(&self, at: usize) -> bool {
         let Some(segment) = self.segments.get(at) else {
             return false;
         };
@@ -415,12 +428,12 @@ impl<D: Disk> Log<D> {
             .checked_sub(1)
             .and_then(|before| self.segments.get(before));
         let is_bounded =
-            before.is_none_or(|before| before.is_noted_full && !segment.live.keeps_dead);
+            before.is_none_or(|before| before.is_noted_full && !segment.live.has_cancellations);
         is_bounded
             && !segment.live.is_held
             && segment.live.last_sequence <= self.commit.covered()
             && waiting.all(|batch| batch.segment != name)
-            && self.ledger.uses(name.number) == Uses::default()
+            && self.ledger.uses(name.number) == UseCounts::default()
     }
 
     /// Called when more batches are covered than before.
@@ -437,7 +450,7 @@ impl<D: Disk> Log<D> {
                 group.checkpoint_covered = group.checkpoint_covered.max(at);
             }
         }
-        if self.kept.has_uncovered_copies() {
+        if self.kept.has_uncovered_relocations() {
             self.kept.on_covered(covered, &mut self.ledger);
         }
         self.ledger.drop_retired(covered);

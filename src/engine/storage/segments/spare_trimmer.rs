@@ -19,22 +19,22 @@ const QUIET_MS: u64 = 10_000;
 pub(super) const QUIET_BYTES_PER_SECOND: u64 = 512 << 10;
 /// For this long after a deletion, spares are removed that the deleted groups have left.
 /// Test: `a_busy_log_gives_back_once_what_deleted_groups_filled`.
-const CLEARING_MS: u64 = 60_000;
+const AFTER_DELETION_MS: u64 = 60_000;
 
 /// What a log has done lately.
 #[derive(Debug, Default)]
-pub(crate) struct Thrift {
+pub(crate) struct SpareTrimmer {
     /// The time since the last burst of writes.
     quiet: Duration,
     /// How much of what the log writes was counted or excused, and how far it is ahead of the pace of a quiet log.
     counted_bytes: u64,
     ahead_bytes: u64,
-    clearing: Option<Clearing>,
+    deletions: Option<RecentDeletions>,
 }
 
 /// The time after deletions.
 #[derive(Debug, Default)]
-struct Clearing {
+struct RecentDeletions {
     since_last: Duration,
     deleted_bytes: u64,
     /// How many whole segments that is, and how many were removed since.
@@ -42,7 +42,7 @@ struct Clearing {
     removed_count: usize,
 }
 
-impl Thrift {
+impl SpareTrimmer {
     /// More time has passed. `written_bytes` is all that the log has written so far.
     pub(crate) fn on_time(&mut self, elapsed: Duration, written_bytes: u64) {
         self.quiet = self.quiet.saturating_add(elapsed);
@@ -54,9 +54,9 @@ impl Thrift {
         if self.ahead_bytes > QUIET_BYTES_PER_SECOND {
             (self.quiet, self.ahead_bytes) = (Duration::ZERO, 0);
         }
-        self.clearing.take_if(|clearing| {
-            clearing.since_last += elapsed;
-            clearing.since_last > Duration::from_millis(CLEARING_MS)
+        self.deletions.take_if(|deletions| {
+            deletions.since_last += elapsed;
+            deletions.since_last > Duration::from_millis(AFTER_DELETION_MS)
         });
     }
 
@@ -68,36 +68,36 @@ impl Thrift {
 
     /// A group with this many bytes was deleted. Those of the groups of a keyspace add up.
     pub(crate) fn on_deleted(&mut self, bytes: u64, segment_bytes: u64) {
-        let clearing = self.clearing.get_or_insert_default();
-        clearing.since_last = Duration::ZERO;
-        clearing.deleted_bytes += bytes;
-        let count = usize::try_from(clearing.deleted_bytes / segment_bytes);
-        clearing.deleted_count = count.unwrap_or(usize::MAX);
+        let deletions = self.deletions.get_or_insert_default();
+        deletions.since_last = Duration::ZERO;
+        deletions.deleted_bytes += bytes;
+        let count = usize::try_from(deletions.deleted_bytes / segment_bytes);
+        deletions.deleted_count = count.unwrap_or(usize::MAX);
     }
 
     /// The removal of a spare has begun.
     pub(super) fn on_removed(&mut self) {
-        if let Some(clearing) = &mut self.clearing {
-            clearing.removed_count += 1;
+        if let Some(deletions) = &mut self.deletions {
+            deletions.removed_count += 1;
         }
     }
 
     /// Does somebody wait for the room of deleted groups, while next to nobody waits for writes?
-    pub(crate) fn is_clearing_out(&self) -> bool {
-        let clearing = self.clearing.as_ref();
-        self.is_quiet() && clearing.is_some_and(|it| it.deleted_count > 0)
+    pub(crate) fn is_idle_after_deletions(&self) -> bool {
+        let deletions = self.deletions.as_ref();
+        self.is_quiet() && deletions.is_some_and(|it| it.deleted_count > 0)
     }
 
     /// How many of `listed` segments may go, if they are spares beyond the `wanted` ones.
     pub(super) fn surplus_count(&self, listed: usize, wanted: usize) -> usize {
-        if self.is_clearing_out() {
+        if self.is_idle_after_deletions() {
             listed
         } else if self.is_quiet() {
             // The full segments that cause a checkpoint, one with older checkpoints, and the last one.
             listed.saturating_sub(wanted + SEGMENTS_BEFORE_CHECKPOINT + 2)
         } else {
-            let clearing = self.clearing.as_ref();
-            clearing.map_or(0, |it| it.deleted_count.saturating_sub(it.removed_count))
+            let deletions = self.deletions.as_ref();
+            deletions.map_or(0, |it| it.deleted_count.saturating_sub(it.removed_count))
         }
     }
 

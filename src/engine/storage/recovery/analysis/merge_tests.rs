@@ -1,12 +1,12 @@
 use super::*;
 use crate::storage::format::names::SegmentName;
 use crate::storage::format::payload::ChunkHeader;
-use crate::storage::recovery::judging::verdict::{GroupStatus, judge};
+use crate::storage::recovery::analysis::verdict::{GroupStatus, evaluate_group};
 use margay_raft::EntryKind;
 use margay_types::ReplicaNumber;
 use proptest::prelude::*;
 
-const PLACE: Place = Place {
+const PLACE: FoundAddress = FoundAddress {
     segment: SegmentName {
         number: 1,
         generation: 1,
@@ -69,15 +69,15 @@ fn bad(term: u32, first: u64, last: u64, class: RunClass) -> Fact {
 }
 
 /// Merges the facts. The origin of each is its position in the list.
-fn merge(facts: &[Fact]) -> Merged {
+fn merge(facts: &[Fact]) -> MergedGroup {
     let numbered = (1..).zip(facts.iter().cloned());
     merge_numbered(numbered.collect())
 }
 
-fn merge_numbered(numbered: Vec<(u64, Fact)>) -> Merged {
-    let mut told = Facts::default();
+fn merge_numbered(numbered: Vec<(u64, Fact)>) -> MergedGroup {
+    let mut told = FactMerger::default();
     for (sequence, fact) in numbered {
-        told.tell(
+        told.add(
             GROUP,
             Origin {
                 sequence,
@@ -89,7 +89,7 @@ fn merge_numbered(numbered: Vec<(u64, Fact)>) -> Merged {
     told.merge().remove(&GROUP).unwrap_or_default()
 }
 
-fn log(merged: &Merged) -> Vec<(u64, u32)> {
+fn log(merged: &MergedGroup) -> Vec<(u64, u32)> {
     let spans = merged.entries.spans().into_iter();
     let entries = spans.flat_map(|span| {
         let indexes = span.first.number()..=span.last.number();
@@ -111,7 +111,7 @@ fn a_truncation_removes_what_was_there_before_and_not_what_came_after() {
 }
 
 fn head(last: u64, checkpoint: u64) -> Fact {
-    let head = Head {
+    let head = HeadRecord {
         incarnation: margay_types::Incarnation::new([1; 16]),
         replica: ReplicaNumber::new(1),
         recovery_number: 0,
@@ -148,7 +148,7 @@ fn pointer(at: u64, floor: u64) -> Fact {
         stream_bytes: 700,
         chunks: 1,
         replica: ReplicaNumber::new(1),
-        tail: Tail::Keep,
+        tail: TailAction::Keep,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],
@@ -170,7 +170,7 @@ fn a_checkpoint_taken_again_at_its_index_replaces_the_one_before() {
 #[test]
 fn a_checkpoint_that_a_head_named_is_not_missed_when_it_was_taken_again() {
     let facts = [head(3, 3), chunk(3), pointer(3, 3)];
-    let status = |facts: &[Fact]| judge(GROUP, merge(facts), &[]).status;
+    let status = |facts: &[Fact]| evaluate_group(GROUP, merge(facts), &[]).status;
     assert_eq!(status(&facts), GroupStatus::Serves);
     assert_ne!(status(&facts[..1]), GroupStatus::Serves);
 }
@@ -180,7 +180,7 @@ fn a_checkpoint_that_a_head_named_is_not_missed_when_it_was_taken_again() {
 #[test]
 fn what_a_head_named_is_not_missed_behind_a_later_truncation() {
     let facts = [head(9, 0), truncation(5), entry(2, 5)];
-    let named = |merged: &Merged| match merged.losses.as_slice() {
+    let named = |merged: &MergedGroup| match merged.losses.as_slice() {
         [(_, Loss::Head(position))] => position.index,
         losses => panic!("{losses:?}"),
     };
@@ -195,7 +195,7 @@ fn what_a_head_named_is_not_missed_behind_a_later_truncation() {
 /// A loss before the creation of a group cannot concern it.
 #[test]
 fn a_birth_speaks_for_all_that_was_before_it() {
-    let created = Created {
+    let created = CreatedRecord {
         incarnation: margay_types::Incarnation::new([1; 16]),
         replica: ReplicaNumber::new(1),
         recovery_number: 0,
@@ -213,15 +213,15 @@ fn a_birth_speaks_for_all_that_was_before_it() {
 
 #[test]
 fn a_head_tells_of_a_recovery_whose_record_was_freed() {
-    let Fact::Record(mut later, place) = head(0, 0) else {
+    let Fact::Record(mut later, address) = head(0, 0) else {
         unreachable!("a head is a record")
     };
     if let Content::Head(head) = &mut later.content {
         head.recovery_number = 1;
     }
-    let merged = merge(&[head(0, 0), Fact::Record(later, place)]);
+    let merged = merge(&[head(0, 0), Fact::Record(later, address)]);
     assert_eq!(merged.identity.map(|it| it.recovery_number), Some(1));
-    assert!(merged.losses.iter().all(|(_, it)| *it != Loss::Birth));
+    assert!(merged.losses.iter().all(|(_, it)| *it != Loss::Creation));
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn a_lost_hard_state_is_healed_by_a_later_one_only() {
 fn a_faulty_entry_is_healed_by_what_replaced_it() {
     let lost = bad(1, 2, 3, RunClass::Plain);
     let merged = merge(&[entry(1, 1), lost.clone()]);
-    let faulty = |merged: &Merged| {
+    let faulty = |merged: &MergedGroup| {
         let spans = merged.entries.spans().into_iter();
         let faulty = spans.filter(|span| span.faulty.is_some());
         faulty.map(|span| span.first.number()).collect::<Vec<_>>()
@@ -311,14 +311,14 @@ fn what_an_operator_accepted_is_no_damage_any_more() {
         sequence,
         offset: 0,
     };
-    let lost = |facts: &mut Facts| {
-        facts.tell(GROUP, origin(1), entry(1, 1));
-        facts.tell(GROUP, origin(2), bad(0, 2, 2, RunClass::Truncation));
+    let lost = |facts: &mut FactMerger| {
+        facts.add(GROUP, origin(1), entry(1, 1));
+        facts.add(GROUP, origin(2), bad(0, 2, 2, RunClass::Truncation));
     };
-    let losses = |facts: Facts| facts.merge()[&GROUP].losses.len();
-    let mut facts = Facts::default();
+    let losses = |facts: FactMerger| facts.merge()[&GROUP].losses.len();
+    let mut facts = FactMerger::default();
     lost(&mut facts);
     assert_eq!(losses(facts.clone()), 1);
-    facts.tell(GROUP, origin(3), record(0, 2, Content::Accepted));
+    facts.add(GROUP, origin(3), record(0, 2, Content::Accepted));
     assert_eq!(losses(facts), 0);
 }

@@ -15,7 +15,7 @@ use std::rc::Rc;
 
 /// A segment, for a check. Its file is not reused meanwhile.
 #[derive(Clone, Debug)]
-pub struct ToCheck {
+pub struct ScrubTarget {
     pub(in crate::storage) directory: PathBuf,
     pub(in crate::storage) log_id: u32,
     pub(in crate::storage) segment_bytes: u64,
@@ -30,15 +30,15 @@ pub struct ToCheck {
 impl<D: Disk> Log<D> {
     /// The first segment that begins behind this batch, or else the oldest one. `None` if there is none.
     #[must_use]
-    pub fn next_to_check(&self, behind_sequence: u64) -> Option<ToCheck> {
+    pub fn next_to_scrub(&self, after_sequence: u64) -> Option<ScrubTarget> {
         let covered = self.commit.covered();
         let is_full = |segment: &&super::Segment<D::File>| {
             !segment.live.is_held && segment.live.first_sequence <= covered
         };
         let full = || self.segments.iter().filter(is_full);
-        let mut behind = full().filter(|segment| segment.live.first_sequence > behind_sequence);
+        let mut behind = full().filter(|segment| segment.live.first_sequence > after_sequence);
         let segment = behind.next().or_else(|| full().next())?;
-        Some(ToCheck {
+        Some(ScrubTarget {
             directory: self.spares.directory().to_owned(),
             log_id: self.log_id,
             segment_bytes: self.segment_bytes,
@@ -68,31 +68,31 @@ impl<D: Disk> Log<D> {
 
     /// The file of a segment was deleted. Returns whether that is news about data.
     pub fn on_missing(&mut self, name: SegmentName) -> bool {
-        let was_doubtful = self.is_doubtful(name);
-        self.spares.state().borrow_mut().on_gone(name);
+        let was_damaged = self.is_segment_damaged(name);
+        self.spares.state().borrow_mut().on_file_deleted(name);
         self.spares.wake();
-        self.doubt(name);
-        !was_doubtful && self.is_doubtful(name)
+        self.mark_damaged(name);
+        !was_damaged && self.is_segment_damaged(name)
     }
 
     /// Data in this segment is damaged. It must not be needed any more.
-    pub fn doubt(&mut self, name: SegmentName) {
+    pub fn mark_damaged(&mut self, name: SegmentName) {
         let mut segments = self.segments.iter();
         if segments.any(|segment| segment.live.name == name) {
-            self.doubtful.insert(name.number);
+            self.damaged_segments.insert(name.number);
         }
     }
 
     /// Is a damaged segment still needed, or would a start still look for one?
     #[must_use]
-    pub fn has_doubtful(&self) -> bool {
-        !self.doubtful.is_empty() || !self.spares.state().borrow().unlisting.is_empty()
+    pub fn has_damaged_segments(&self) -> bool {
+        !self.damaged_segments.is_empty() || !self.spares.state().borrow().unlisting.is_empty()
     }
 
     /// Is this segment known to be damaged?
     #[must_use]
-    pub fn is_doubtful(&self, name: SegmentName) -> bool {
-        self.doubtful.contains(&name.number)
+    pub fn is_segment_damaged(&self, name: SegmentName) -> bool {
+        self.damaged_segments.contains(&name.number)
     }
 
     /// The damaged segment that made a read fail, unless it is known already.
@@ -100,31 +100,32 @@ impl<D: Disk> Log<D> {
     pub fn newly_damaged(&self, error: &StorageError) -> Option<SegmentName> {
         let number = error.damaged_segment()?;
         let mut names = self.segments.iter().map(|segment| segment.live.name);
-        names.find(|name| name.number == number && !self.doubtful.contains(&number))
+        names.find(|name| name.number == number && !self.damaged_segments.contains(&number))
     }
 
     /// Does the group need anything in a damaged segment?
     #[must_use]
-    pub fn is_in_doubt(&self, group: GroupId) -> bool {
+    pub fn uses_damaged_segment(&self, group: GroupId) -> bool {
         let state = self.groups.expect(group);
         let mut segments = state.entry_segments().chain(state.checkpoint_segments());
-        !self.doubtful.is_empty() && segments.any(|number| self.doubtful.contains(&number))
+        !self.damaged_segments.is_empty()
+            && segments.any(|number| self.damaged_segments.contains(&number))
     }
 
     /// Groups that should take a checkpoint because of damaged segments.
-    pub(super) fn doubted_holders(&self) -> Vec<GroupId> {
-        if self.doubtful.is_empty() {
+    pub(super) fn damaged_segment_holders(&self) -> Vec<GroupId> {
+        if self.damaged_segments.is_empty() {
             return Vec::new();
         }
         let groups = self.groups.from(GroupId::SYSTEM);
         let helps = |group: &GroupLog| {
-            let is_doubtful = |number: u32| self.doubtful.contains(&number);
+            let is_damaged = |number: u32| self.damaged_segments.contains(&number);
             let checkpoint = group.checkpoint_index();
-            group.checkpoint_segments().any(is_doubtful)
+            group.checkpoint_segments().any(is_damaged)
                 || group
                     .tail
                     .stretches()
-                    .any(|it| it.last > checkpoint && is_doubtful(it.segment))
+                    .any(|it| it.last > checkpoint && is_damaged(it.segment))
         };
         let holders = groups.filter(|(_, group)| helps(group));
         holders.map(|(id, _)| id).collect()

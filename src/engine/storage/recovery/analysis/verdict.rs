@@ -4,13 +4,13 @@
 //! does not serve until other members have helped to repair it. The other groups of the log do not wait for it.
 
 use crate::storage::contents::ReplicaIdentity;
-use crate::storage::format::payload::{Created, Head};
+use crate::storage::format::payload::{CreatedRecord, HeadRecord};
 use crate::storage::memory::index::{IndexItem, TailIndex};
-use crate::storage::memory::kept_places::KeptPlaces;
-use crate::storage::recovery::judging::held::Span;
-use crate::storage::recovery::judging::merge::{FoundCheckpoint, Loss, Merged};
-use crate::storage::recovery::judging::wound::Wound;
-use crate::storage::recovery::reading::fact::Place;
+use crate::storage::memory::kept_addresses::KeptAddresses;
+use crate::storage::recovery::analysis::found_entries::EntrySpan;
+use crate::storage::recovery::analysis::log_damage::LogDamage;
+use crate::storage::recovery::analysis::merge::{FoundCheckpoint, Loss, MergedGroup};
+use crate::storage::recovery::reading::fact::FoundAddress;
 use margay_raft::{HardState, Position};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Term};
@@ -37,7 +37,7 @@ pub enum Damage {
     /// Marks or parts of a checkpoint are lost. The replica needs a refill.
     Checkpoint,
     /// The identity of the replica is unknown, or two records disagree about it.
-    Birth,
+    Creation,
 }
 
 impl fmt::Display for Damage {
@@ -51,7 +51,7 @@ impl fmt::Display for Damage {
             Self::Head => "the end of its log is uncertain",
             Self::Truncation => "a truncation is damaged",
             Self::Checkpoint => "its checkpoint is damaged",
-            Self::Birth => "its creation record is damaged",
+            Self::Creation => "its creation record is damaged",
         })
     }
 }
@@ -82,7 +82,7 @@ impl GroupStatus {
                 | Damage::Head
                 | Damage::Truncation
                 | Damage::Checkpoint
-                | Damage::Birth => false,
+                | Damage::Creation => false,
             },
         }
     }
@@ -105,9 +105,9 @@ pub struct RecoveredGroup {
     /// The identity of the replica, if its `created` record or a head record is there.
     pub identity: Option<ReplicaIdentity>,
     /// The `created` record, if it is still there. Otherwise, the head record identifies the replica.
-    pub created: Option<(Created, Place)>,
+    pub created: Option<(CreatedRecord, FoundAddress)>,
     /// The latest head record, if there is one.
-    pub head: Option<Head>,
+    pub head: Option<HeadRecord>,
     /// Term and vote. If the replica is damaged, it may have promised more than this.
     pub hard_state: HardState,
     /// What the replica remembers of the other members of its group.
@@ -127,80 +127,84 @@ pub struct RecoveredGroup {
     /// takes over this index.
     pub(crate) index: TailIndex,
     /// The places of all entries that may be kept. The log takes them over, too.
-    pub kept: KeptPlaces,
+    pub kept: KeptAddresses,
     /// Whether the group may act.
     pub status: GroupStatus,
     /// What a repair needs, if it is damaged.
-    pub(crate) wound: Option<Box<Wound>>,
+    pub(crate) damage: Option<Box<LogDamage>>,
 }
 
 impl RecoveredGroup {
     /// The places of the good entries from `first` on, for a backup. Unlike the index, it has those before a gap.
     pub fn salvaged_from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
-        let wounded = self.wound.iter().flat_map(|it| it.merged.entries.items());
-        let whole = self.wound.is_none().then(|| self.index.from(first));
-        wounded
+        let salvaged = self.damage.iter().flat_map(|it| it.merged.entries.items());
+        let intact = self.damage.is_none().then(|| self.index.from(first));
+        salvaged
             .skip_while(move |it| it.last < first)
-            .chain(whole.into_iter().flatten())
+            .chain(intact.into_iter().flatten())
     }
 
     /// How far a backup may apply the log, if it meets no gap: behind that, entries of two histories may be mixed.
     /// The status names only one finding, and also doubts entries that are intact.
     pub fn salvaged_end(&self) -> Index {
         let last = self.last.index;
-        let Some(wound) = &self.wound else {
+        let Some(damage) = &self.damage else {
             return last;
         };
         if matches!(
             self.status,
             GroupStatus::Damaged {
-                reason: Damage::Birth,
+                reason: Damage::Creation,
                 ..
             }
         ) {
             return Index::ZERO;
         }
-        let merged = &wound.merged;
+        let merged = &damage.merged;
         let checkpoint = merged
             .checkpoint
             .as_ref()
             .map_or(Index::ZERO, |it| it.pointer.at.index);
         let mut above = merged.entries.spans();
         above.retain(|span| span.last > checkpoint);
-        let replaced = replaced_perhaps(&above, &wound.unnamed).map(|range| *range.start());
+        let replaced = possibly_replaced(&above, &damage.unidentified).map(|range| *range.start());
         let losses = merged.losses.iter().filter(|(_, loss)| match loss {
             Loss::HardState | Loss::TwoVotes(_) => false,
             // The pointer of that checkpoint is there, and has said what became of the log.
             Loss::Other(index) => *index != checkpoint || missing_chunks(merged).is_none(),
-            Loss::Birth | Loss::Truncation(_) | Loss::Pointer(_) | Loss::Head(_) => true,
+            Loss::Creation | Loss::Truncation(_) | Loss::Pointer(_) | Loss::Head(_) => true,
         });
         losses
-            .filter_map(|(_, loss)| judge_loss(*loss, checkpoint, last))
+            .filter_map(|(_, loss)| classify_loss(*loss, checkpoint, last))
             .map(|(range, _)| Index::new(range.start().number().saturating_sub(1)))
             .chain(replaced)
             .fold(last, Index::min)
     }
 }
 
-/// Judges one group. `unnamed` are the sequences of batches with losses that cannot be identified.
-pub(crate) fn judge(group: GroupId, mut merged: Merged, unnamed: &[u64]) -> RecoveredGroup {
-    let accepted = unnamed.partition_point(|lost| *lost < merged.accepted_sequence);
-    let unnamed = &unnamed[accepted..];
+/// Judges one group. `unidentified` are the sequences of batches with losses that cannot be identified.
+pub(crate) fn evaluate_group(
+    group: GroupId,
+    mut merged: MergedGroup,
+    unidentified: &[u64],
+) -> RecoveredGroup {
+    let accepted = unidentified.partition_point(|lost| *lost < merged.accepted_sequence);
+    let unidentified = &unidentified[accepted..];
     let last = merged.last();
     let checkpoint = merged
         .checkpoint
         .as_ref()
         .map_or(Position::ZERO, |it| it.pointer.at);
-    forget_doubtful(&mut merged, checkpoint.index, unnamed);
-    forget_replaced(&mut merged);
-    let status = match find_damage(&merged, checkpoint.index, last.index, unnamed) {
+    drop_uncertain_entries(&mut merged, checkpoint.index, unidentified);
+    drop_replaced_entries(&mut merged);
+    let status = match find_damage(&merged, checkpoint.index, last.index, unidentified) {
         Some((range, reason)) => GroupStatus::Damaged { range, reason },
         None => GroupStatus::Serves,
     };
-    let wound = (status != GroupStatus::Serves).then(|| Wound {
+    let damage = (status != GroupStatus::Serves).then(|| LogDamage {
         group,
         merged: merged.clone(),
-        unnamed: unnamed.to_vec(),
+        unidentified: unidentified.to_vec(),
         lacks_only_entries: status.lacks_only_entries(),
     });
     let released = merged
@@ -215,7 +219,9 @@ pub(crate) fn judge(group: GroupId, mut merged: Merged, unnamed: &[u64]) -> Reco
     index.release(lowest.previous());
     let mut configurations = merged.configurations;
     let above = configurations.split_off(&floor.index.next());
-    let in_force = configurations.pop_last().filter(|_| unnamed.is_empty());
+    let in_force = configurations
+        .pop_last()
+        .filter(|_| unidentified.is_empty());
     RecoveredGroup {
         group,
         identity: merged.identity,
@@ -231,11 +237,11 @@ pub(crate) fn judge(group: GroupId, mut merged: Merged, unnamed: &[u64]) -> Reco
         index,
         kept: merged.kept,
         status,
-        wound: wound.map(Box::new),
+        damage: damage.map(Box::new),
     }
 }
 
-fn term_runs(spans: &[Span], floor: Index) -> Vec<TermRun> {
+fn term_runs(spans: &[EntrySpan], floor: Index) -> Vec<TermRun> {
     let mut runs: Vec<TermRun> = Vec::new();
     for span in spans.iter().filter(|span| span.last > floor) {
         if runs.last().is_none_or(|run| run.term != span.term) {
@@ -251,24 +257,24 @@ fn term_runs(spans: &[Span], floor: Index) -> Vec<TermRun> {
 /// A loss that cannot be identified may have replaced entries before it. Drops such entries if the checkpoint covers
 /// them, because they are not needed. The others must be confirmed by a later head record; otherwise the group counts
 /// as damaged.
-fn forget_doubtful(merged: &mut Merged, checkpoint: Index, unnamed: &[u64]) {
-    if let Some(latest) = unnamed.iter().max() {
-        let is_doubtful = |sequence| sequence <= *latest;
-        merged.entries.bury(checkpoint, is_doubtful);
+fn drop_uncertain_entries(merged: &mut MergedGroup, checkpoint: Index, unidentified: &[u64]) {
+    if let Some(latest) = unidentified.iter().max() {
+        let is_uncertain = |sequence| sequence <= *latest;
+        merged.entries.remove_dead(checkpoint, is_uncertain);
     }
 }
 
 /// The state of another replica replaced what this one had up to there. The record that said so may be damaged, and
 /// later checkpoints may have taken its place. They all tell a floor that is not below.
-fn forget_replaced(merged: &mut Merged) {
+fn drop_replaced_entries(merged: &mut MergedGroup) {
     let newest = merged.checkpoint.as_ref().map(|it| it.pointer);
     if let Some(pointer) = newest.filter(|pointer| pointer.stream_epoch > 0) {
-        merged.entries.bury(pointer.floor.index, |_| true);
+        merged.entries.remove_dead(pointer.floor.index, |_| true);
     }
 }
 
 /// Index of the first entry of the part that is whole up to `last`.
-fn lowest(spans: &[Span], checkpoint: Index, last: Index) -> Index {
+fn lowest(spans: &[EntrySpan], checkpoint: Index, last: Index) -> Index {
     let mut lowest = last.next();
     for span in spans.iter().rev() {
         let is_next = span.last.next() == lowest;
@@ -293,7 +299,7 @@ fn lowest(spans: &[Span], checkpoint: Index, last: Index) -> Index {
 ///   anywhere else below             the entry itself     lowest entry     lowest entry
 /// ```
 fn floor(
-    spans: &[Span],
+    spans: &[EntrySpan],
     checkpoint: Position,
     released: Position,
     lowest: Index,
@@ -302,9 +308,9 @@ fn floor(
     if before == Index::ZERO {
         return (Position::ZERO, lowest);
     }
-    let is_told = before == released.index;
-    let is_told = is_told && !mutant::is(Mutant::FloorForgotten);
-    if is_told {
+    let is_pointer_floor = before == released.index;
+    let is_pointer_floor = is_pointer_floor && !mutant::is(Mutant::FloorForgotten);
+    if is_pointer_floor {
         return (released, lowest);
     }
     if lowest >= checkpoint.index {
@@ -323,10 +329,10 @@ fn floor(
 type Finding = (RangeInclusive<Index>, Damage);
 
 fn find_damage(
-    merged: &Merged,
+    merged: &MergedGroup,
     checkpoint: Index,
     last: Index,
-    unnamed: &[u64],
+    unidentified: &[u64],
 ) -> Option<Finding> {
     let is_known = match (&merged.created, &merged.checkpoint) {
         (Some(_), _) => true,
@@ -334,23 +340,26 @@ fn find_damage(
         (None, None) => false,
     };
     if !is_known {
-        return Some((Index::ZERO..=last, Damage::Birth));
+        return Some((Index::ZERO..=last, Damage::Creation));
     }
-    if unnamed.iter().any(|lost| merged.head_sequence <= *lost) {
+    if unidentified
+        .iter()
+        .any(|lost| merged.head_sequence <= *lost)
+    {
         return Some((checkpoint.next()..=last.next(), Damage::Head));
     }
     let spans = merged.entries.spans();
-    let above: Vec<Span> = spans
+    let above: Vec<EntrySpan> = spans
         .into_iter()
         .filter(|span| span.last > checkpoint)
         .collect();
-    if let Some(doubtful) = replaced_perhaps(&above, unnamed) {
-        return Some((doubtful, Damage::Head));
+    if let Some(uncertain) = possibly_replaced(&above, unidentified) {
+        return Some((uncertain, Damage::Head));
     }
     let by_loss = merged
         .losses
         .iter()
-        .filter_map(|(_, loss)| judge_loss(*loss, checkpoint, last));
+        .filter_map(|(_, loss)| classify_loss(*loss, checkpoint, last));
     let mut by_loss: Vec<Finding> = by_loss.collect();
     by_loss.sort_by_key(|(range, damage)| (*damage, *range.start(), *range.end()));
     by_loss
@@ -362,21 +371,23 @@ fn find_damage(
 
 /// Finds entries before and after an unidentified loss whose terms differ. The lost records may have truncated and
 /// replaced the earlier entries. With equal terms, that is impossible, because terms never decrease along a log.
-fn replaced_perhaps(above: &[Span], unnamed: &[u64]) -> Option<RangeInclusive<Index>> {
+fn possibly_replaced(above: &[EntrySpan], unidentified: &[u64]) -> Option<RangeInclusive<Index>> {
     let mut pairs = above.iter().zip(above.iter().skip(1));
-    let doubtful = pairs.find(|(span, next)| {
+    let uncertain = pairs.find(|(span, next)| {
         let (before, behind) = (span.sequences.1, next.sequences.0);
         // The beginning of a batch may be there although its rest is lost.
-        let straddles = unnamed.iter().any(|lost| before <= *lost && *lost < behind);
+        let straddles = unidentified
+            .iter()
+            .any(|lost| before <= *lost && *lost < behind);
         straddles && span.term != next.term
     });
-    doubtful.map(|(span, next)| span.last..=next.first)
+    uncertain.map(|(span, next)| span.last..=next.first)
 }
 
-fn judge_loss(loss: Loss, checkpoint: Index, last: Index) -> Option<Finding> {
+fn classify_loss(loss: Loss, checkpoint: Index, last: Index) -> Option<Finding> {
     match loss {
         Loss::HardState => Some((last..=last, Damage::HardState)),
-        Loss::Birth => Some((Index::ZERO..=last, Damage::Birth)),
+        Loss::Creation => Some((Index::ZERO..=last, Damage::Creation)),
         Loss::TwoVotes(_) => Some((last..=last, Damage::TwoVotes)),
         Loss::Truncation(from) => Some((from..=last.max(from), Damage::Truncation)),
         Loss::Other(index) => (index >= checkpoint).then_some((index..=index, Damage::Checkpoint)),
@@ -388,17 +399,17 @@ fn judge_loss(loss: Loss, checkpoint: Index, last: Index) -> Option<Finding> {
     }
 }
 
-fn missing_chunks(merged: &Merged) -> Option<Finding> {
+fn missing_chunks(merged: &MergedGroup) -> Option<Finding> {
     let FoundCheckpoint {
         pointer, chunks, ..
     } = merged.checkpoint.as_ref()?;
-    let is_whole = (0..pointer.chunks).all(|number| chunks.contains_key(&number));
+    let is_complete = (0..pointer.chunks).all(|number| chunks.contains_key(&number));
     let at = pointer.at.index;
-    (!is_whole).then_some((at..=at, Damage::Checkpoint))
+    (!is_complete).then_some((at..=at, Damage::Checkpoint))
 }
 
 /// Range from the first to the last entry after the checkpoint that is faulty or missing.
-fn damaged_entries(above: &[Span], checkpoint: Index, last: Index) -> Option<Finding> {
+fn damaged_entries(above: &[EntrySpan], checkpoint: Index, last: Index) -> Option<Finding> {
     let mut range: Option<(Index, Index)> = None;
     let mut reason = Damage::Entries;
     let mut expected = checkpoint.next();

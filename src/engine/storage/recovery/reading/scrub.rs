@@ -1,16 +1,16 @@
 //! Reads a segment again while its log runs, to find damage before the data is needed.
 //!
 //! A disk may lose what it has stored without a word. As long as the replicas run, their memory has everything, so the
-//! segment can be emptied: see `log/doubtful`.
+//! segment can be emptied: see `log/damaged_segments`.
 
 use crate::limits::{BATCH_BYTES_MAX, SEGMENT_HEADER_BYTES};
-use crate::storage::device::budgets::Chore;
+use crate::storage::device::background_io::BackgroundIo;
 use crate::storage::device::disk::Disk;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::format::segment::SegmentHeader;
-use crate::storage::log::doubtful::ToCheck;
+use crate::storage::log::damaged_segments::ScrubTarget;
 use crate::storage::recovery::reading::scan::{Extent, batch_at};
-use crate::storage::recovery::reading::window::Window;
+use crate::storage::recovery::reading::window::ReadWindow;
 use std::time::Duration;
 
 /// After this many bytes, others have their turn.
@@ -20,41 +20,41 @@ const PIECE_BYTES: u32 = 256 << 10;
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Are the header and all batches as they were written? `None` if the segment may not be opened, or the shard stops.
-pub async fn is_intact<D: Disk>(disk: &D, wanted: &ToCheck) -> Option<bool> {
+pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> {
     let manifest = LogManifest {
-        log_id: wanted.log_id,
-        segment_bytes: wanted.segment_bytes,
+        log_id: target.log_id,
+        segment_bytes: target.segment_bytes,
         segments: Vec::new(),
     };
-    let mut window = Window::new(disk, &wanted.directory, &manifest);
-    let segment_bytes = u32::try_from(wanted.segment_bytes).ok()?;
+    let mut window = ReadWindow::new(disk, &target.directory, &manifest);
+    let segment_bytes = u32::try_from(target.segment_bytes).ok()?;
     let mut offset = u32::try_from(SEGMENT_HEADER_BYTES).ok()?;
     let header = Extent {
-        segment: wanted.name,
+        segment: target.name,
         offset: 0,
         length: offset,
     };
-    if !SegmentHeader::parse(window.bytes(&header).await).is_ok_and(|it| it.name == wanted.name) {
-        return window.refusal().is_none().then_some(false);
+    if !SegmentHeader::parse(window.bytes(&header).await).is_ok_and(|it| it.name == target.name) {
+        return window.open_error().is_none().then_some(false);
     }
     let mut paused = offset;
-    for sequence in wanted.first_sequence..=wanted.last_sequence {
+    for sequence in target.first_sequence..=target.last_sequence {
         let most = u32::try_from(BATCH_BYTES_MAX).ok()?;
         let extent = Extent {
-            segment: wanted.name,
+            segment: target.name,
             offset,
             length: most.min(segment_bytes.saturating_sub(offset)),
         };
         let bytes = window.bytes(&extent).await;
-        let found = batch_at(bytes, offset as usize, wanted.log_id, wanted.name);
-        let found = found.filter(|(batch, _)| batch.is_whole && batch.header.sequence == sequence);
+        let found = batch_at(bytes, offset as usize, target.log_id, target.name);
+        let found = found.filter(|(batch, _)| batch.is_intact && batch.header.sequence == sequence);
         let Some((batch, _)) = found else {
-            return window.refusal().is_none().then_some(false);
+            return window.open_error().is_none().then_some(false);
         };
         offset = batch.end();
         if offset - paused >= PIECE_BYTES {
-            let pause = disk.chore_pause((offset - paused) as usize, PAUSE);
-            disk.pace(Chore::Scrub, pause).await.ok()?;
+            let pause = disk.background_io_pause((offset - paused) as usize, PAUSE);
+            disk.pace(BackgroundIo::Scrub, pause).await.ok()?;
             paused = offset;
         }
     }

@@ -1,12 +1,12 @@
 use super::*;
 use crate::storage::format::names::SegmentName;
-use crate::storage::format::payload::{CheckpointPointer, Tail};
+use crate::storage::format::payload::{CheckpointPointer, TailAction};
 use crate::storage::memory::index::IndexItem;
-use crate::storage::recovery::judging::held::Faulty;
-use crate::storage::recovery::reading::fact::{Between, Origin, Place};
+use crate::storage::recovery::analysis::found_entries::FaultyEntry;
+use crate::storage::recovery::reading::fact::{FoundAddress, GapCondition, Origin};
 use margay_types::{Incarnation, ReplicaNumber};
 
-const PLACE: Place = Place {
+const PLACE: FoundAddress = FoundAddress {
     segment: SegmentName {
         number: 1,
         generation: 1,
@@ -16,8 +16,8 @@ const PLACE: Place = Place {
     sequence: 1,
 };
 
-fn created() -> Created {
-    Created {
+fn created() -> CreatedRecord {
+    CreatedRecord {
         incarnation: Incarnation::new([1; 16]),
         replica: ReplicaNumber::new(1),
         recovery_number: 0,
@@ -26,14 +26,14 @@ fn created() -> Created {
     }
 }
 
-fn born() -> Merged {
-    Merged {
+fn born() -> MergedGroup {
+    MergedGroup {
         created: Some((created(), PLACE)),
-        ..Merged::default()
+        ..MergedGroup::default()
     }
 }
 
-fn with_entries(entries: &[(u64, u32, bool)]) -> Merged {
+fn with_entries(entries: &[(u64, u32, bool)]) -> MergedGroup {
     let mut merged = born();
     for (index, term, is_good) in entries {
         let (index, term) = (Index::new(*index), Term::new(*term));
@@ -47,21 +47,21 @@ fn with_entries(entries: &[(u64, u32, bool)]) -> Merged {
             length: PLACE.bytes,
             first_run: 0,
         };
-        let faulty = Faulty {
+        let faulty = FaultyEntry {
             term,
             is_configuration: false,
             sequence: PLACE.sequence,
         };
         match is_good {
-            true => merged.entries.store(&item, Between::Damaged),
-            false => merged.entries.lose((index, index), faulty),
+            true => merged.entries.store(&item, GapCondition::Damaged),
+            false => merged.entries.mark_faulty((index, index), faulty),
         }
     }
     merged
 }
 
-fn damage(merged: Merged) -> Option<(u64, u64, Damage)> {
-    match judge(GroupId::new(1), merged, &[]).status {
+fn damage(merged: MergedGroup) -> Option<(u64, u64, Damage)> {
+    match evaluate_group(GroupId::new(1), merged, &[]).status {
         GroupStatus::Serves => None,
         GroupStatus::Damaged { range, reason } => {
             Some((range.start().number(), range.end().number(), reason))
@@ -71,7 +71,7 @@ fn damage(merged: Merged) -> Option<(u64, u64, Damage)> {
 
 #[test]
 fn a_whole_log_serves_with_its_term_runs() {
-    let group = judge(
+    let group = evaluate_group(
         GroupId::new(1),
         with_entries(&[(1, 1, true), (2, 1, true), (3, 4, true)]),
         &[],
@@ -107,21 +107,21 @@ fn a_gap_is_named() {
 
 #[test]
 fn a_group_without_birth_head_or_checkpoint_is_nobody() {
-    let merged = Merged {
+    let merged = MergedGroup {
         created: None,
         ..with_entries(&[(1, 1, true)])
     };
-    assert_eq!(damage(merged), Some((0, 1, Damage::Birth)));
+    assert_eq!(damage(merged), Some((0, 1, Damage::Creation)));
 }
 
 #[test]
 fn an_unnamed_loss_counts_against_all_groups_without_a_later_head() {
-    let status = |head_sequence, unnamed| {
-        let merged = Merged {
+    let status = |head_sequence, unidentified| {
+        let merged = MergedGroup {
             head_sequence,
             ..with_entries(&[(1, 1, true)])
         };
-        judge(GroupId::new(1), merged, &[unnamed]).status
+        evaluate_group(GroupId::new(1), merged, &[unidentified]).status
     };
     assert_eq!(status(4, 3), GroupStatus::Serves);
     assert!(matches!(
@@ -144,7 +144,7 @@ fn a_head_that_names_more_than_there_is_shows_a_gap() {
     assert_eq!(damage(merged), Some((3, 3, Damage::Gap)));
 }
 
-fn with_checkpoint(at: u64, floor: u64, entries: &[(u64, u32, bool)]) -> Merged {
+fn with_checkpoint(at: u64, floor: u64, entries: &[(u64, u32, bool)]) -> MergedGroup {
     let position = |index| Position {
         term: Term::new(2),
         index: Index::new(index),
@@ -157,15 +157,15 @@ fn with_checkpoint(at: u64, floor: u64, entries: &[(u64, u32, bool)]) -> Merged 
         stream_bytes: 0,
         chunks: 0,
         replica: ReplicaNumber::new(1),
-        tail: Tail::Keep,
+        tail: TailAction::Keep,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],
     };
-    Merged {
+    MergedGroup {
         checkpoint: Some(FoundCheckpoint {
             pointer,
-            place: PLACE,
+            address: PLACE,
             chunks: std::collections::BTreeMap::new(),
         }),
         ..with_entries(entries)
@@ -175,7 +175,7 @@ fn with_checkpoint(at: u64, floor: u64, entries: &[(u64, u32, bool)]) -> Merged 
 #[test]
 fn the_floor_is_where_the_term_is_known() {
     let floor_and_first = |at, floor, entries: &[(u64, u32, bool)]| {
-        let group = judge(GroupId::new(1), with_checkpoint(at, floor, entries), &[]);
+        let group = evaluate_group(GroupId::new(1), with_checkpoint(at, floor, entries), &[]);
         assert_eq!(group.status, GroupStatus::Serves);
         let first = group.index.first().map(Index::number);
         (group.floor.index.number(), first)
@@ -192,8 +192,8 @@ fn the_floor_is_where_the_term_is_known() {
 
 #[test]
 fn a_backup_takes_intact_entries_that_the_status_doubts() {
-    let end = |merged, unnamed: &[u64]| {
-        let group = judge(GroupId::new(1), merged, unnamed);
+    let end = |merged, unidentified: &[u64]| {
+        let group = evaluate_group(GroupId::new(1), merged, unidentified);
         assert_ne!(group.status, GroupStatus::Serves);
         group.salvaged_end().number()
     };
@@ -225,9 +225,9 @@ fn a_backup_ends_where_a_lost_record_may_have_replaced_entries() {
             length: PLACE.bytes,
             first_run: 0,
         };
-        merged.entries.store(&later, Between::Damaged);
+        merged.entries.store(&later, GapCondition::Damaged);
         assert_eq!(
-            judge(GroupId::new(1), merged, &[lost]).salvaged_end(),
+            evaluate_group(GroupId::new(1), merged, &[lost]).salvaged_end(),
             Index::new(2)
         );
     }
@@ -235,7 +235,7 @@ fn a_backup_ends_where_a_lost_record_may_have_replaced_entries() {
 
 #[test]
 fn a_backup_finds_the_entries_before_a_gap() {
-    let group = judge(
+    let group = evaluate_group(
         GroupId::new(1),
         with_entries(&[(1, 1, true), (4, 1, true)]),
         &[],

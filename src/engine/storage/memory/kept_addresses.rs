@@ -6,7 +6,7 @@ use margay_types::Index;
 use std::collections::VecDeque;
 
 /// Most places in one page.
-const PAGE_PLACES: usize = 512;
+const PAGE_ADDRESSES_MAX: usize = 512;
 
 /// Names an entry in all histories of its group. Index and term would not, because a recovery uses terms again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +36,7 @@ impl EntryId {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(C, packed(2))]
-pub struct KeptPlace {
+pub struct KeptAddress {
     index_low: u32,
     index_high: u16,
     checksum: u32,
@@ -46,11 +46,11 @@ pub struct KeptPlace {
 const UNIT: u32 = 8;
 const LENGTH_AT: u32 = 28;
 const SEGMENT_AT: u32 = 46;
-const _: () = assert!(size_of::<KeptPlace>() == 18);
+const _: () = assert!(size_of::<KeptAddress>() == 18);
 const _: () = assert!(SEGMENT_BYTES_MAX / UNIT as u64 <= 1 << LENGTH_AT);
 const _: () = assert!(2 * SEGMENTS_MAX < 1 << (64 - SEGMENT_AT));
 
-impl KeptPlace {
+impl KeptAddress {
     pub(crate) fn new(id: EntryId, segment: u32, offset: u32, length: u32) -> Self {
         let (offset, length) = (u64::from(offset / UNIT), u64::from(length / UNIT));
         assert!(
@@ -94,23 +94,23 @@ impl KeptPlace {
 
 /// One place for each id. No page is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeptPlaces {
-    pages: VecDeque<Vec<KeptPlace>>,
+pub struct KeptAddresses {
+    pages: VecDeque<Vec<KeptAddress>>,
     count: usize,
 }
 
-impl KeptPlaces {
+impl KeptAddresses {
     pub(crate) fn len(&self) -> usize {
         self.count
     }
 
-    pub(crate) fn last(&self) -> Option<KeptPlace> {
+    pub(crate) fn last(&self) -> Option<KeptAddress> {
         self.pages.back()?.last().copied()
     }
 
     /// The page and the position in it of the first place that is not below `id`.
     fn seek(&self, id: EntryId) -> (usize, usize) {
-        let is_below = |place: &KeptPlace| place.id() < id;
+        let is_below = |address: &KeptAddress| address.id() < id;
         let pages = &self.pages;
         let page = pages.partition_point(|page| page.last().is_some_and(is_below));
         let at = pages.get(page).map(|page| page.partition_point(is_below));
@@ -118,36 +118,40 @@ impl KeptPlaces {
     }
 
     /// The places from `first` on, in order.
-    pub(crate) fn from(&self, first: EntryId) -> impl Iterator<Item = KeptPlace> {
+    pub(crate) fn from(&self, first: EntryId) -> impl Iterator<Item = KeptAddress> {
         let (page, at) = self.seek(first);
         let mut pages = self.pages.range(page..);
         let head = pages.next().map_or(&[][..], |page| &page[at..]);
         head.iter().chain(pages.flatten()).copied()
     }
 
-    pub fn get(&self, id: EntryId) -> Option<KeptPlace> {
-        self.from(id).next().filter(|place| place.id() == id)
+    pub fn get(&self, id: EntryId) -> Option<KeptAddress> {
+        self.from(id).next().filter(|address| address.id() == id)
     }
 
     /// Sets the place of an entry, and returns the one before.
-    pub(crate) fn put(&mut self, place: KeptPlace) -> Option<KeptPlace> {
-        if self.last().is_none_or(|last| last.id() < place.id()) {
-            match self.pages.back_mut().filter(|it| it.len() < PAGE_PLACES) {
-                Some(page) => page.push(place),
-                None => self.pages.push_back(vec![place]),
+    pub(crate) fn put(&mut self, address: KeptAddress) -> Option<KeptAddress> {
+        if self.last().is_none_or(|last| last.id() < address.id()) {
+            match self
+                .pages
+                .back_mut()
+                .filter(|it| it.len() < PAGE_ADDRESSES_MAX)
+            {
+                Some(page) => page.push(address),
+                None => self.pages.push_back(vec![address]),
             }
             self.count += 1;
             return None;
         }
-        let (number, at) = self.seek(place.id());
+        let (number, at) = self.seek(address.id());
         let page = &mut self.pages[number];
-        if page[at].id() == place.id() {
-            return Some(std::mem::replace(&mut page[at], place));
+        if page[at].id() == address.id() {
+            return Some(std::mem::replace(&mut page[at], address));
         }
-        page.insert(at, place);
+        page.insert(at, address);
         self.count += 1;
-        if page.len() > PAGE_PLACES {
-            let behind = page.split_off(PAGE_PLACES / 2);
+        if page.len() > PAGE_ADDRESSES_MAX {
+            let behind = page.split_off(PAGE_ADDRESSES_MAX / 2);
             page.shrink_to_fit();
             self.pages.insert(number + 1, behind);
         }
@@ -159,19 +163,19 @@ impl KeptPlaces {
     pub(crate) fn sweep_page(
         &mut self,
         first: EntryId,
-        mut stays: impl FnMut(KeptPlace) -> bool,
+        mut stays: impl FnMut(KeptAddress) -> bool,
     ) -> Option<EntryId> {
         let (number, _) = self.seek(first);
         let next = self.pages.get(number + 1).map(|page| page[0].id());
         let page = self.pages.get_mut(number)?;
         let before = page.len();
-        page.retain(|place| place.id() < first || stays(*place));
+        page.retain(|address| address.id() < first || stays(*address));
         let left = page.len();
         self.count -= before - left;
         if left < before {
             page.shrink_to_fit();
         }
-        let joins = |earlier: &usize| self.pages[*earlier].len() + left <= PAGE_PLACES;
+        let joins = |earlier: &usize| self.pages[*earlier].len() + left <= PAGE_ADDRESSES_MAX;
         let earlier = number.checked_sub(1).filter(joins);
         if earlier.is_some() || left == 0 {
             let page = self.pages.remove(number).unwrap_or_default();
@@ -193,26 +197,30 @@ mod tests {
     #[test]
     fn it_does_what_a_plain_map_does() {
         let mut random = Random::new(1);
-        let (mut places, mut model) = (KeptPlaces::default(), BTreeMap::new());
+        let (mut addresses, mut model) = (KeptAddresses::default(), BTreeMap::new());
         for round in 1..12_u32 {
             for _ in 0..1_500 {
                 let index = Index::new(random.below(400 * u64::from(round)));
                 let checksum = u32::from(random.chance(1, 9));
                 let id = EntryId { index, checksum };
-                let place = KeptPlace::new(id, round, (1 << 31) - 8, (1 << 20) + 32);
-                assert_eq!(places.put(place), model.insert(id, place));
-                assert_eq!(places.get(id).map(KeptPlace::segment), Some(round));
+                let address = KeptAddress::new(id, round, (1 << 31) - 8, (1 << 20) + 32);
+                assert_eq!(addresses.put(address), model.insert(id, address));
+                assert_eq!(addresses.get(id).map(KeptAddress::segment), Some(round));
             }
             let stays = |id: EntryId| id.index.number() % u64::from(round) < 2;
             let mut next = Some(EntryId::default());
             while let Some(first) = next {
-                next = places.sweep_page(first, |place| stays(place.id()));
+                next = addresses.sweep_page(first, |address| stays(address.id()));
             }
             model.retain(|id, _| stays(*id));
-            assert!(places.from(EntryId::default()).eq(model.values().copied()));
-            assert_eq!(places.len(), model.len());
+            assert!(
+                addresses
+                    .from(EntryId::default())
+                    .eq(model.values().copied())
+            );
+            assert_eq!(addresses.len(), model.len());
         }
-        let last = places.last().unwrap();
+        let last = addresses.last().unwrap();
         assert_eq!(
             (last.offset(), last.length()),
             ((1 << 31) - 8, (1 << 20) + 32)

@@ -32,7 +32,7 @@ const FREE_SPARES_MIN: usize = 3;
 
 /// How much room the log has; see the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Room {
+pub enum SpaceLevel {
     /// Everything is accepted.
     Free,
     /// Leaders refuse ordinary commands.
@@ -46,13 +46,13 @@ pub enum Room {
 /// What room is requested for. While another segment can be made, nothing may use the reserve except heads: a segment
 /// that is still being filled is not room yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Need {
+enum SpacePurpose {
     /// Records that can wait. They may not use the reserve.
     Ordinary,
     /// Records that free space, such as checkpoints. On a full disk they may use the whole reserve, except for the end
     /// of the last segment, which is kept for hard states. A checkpoint may be larger than the reserve, and must not
     /// stop the node.
-    Upkeep,
+    Reclamation,
     /// Head records. They are small, and no segment can be freed without them.
     Heads,
 }
@@ -60,31 +60,35 @@ enum Need {
 impl<D: Disk> Log<D> {
     /// The mark that the log has reached.
     #[must_use]
-    pub fn room(&self) -> Room {
-        self.room_on_disk().max(self.room_in_index())
+    pub fn space_level(&self) -> SpaceLevel {
+        self.disk_space_level().max(self.index_space_level())
     }
 
-    fn room_in_index(&self) -> Room {
+    fn index_space_level(&self) -> SpaceLevel {
         let most = self.index_items_max;
         match self.index_items {
-            few if few < most - most / limits::INDEX_SOFT_SHARE => Room::Free,
-            many if many < most => Room::Soft,
-            _ => Room::Hard,
+            few if few < most - most / limits::INDEX_SOFT_SHARE => SpaceLevel::Free,
+            many if many < most => SpaceLevel::Soft,
+            _ => SpaceLevel::Hard,
         }
     }
 
-    fn room_on_disk(&self) -> Room {
+    fn disk_space_level(&self) -> SpaceLevel {
         let spares = self.spares.state().borrow();
         if spares.can_make() {
             // A log that outruns the filling would find the disk full only when it has used all of it.
             let is_short = spares.obtainable_count() < FREE_SPARES_MIN + self.added_reserve;
-            return if is_short { Room::Soft } else { Room::Free };
+            return if is_short {
+                SpaceLevel::Soft
+            } else {
+                SpaceLevel::Free
+            };
         }
         match spares.ready_count() {
-            0 => Room::Reserve,
-            1 => Room::Hard,
-            ready if ready < FREE_SPARES_MIN + self.added_reserve => Room::Soft,
-            _ => Room::Free,
+            0 => SpaceLevel::Reserve,
+            1 => SpaceLevel::Hard,
+            ready if ready < FREE_SPARES_MIN + self.added_reserve => SpaceLevel::Soft,
+            _ => SpaceLevel::Free,
         }
     }
 
@@ -92,30 +96,30 @@ impl<D: Disk> Log<D> {
     /// Leaves enough memory and the reserve for hard states. Called before appending anything that can wait: a
     /// proposal, a received append, a checkpoint.
     #[must_use]
-    pub fn make_room(&mut self, bytes: usize) -> bool {
+    pub fn make_space(&mut self, bytes: usize) -> bool {
         self.index_items < self.index_items_max
-            && self.has_segments(bytes, Need::Ordinary)
-            && self.make_memory(bytes)
+            && self.has_segment_space(bytes, SpacePurpose::Ordinary)
+            && self.make_memory_space(bytes)
     }
 
-    /// The same as [`Self::make_room`], but may use the reserve. Called before writing a checkpoint or marks, which
+    /// The same as [`Self::make_space`], but may use the reserve. Called before writing a checkpoint or marks, which
     /// will free segments.
     #[must_use]
-    pub fn make_room_for_upkeep(&mut self, bytes: usize) -> bool {
-        self.has_segments(bytes, Need::Upkeep) && self.make_memory(bytes)
+    pub fn make_space_using_reserve(&mut self, bytes: usize) -> bool {
+        self.has_segment_space(bytes, SpacePurpose::Reclamation) && self.make_memory_space(bytes)
     }
 
     /// The same for entries that mend a replica. A damaged replica keeps segments from being freed, so they may use
     /// half of the reserve. If that is not enough, its replacement needs the rest.
     #[must_use]
-    pub fn make_room_for_mending(&mut self, bytes: usize) -> bool {
-        let leaves_half = self.upkeep_bytes_left() >= bytes as u64 + self.segment_bytes / 2;
-        self.make_room(bytes) || (leaves_half && self.make_room_for_upkeep(bytes))
+    pub fn make_space_for_repair(&mut self, bytes: usize) -> bool {
+        let leaves_half = self.bytes_left_with_reserve() >= bytes as u64 + self.segment_bytes / 2;
+        self.make_space(bytes) || (leaves_half && self.make_space_using_reserve(bytes))
     }
 
     /// How many bytes of checkpoints still fit, including the reserve, if nothing else is written.
     #[must_use]
-    pub fn upkeep_bytes_left(&self) -> u64 {
+    pub fn bytes_left_with_reserve(&self) -> u64 {
         let spares = self.spares.state().borrow();
         if spares.can_make() {
             return u64::MAX;
@@ -141,7 +145,7 @@ impl<D: Disk> Log<D> {
     /// The log can grow by this many bytes, as [`Self::free_bytes`] has just found. `u64::MAX` if nobody asks any more.
     pub fn on_free_bytes(&mut self, bytes: u64) {
         let segments = usize::try_from(bytes / self.segment_bytes).unwrap_or(usize::MAX);
-        self.spares.state().borrow_mut().on_room_for(segments);
+        self.spares.state().borrow_mut().on_space_for(segments);
     }
 
     /// The size of those spares.
@@ -159,7 +163,7 @@ impl<D: Disk> Log<D> {
     /// How many bytes fit before the soft mark: into the segments that the log has, and into those that it can make.
     pub fn bytes_before_soft_mark(&self) -> impl Future<Output = (u64, u64)> + use<D> {
         let (free, segment_bytes) = (self.free_bytes(), self.segment_bytes);
-        let is_free = self.room() == Room::Free;
+        let is_free = self.space_level() == SpaceLevel::Free;
         let ready = self.spares.state().borrow().ready_count();
         let needed = FREE_SPARES_MIN + self.added_reserve;
         let tail = segment_bytes.saturating_sub(self.tail_offset);
@@ -176,14 +180,14 @@ impl<D: Disk> Log<D> {
 
     /// Makes room for head records or a witness. They may be all that is still missing before the oldest segment can be
     /// freed.
-    pub(super) fn make_room_for_heads(&mut self) -> bool {
+    pub(super) fn make_space_for_heads(&mut self) -> bool {
         let bytes = record::record_bytes(payload::HEAD_BYTES);
-        self.has_segments(bytes, Need::Heads) && self.make_memory(bytes)
+        self.has_segment_space(bytes, SpacePurpose::Heads) && self.make_memory_space(bytes)
     }
 
-    /// Do records of `bytes` bytes fit into the part of this segment and of the spares that `need` may use?
+    /// Do records of `bytes` bytes fit into the part of this segment and of the spares that `purpose` may use?
     #[inline(always)]
-    fn has_segments(&self, bytes: usize, need: Need) -> bool {
+    fn has_segment_space(&self, bytes: usize, purpose: SpacePurpose) -> bool {
         let fits =
             |kept| self.tail_offset + self.most_bytes_with(bytes) + kept <= self.segment_bytes;
         let spares = self.spares.state().borrow();
@@ -193,13 +197,15 @@ impl<D: Disk> Log<D> {
             limits::RESERVE_SEGMENTS => fits(0),
             _ => true,
         };
-        let has_room = match (need, spares.can_make()) {
-            (Need::Ordinary, _) | (Need::Upkeep, true) => has_beyond_reserve,
-            (Need::Upkeep, false) => ready > 0 || fits(self.segment_bytes / limits::UNASKED_SHARE),
-            (Need::Heads, true) => ready > 0 || fits(self.unasked_bytes),
-            (Need::Heads, false) => ready > 0 || fits(0),
+        let has_space = match (purpose, spares.can_make()) {
+            (SpacePurpose::Ordinary, _) | (SpacePurpose::Reclamation, true) => has_beyond_reserve,
+            (SpacePurpose::Reclamation, false) => {
+                ready > 0 || fits(self.segment_bytes / limits::UNASKED_SHARE)
+            }
+            (SpacePurpose::Heads, true) => ready > 0 || fits(self.reserved_tail_bytes),
+            (SpacePurpose::Heads, false) => ready > 0 || fits(0),
         };
-        has_room && self.failure().is_none()
+        has_space && self.failure().is_none()
     }
 
     /// Must the open batch wait for the spare that is being made? After the batch, the segment must keep room for all
@@ -208,7 +214,7 @@ impl<D: Disk> Log<D> {
     pub(super) fn waits_for_spare(&self) -> bool {
         let Some(open) = &self.open else { return false };
         let end = self.tail_offset + open.batch.closed_bytes() as u64;
-        let is_near_end = end + self.unasked_bytes > self.segment_bytes;
+        let is_near_end = end + self.reserved_tail_bytes > self.segment_bytes;
         let spares = self.spares.state().borrow();
         is_near_end && spares.ready_count() == 0 && spares.can_make()
     }
@@ -217,7 +223,7 @@ impl<D: Disk> Log<D> {
     fn most_bytes_with(&self, bytes: usize) -> u64 {
         let batches = bytes / self.options.batch_bytes_max + 1;
         let directory = directory_bytes(self.options.runs_max());
-        let frame = OpenBatch::least_bytes(directory, self.options.witness_bytes_max());
+        let frame = OpenBatch::bytes_min(directory, self.options.witness_bytes_max());
         let open = self
             .open
             .as_ref()
@@ -226,19 +232,19 @@ impl<D: Disk> Log<D> {
     }
 
     /// Drops old batches until there is memory for records of `bytes` bytes. Returns whether there is.
-    fn make_memory(&mut self, bytes: usize) -> bool {
+    fn make_memory_space(&mut self, bytes: usize) -> bool {
         let fits = self
             .open
             .as_ref()
-            .is_some_and(|open| open.batch.has_room(bytes));
-        let needed = self.blocks_kept_back
+            .is_some_and(|open| open.batch.has_space(bytes));
+        let needed = self.reserved_blocks
             + if fits {
                 0
             } else {
                 1 + bytes / self.options.batch_bytes_max
             };
         while self.pool.available() < needed {
-            if !self.memory.forget_oldest(self.commit.durable()) {
+            if !self.memory.evict_oldest(self.commit.durable()) {
                 return false;
             }
         }
@@ -248,18 +254,18 @@ impl<D: Disk> Log<D> {
     /// Called when the number of groups changes. Reserves memory, and the end of the last segment, for records that are
     /// written without asking. When a node fails, every group may write a few small records at once, and full
     /// directories close their batches early. The reservation is at most a quarter of the pool and half of a segment.
-    pub(super) fn note_group_count(&mut self) {
+    pub(super) fn update_reservations(&mut self) {
         let records = self.groups.len() * limits::UNASKED_RECORDS_PER_GROUP;
         let runs = self.options.runs_max();
         let blocks = records / (runs * BATCHES_PER_BLOCK);
         let most = self.options.pool_bytes / self.options.block_bytes() / 4;
-        self.blocks_kept_back = 1 + blocks.min(most);
+        self.reserved_blocks = 1 + blocks.min(most);
         let small = records.min(runs) * record::record_bytes(payload::HEAD_BYTES);
-        let batch = OpenBatch::least_bytes(
+        let batch = OpenBatch::bytes_min(
             small + directory_bytes(runs),
             self.options.witness_bytes_max(),
         );
-        let unasked = (1 + records / runs) * batch.min(self.options.batch_bytes_max);
-        self.unasked_bytes = (unasked as u64).min(self.segment_bytes / 2);
+        let reserved = (1 + records / runs) * batch.min(self.options.batch_bytes_max);
+        self.reserved_tail_bytes = (reserved as u64).min(self.segment_bytes / 2);
     }
 }

@@ -8,17 +8,17 @@ use crate::storage::format::names::SegmentName;
 use crate::storage::format::payload;
 use crate::storage::format::record::{RecordKind, RecordView};
 use crate::storage::log::Log;
-use crate::storage::log::append::OwnRecord;
+use crate::storage::log::append::MetaRecord;
 use crate::storage::options::Waiter;
 use margay_raft::{EntryKind, HardState};
 use margay_types::{GroupId, Index, Term};
 
 /// Where an entry was written again.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::storage) struct Again {
+pub(in crate::storage) struct RewrittenEntry {
     pub(in crate::storage) segment: SegmentName,
     /// Offset of the batch in the segment.
-    pub(in crate::storage) batch: u32,
+    pub(in crate::storage) batch_offset: u32,
     /// Offset of the record in the batch.
     pub(in crate::storage) offset: u32,
     pub(in crate::storage) sequence: u64,
@@ -29,43 +29,43 @@ impl<D: Disk> Log<D> {
     ///
     /// # Errors
     /// As for [`Self::append_entry`].
-    pub(in crate::storage) fn append_again(
+    pub(in crate::storage) fn rewrite_entry(
         &mut self,
         record: &RecordView<'_>,
-    ) -> Result<Again, StorageError> {
-        let placed = self.open_for(record.bytes().len())?.append_framed(record);
+    ) -> Result<RewrittenEntry, StorageError> {
+        let appended = self.open_for(record.bytes().len())?.append_encoded(record);
         let open = self.open.as_ref().expect("a record was just placed in it");
-        let again = Again {
+        let rewritten = RewrittenEntry {
             segment: open.segment,
-            batch: open.offset,
-            offset: placed.offset,
+            batch_offset: open.offset,
+            offset: appended.offset,
             sequence: open.batch.sequence(),
         };
         if record.kind() == RecordKind::Entry(EntryKind::Configuration) {
-            self.keep_dead();
+            self.note_cancellation();
         }
-        self.hold();
-        Ok(again)
+        self.hold_last_segment();
+        Ok(rewritten)
     }
 
     /// Appends the term and the standing of a group that this log may not know.
     ///
     /// # Errors
     /// As for [`Self::append_entry`].
-    pub(in crate::storage) fn promise_again(
+    pub(in crate::storage) fn rewrite_hard_state(
         &mut self,
         group: GroupId,
         hard_state: HardState,
     ) -> Result<(), StorageError> {
-        let own = OwnRecord::new(RecordKind::HardState, group).at(hard_state.term, Index::ZERO);
+        let meta = MetaRecord::new(RecordKind::HardState, group).at(hard_state.term, Index::ZERO);
         let payload = payload::encode_hard_state(&hard_state);
-        self.append_own(own, &[&payload], Waiter::Nobody)?;
-        self.hold();
+        self.append_meta(meta, &[&payload], Waiter::Nobody)?;
+        self.hold_last_segment();
         Ok(())
     }
 
     /// A damaged group needs what was just written, and the ledger does not know it.
-    fn hold(&mut self) {
+    fn hold_last_segment(&mut self) {
         let segment = self.segments.back_mut().expect("a log writes to a segment");
         segment.live.is_held = true;
     }
@@ -74,15 +74,15 @@ impl<D: Disk> Log<D> {
     ///
     /// # Errors
     /// As for [`Self::append_entry`].
-    pub(in crate::storage) fn accept(
+    pub(in crate::storage) fn accept_losses(
         &mut self,
         group: GroupId,
         from: Index,
     ) -> Result<(), StorageError> {
         for kind in [RecordKind::Truncation, RecordKind::Accepted] {
-            let own = OwnRecord::new(kind, group).at(Term::ZERO, from);
-            self.append_own(own, &[], Waiter::Nobody)?;
-            self.keep_dead();
+            let meta = MetaRecord::new(kind, group).at(Term::ZERO, from);
+            self.append_meta(meta, &[], Waiter::Nobody)?;
+            self.note_cancellation();
         }
         Ok(())
     }
@@ -91,11 +91,11 @@ impl<D: Disk> Log<D> {
     ///
     /// # Panics
     /// If the log already has its group.
-    pub(in crate::storage) fn take_up(&mut self, contents: GroupContents) {
+    pub(in crate::storage) fn adopt_group(&mut self, contents: GroupContents) {
         let id = contents.group;
         self.add_group(contents);
-        self.groups.expect_mut(id).found_up_to = self.commit.durable();
-        self.note_group_count();
+        self.groups.expect_mut(id).disk_only_up_to = self.commit.durable();
+        self.update_reservations();
         // No segment has a head record of it yet, and its term and vote may be in the oldest one.
         for segment in &mut self.segments {
             segment.heads_complete = None;

@@ -8,67 +8,67 @@ use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::record::RecordView;
 use crate::storage::log::Log;
-use crate::storage::log::load::Loaded;
+use crate::storage::log::load::LoadedEntries;
 use crate::storage::options::Sequence;
-use crate::storage::recovery::judging::verdict::{GroupStatus, RecoveredGroup, judge};
-use crate::storage::recovery::judging::wound::{Hole, Wound};
-use crate::storage::recovery::reading::fact::{Origin, Place};
+use crate::storage::recovery::analysis::log_damage::{Hole, LogDamage};
+use crate::storage::recovery::analysis::verdict::{GroupStatus, RecoveredGroup, evaluate_group};
+use crate::storage::recovery::reading::fact::{FoundAddress, Origin};
 use crate::storage::recovery::reading::runs::FoundRecord;
 use crate::storage::recovery::restarting::group::contents_of;
 use margay_raft::Standing;
 use margay_types::Index;
 
-impl Wound {
+impl LogDamage {
     /// Writes a missing entry again. It counts once the returned batch is durable.
     ///
     /// # Errors
     /// If the log has failed, or there is no room. Call [`Log::make_room`] first.
-    pub fn store<D: Disk>(
+    pub fn store_entry<D: Disk>(
         &mut self,
         log: &mut Log<D>,
         record: &RecordView<'_>,
     ) -> Result<Sequence, StorageError> {
-        let again = log.append_again(record)?;
-        let Some(found) = FoundRecord::of(record, again.offset) else {
+        let rewritten = log.rewrite_entry(record)?;
+        let Some(found) = FoundRecord::of(record, rewritten.offset) else {
             // An entry of a later version. It fills no hole, so the replica stays as it is.
-            return Ok(Sequence(again.sequence));
+            return Ok(Sequence(rewritten.sequence));
         };
         let origin = Origin {
-            sequence: again.sequence,
-            offset: again.offset,
+            sequence: rewritten.sequence,
+            offset: rewritten.offset,
         };
-        let place = Place {
-            segment: again.segment,
-            offset: again.batch + again.offset,
+        let address = FoundAddress {
+            segment: rewritten.segment,
+            offset: rewritten.batch_offset + rewritten.offset,
             bytes: found.bytes,
-            sequence: again.sequence,
+            sequence: rewritten.sequence,
         };
-        self.fill(origin, found, place);
-        Ok(Sequence(again.sequence))
+        self.fill(origin, found, address);
+        Ok(Sequence(rewritten.sequence))
     }
 
     /// Reads entries that this replica has and another one lacks: from `first` on, up to `last` or to the next hole
     /// here. `None` if its log is not known to be the same up to there.
     ///
     /// The future returns the same errors as [`Log::load`].
-    pub fn lend<D: Disk>(
+    pub fn load_for_peer<D: Disk>(
         &self,
         log: &Log<D>,
         hole: Hole,
         bytes_max: usize,
-    ) -> Option<impl Future<Output = Result<Loaded, StorageError>> + use<D>> {
+    ) -> Option<impl Future<Output = Result<LoadedEntries, StorageError>> + use<D>> {
         let wanted: (_, Index, Index) = (self.group, hole.first, hole.last.index);
-        let mut items = self.from(hole.first);
+        let mut items = self.items_from(hole.first);
         self.knows(hole.last)
             .then(|| log.load_items(wanted, &mut items, bytes_max))
     }
 
     /// Judges the replica again, as the next start would. If it is whole, the log takes it up. Everything that was
     /// stored must be durable.
-    pub fn heal<D: Disk>(self, log: &mut Log<D>) -> RecoveredGroup {
-        let mut group = judge(self.group, self.merged, &self.unnamed);
+    pub fn finish_repair<D: Disk>(self, log: &mut Log<D>) -> RecoveredGroup {
+        let mut group = evaluate_group(self.group, self.merged, &self.unidentified);
         if let Some(contents) = contents_of(&mut group) {
-            log.take_up(contents);
+            log.adopt_group(contents);
         }
         group
     }
@@ -77,14 +77,17 @@ impl Wound {
     /// ends before the first missing entry. The log takes it up, unless its state or its identity is lost.
     ///
     /// # Errors
-    /// As for [`Self::store`].
-    pub fn keep<D: Disk>(mut self, log: &mut Log<D>) -> Result<RecoveredGroup, StorageError> {
+    /// As for [`Self::store_entry`].
+    pub fn accept_losses<D: Disk>(
+        mut self,
+        log: &mut Log<D>,
+    ) -> Result<RecoveredGroup, StorageError> {
         self.forget_losses();
-        let (end, hard_state) = (self.end().index, self.merged.hard_state);
-        let group = self.heal(log);
+        let (end, hard_state) = (self.intact_end().index, self.merged.hard_state);
+        let group = self.finish_repair(log);
         if group.status == GroupStatus::Serves {
-            log.promise_again(group.group, hard_state)?;
-            log.accept(group.group, end.next())?;
+            log.rewrite_hard_state(group.group, hard_state)?;
+            log.accept_losses(group.group, end.next())?;
         }
         Ok(group)
     }
@@ -92,9 +95,9 @@ impl Wound {
     /// The replica must not vote again, whoever repairs it: an operator lets its group continue without it.
     ///
     /// # Errors
-    /// As for [`Self::store`].
-    pub fn stand_aside<D: Disk>(&mut self, log: &mut Log<D>) -> Result<(), StorageError> {
+    /// As for [`Self::store_entry`].
+    pub fn give_up_vote<D: Disk>(&mut self, log: &mut Log<D>) -> Result<(), StorageError> {
         self.merged.hard_state.standing = Standing::Split;
-        log.promise_again(self.group, self.merged.hard_state)
+        log.rewrite_hard_state(self.group, self.merged.hard_state)
     }
 }

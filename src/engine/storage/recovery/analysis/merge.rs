@@ -19,13 +19,13 @@
 //! Damaged records take part. A bad entry keeps its index as *faulty*, until a later truncation or entry replaces it.
 //! If a loss cannot be identified, every group may be affected, until a later head record shows that it lost nothing.
 
-use crate::storage::contents::{RecordPlace, ReplicaIdentity};
+use crate::storage::contents::{RecordAddress, ReplicaIdentity};
 use crate::storage::format::directory::RunClass;
-use crate::storage::format::payload::{CheckpointPointer, Created, Head, Tail};
+use crate::storage::format::payload::{CheckpointPointer, CreatedRecord, HeadRecord, TailAction};
 use crate::storage::memory::index::IndexItem;
-use crate::storage::memory::kept_places::{EntryId, KeptPlace, KeptPlaces};
-use crate::storage::recovery::judging::held::{Faulty, Held};
-use crate::storage::recovery::reading::fact::{Between, EntryRun, Fact, Origin, Place};
+use crate::storage::memory::kept_addresses::{EntryId, KeptAddress, KeptAddresses};
+use crate::storage::recovery::analysis::found_entries::{FaultyEntry, FoundEntries};
+use crate::storage::recovery::reading::fact::{EntryRun, Fact, FoundAddress, GapCondition, Origin};
 use crate::storage::recovery::reading::runs::{BadRecords, Content, FoundRecord};
 use margay_raft::{HardState, Position};
 use margay_types::{GroupId, Index, Term};
@@ -37,16 +37,16 @@ pub struct FoundCheckpoint {
     /// Content of the pointer.
     pub pointer: CheckpointPointer,
     /// Place of the pointer.
-    pub place: Place,
+    pub address: FoundAddress,
     /// Places of the chunks, by number. A missing one is damaged.
-    pub chunks: BTreeMap<u32, Place>,
+    pub chunks: BTreeMap<u32, FoundAddress>,
 }
 
 impl FoundCheckpoint {
     /// Place of the chunk with this number.
     #[must_use]
-    pub fn chunk(&self, number: u32) -> Option<RecordPlace> {
-        self.chunks.get(&number).map(Place::of_record)
+    pub fn chunk(&self, number: u32) -> Option<RecordAddress> {
+        self.chunks.get(&number).map(FoundAddress::record_address)
     }
 }
 
@@ -66,18 +66,18 @@ pub(crate) enum Loss {
     /// A head record names a checkpoint at this index, but it is not there.
     Pointer(Index),
     /// A head record or a pointer names another replica than the `created` record.
-    Birth,
+    Creation,
 }
 
 /// The state of one group while its facts are merged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Merged {
-    pub(crate) created: Option<(Created, Place)>,
-    pub(crate) head: Option<Head>,
+pub(crate) struct MergedGroup {
+    pub(crate) created: Option<(CreatedRecord, FoundAddress)>,
+    pub(crate) head: Option<HeadRecord>,
     pub(crate) hard_state: HardState,
     pub(crate) recollections: Vec<u8>,
-    pub(crate) entries: Held,
-    pub(crate) kept: KeptPlaces,
+    pub(crate) entries: FoundEntries,
+    pub(crate) kept: KeptAddresses,
     pub(crate) configurations: BTreeMap<Index, Vec<u8>>,
     pub(crate) checkpoint: Option<FoundCheckpoint>,
     pub(crate) losses: Vec<(Origin, Loss)>,
@@ -86,30 +86,30 @@ pub(crate) struct Merged {
     /// Sequence of the last batch with an operator's decision to keep what is left.
     pub(crate) accepted_sequence: u64,
     pub(crate) identity: Option<ReplicaIdentity>,
-    pub(crate) chunks: BTreeMap<(u64, Index, u32), Place>,
+    pub(crate) chunks: BTreeMap<(u64, Index, u32), FoundAddress>,
 }
 
 /// The state of all groups.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Facts {
+pub(crate) struct FactMerger {
     /// Facts that are not merged yet, in any order.
-    told: Vec<(GroupId, Origin, Fact)>,
-    merged: BTreeMap<GroupId, Merged>,
+    pending: Vec<(GroupId, Origin, Fact)>,
+    merged: BTreeMap<GroupId, MergedGroup>,
     latest: Origin,
 }
 
-impl Facts {
+impl FactMerger {
     /// Adds a fact.
-    pub(crate) fn tell(&mut self, group: GroupId, origin: Origin, fact: Fact) {
+    pub(crate) fn add(&mut self, group: GroupId, origin: Origin, fact: Fact) {
         if group != GroupId::LOG {
-            self.told.push((group, origin, fact));
+            self.pending.push((group, origin, fact));
         }
     }
 
     /// Merges the facts added so far. All facts added later must be later in the log.
-    pub(crate) fn settle(&mut self) {
-        self.told.sort_by_key(|(_, origin, _)| *origin);
-        for (group, origin, fact) in self.told.drain(..) {
+    pub(crate) fn merge_pending(&mut self) {
+        self.pending.sort_by_key(|(_, origin, _)| *origin);
+        for (group, origin, fact) in self.pending.drain(..) {
             assert!(
                 self.latest <= origin,
                 "{origin:?} is told after {:?}",
@@ -121,13 +121,13 @@ impl Facts {
     }
 
     /// The state of every group that still exists.
-    pub(crate) fn merge(mut self) -> BTreeMap<GroupId, Merged> {
-        self.settle();
+    pub(crate) fn merge(mut self) -> BTreeMap<GroupId, MergedGroup> {
+        self.merge_pending();
         self.merged
     }
 }
 
-fn merge(groups: &mut BTreeMap<GroupId, Merged>, group: GroupId, origin: Origin, fact: Fact) {
+fn merge(groups: &mut BTreeMap<GroupId, MergedGroup>, group: GroupId, origin: Origin, fact: Fact) {
     if let Fact::Record(record, _) = &fact
         && record.content == Content::Removed
     {
@@ -136,40 +136,42 @@ fn merge(groups: &mut BTreeMap<GroupId, Merged>, group: GroupId, origin: Origin,
     }
     let merged = groups.entry(group).or_default();
     match fact {
-        Fact::Entries(run, place, between) => merged.store(&run, place, between),
-        Fact::Keeping(id, place) => merged.keep(id, place),
-        Fact::Record(record, place) => merged.apply(origin, record, place),
-        Fact::Bad(bad) => merged.lose(origin, &bad),
+        Fact::Entries(run, address, gap) => merged.store(&run, address, gap),
+        Fact::Keeping(id, address) => merged.add_kept(id, address),
+        Fact::Record(record, address) => merged.apply(origin, record, address),
+        Fact::Bad(bad) => merged.apply_bad_records(origin, &bad),
     }
 }
 
-impl Merged {
-    pub(crate) fn apply(&mut self, origin: Origin, record: FoundRecord, place: Place) {
+impl MergedGroup {
+    pub(crate) fn apply(&mut self, origin: Origin, record: FoundRecord, address: FoundAddress) {
         let FoundRecord {
             fields, content, ..
         } = record;
         match content {
-            Content::Entry(_) => self.store(&EntryRun::one(&fields), place, Between::Damaged),
-            Content::Keeping(checksum) => {
-                self.store(&EntryRun::one(&fields), place, Between::Damaged);
-                let index = fields.index;
-                self.keep(EntryId { index, checksum }, place);
+            Content::Entry(_) => {
+                self.store(&EntryRun::one(&fields), address, GapCondition::Damaged)
             }
-            Content::Copies(copies) => {
+            Content::Keeping(checksum) => {
+                self.store(&EntryRun::one(&fields), address, GapCondition::Damaged);
+                let index = fields.index;
+                self.add_kept(EntryId { index, checksum }, address);
+            }
+            Content::Relocated(copies) => {
                 for copy in copies {
-                    let (offset, bytes) = (place.offset + copy.offset, copy.bytes);
-                    self.keep(
+                    let (offset, bytes) = (address.offset + copy.offset, copy.bytes);
+                    self.add_kept(
                         copy.id,
-                        Place {
+                        FoundAddress {
                             offset,
                             bytes,
-                            ..place
+                            ..address
                         },
                     );
                 }
             }
             Content::Configuration(payload) => {
-                self.store(&EntryRun::one(&fields), place, Between::Damaged);
+                self.store(&EntryRun::one(&fields), address, GapCondition::Damaged);
                 self.configurations.insert(fields.index, payload);
             }
             Content::Created(created) => {
@@ -179,37 +181,37 @@ impl Merged {
                         replica: created.replica,
                         recovery_number: created.recovery_number,
                     }),
-                    created: Some((*created, place)),
+                    created: Some((*created, address)),
                     // A loss before the creation of the replica cannot concern it.
                     head_sequence: origin.sequence,
                     ..Self::default()
                 };
             }
-            Content::HardState(hard_state) => self.promise(origin, hard_state),
-            Content::Head(head) => self.look(origin, *head),
+            Content::HardState(hard_state) => self.apply_hard_state(origin, hard_state),
+            Content::Head(head) => self.apply_head(origin, *head),
             Content::Truncation => self.truncate(fields.index),
             Content::Chunk(chunk) => {
                 let key = (chunk.stream_epoch, fields.index, chunk.number);
-                self.chunks.insert(key, place);
+                self.chunks.insert(key, address);
             }
-            Content::Pointer(pointer) => self.point(origin, *pointer, place),
+            Content::Pointer(pointer) => self.apply_pointer(origin, *pointer, address),
             Content::Recollections(recollections) => self.recollections = recollections,
             Content::Accepted => {
                 self.losses.clear();
                 self.head_sequence = origin.sequence;
                 self.accepted_sequence = origin.sequence;
             }
-            Content::Recovered(number) => self.recover(number),
+            Content::Recovered(number) => self.set_recovery_number(number),
             Content::Removed | Content::Other => {}
         }
     }
 
-    fn keep(&mut self, id: EntryId, at: Place) {
+    fn add_kept(&mut self, id: EntryId, at: FoundAddress) {
         self.kept
-            .put(KeptPlace::new(id, at.segment.number, at.offset, at.bytes));
+            .put(KeptAddress::new(id, at.segment.number, at.offset, at.bytes));
     }
 
-    fn recover(&mut self, number: u32) {
+    fn set_recovery_number(&mut self, number: u32) {
         if let Some(identity) = &mut self.identity {
             identity.recovery_number = number;
         }
@@ -218,26 +220,26 @@ impl Merged {
         }
     }
 
-    fn store(&mut self, run: &EntryRun, place: Place, between: Between) {
+    fn store(&mut self, run: &EntryRun, address: FoundAddress, gap: GapCondition) {
         self.forget_configurations(run.first, run.last);
         if !self.losses.is_empty() {
-            self.forgive_found(run);
+            self.clear_losses_rewritten(run);
         }
         let item = IndexItem {
             first: run.first,
             last: run.last,
             term: run.term,
-            sequence: place.sequence,
-            segment: place.segment.number,
-            offset: place.offset,
-            length: place.bytes,
+            sequence: address.sequence,
+            segment: address.segment.number,
+            offset: address.offset,
+            length: address.bytes,
             first_run: 0,
         };
-        self.entries.store(&item, between);
+        self.entries.store(&item, gap);
     }
 
     /// A head record named an entry that was not there. It was written again.
-    fn forgive_found(&mut self, run: &EntryRun) {
+    fn clear_losses_rewritten(&mut self, run: &EntryRun) {
         self.losses.retain(|(_, loss)| match loss {
             Loss::Head(named) => {
                 named.term != run.term || !(run.first..=run.last).contains(&named.index)
@@ -247,7 +249,7 @@ impl Merged {
             | Loss::Truncation(_)
             | Loss::Other(_)
             | Loss::Pointer(_)
-            | Loss::Birth => true,
+            | Loss::Creation => true,
         });
     }
 
@@ -262,22 +264,22 @@ impl Merged {
     fn truncate(&mut self, from: Index) {
         self.entries.truncate(from);
         self.configurations.split_off(&from);
-        self.forgive_losses_from(from);
+        self.clear_losses_from(from);
     }
 
     /// A later truncation excuses losses from index `from` on, because those entries would be gone anyway. If a head
     /// record names an entry beyond `from`, that entry may have been in a segment that was freed. Nothing is missing
     /// then if the log ends directly before `from`.
-    fn forgive_losses_from(&mut self, from: Index) {
-        let is_whole_before = self.last().index == from.previous();
+    fn clear_losses_from(&mut self, from: Index) {
+        let is_complete_before = self.last().index == from.previous();
         self.losses.retain(|(_, loss)| match loss {
             Loss::Truncation(lost) => *lost < from,
-            Loss::Head(named) => named.index < from || !is_whole_before,
+            Loss::Head(named) => named.index < from || !is_complete_before,
             Loss::HardState
             | Loss::TwoVotes(_)
             | Loss::Other(_)
             | Loss::Pointer(_)
-            | Loss::Birth => true,
+            | Loss::Creation => true,
         });
         for (_, loss) in &mut self.losses {
             if let Loss::Head(named) = loss {
@@ -288,7 +290,7 @@ impl Merged {
 
     /// Applies a durable term and vote. They repair an earlier loss, because terms only grow, and these were written
     /// later.
-    fn promise(&mut self, origin: Origin, hard_state: HardState) {
+    fn apply_hard_state(&mut self, origin: Origin, hard_state: HardState) {
         self.losses
             .retain(|(lost, loss)| *loss != Loss::HardState || *lost > origin);
         let HardState {
@@ -311,18 +313,18 @@ impl Merged {
         }
     }
 
-    fn look(&mut self, origin: Origin, head: Head) {
+    fn apply_head(&mut self, origin: Origin, head: HeadRecord) {
         let identity = ReplicaIdentity {
             incarnation: head.incarnation,
             replica: head.replica,
             recovery_number: head.recovery_number,
         };
         // Earlier versions may have freed the segment with the record of a recovery.
-        self.recover(head.recovery_number);
+        self.set_recovery_number(head.recovery_number);
         if *self.identity.get_or_insert(identity) != identity {
-            self.losses.push((origin, Loss::Birth));
+            self.losses.push((origin, Loss::Creation));
         }
-        self.promise(origin, head.hard_state);
+        self.apply_hard_state(origin, head.hard_state);
         self.head_sequence = self.head_sequence.max(origin.sequence);
         self.head = Some(head);
         let last = self.last();
@@ -341,12 +343,12 @@ impl Merged {
         }
     }
 
-    fn point(&mut self, origin: Origin, pointer: CheckpointPointer, at: Place) {
+    fn apply_pointer(&mut self, origin: Origin, pointer: CheckpointPointer, at: FoundAddress) {
         if self
             .identity
             .is_some_and(|own| own.replica != pointer.replica)
         {
-            self.losses.push((origin, Loss::Birth));
+            self.losses.push((origin, Loss::Creation));
         }
         // A group without new entries takes its checkpoint again at the same index, so that the segment of the previous
         // one can be freed. Parts of the previous one may already be missing.
@@ -367,11 +369,11 @@ impl Merged {
             .iter()
             .filter(|((epoch, at, _), _)| (*epoch, *at) == wanted);
         let chunks = chunks
-            .map(|((_, _, number), place)| (*number, *place))
+            .map(|((_, _, number), address)| (*number, *address))
             .collect();
         self.checkpoint = Some(FoundCheckpoint {
             pointer,
-            place: at,
+            address: at,
             chunks,
         });
     }
@@ -381,29 +383,29 @@ impl Merged {
     fn replace_by_stream(&mut self, pointer: &CheckpointPointer) {
         let at = pointer.at.index;
         self.entries
-            .bury(at, |sequence| sequence < pointer.first_origin);
+            .remove_dead(at, |sequence| sequence < pointer.first_origin);
         let entries = &self.entries;
         self.configurations.retain(|index, _| entries.has(*index));
         match pointer.tail {
-            Tail::Keep => {}
-            Tail::Cut => self.truncate(at.next()),
+            TailAction::Keep => {}
+            TailAction::Cut => self.truncate(at.next()),
         }
     }
 
-    fn lose(&mut self, origin: Origin, bad: &BadRecords) {
+    fn apply_bad_records(&mut self, origin: Origin, bad: &BadRecords) {
         match bad.class {
             RunClass::Plain | RunClass::Configuration | RunClass::Keeping => {
-                let faulty = Faulty {
+                let faulty = FaultyEntry {
                     term: bad.term,
                     is_configuration: bad.class == RunClass::Configuration,
                     sequence: origin.sequence,
                 };
                 self.forget_configurations(bad.first, bad.last);
-                self.entries.lose((bad.first, bad.last), faulty);
+                self.entries.mark_faulty((bad.first, bad.last), faulty);
             }
             RunClass::HardState => self.losses.push((origin, Loss::HardState)),
             RunClass::Truncation => self.losses.push((origin, Loss::Truncation(bad.first))),
-            RunClass::Recollections | RunClass::Copies => {}
+            RunClass::Recollections | RunClass::Relocated => {}
             RunClass::Other => self.losses.push((origin, Loss::Other(bad.first))),
         }
     }

@@ -7,25 +7,25 @@ use crate::storage::format::log_manifest::{LogManifest, SegmentEntry};
 use crate::storage::format::names::HeaderHash;
 use crate::storage::format::segment::SegmentHeader;
 use crate::storage::format::witness::WitnessItem;
-use crate::storage::recovery::judging::chain::{Chain, Link, LiveSegment, Look};
-use crate::storage::recovery::judging::merge::Facts;
-use crate::storage::recovery::reading::fact::Place;
+use crate::storage::recovery::analysis::chain::{Chain, Link, ScannedSegment, SegmentCondition};
+use crate::storage::recovery::analysis::merge::FactMerger;
+use crate::storage::recovery::reading::fact::FoundAddress;
 use crate::storage::recovery::reading::read::read_segment;
 use crate::storage::recovery::reading::runs::FoundRecords;
 use crate::storage::recovery::reading::scan::Extent;
 use crate::storage::recovery::reading::scan::{FoundBatch, read_witnessed, scan};
-use crate::storage::recovery::reading::summary::Summary;
-use crate::storage::recovery::reading::window::Window;
+use crate::storage::recovery::reading::summary::BatchSummary;
+use crate::storage::recovery::reading::window::ReadWindow;
 use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The content of a log's live segments.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Gathered {
+pub(crate) struct ScannedLog {
     /// All batches with a good header, in any order.
     pub(crate) batches: Vec<FoundBatch>,
     /// The segments, in the order of the manifest.
-    pub(crate) live: Vec<LiveSegment>,
+    pub(crate) live: Vec<ScannedSegment>,
 }
 
 /// How much of each batch is kept in memory.
@@ -42,13 +42,13 @@ pub(crate) enum Detail {
 /// # Errors
 /// If a segment has a newer format, or may not be opened. Unreadable data is not an error here. Later steps decide what
 /// its loss means.
-pub(crate) async fn gather<D: Disk>(
+pub(crate) async fn scan_segments<D: Disk>(
     disk: &D,
     directory: &Path,
     manifest: &LogManifest,
     detail: Detail,
-) -> Result<Gathered, StorageError> {
-    let mut gathered = Gathered::default();
+) -> Result<ScannedLog, StorageError> {
+    let mut scanned = ScannedLog::default();
     for entry in &manifest.segments {
         let number = entry.name.number;
         let segment = read_segment(disk, directory, number, manifest.segment_bytes).await?;
@@ -56,35 +56,37 @@ pub(crate) async fn gather<D: Disk>(
         let found = scan(&segment.bytes, manifest.log_id, entry.name)
             .filter(|(batch, _)| is_of_this_use(batch, header.as_ref()));
         let summary = |records| match detail {
-            Detail::Records => Summary::of(records),
-            Detail::Headers => Summary::default(),
+            Detail::Records => BatchSummary::of(records),
+            Detail::Headers => BatchSummary::default(),
         };
         let found = found.map(|(batch, records)| FoundBatch {
             summary: summary(records),
             ..batch
         });
         let mut batches: Vec<FoundBatch> = found.collect();
-        forget_copies(&mut batches);
+        drop_directory_copies(&mut batches);
         if let Some(first) = batches.first_mut() {
-            judge_first(first, entry, header.as_ref());
+            validate_first_batch(first, entry, header.as_ref());
         }
         let is_written = !batches.is_empty() || header.is_some();
-        let look = match (segment.is_there, segment.is_readable, is_written) {
-            (false, _, _) => Look::Missing,
-            (true, _, true) => Look::Written,
-            (true, false, false) if segment.begins_as_spare(entry.name) => Look::Worn,
-            (true, false, false) => Look::Unreadable,
-            (true, true, false) if segment.reads_as_spare(entry.name) => Look::Spare,
-            (true, true, false) => Look::Torn,
+        let condition = match (segment.exists, segment.is_readable, is_written) {
+            (false, _, _) => SegmentCondition::Missing,
+            (true, _, true) => SegmentCondition::Written,
+            (true, false, false) if segment.begins_as_spare(entry.name) => {
+                SegmentCondition::UnreadableSpare
+            }
+            (true, false, false) => SegmentCondition::Unreadable,
+            (true, true, false) if segment.reads_as_spare(entry.name) => SegmentCondition::Spare,
+            (true, true, false) => SegmentCondition::Torn,
         };
-        gathered.batches.append(&mut batches);
-        gathered.live.push(LiveSegment {
+        scanned.batches.append(&mut batches);
+        scanned.live.push(ScannedSegment {
             entry: *entry,
             header,
-            look,
+            condition,
         });
     }
-    Ok(gathered)
+    Ok(scanned)
 }
 
 /// Is the batch from the present use of its segment? Remains of an earlier use in the same generation may follow. The
@@ -99,7 +101,11 @@ fn is_of_this_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
 /// Marks the first batch of a segment as damaged if the segment's header does not match it. The two are written
 /// together. So either that write was torn, or the header was damaged later. Whether the batch is covered decides
 /// between the two.
-fn judge_first(first: &mut FoundBatch, entry: &SegmentEntry, header: Option<&SegmentHeader>) {
+fn validate_first_batch(
+    first: &mut FoundBatch,
+    entry: &SegmentEntry,
+    header: Option<&SegmentHeader>,
+) {
     let is_first = usize::try_from(first.header.offset) == Ok(SEGMENT_HEADER_BYTES);
     let belongs = header.is_some_and(|header| {
         header.first_sequence == first.header.sequence
@@ -107,17 +113,17 @@ fn judge_first(first: &mut FoundBatch, entry: &SegmentEntry, header: Option<&Seg
             && header.previous == first.header.previous
     });
     if is_first && !belongs && entry.full.is_none() {
-        first.is_whole = false;
+        first.is_intact = false;
     }
 }
 
 /// Drops the copies of directories in witnesses if the described batch was found whole. They are not needed then.
-fn forget_copies(batches: &mut [FoundBatch]) {
-    let whole = batches.iter().filter(|batch| batch.is_whole);
-    let whole: BTreeSet<HeaderHash> = whole.map(|batch| batch.hash).collect();
+fn drop_directory_copies(batches: &mut [FoundBatch]) {
+    let intact = batches.iter().filter(|batch| batch.is_intact);
+    let intact: BTreeSet<HeaderHash> = intact.map(|batch| batch.hash).collect();
     let witnesses = batches.iter_mut().filter_map(|it| it.witness.as_mut());
     for item in witnesses.flat_map(|witness| &mut witness.items) {
-        if whole.contains(&item.hash) {
+        if intact.contains(&item.hash) {
             item.directory = Vec::new();
         }
     }
@@ -125,15 +131,15 @@ fn forget_copies(batches: &mut [FoundBatch]) {
 
 /// What the batches of the log say, and the losses that cannot be identified.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct CollectedFacts {
     /// The facts about all groups.
-    pub(crate) facts: Facts,
+    pub(crate) facts: FactMerger,
     /// Sequences of the batches with losses that cannot be identified.
-    pub(crate) unnamed: Vec<u64>,
+    pub(crate) unidentified: Vec<u64>,
     /// Number of batches that are damaged or lost.
     pub(crate) damaged_count: usize,
     /// Numbers of the segments with records that cancel older records.
-    pub(crate) keepers: BTreeSet<u32>,
+    pub(crate) cancelling_segments: BTreeSet<u32>,
 }
 
 /// Collects the facts from all batches of the log, and removes their records from `chain`. Batches that are known only
@@ -141,64 +147,66 @@ pub(crate) struct Told {
 ///
 /// # Errors
 /// If a segment may not be opened.
-pub(crate) async fn tell<D: Disk>(
-    window: &mut Window<'_, D>,
+pub(crate) async fn collect_facts<D: Disk>(
+    window: &mut ReadWindow<'_, D>,
     chain: &mut Chain,
-) -> Result<Told, StorageError> {
-    let mut told = Told::default();
+) -> Result<CollectedFacts, StorageError> {
+    let mut collected = CollectedFacts::default();
     for link in &mut chain.links {
         match link {
             Link::Kept(batch) => {
                 let is_damaged = !batch.has_directory || !batch.summary.bad.is_empty();
-                told.damaged_count += usize::from(is_damaged);
+                collected.damaged_count += usize::from(is_damaged);
                 if !batch.has_directory {
-                    told.unnamed.push(batch.header.sequence);
+                    collected.unidentified.push(batch.header.sequence);
                 }
-                let place = Place::of_batch(&batch.extent(), batch.header.sequence);
-                told.tell(std::mem::take(&mut batch.summary), place);
+                let address = FoundAddress::of_batch(&batch.extent(), batch.header.sequence);
+                collected.add_batch(std::mem::take(&mut batch.summary), address);
             }
             Link::Lost { sequence, item, .. } => {
-                told.damaged_count += 1;
+                collected.damaged_count += 1;
                 let read = match item {
                     Some(item) => reread(window, item).await,
                     None => None,
                 };
                 match read {
-                    Some((place, records)) => told.tell(Summary::of(records), place),
-                    None => told.unnamed.push(*sequence),
+                    Some((address, records)) => {
+                        collected.add_batch(BatchSummary::of(records), address)
+                    }
+                    None => collected.unidentified.push(*sequence),
                 }
             }
         }
     }
-    window.refusal().map_or(Ok(told), Err)
+    window.open_error().map_or(Ok(collected), Err)
 }
 
 async fn reread<D: Disk>(
-    window: &mut Window<'_, D>,
+    window: &mut ReadWindow<'_, D>,
     item: &WitnessItem,
-) -> Option<(Place, FoundRecords)> {
+) -> Option<(FoundAddress, FoundRecords)> {
     let extent = Extent {
         segment: item.segment,
         offset: item.offset,
         length: item.length,
     };
     let records = read_witnessed(window.bytes(&extent).await, item)?;
-    Some((Place::of_batch(&extent, item.sequence), records))
+    Some((FoundAddress::of_batch(&extent, item.sequence), records))
 }
 
-impl Told {
-    fn tell(&mut self, summary: Summary, batch: Place) {
-        if summary.keeps_dead() {
-            self.keepers.insert(batch.segment.number);
+impl CollectedFacts {
+    fn add_batch(&mut self, summary: BatchSummary, batch: FoundAddress) {
+        if summary.has_cancellations() {
+            self.cancelling_segments.insert(batch.segment.number);
         }
         for (group, origin, fact) in summary.into_facts(batch) {
-            self.facts.tell(group, origin, fact);
+            self.facts.add(group, origin, fact);
         }
-        self.facts.settle();
+        self.facts.merge_pending();
     }
 }
 
-impl Place {
+impl FoundAddress {
     /// The place at which a batch begins.
     fn of_batch(extent: &Extent, sequence: u64) -> Self {
         Self {

@@ -2,16 +2,16 @@
 
 use crate::storage::device::disk::Disk;
 use crate::storage::log::Log;
-use crate::storage::log::PlacedBatch;
-use crate::storage::memory::batch_memory::{Entries, Lender};
+use crate::storage::log::PendingBatch;
+use crate::storage::memory::batch_cache::{BatchLender, CachedEntries};
 use crate::storage::memory::index::IndexItem;
 use margay_types::{GroupId, Index};
 
 /// The result of a request for entries in memory.
 #[derive(Clone, Debug)]
-pub enum Lent {
+pub enum EntryLookup {
     /// The entries from the first on, as many as were requested and fit.
-    Memory(Entries),
+    Memory(CachedEntries),
     /// The first entry is not in memory. Read it with [`Log::load`].
     OnDisk,
     /// The log does not have the first entry: it was released or never appended.
@@ -21,14 +21,20 @@ pub enum Lent {
 impl<D: Disk> Log<D> {
     /// What appending and lending entries of this group read first. For prefetching.
     #[inline]
-    pub(crate) fn memory_of(&self, group: GroupId) -> Option<&impl Sized> {
+    pub(crate) fn prefetch_target(&self, group: GroupId) -> Option<&impl Sized> {
         self.groups.find(group).map(|group| &group.tail)
     }
 
     /// Lends the group's entries from `first` to `last`, at most `bytes_max` bytes but at least one entry. They may not
     /// be durable yet.
     #[must_use]
-    pub fn entries(&self, group: GroupId, first: Index, last: Index, bytes_max: usize) -> Lent {
+    pub fn entries(
+        &self,
+        group: GroupId,
+        first: Index,
+        last: Index,
+        bytes_max: usize,
+    ) -> EntryLookup {
         assert!(
             first <= last,
             "entries from {first} to {last} of group {group}"
@@ -36,11 +42,11 @@ impl<D: Disk> Log<D> {
         let state = self.groups.expect(group);
         let mut next = state.tail.item_of(first);
         if next.is_none() {
-            return Lent::Absent;
+            return EntryLookup::Absent;
         }
-        let mut entries = Entries::new(first.previous(), bytes_max);
+        let mut entries = CachedEntries::new(first.previous(), bytes_max);
         while let Some(item) = next {
-            let is_known = item.sequence > state.found_up_to;
+            let is_known = item.sequence > state.disk_only_up_to;
             let lender = self.lender(&item).filter(|_| is_known);
             if !lender.is_some_and(|it| it.lend(&item, (first, last), &mut entries)) {
                 break;
@@ -48,21 +54,21 @@ impl<D: Disk> Log<D> {
             next = state.tail.item_of(item.last.next());
         }
         if entries.last < first {
-            return Lent::OnDisk;
+            return EntryLookup::OnDisk;
         }
-        Lent::Memory(entries)
+        EntryLookup::Memory(entries)
     }
 
     /// The batch of an item, if it is in memory.
-    fn lender(&self, item: &IndexItem) -> Option<Lender<'_>> {
-        let holds = |placed: &&PlacedBatch| placed.batch.sequence() == item.sequence;
+    fn lender(&self, item: &IndexItem) -> Option<BatchLender<'_>> {
+        let holds = |pending: &&PendingBatch| pending.batch.sequence() == item.sequence;
         if let Some(open) = self.open.as_ref().filter(holds) {
-            return Some(Lender::open(&open.batch));
+            return Some(BatchLender::open(&open.batch));
         }
         let sealed = self.memory.lender(item.sequence);
         sealed.or_else(|| {
             let full = self.full.iter().find(holds)?;
-            Some(Lender::open(&full.batch))
+            Some(BatchLender::open(&full.batch))
         })
     }
 }

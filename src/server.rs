@@ -16,7 +16,7 @@ use crate::service;
 use margay_command::Program;
 use margay_engine::admin::system::System;
 use margay_engine::codes::Exit;
-use margay_engine::shard::trial_of;
+use margay_engine::shard::trial_restore;
 use margay_json::Catalog;
 use margay_machine::{Operations, Registry};
 use margay_node::runtime::host::allocator;
@@ -85,7 +85,7 @@ impl Server {
         let inspected = LazyLock::new(|| machines.clone().inspect());
         let program = Program {
             serve: &|start| service::run(&machines, start),
-            judge: &|group, created, stream| trial_of(&inspected, group, created, stream),
+            judge: &|group, created, stream| trial_restore(&inspected, group, created, stream),
             machines: &machines,
             catalog: &self.catalog,
             version: self.version,

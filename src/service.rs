@@ -12,7 +12,7 @@ use margay_command::{Start, describe_cluster};
 use margay_engine::codes::Code;
 use margay_engine::limits;
 use margay_engine::shard::{
-    BootError, BootPlace, NodeFacts, Process, Shard, boot, prepare, timeout_ticks,
+    BootError, BootTarget, NodeFacts, Process, Shard, boot, prepare, timeout_ticks,
 };
 use margay_engine::storage::manifest::ManifestError;
 use margay_engine::storage::node_manifest::NodeManifest;
@@ -257,7 +257,7 @@ impl Plan {
         let (manifest, files) = match role {
             Role::First(publisher) => {
                 let process = Process {
-                    life: self.facts.life,
+                    boot_id: self.facts.boot_id,
                     shard_count: seams.shard_count,
                     secret: self.secret,
                 };
@@ -277,7 +277,7 @@ impl Plan {
                 });
             }
         };
-        let place = BootPlace {
+        let place = BootTarget {
             data: &self.data,
             shard: seams.shard,
         };
@@ -396,12 +396,12 @@ fn facts(
     incarnation: Incarnation,
     disk: &DiskFacts,
     driver: IoReport,
-    life: ProcessLife,
+    boot_id: ProcessLife,
     seed: u64,
 ) -> NodeFacts {
     NodeFacts {
         incarnation,
-        life,
+        boot_id,
         address: config.listen.to_string(),
         version: margay_node::VERSION.to_owned(),
         durability: match disk.durability {
@@ -436,7 +436,7 @@ fn facts(
         },
         election_timeout_min: timeout_ticks(config.election_timeout_min_ms),
         is_bare_metal: disk_probe::is_bare_metal(),
-        homing_ticks: limits::HOMING_TICKS,
+        rebalance_delay_ticks: limits::REBALANCE_DELAY_TICKS,
         seed,
         shard: ShardId::FIRST,
         shard_count: 1,

@@ -7,8 +7,8 @@
 
 use super::NullDisk;
 use margay_engine::shard::{
-    BootPlace, Clock, ConnectionId, NodeFacts, Outbox, PeerAddress, PeerId, Process, Seams, Shard,
-    SiblingMessage, boot, prepare,
+    BootTarget, Clock, ConnectionId, Environment, NodeFacts, Outbox, PeerAddress, PeerId, Process,
+    Shard, SiblingMessage, boot, prepare,
 };
 use margay_engine::storage::{LogOptions, Slice};
 use margay_machine::{Command as _, CommandHeader, Registry};
@@ -43,7 +43,7 @@ const CONNECTION: ConnectionId = ConnectionId {
 
 struct BenchSeams;
 
-impl Seams for BenchSeams {
+impl Environment for BenchSeams {
     type Disk = NullDisk;
     type Outbox = Wires;
     type Clock = BenchClock;
@@ -328,18 +328,18 @@ impl Node {
         let (disk, data) = (NullDisk::default(), Path::new("data"));
         let (wires, clock) = (Wires::default(), BenchClock::default());
         clock.0.set(TICK_NS);
-        let life = ProcessLife::new(place as u64 + 1);
+        let boot_id = ProcessLife::new(place as u64 + 1);
         let options = LogOptions::default();
         let booted = async {
             let written = write_blank(disk.clone(), incarnation(place)).await;
             written.expect("nothing fails here");
             let process = Process {
-                life,
+                boot_id,
                 shard_count: 1,
                 secret: 1,
             };
             let node = prepare(&disk, data, process, options).await?;
-            let boot_place = BootPlace {
+            let boot_place = BootTarget {
                 data,
                 shard: ShardId::FIRST,
             };
@@ -354,7 +354,7 @@ impl Node {
         let recovered = disk.run(booted).expect("a blank node starts");
         let facts = NodeFacts {
             incarnation: incarnation(place),
-            life,
+            boot_id,
             address: format!("node-{place}:7400"),
             version: "bench".to_owned(),
             durability: Durability::Memory,
@@ -371,7 +371,7 @@ impl Node {
             settings: Vec::new(),
             services: margay_wire::admin::Services::default(),
             is_bare_metal: false,
-            homing_ticks: SETTLED_TICKS / 5,
+            rebalance_delay_ticks: SETTLED_TICKS / 5,
             seed: place as u64 + 1,
             shard: ShardId::FIRST,
             shard_count: 1,

@@ -1,7 +1,7 @@
 //! The engine of Margay: all replicas of one core, and the log that they share.
 //!
-//! Nothing here talks to Linux. A disk, a clock and an outbox come in as [`shard::Seams`]: `margay-node` brings the
-//! real ones, and `margay-simulation` virtual ones.
+//! Nothing here talks to Linux. A disk, a clock and an outbox come in as [`shard::Environment`]: `margay-node` brings
+//! the real ones, and `margay-simulation` virtual ones.
 //!
 //! This crate is a part of the server. Programs use the crate `margay`.
 

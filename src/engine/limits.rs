@@ -93,7 +93,7 @@ const _: () = assert!(
 /// Small records per group for which memory is reserved, because they are written without asking for room. Several
 /// elections in a row write a hard state each, and the last one also a truncation and a no-op.
 /// Test: `memory_for_elections_of_all_groups_is_kept_back`.
-pub const UNASKED_RECORDS_PER_GROUP: usize = 8;
+pub const RESERVED_RECORDS_PER_GROUP: usize = 8;
 
 // Segments: the files of a log.
 
@@ -128,7 +128,7 @@ pub const HEAD_SHARE: u64 = 16;
 /// Checkpoints leave this fraction of the very last segment free: 1 in this many. Hard states and restarts continue
 /// there, while the checkpoint waits for room.
 /// Test: `a_checkpoint_that_is_larger_than_the_reserve_leaves_room_for_promises`.
-pub const UNASKED_SHARE: u64 = 8;
+pub const LAST_SEGMENT_RESERVE_SHARE: u64 = 8;
 /// Most items in the index of a log. There is one for each batch and each group with entries in it. An item takes 16
 /// bytes of memory, and as much again during a start: a log at its limit starts with less than 2 GiB. At the limit the
 /// log behaves as on a full disk.
@@ -180,7 +180,7 @@ const _: () = assert!(
 
 /// A state above this share of a segment is read after the start, so that other groups need not wait for it.
 /// Test: `a_small_group_answers_while_the_machine_of_a_large_one_is_built`.
-pub const BUILT_LATER_SHARE: u64 = 32;
+pub const DEFERRED_BUILD_SHARE: u64 = 32;
 /// Size of one chunk of a checkpoint's stream.
 pub const CHECKPOINT_CHUNK_BYTES: usize = 256 * KIB;
 const _: () = assert!(CHECKPOINT_CHUNK_BYTES + 4 * KIB <= RECORD_BYTES_MAX);
@@ -208,7 +208,7 @@ pub const SEGMENTS_BEFORE_CHECKPOINT: usize = 3;
 pub const SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT: usize = 1;
 
 /// A quiet shard compares its states with its free space this often.
-pub const HEADROOM_LOOK_TICKS: u64 = 100;
+pub const HEADROOM_POLL_TICKS: u64 = 100;
 
 // Groups.
 
@@ -231,13 +231,13 @@ pub const HEARTBEAT_NS: u64 = 6 * TICK_NS;
 /// A lease lasts this share of what followers promise. The rest allows for a leader's clock that is slower than theirs.
 pub const LEASE_PERCENT: u64 = 90;
 /// Ticks between two visits to the groups with regular work, such as reads that wait.
-pub const HOUSE_TICKS: u64 = 10;
+pub const HOUSEKEEPING_TICKS: u64 = 10;
 const _: () = assert!(
-    HOUSE_TICKS * TICK_NS / 1_000_000 < WAITING_READ_MS,
+    HOUSEKEEPING_TICKS * TICK_NS / 1_000_000 < WAITING_READ_MS,
     "a read that waits too long must be found in time"
 );
 /// A group may rest when nothing was appended for this many ticks. Its leader then sends no heartbeats.
-pub const REST_AFTER_TICKS: u64 = 100;
+pub const QUIESCE_AFTER_TICKS: u64 = 100;
 
 // What a leader accepts from clients.
 
@@ -301,14 +301,14 @@ pub const OVERLOADED_RETRY_MS: u32 = 10;
 /// Test: `nobody_is_asked_to_stay_away_longer_than_the_limit`.
 pub const OVERLOADED_RETRY_MS_MAX: u32 = 500;
 /// Accepted and refused commands are counted over periods of at least this length.
-pub const REFUSALS_COUNTED_NS: u64 = 100_000_000;
+pub const REFUSAL_WINDOW_NS: u64 = 100_000_000;
 /// While more than one command is refused for every four accepted, the retry delay keeps growing.
-pub const TAKEN_PER_REFUSAL: u64 = 4;
+pub const ACCEPTED_PER_REFUSAL: u64 = 4;
 /// Retry delay at a leader whose disks are full.
 pub const NO_SPACE_RETRY_MS: u32 = 500;
 /// `node stop-check` does not count on a log for this long after it was full.
 /// Test: `a_log_that_has_room_again_counts_as_full_for_a_while`.
-pub const LATELY_FULL_NS: u64 = 10_000_000_000;
+pub const RECENTLY_FULL_NS: u64 = 10_000_000_000;
 
 // What a shard applies in one turn.
 
@@ -373,47 +373,50 @@ pub const LOAD_GAP_BYTES_MAX: usize = 64 * KIB;
 
 /// Size of one piece that is read from disk for a follower. A larger one would delay the commands of others on its way
 /// from disk to disk.
-pub const FEED_PIECE_BYTES: usize = 64 * KIB;
+pub const CATCH_UP_PIECE_BYTES: usize = 64 * KIB;
 /// Most pieces under way to one follower of one group. Further pieces wait for answers.
 /// Test: `a_catch_up_waits_when_enough_is_under_way`.
-pub const FEED_PIECES_MAX: usize = GROUP_WINDOW_BYTES / FEED_PIECE_BYTES;
-const _: () = assert!(FEED_PIECES_MAX > 1, "one is read while another is stored");
+pub const CATCH_UP_PIECES_MAX: usize = GROUP_WINDOW_BYTES / CATCH_UP_PIECE_BYTES;
+const _: () = assert!(
+    CATCH_UP_PIECES_MAX > 1,
+    "one is read while another is stored"
+);
 /// Lowest common speed of all feeds of a node. No device is noticeably slowed down by it.
 /// Tests: `catch_ups_keep_to_the_pace_however_late_turns_come`, `two_entries_leave_for_each_new_one`.
-pub const FEED_BYTES_PER_SECOND: u64 = 20_000_000;
+pub const CATCH_UP_BYTES_PER_SECOND_MIN: u64 = 20_000_000;
 /// Highest common speed of all feeds of a shard, even if nothing else is slowed down.
-pub const FEED_BYTES_PER_SECOND_MAX: u64 = 1_000_000_000;
+pub const CATCH_UP_BYTES_PER_SECOND_MAX: u64 = 1_000_000_000;
 /// A feed may make up for this much lost time, because pauses end late and turns come late.
-pub const FEED_LATE_NS: u64 = 10_000_000;
+pub const CATCH_UP_BURST_NS: u64 = 10_000_000;
 /// If a group commits nothing for this long, its commits are assumed to wait for the follower. If the log writes
 /// nothing for this long, there is no foreground work to protect. Either way the follower is fed at full speed.
 /// Test: `a_follower_without_which_nothing_is_committed_is_not_kept_waiting`.
-pub const FEED_PATIENCE_NS: u64 = 100_000_000;
+pub const CATCH_UP_IDLE_TIMEOUT_NS: u64 = 100_000_000;
 /// A follower that lacks more committed entries than this is fed, even with entries that are still in memory.
-pub const FEED_ENTRIES_MIN: u64 = 16 * 1024;
+pub const CATCH_UP_START_ENTRIES: u64 = 16 * 1024;
 /// A feed ends when the follower lacks no more than this many entries. It then gets them like all others.
-pub const FEED_ENTRIES_LEFT: u64 = 1024;
+pub const CATCH_UP_END_ENTRIES: u64 = 1024;
 
 /// The pause between two looks for the files of the segments. Test: `a_deleted_segment_is_written_again_from_memory`.
-pub const SEGMENT_FILES_NS: u64 = 1_000_000_000;
+pub const SEGMENT_FILES_POLL_NS: u64 = 1_000_000_000;
 /// Every segment of a log is read again within this time: a week.
-pub const CHECK_PERIOD_NS: u64 = 7 * 24 * 3_600 * 1_000_000_000;
+pub const SCRUB_PERIOD_NS: u64 = 7 * 24 * 3_600 * 1_000_000_000;
 
 /// Most damaged replicas of a shard for which new ones are asked at a time. The others have their turn after these.
-pub const PLEAS_MAX: usize = 256;
+pub const REPLACEMENT_REQUESTS_MAX: usize = 256;
 
 /// Most damaged replicas of a shard for which missing entries are asked at a time. The others have their turn after
 /// these.
-pub const MENDINGS_MAX: usize = 16;
+pub const REPAIRS_MAX: usize = 16;
 /// If nobody has sent missing entries after this many questions, a second apart, a new replica is asked for as well.
 /// Test: `a_replica_whose_entries_nobody_has_is_replaced`.
-pub const MENDING_TRIES: u32 = 2;
+pub const REPAIR_TRIES: u32 = 2;
 /// Bytes of missing entries in one answer, but at least one entry.
 pub const MISSING_BYTES_MAX: usize = 256 << 10;
 /// Most answers that a shard reads at a time. Further questions are not answered. They come again. There is room
 /// for the questions of two members: one that is not answered asks for a new replica.
 /// Test: `many_damaged_replicas_are_repaired_at_once`.
-pub const LENDINGS_MAX: usize = 2 * MENDINGS_MAX;
+pub const REPAIR_READS_MAX: usize = 2 * REPAIRS_MAX;
 
 // Streams: they send the state to a member that needs released entries.
 
@@ -429,7 +432,7 @@ pub const LAG_CHECKPOINT_FACTOR: u64 = 2;
 /// `a_member_that_cannot_keep_up_does_not_fill_the_disks_of_the_others`.
 pub const LAG_STREAMED_FACTOR: usize = 3;
 /// How often is seen whether it comes nearer.
-pub const GROUND_LOOK_NS: u64 = 1_000_000_000;
+pub const LAG_SAMPLE_NS: u64 = 1_000_000_000;
 /// Most chunks of a checkpoint under way to one member.
 /// Test: `a_state_of_many_chunks_arrives_whole`.
 pub const STREAM_CHUNKS_MAX: u32 = 4;
@@ -437,35 +440,35 @@ pub const STREAM_CHUNKS_MAX: u32 = 4;
 pub const STREAM_REPEAT_NS: u64 = 500_000_000;
 /// A stream that finds no room for this long is dropped, and begins again after as long.
 /// Test: `a_full_disk_delays_a_stream_and_keeps_its_reserve`.
-pub const STREAM_WITHOUT_ROOM_NS: u64 = 1_000_000_000;
+pub const STREAM_NO_SPACE_TIMEOUT_NS: u64 = 1_000_000_000;
 /// A state that this binary cannot read is not received again before this time has passed.
-pub const STREAM_USELESS_NS: u64 = 60_000_000_000;
+pub const STREAM_UNREADABLE_RETRY_NS: u64 = 60_000_000_000;
 /// A checkpoint, and the log behind it, are kept for a member that makes no progress for this long.
 /// Test: `nobody_keeps_a_checkpoint_for_a_member_that_is_gone_again`.
-pub const STREAM_PATIENCE_NS: u64 = 10_000_000_000;
+pub const STREAM_TIMEOUT_NS: u64 = 10_000_000_000;
 /// A state is offered when most voters have had the same results. If they do not say so for this long, it is offered
 /// all the same: they may be away. Test: `a_wrong_state_and_its_copy_do_not_outvote_the_replica_that_is_right`.
-pub const VOUCHERS_NS: u64 = 1_000_000_000;
+pub const STATE_CONFIRMATION_TIMEOUT_NS: u64 = 1_000_000_000;
 /// A member that got the state, and then falls so far behind that it needs another one, waits for that: first this
 /// long, and each time twice as long.
 /// Test: `a_member_that_cannot_keep_up_does_not_fill_the_disks_of_the_others`.
-pub const LATECOMER_PAUSE_MIN_NS: u64 = 1_000_000_000;
-/// See [`LATECOMER_PAUSE_MIN_NS`].
-pub const LATECOMER_PAUSE_MAX_NS: u64 = 64_000_000_000;
+pub const STREAM_BACKOFF_NS_MIN: u64 = 1_000_000_000;
+/// See [`STREAM_BACKOFF_NS_MIN`].
+pub const STREAM_BACKOFF_NS_MAX: u64 = 64_000_000_000;
 /// A state up to this size is dropped where it ends. That of a larger one takes a thread.
-pub const DROPPED_AT_ONCE_BYTES_MAX: u64 = 1 << 20;
+pub const INLINE_DROP_BYTES_MAX: u64 = 1 << 20;
 
 // Handing over leadership.
 
 /// Ticks that a leader away from its group's home keeps leading before it hands over: half a minute.
-pub const HOMING_TICKS: u64 = 3_000;
+pub const REBALANCE_DELAY_TICKS: u64 = 3_000;
 /// When leadership returns soon after it was handed over, the wait doubles, but at most this many times: up to a
 /// quarter of an hour.
-pub const HOMING_DOUBLINGS_MAX: u32 = 5;
+pub const REBALANCE_DOUBLINGS_MAX: u32 = 5;
 /// Ticks between two groups that a shard sends home: four per second.
-pub const HOMING_PAUSE_TICKS: u64 = 25;
+pub const REBALANCE_PAUSE_TICKS: u64 = 25;
 /// Most groups that a shard checks each time to find one to send home.
-pub const HOMING_LOOKS: usize = 64;
+pub const REBALANCE_SCAN_GROUPS_MAX: usize = 64;
 /// The pause between two invitations of a new replica that does not answer. Each may be as large as the options of its
 /// machine.
 /// Test: `a_node_that_is_away_is_invited_when_it_is_back`.
@@ -476,22 +479,23 @@ pub const INVITATION_PAUSE_NS: u64 = 1_000_000_000;
 /// Most bytes of frames that hopped to another shard of the node and were not taken there yet. Further requests for
 /// that shard are refused: `Overloaded`.
 /// Test: `what_is_not_taken_leaves_no_room_for_more_to_that_shard`.
-pub const HOP_BYTES_MAX: usize = 8 * MIB;
-const _: () = assert!(FRAME_BYTES_MAX <= HOP_BYTES_MAX, "any frame can hop");
+pub const FORWARDED_BYTES_MAX: usize = 8 * MIB;
+const _: () = assert!(FRAME_BYTES_MAX <= FORWARDED_BYTES_MAX, "any frame can hop");
 /// An answer up to this size is always sent. Answers that a client cannot ask for again are smaller: refusals, new
 /// sessions, and results for operators who change something.
 pub const ANSWER_AT_ONCE_BYTES_MAX: usize = KIB;
 /// Most bytes of answers that wait for clients of another shard of the node and were not taken there yet. At the limit,
 /// a client that should get another answer loses its connection, like a client that does not read.
 /// Test: `a_sibling_that_takes_no_answers_is_given_so_many_and_no_more`.
-pub const HOP_ANSWER_BYTES_MAX: usize = 64 * MIB;
-/// The part of [`HOP_ANSWER_BYTES_MAX`] that is reserved for answers that cannot be postponed. When the rest is used
-/// up, clients must ask again for larger answers.
-pub const HOP_ANSWER_BYTES_RESERVED: usize = 8 * MIB;
+pub const FORWARDED_ANSWER_BYTES_MAX: usize = 64 * MIB;
+/// The part of [`FORWARDED_ANSWER_BYTES_MAX`] that is reserved for answers that cannot be postponed. When the rest is
+/// used up, clients must ask again for larger answers.
+pub const FORWARDED_ANSWER_BYTES_RESERVED: usize = 8 * MIB;
 /// A shard reports the answers that it took when they add up to this size. Each report wakes the other shard.
-pub const HOP_ANSWER_BYTES_TOLD: usize = HOP_ANSWER_BYTES_MAX / 8;
+pub const FORWARDED_ANSWER_ACK_BYTES: usize = FORWARDED_ANSWER_BYTES_MAX / 8;
 const _: () = assert!(
-    HOP_ANSWER_BYTES_TOLD + FRAME_BYTES_MAX + HOP_ANSWER_BYTES_RESERVED <= HOP_ANSWER_BYTES_MAX,
+    FORWARDED_ANSWER_ACK_BYTES + FRAME_BYTES_MAX + FORWARDED_ANSWER_BYTES_RESERVED
+        <= FORWARDED_ANSWER_BYTES_MAX,
     "any answer finds room when all others are taken"
 );
 

@@ -368,7 +368,7 @@ fn a_client_goes_on_after_a_denied_command_and_loses_its_session_with_its_last_r
     caller.program.is_cut = false;
     caller.until(&mut world, |it| it.lost.is_some());
     assert_eq!(caller.lost, Some(Refusal::DENIED));
-    let news = (0..3).flat_map(|place| world.shard(place).take_news());
+    let news = (0..3).flat_map(|place| world.shard(place).take_notices());
     let denials: Vec<_> = news.filter(|it| it.code == Code::AccessDenied).collect();
     let line = "app at 10.0.0.9:1 needs the role write on counters";
     assert!(denials.iter().any(|it| it.text == line), "{denials:?}");

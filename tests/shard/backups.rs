@@ -8,7 +8,7 @@ use crate::replacing;
 use crate::shelf::{LARGE_BYTES, Shelves, view};
 use crate::world::World;
 use margay_engine::codes::Code;
-use margay_engine::limits::{BACKUP_PATIENCE_NS, BACKUP_PINS_MAX};
+use margay_engine::limits::{BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX};
 use margay_engine::storage::record;
 use margay_machine::{CommandView, Outline, Stream, era_of};
 use margay_simulation::disk_fault::{FaultPlan, Loss};
@@ -314,7 +314,7 @@ fn pins_are_limited_and_end_by_themselves() {
             "{refused:?}"
         );
     }
-    world.steps(usize::try_from(BACKUP_PATIENCE_NS / 10_000_000).unwrap());
+    world.steps(usize::try_from(BACKUP_PIN_TIMEOUT_NS / 10_000_000).unwrap());
     let ended = back_up(&mut world, 0, (GROUP, 0), BackupAction::Chunk(0));
     assert!(matches!(ended, Ok(BackupAnswer::Ended(_))), "{ended:?}");
     pin(&mut world, 0, (GROUP, one_more));
@@ -341,7 +341,7 @@ fn damaged_entries_of_the_leader_come_from_a_member_and_the_backup_goes_on() {
         record::records(&saved.entries).map(Result::unwrap).count(),
         14
     );
-    assert!(shelves.world.shard(leader).copied_bytes() > 0);
+    assert!(shelves.world.shard(leader).relocated_bytes() > 0);
 }
 
 #[test]
@@ -399,7 +399,7 @@ fn a_pin_does_not_fill_the_log() {
             // The operator is still there.
             back_up(&mut shelves.world, 0, (GROUP, 1), BackupAction::Chunk(0)).unwrap();
             assert!(
-                shelves.world.now_ns < BACKUP_PATIENCE_NS,
+                shelves.world.now_ns < BACKUP_PIN_TIMEOUT_NS,
                 "the log stays full"
             );
         }

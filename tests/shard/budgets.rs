@@ -56,7 +56,7 @@ fn load(
 }
 
 fn delays(world: &mut World, place: usize) -> String {
-    let news = world.shard(place).take_news().into_iter();
+    let news = world.shard(place).take_notices().into_iter();
     news.filter(|it| it.code == Code::WritesDelayed)
         .map(|it| it.text)
         .collect()

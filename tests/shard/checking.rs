@@ -13,9 +13,9 @@ use std::path::PathBuf;
 fn check_all(world: &mut World, place: usize) -> usize {
     let mut found = 0;
     for _ in 0..24 {
-        world.shard(place).check_next_segment();
+        world.shard(place).scrub_next_segment();
         world.steps(150);
-        let news = world.shard(place).take_news();
+        let news = world.shard(place).take_notices();
         let damages = news.iter().filter(|news| news.code == Code::DamageFound);
         found += damages.count();
     }

@@ -218,7 +218,7 @@ fn a_damaged_replica_is_repaired_on_a_full_disk() {
     let session = other.open_many(&mut world, 1)[0];
     write(&mut world, &mut other, session, 1..=16);
     world.steps(20);
-    assert!(world.shard(place).room() >= margay_engine::storage::SpaceLevel::Hard);
+    assert!(world.shard(place).space_level() >= margay_engine::storage::SpaceLevel::Hard);
     world.crash(place);
     world.node(place).damage(GROUP);
     world.start(place);

@@ -8,7 +8,7 @@ use margay_resources::map::Delete;
 
 use crate::world::World;
 use margay_engine::codes::Code;
-use margay_engine::limits::{HOMING_TICKS, LATELY_FULL_NS, TICK_NS};
+use margay_engine::limits::{REBALANCE_DELAY_TICKS, RECENTLY_FULL_NS, TICK_NS};
 use margay_engine::storage::SpaceLevel;
 
 use margay_types::Rules;
@@ -44,8 +44,8 @@ fn commands_are_refused_while_no_quorum_has_room() {
     world.nodes[full].disk.set_capacity_bytes(0);
 
     let done = write_until_refused(&mut world, &mut client, session);
-    assert_eq!(world.shard(leader).room(), SpaceLevel::Free);
-    assert!(world.shard(full).room() > SpaceLevel::Free);
+    assert_eq!(world.shard(leader).space_level(), SpaceLevel::Free);
+    assert!(world.shard(full).space_level() > SpaceLevel::Free);
 
     world.cuts.clear();
     for sequence in done + 1..=done + 20 {
@@ -130,14 +130,14 @@ fn a_keyspace_is_deleted_although_all_logs_are_full() {
     write_until_refused(&mut world, &mut client, session);
     world.steps(300);
     assert!(
-        world.shard(leader).room() > SpaceLevel::Free,
+        world.shard(leader).space_level() > SpaceLevel::Free,
         "it has room again"
     );
 
     delete(&mut world);
     world.until("all logs have room again", |world| {
         (0..3)
-            .all(|place| world.shard(place).room() == SpaceLevel::Free)
+            .all(|place| world.shard(place).space_level() == SpaceLevel::Free)
             .then_some(())
     });
 }
@@ -162,18 +162,18 @@ fn a_leader_without_room_gives_leadership_to_a_member_with_room() {
         client.count_large(&mut world, session, sequence, LARGE_BYTES);
     }
     world.until("the log is full", |world| {
-        (world.shard(leader).room() > SpaceLevel::Free).then_some(())
+        (world.shard(leader).space_level() > SpaceLevel::Free).then_some(())
     });
     let next = world.until("another one leads", |world| {
         leader_of(world, GROUP).filter(|place| *place != leader)
     });
-    assert_eq!(world.shard(next).room(), SpaceLevel::Free);
+    assert_eq!(world.shard(next).space_level(), SpaceLevel::Free);
 
-    let patience = usize::try_from(HOMING_TICKS).unwrap();
+    let patience = usize::try_from(REBALANCE_DELAY_TICKS).unwrap();
     for _ in 0..patience + 400 {
         world.steps(1);
         assert!(
-            world.shard(leader).room() > SpaceLevel::Free,
+            world.shard(leader).space_level() > SpaceLevel::Free,
             "it has room again"
         );
         assert_ne!(leader_of(&mut world, GROUP), Some(leader));
@@ -194,7 +194,7 @@ fn a_leader_without_room_gives_leadership_to_a_member_that_applies() {
         client.count_large(&mut world, session, sequence, LARGE_BYTES);
     }
     world.until("the log is full", |world| {
-        (world.shard(leader).room() > SpaceLevel::Free).then_some(())
+        (world.shard(leader).space_level() > SpaceLevel::Free).then_some(())
     });
     world.steps(300);
     for _ in 0..50 {
@@ -270,9 +270,9 @@ fn a_log_that_has_room_again_counts_as_full_for_a_while() {
     world.steps(20);
     world.nodes[0].disk.set_capacity_bytes(u64::MAX);
     world.until("it has room", |world| {
-        (world.shard(0).room() == SpaceLevel::Free).then_some(())
+        (world.shard(0).space_level() == SpaceLevel::Free).then_some(())
     });
     assert!(is_full(&mut world));
-    world.steps(usize::try_from(LATELY_FULL_NS / TICK_NS).unwrap() + 100);
+    world.steps(usize::try_from(RECENTLY_FULL_NS / TICK_NS).unwrap() + 100);
     assert!(!is_full(&mut world));
 }

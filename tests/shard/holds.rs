@@ -6,7 +6,7 @@ use crate::histories::write;
 use crate::machine::Tell;
 use crate::shelf::{LARGE_BYTES, Shelves, view};
 use crate::world::World;
-use margay_engine::limits::{BACKUP_HOLD_NS, BACKUP_PATIENCE_NS, BACKUP_QUIET_NS, TICK_NS};
+use margay_engine::limits::{BACKUP_HOLD_NS, BACKUP_PIN_TIMEOUT_NS, BACKUP_QUIET_NS, TICK_NS};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::backup::{
     BackupAction, CheckpointRoom, HoldAction, HoldAnswer, HoldStage, HoldStep, PinnedState,
@@ -234,7 +234,7 @@ fn a_pin_outlasts_the_leadership_and_the_patience_while_it_is_kept_but_no_restar
     );
     world.isolate(old);
     for _ in 0..3 {
-        world.steps(ticks(BACKUP_PATIENCE_NS / 2));
+        world.steps(ticks(BACKUP_PIN_TIMEOUT_NS / 2));
         ask(&mut world, old, RUN, HoldAction::Keep);
     }
     assert!(!view(&mut world, old).replica.is_leader());

@@ -4,19 +4,19 @@ use crate::client::{Client, GROUP, Told, formed, formed_by, keyspace, leader_of}
 use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::{JOURNAL_COMMANDS_MAX, JOURNAL_LINES_MAX};
-use margay_engine::shard::News;
+use margay_engine::shard::Notice;
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::{
     Intent, KeyspaceCreate, Raise, ReplicaReplace, SettingsRequest, UpgradeRequest,
 };
 
 /// The lines of a node since the last look, after those that were gathered have been written.
-fn lines(world: &mut World, place: usize) -> Vec<News> {
+fn lines(world: &mut World, place: usize) -> Vec<Notice> {
     world.steps(120);
-    world.shard(place).take_news()
+    world.shard(place).take_notices()
 }
 
-fn with(code: Code, lines: &[News]) -> Vec<&str> {
+fn with(code: Code, lines: &[Notice]) -> Vec<&str> {
     let lines = lines.iter().filter(|it| it.code == code);
     lines.map(|it| it.text.as_str()).collect()
 }
@@ -170,7 +170,7 @@ fn a_command_without_an_answer_is_told_all_the_same() {
         operator.send_admin(&mut world, &named(&format!("k{number}")));
     }
     world.steps(2);
-    let told = world.shard(0).take_news();
+    let told = world.shard(0).take_notices();
     let [first] = with(Code::OperatorCommand, &told)[..] else {
         panic!("{told:?}")
     };

@@ -60,13 +60,13 @@ fn one_old_entry_holds_no_other_segment() {
     let mut shelves = Shelves::new(1, 1);
     shelves.put(0, 1_000);
     shelves.churn(30);
-    assert_eq!(shelves.world.shard(0).copied_bytes(), 0);
+    assert_eq!(shelves.world.shard(0).relocated_bytes(), 0);
     for _ in 0..20 {
         shelves.restart();
         shelves.churn(2);
         shelves.world.steps(60);
     }
-    assert_eq!(shelves.world.shard(0).room(), SpaceLevel::Free);
+    assert_eq!(shelves.world.shard(0).space_level(), SpaceLevel::Free);
     shelves.restart();
     shelves.demand_whole();
 }
@@ -76,10 +76,10 @@ fn scattered_entries_are_copied_together_and_then_left_alone() {
     let mut shelves = Shelves::new(1, 1);
     scatter(&mut shelves, 0..40);
     shelves.world.steps(400);
-    let copied = shelves.world.shard(0).copied_bytes();
+    let copied = shelves.world.shard(0).relocated_bytes();
     assert!((30_000..1_000_000).contains(&copied), "{copied}");
     shelves.world.steps(600);
-    assert_eq!(shelves.world.shard(0).copied_bytes(), copied);
+    assert_eq!(shelves.world.shard(0).relocated_bytes(), copied);
     shelves.restart();
     shelves.demand_whole();
 }
@@ -93,7 +93,7 @@ fn a_copy_that_waits_for_other_shards_goes_on_when_it_becomes_urgent() {
         scatter(&mut shelves, key..key + 1);
         shelves.world.steps(50);
     }
-    assert_eq!(shelves.world.shard(0).room(), SpaceLevel::Free);
+    assert_eq!(shelves.world.shard(0).space_level(), SpaceLevel::Free);
     shelves.restart();
     shelves.demand_whole();
 }
@@ -108,10 +108,10 @@ fn a_source_stays_until_its_copies_are_covered() {
     shelves.remove(100, 200);
     let mut cuts = 0;
     for _ in 0..300 {
-        let before = shelves.world.shard(0).copied_bytes();
+        let before = shelves.world.shard(0).relocated_bytes();
         shelves.world.node(0).holds_writes = true;
         shelves.world.step();
-        if shelves.world.shard(0).copied_bytes() > before {
+        if shelves.world.shard(0).relocated_bytes() > before {
             let keepers = shelves.world.shard(0).kept_segments();
             shelves.world.node(0).holds_writes = false;
             shelves.world.step();
@@ -148,7 +148,7 @@ fn no_power_cut_during_cleaning_loses_a_kept_entry() {
         disk.set_plan(FaultPlan::crash_at(disk.operation_count() + crash_after));
         let mut has_copied = false;
         let is_cut = (0..200).any(|_| {
-            has_copied = shelves.world.shard(0).copied_bytes() > 0;
+            has_copied = shelves.world.shard(0).relocated_bytes() > 0;
             shelves.world.step();
             shelves.world.node(0).shard.is_none()
         });
@@ -335,7 +335,7 @@ fn damaged_entries_come_from_other_members_at_a_start() {
     let entries = [0, 1, 2].map(|key| shelves.put(key, 1_000));
     scatter(&mut shelves, 3..12);
     shelves.world.steps(300);
-    assert!(shelves.world.shard(0).copied_bytes() > 0);
+    assert!(shelves.world.shard(0).relocated_bytes() > 0);
     (0..3).for_each(|place| shelves.damage(place, entries[place]));
     shelves.restart();
     shelves.demand_whole();
@@ -350,7 +350,7 @@ fn the_scrubber_has_a_damaged_entry_replaced_while_the_machine_runs() {
     for place in 0..3 {
         shelves.damage(place, entry);
         for _ in 0..8 {
-            shelves.world.shard(place).check_next_segment();
+            shelves.world.shard(place).scrub_next_segment();
             shelves.world.steps(20);
         }
         shelves.world.steps(300);
@@ -371,7 +371,7 @@ fn an_entry_that_is_damaged_everywhere_is_named() {
     shelves.world.crash(restarted);
     shelves.world.start(restarted);
     for _ in 0..8 {
-        shelves.world.shard(running).check_next_segment();
+        shelves.world.shard(running).scrub_next_segment();
         shelves.world.steps(50);
     }
     let stopped = view(&mut shelves.world, restarted)
@@ -438,7 +438,7 @@ fn a_full_disk_is_emptied_by_releasing() {
         }
         let has_room = |world: &mut crate::world::World| {
             (0..nodes)
-                .all(|place| world.shard(place).room() == SpaceLevel::Free)
+                .all(|place| world.shard(place).space_level() == SpaceLevel::Free)
                 .then_some(())
         };
         // The last cleaning and hand-over may still be under way.
@@ -489,11 +489,11 @@ fn a_follower_that_is_full_of_kept_entries_gets_the_smaller_state() {
     shelves.world.steps(20);
     shelves.world.node(full).disk.set_capacity_bytes(9 << 20);
     (1..130).for_each(|key| _ = shelves.put(key, LARGE_BYTES));
-    assert!(shelves.world.shard(full).room() >= SpaceLevel::Hard);
+    assert!(shelves.world.shard(full).space_level() >= SpaceLevel::Hard);
     shelves.remove(1, 130);
     shelves.world.steps(500);
     shelves.demand_whole();
-    assert_eq!(shelves.world.shard(full).room(), SpaceLevel::Free);
+    assert_eq!(shelves.world.shard(full).space_level(), SpaceLevel::Free);
 }
 
 /// Otherwise the sessions of clients that waited for it would expire under the next leader.

@@ -64,7 +64,7 @@ impl Store {
                 (count, refusals + 1)
             };
             store.0.steps(1);
-            worst = worst.max(store.0.shard(0).room());
+            worst = worst.max(store.0.shard(0).space_level());
         }
         (store, count, worst)
     }

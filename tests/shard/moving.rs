@@ -693,7 +693,7 @@ fn a_leader_that_an_operator_has_chosen_stays() {
     assert_eq!(ask(world, b), None);
     world.steps(10);
     assert_eq!(ask(world, b), Some(Transferred::Done));
-    world.steps(usize::try_from(margay_engine::limits::HOMING_TICKS).unwrap() + 100);
+    world.steps(usize::try_from(margay_engine::limits::REBALANCE_DELAY_TICKS).unwrap() + 100);
     assert_eq!(leader(world), Some(b));
     world.crash(c);
     world.steps(40);

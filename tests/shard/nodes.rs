@@ -238,7 +238,7 @@ fn a_draining_node_hands_over_and_gets_nothing_back_until_it_is_undrained() {
     let term =
         |world: &mut World| [1, 2, 3].map(|id| group(world, 0, GroupId::new(id)).unwrap().term);
     let before = term(&mut world);
-    let homing_steps = usize::try_from(margay_engine::limits::HOMING_TICKS).unwrap() + 300;
+    let homing_steps = usize::try_from(margay_engine::limits::REBALANCE_DELAY_TICKS).unwrap() + 300;
     world.steps(homing_steps);
     assert_eq!(term(&mut world), before);
     change(&mut world, NodeChange::Undrain(node)).unwrap();

@@ -109,12 +109,12 @@ fn new_options_are_not_told_as_an_upgrade() {
     let mut world = formed(1, 0);
     create_map(&mut world);
     world.steps(120);
-    world.shard(0).take_news();
+    world.shard(0).take_notices();
     alter(&mut world, 0, limit(6)).unwrap();
     world.steps(120);
     let codes: Vec<Code> = world
         .shard(0)
-        .take_news()
+        .take_notices()
         .iter()
         .map(|it| it.code)
         .collect();

@@ -2,11 +2,11 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::world::World;
-use margay_engine::limits::FEED_BYTES_PER_SECOND;
+use margay_engine::limits::CATCH_UP_BYTES_PER_SECOND_MIN;
 
 const LARGE: usize = 200 << 10;
 /// What feeds and streams may send in a tick.
-const TICK_BYTES: u64 = FEED_BYTES_PER_SECOND / 100;
+const TICK_BYTES: u64 = CATCH_UP_BYTES_PER_SECOND_MIN / 100;
 
 /// Clients write in every tick, so the log is never at rest.
 #[test]

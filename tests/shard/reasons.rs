@@ -23,7 +23,7 @@ fn health(world: &mut World, place: usize) -> Vec<(u16, Option<GroupId>)> {
 
 /// Fails unless the node has logged this problem.
 fn demand_line(world: &mut World, place: usize, code: Code) {
-    let news = world.shard(place).take_news();
+    let news = world.shard(place).take_notices();
     let lines = news.iter().filter(|it| it.code == code);
     assert_eq!(lines.count(), 1, "{code}: {news:?}");
 }

@@ -97,11 +97,11 @@ fn no_machine_is_dropped_for_a_checkpoint_that_cannot_be_read() {
     world.steps(10 * SECOND);
     world.nodes[down].is_paused = false;
     world.steps(SECOND);
-    world.shard(follower).take_news();
+    world.shard(follower).take_notices();
     world.nodes[follower].damage_all(GROUP, |it| ChunkHeader::parse(it).is_some());
     // The damage brings another checkpoint about, which will do.
     assert_eq!(repacked(&mut world, &[follower], 100), [follower]);
-    let news = world.shard(follower).take_news();
+    let news = world.shard(follower).take_notices();
     let first = |code| news.iter().position(|it| it.code == code).unwrap();
     assert!(
         first(Code::DamageFound) < first(Code::MemberBehind),

@@ -82,7 +82,7 @@ fn a_leader_that_goes_back_keeps_none_of_the_entries_that_it_appends_in_place_of
         world.steps(away_steps);
         demand_fence_and_return(&mut world, leader);
         for place in 0..3 {
-            let news = world.shard(place).take_news();
+            let news = world.shard(place).take_notices();
             assert!(news.iter().all(|it| it.code != Code::ReplicaDiverged));
         }
     }
@@ -185,7 +185,7 @@ fn a_mere_reconnection_fences_nobody_and_causes_no_election() {
     assert!(state(&mut world, 0).unwrap().0.since(applied) >= 30);
     for place in 0..3 {
         assert_eq!(terms(&mut world, place), before);
-        let news = world.shard(place).take_news();
+        let news = world.shard(place).take_notices();
         assert!(news.iter().all(|it| it.code != Code::ReplicaForgot));
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, formed_by, group, leader_of};
 use crate::world::World;
-use margay_engine::limits::HOUSE_TICKS;
+use margay_engine::limits::HOUSEKEEPING_TICKS;
 use margay_engine::storage::SpaceLevel;
 use margay_types::{GroupId, Index, Rules};
 use margay_wire::refusal::Refusal;
@@ -155,11 +155,11 @@ fn a_word_about_room_that_was_lost_is_said_again() {
         }
     }
     world.nodes[full].disk.set_capacity_bytes(1 << 30);
-    while world.shard(full).room() != SpaceLevel::Free {
+    while world.shard(full).space_level() != SpaceLevel::Free {
         world.step();
         world.lose_words(leader);
     }
-    for _ in 0..2 * HOUSE_TICKS {
+    for _ in 0..2 * HOUSEKEEPING_TICKS {
         world.step();
         world.lose_words(leader);
     }
@@ -246,7 +246,7 @@ impl Stuck {
         world.until("room", |world| {
             let mut fulls = fulls.clone();
             fulls
-                .all(|place| world.shard(place).room() == SpaceLevel::Free)
+                .all(|place| world.shard(place).space_level() == SpaceLevel::Free)
                 .then_some(())
         });
         let last = 23 + 8 * full_count as u64;
@@ -256,7 +256,7 @@ impl Stuck {
         world.until("no room", |world| {
             let mut fulls = fulls.clone();
             fulls
-                .all(|place| world.shard(place).room() == SpaceLevel::Hard)
+                .all(|place| world.shard(place).space_level() == SpaceLevel::Hard)
                 .then_some(())
         });
         Self {
@@ -351,7 +351,7 @@ fn a_follower_that_starts_alone_on_a_full_disk_keeps_its_reserve() {
     stuck.world.isolate(full);
     stuck.restart();
     stuck.world.steps(3_000);
-    assert_eq!(stuck.world.shard(full).room(), SpaceLevel::Hard);
+    assert_eq!(stuck.world.shard(full).space_level(), SpaceLevel::Hard);
     stuck.demand_room();
 }
 

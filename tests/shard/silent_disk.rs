@@ -48,7 +48,7 @@ fn a_disk_that_hangs_is_a_reason_and_one_line_in_the_log() {
     };
     assert_eq!(reason.code, Code::DiskHangs.number());
     assert!(reason.since_ms > 3_500, "{reason:?}");
-    let news = world.shard(place).take_news();
+    let news = world.shard(place).take_notices();
     let lines = news.iter().filter(|it| it.code == Code::DiskHangs);
     assert_eq!(lines.count(), 1);
     world.node(place).holds_writes = false;

@@ -5,7 +5,7 @@ use crate::changes::{finish, order};
 use crate::client::{formed, formed_by, group, leader_of};
 use crate::growing::join;
 use crate::world::World;
-use margay_engine::limits::{HOMING_PAUSE_TICKS, HOMING_TICKS};
+use margay_engine::limits::{REBALANCE_DELAY_TICKS, REBALANCE_PAUSE_TICKS};
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::Order;
 
@@ -49,10 +49,10 @@ fn leadership_goes_home_a_while_after_a_node_came_back() {
     world.steps(100);
     let led = world.until("every group is led", leads);
     assert_eq!(led[1], 0, "not at once");
-    let patience = usize::try_from(HOMING_TICKS).unwrap();
+    let patience = usize::try_from(REBALANCE_DELAY_TICKS).unwrap();
     world.steps(patience - 200);
     assert_eq!(leads(&mut world).unwrap()[1], 0, "not before half a minute");
-    world.steps(400 + 4 * usize::try_from(HOMING_PAUSE_TICKS).unwrap());
+    world.steps(400 + 4 * usize::try_from(REBALANCE_PAUSE_TICKS).unwrap());
     assert_eq!(leads(&mut world), Some(EVEN.to_vec()));
     for (id, (before, after)) in (1..).zip(before.iter().zip(terms(&mut world))) {
         assert!(after <= before + 3, "group {id}: {before} -> {after}");
@@ -63,7 +63,7 @@ fn leadership_goes_home_a_while_after_a_node_came_back() {
 fn leadership_does_not_go_to_a_home_that_is_cut_off() {
     let mut world = formed(3, GROUPS);
     world.isolate(1);
-    let patience = usize::try_from(HOMING_TICKS).unwrap();
+    let patience = usize::try_from(REBALANCE_DELAY_TICKS).unwrap();
     world.steps(patience + 500);
     let after = terms(&mut world);
     world.steps(500);
@@ -77,7 +77,7 @@ fn a_node_that_stops_sends_no_group_home() {
     world.crash(1);
     world.steps(100);
     world.start(1);
-    let patience = usize::try_from(HOMING_TICKS).unwrap();
+    let patience = usize::try_from(REBALANCE_DELAY_TICKS).unwrap();
     world.steps(patience - 100);
     for place in [0, 2] {
         world.shard(place).request_stop();
@@ -100,7 +100,7 @@ fn rebalanced(rules: Rules) -> World {
 }
 
 fn await_handovers(world: &mut World) {
-    let ticks = 2 * HOMING_TICKS + u64::from(GROUPS) * HOMING_PAUSE_TICKS;
+    let ticks = 2 * REBALANCE_DELAY_TICKS + u64::from(GROUPS) * REBALANCE_PAUSE_TICKS;
     world.steps(usize::try_from(ticks).unwrap());
 }
 

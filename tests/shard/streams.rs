@@ -8,7 +8,7 @@ use crate::replacing::{begin, finish};
 use crate::stranger::{Mended, Mistake, mend};
 use crate::world::{Node, World};
 use margay_engine::codes::Code;
-use margay_engine::limits::{LAG_SEGMENTS_MIN, STREAM_PATIENCE_NS, TICK_NS};
+use margay_engine::limits::{LAG_SEGMENTS_MIN, STREAM_TIMEOUT_NS, TICK_NS};
 use margay_engine::storage::SpaceLevel;
 use margay_simulation::disk_fault::{Fault, FaultPlan};
 use margay_types::{GroupId, Index};
@@ -319,7 +319,7 @@ fn a_full_disk_delays_a_stream_and_keeps_its_reserve() {
     stage.world.nodes[away].disk.set_capacity_bytes(0);
     stage.world.cuts.clear();
     stage.world.steps(300);
-    let room = stage.world.shard(away).room();
+    let room = stage.world.shard(away).space_level();
     assert!(room < SpaceLevel::Reserve, "{room:?}");
     let other = (away + 1) % 3;
     assert_ne!(
@@ -465,7 +465,7 @@ fn nobody_keeps_a_checkpoint_for_a_member_that_is_gone_again() {
     stage.world.cuts.clear();
     stage.world.steps(15);
     stage.world.isolate(stage.away);
-    let patience = usize::try_from(STREAM_PATIENCE_NS / TICK_NS).unwrap();
+    let patience = usize::try_from(STREAM_TIMEOUT_NS / TICK_NS).unwrap();
     stage.world.steps(patience);
     let leader = stage.leader();
     let before = floor(&mut stage.world, leader);

@@ -83,10 +83,10 @@ fn a_directory_that_lacks_a_confirmed_move_is_refused_for_good() {
     let confirm = |life| MovesConfirm(vec![ConfirmedMove::new(moved.incarnation, life, 1)]);
     for (life, count) in [(COPY, 0), (moved.life, 1)] {
         Client::operate(&mut world, 1, 71 + u64::from(count)).insist(&mut world, &confirm(life));
-        assert_eq!(world.shard(1).places().counts.moves, count);
+        assert_eq!(world.shard(1).node_locations().counts.moves, count);
     }
     Client::operate(&mut world, 0, 73).insist(&mut world, &confirm(moved.life));
-    assert_eq!(world.shard(0).places().moved_away, [SECOND_NODE]);
+    assert_eq!(world.shard(0).node_locations().moved_away, [SECOND_NODE]);
     for place in [0, 1] {
         world.crash(place);
     }
@@ -100,7 +100,7 @@ fn a_directory_that_lacks_a_confirmed_move_is_refused_for_good() {
         Ok(())
     );
     world.start(1);
-    assert_eq!(world.shard(1).places().counts.moves, 1);
+    assert_eq!(world.shard(1).node_locations().counts.moves, 1);
 }
 
 /// A node could go back to a binary that sends no count, and would be refused for good.
@@ -197,7 +197,7 @@ fn contest(world: &mut World, dialing: ProcessLife, answering: ProcessLife) {
             .admit_peer(SECOND_NODE, dialing, after_moves(0))
             .is_err()
     );
-    let contested = world.shard(0).places().contested;
+    let contested = world.shard(0).node_locations().contested;
     assert_eq!(contested[0].address, world.nodes[1].address);
     world
         .shard(0)
@@ -211,7 +211,7 @@ fn a_known_copy_does_not_take_the_place_of_a_node_that_restarts() {
         .insist(&mut world, &NodeInfoRequest)
         .life;
     contest(&mut world, COPY, original);
-    assert_eq!(world.shard(0).places().moved_away, []);
+    assert_eq!(world.shard(0).node_locations().moved_away, []);
     world.crash(1);
     world.steps(SECOND);
     assert_eq!(
@@ -238,7 +238,7 @@ fn a_process_that_came_first_loses_its_link_to_the_one_at_the_address() {
     let mut world = linked();
     let later = ProcessLife::new(7);
     contest(&mut world, later, later);
-    assert_eq!(world.shard(0).places().moved_away, [SECOND_NODE]);
+    assert_eq!(world.shard(0).node_locations().moved_away, [SECOND_NODE]);
     world.isolate(1);
     assert_eq!(
         world
@@ -259,7 +259,7 @@ fn a_caller_with_an_unknown_move_or_recovery_must_answer_at_the_address_of_its_n
             world.shard(0).admit_peer(SECOND_NODE, COPY, counts),
             Err(AnyCode::TwinConnected)
         );
-        let incarnation = world.shard(0).places().contested[0].incarnation;
+        let incarnation = world.shard(0).node_locations().contested[0].incarnation;
         world.shard(0).on_probed(incarnation, COPY);
         assert_eq!(world.shard(0).admit_peer(SECOND_NODE, COPY, counts), Ok(()));
     }

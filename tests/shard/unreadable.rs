@@ -5,7 +5,7 @@ use crate::forgetting::health;
 use crate::memory::until_equal;
 use crate::world::{World, log_options};
 use margay_engine::codes::Code;
-use margay_engine::shard::Rewrite;
+use margay_engine::shard::RewriteStatus;
 
 use margay_engine::storage::segment::segment_path;
 use std::path::Path;
@@ -98,7 +98,7 @@ fn a_deleted_segment_is_written_again_from_memory() {
         has_reason(true);
         has_reason(false);
 
-        let news = world.shard(leader).take_news();
+        let news = world.shard(leader).take_notices();
         assert!(news.iter().any(|it| it.text.contains("of the log is gone")));
 
         world.crash(leader);
@@ -140,7 +140,10 @@ fn a_stop_that_cannot_write_deleted_segments_again_is_a_failure() {
     world.until("it gives up", |world| {
         world.shard(0).is_ready_to_stop().then_some(())
     });
-    assert_eq!(world.shard(0).unfinished_rewrite(), Some(Rewrite::GivenUp));
+    assert_eq!(
+        world.shard(0).unfinished_rewrite(),
+        Some(RewriteStatus::GivenUp)
+    );
 }
 
 #[test]

@@ -31,7 +31,7 @@ fn interrupted(payload: &[u8], loss: &Loss) -> (VirtualDisk, RecoveredLog<Virtua
     disk.run(write_blank(disk.clone(), Incarnation::new([1; 16])))
         .unwrap();
     let process = Process {
-        life: ProcessLife::new(5),
+        boot_id: ProcessLife::new(5),
         shard_count: 1,
         secret: 0x5EC2_E700_0000_0001,
     };

@@ -56,7 +56,7 @@ fn a_method_in_another_layer_is_found() {
         ("replica/a", "struct Group;\nimpl Group {\n}"),
         (
             "turn/b",
-            "struct Groups;\nimpl<S: Seams> Group<S> {\n}\nimpl Task for Group {\n}",
+            "struct Groups;\nimpl<S: Environment> Group<S> {\n}\nimpl Task for Group {\n}",
         ),
     ];
     let sources =

@@ -23,10 +23,10 @@ const HOLDERS: [&str; 7] = [
 /// Structs with open fields that are nobody's state: name, and what it is.
 const PLAIN_DATA: [(&str, &str); 8] = [
     ("Counts", "what a shard has counted"),
-    ("Pulse", "a copy of a shard's own numbers"),
+    ("ShardSample", "a copy of a shard's own numbers"),
     ("Inventory", "sums over the replicas of a shard"),
     ("KeyspaceInventory", "the same for one keyspace"),
-    ("News", "a line for the node's log"),
+    ("Notice", "a line for the node's log"),
     ("ReplicaView", "what the simulator sees of a replica"),
     ("NodeStates", "what shard 0 tells all shards of the nodes"),
     ("TimingOrder", "the same for timeouts"),

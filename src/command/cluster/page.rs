@@ -9,7 +9,9 @@ use super::security::SecurityOverview;
 use super::survey::Survey;
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_engine::codes::{Code, program};
-use margay_engine::limits::monitor::{PAGE_CHANGES_TIME, PAGE_REASONS_MAX, PAGE_SURVEY_TIME};
+use margay_engine::limits::monitor::{
+    PAGE_CHANGES_TIMEOUT, PAGE_REASONS_MAX, PAGE_SNAPSHOT_TIMEOUT,
+};
 use margay_node::monitor::Description;
 use margay_types::{ClusterId, NodeId};
 use margay_wire::admin::ChangeListRequest;
@@ -21,7 +23,7 @@ use std::collections::BTreeMap;
 /// # Errors
 /// Why no node has described this cluster.
 pub fn describe_cluster(cluster: ClusterId, endpoints: &[String]) -> Result<Description, String> {
-    let survey = Survey::of(endpoints, Deadline::after(PAGE_SURVEY_TIME));
+    let survey = Survey::of(endpoints, Deadline::after(PAGE_SNAPSHOT_TIMEOUT));
     let survey = survey.map_err(|failure| failure.summary())?;
     if survey.map.cluster != cluster {
         return Err("this node does not answer, and another cluster does".to_owned());
@@ -30,7 +32,7 @@ pub fn describe_cluster(cluster: ClusterId, endpoints: &[String]) -> Result<Desc
     let mut page = describe(&survey);
     let usage = survey.usage();
     page["usage"] = json!({ "nodes": usage.nodes(), "keyspaces": usage.keyspaces(&survey.map) });
-    let deadline = Deadline::after(PAGE_CHANGES_TIME);
+    let deadline = Deadline::after(PAGE_CHANGES_TIMEOUT);
     page["zones"] = survey
         .rows()
         .map(|it| json!({ "node": it.node, "zone": it.zone }))
@@ -126,7 +128,7 @@ fn explanations(reasons: &[Reason]) -> Map<String, Value> {
 
 /// Null if the leader of group 0 does not tell them.
 fn changes(endpoints: &[String]) -> Value {
-    let deadline = Deadline::after(PAGE_CHANGES_TIME);
+    let deadline = Deadline::after(PAGE_CHANGES_TIMEOUT);
     let Ok(Ok(changes)) = ask_cluster(endpoints, &ChangeListRequest::default(), deadline) else {
         return Value::Null;
     };

@@ -103,7 +103,7 @@ impl Usage {
             .and_then(|it| it.memory_bytes)
             .map(|(used, limit)| MemoryUse::new(used, limit));
         Room {
-            memory_bytes: memory.map_or(u64::MAX, |it| it.room_bytes(MEMORY_FULL_PERCENT)),
+            memory_bytes: memory.map_or(u64::MAX, |it| it.bytes_below(MEMORY_FULL_PERCENT)),
             disk_bytes: report.and_then(|it| it.disk_room_bytes).unwrap_or(u64::MAX),
         }
     }

@@ -10,7 +10,7 @@ pub const AUDIT_WAITING_MAX: usize = 256;
 pub const AUDIT_REPEAT_NS: u64 = 1_000_000_000;
 /// A principal leaves one in so many places for sessions of a group to the others. Then it gets `TooManySessions`.
 /// Test: `one_principal_cannot_take_all_sessions_of_a_group`.
-pub const SESSIONS_LEFT_TO_OTHERS: u32 = 4;
+pub const SESSIONS_RESERVED_SHARE: u32 = 4;
 /// From this share of its machine's limit on, `health` calls a group full.
 /// Test: `health_tells_that_a_store_is_full_until_it_has_room`.
 pub const FULL_RATIO: f64 = 0.95;

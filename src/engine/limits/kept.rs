@@ -13,7 +13,7 @@ pub const KEPT_GAP_BYTES_MAX: usize = 16 * KIB;
 /// Most pieces under way for one rebuild, for one incoming state, and from one shard to all members.
 pub const KEPT_READS_MAX: usize = 4;
 /// Most questions of members that wait for their read. Further ones are not answered, and come again.
-pub const KEPT_LENDINGS_MAX: usize = 64;
+pub const KEPT_REQUESTS_WAITING_MAX: usize = 64;
 /// Most machines of a shard that are rebuilt at a time. The others wait.
 /// Test: `many_groups_are_rebuilt_in_turn`.
 pub const REBUILDS_MAX: usize = 4;
@@ -21,7 +21,7 @@ pub const REBUILDS_MAX: usize = 4;
 pub const REBUILD_RETRY_NS: u64 = 1_000_000_000;
 /// A kept entry that no member has sent for this long counts as lost. The replica goes on asking.
 /// Test: `an_entry_that_is_damaged_everywhere_is_named`.
-pub const MENDING_PATIENCE_NS: u64 = 2_000_000_000;
+pub const KEPT_REPAIR_TIMEOUT_NS: u64 = 2_000_000_000;
 /// Entries of a state that did not arrive whole stay for this long, so that the next stream need not bring them again.
 pub const STREAM_RESUME_NS: u64 = 30_000_000_000;
 /// The log that stays for a member that is behind grows by this fraction of the kept entries: 1 in this many.
@@ -30,17 +30,17 @@ pub const LAG_KEPT_SHARE: u64 = 4;
 /// Test: `one_old_entry_holds_no_other_segment`.
 pub const KEPT_ALLOWANCE_SEGMENTS: usize = 2;
 /// The pause between two pieces of copies, unless garbage grows faster: 25 MB/s.
-pub const COPY_PAUSE_NS: u64 = 10_000_000;
+pub const RELOCATION_PAUSE_NS: u64 = 10_000_000;
 /// A segment that could not be emptied is tried again after this time.
-pub const COPY_RETRY_NS: u64 = 2_000_000_000;
+pub const RELOCATION_RETRY_NS: u64 = 2_000_000_000;
 /// Copying waits this long for checkpoints that would save some of it, and asks for them at most once in
-/// [`COPY_CHECKPOINT_PAUSE_NS`].
-pub const COPY_CHECKPOINT_WAIT_NS: u64 = 300_000_000;
-/// See [`COPY_CHECKPOINT_WAIT_NS`].
-pub const COPY_CHECKPOINT_PAUSE_NS: u64 = 5_000_000_000;
+/// [`RELOCATION_CHECKPOINT_PAUSE_NS`].
+pub const RELOCATION_CHECKPOINT_WAIT_NS: u64 = 300_000_000;
+/// See [`RELOCATION_CHECKPOINT_WAIT_NS`].
+pub const RELOCATION_CHECKPOINT_PAUSE_NS: u64 = 5_000_000_000;
 /// Pages of 512 places that one step of a sweep looks at.
 pub const SWEEP_PAGES_PER_STEP: usize = 16;
 /// Places that one step of copying looks at.
-pub const SOURCE_LOOKS_PER_STEP: usize = 65_536;
+pub const RELOCATION_SLOTS_PER_STEP: usize = 65_536;
 /// Values of a machine that was thrown away which one step drops.
-pub const REMAINS_PER_STEP: usize = 4_096;
+pub const DROPPED_VALUES_PER_STEP: usize = 4_096;

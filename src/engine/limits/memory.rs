@@ -4,9 +4,9 @@
 /// Test: `replicas_with_the_same_holes_repack_one_at_a_time_and_the_leader_last`.
 pub const MEMORY_REPACK_PERCENT: u64 = 75;
 /// So much of the limit is worth that.
-pub const HOLES_PERCENT: u64 = 10;
+pub const FRAGMENTATION_PERCENT: u64 = 10;
 /// A state is left out if nothing has gone on for it for this long. Test: `the_only_holder_of_a_state_gets_advice`.
-pub const REPACK_PATIENCE_NS: u64 = 5_000_000_000;
+pub const REPACK_TIMEOUT_NS: u64 = 5_000_000_000;
 /// The pause between two passes through the states. It grows up to the second value while they free nothing.
 pub const REPACK_PAUSE_NS_MIN: u64 = 30_000_000_000;
 /// See [`REPACK_PAUSE_NS_MIN`].
@@ -42,9 +42,9 @@ pub const UNLOADED_FOR_REFILL_BYTES: u64 = 16 << 20;
 pub const RELOAD_PAUSE_NS: u64 = 5_000_000_000;
 /// After this long, a state that did not fit is tried again although there is no more room: something else may have
 /// taken the memory just then. The time doubles with each attempt, up to the second value.
-pub const MISFIT_NS_MIN: u64 = 10_000_000_000;
-/// See [`MISFIT_NS_MIN`].
-pub const MISFIT_NS_MAX: u64 = 600_000_000_000;
+pub const RELOAD_BACKOFF_NS_MIN: u64 = 10_000_000_000;
+/// See [`RELOAD_BACKOFF_NS_MIN`].
+pub const RELOAD_BACKOFF_NS_MAX: u64 = 600_000_000_000;
 /// The ticks between two looks at which states have shrunk.
 pub const SHRINK_TICKS: u64 = 300;
 /// The ticks between two looks at the memory that machines want kept free.
@@ -53,10 +53,10 @@ pub const RESERVE_TICKS: u64 = 5;
 pub const CLEANUP_TICKS: u64 = 200;
 /// The first one comes when room has been lacking for so many ticks, or when memory is tight.
 /// Test: `a_machine_cleans_up_when_its_nodes_stay_full`.
-pub const CLEANUP_PATIENCE_TICKS: u64 = 300;
+pub const CLEANUP_DELAY_TICKS: u64 = 300;
 /// Near the marks, a heavy command waits for so many ticks after the last one, until that can be measured.
 /// Test: `near_the_marks_a_heavy_command_is_measured_before_the_next_one`.
-pub const GROWTH_UNSEEN_TICKS: u64 = 15;
+pub const GROWTH_UNMEASURED_TICKS: u64 = 15;
 /// For so many ticks after that, memory is tight if it has no room for another such command.
 pub const GROWTH_REMEMBERED_TICKS: u64 = 1_000;
 /// What a pin of a backup is taken to need.
@@ -103,16 +103,16 @@ impl MemoryUse {
 
     /// How much more can be used below the mark at this percentage.
     #[must_use]
-    pub const fn room_bytes(self, percent: u64) -> u64 {
+    pub const fn bytes_below(self, percent: u64) -> u64 {
         (self.limit_bytes / 100 * percent).saturating_sub(self.used_bytes)
     }
 
     pub(crate) const fn mark(self) -> MemoryMark {
-        if self.room_bytes(MEMORY_LOW_PERCENT) > 0 {
+        if self.bytes_below(MEMORY_LOW_PERCENT) > 0 {
             MemoryMark::Free
-        } else if self.room_bytes(MEMORY_FULL_PERCENT) > 0 {
+        } else if self.bytes_below(MEMORY_FULL_PERCENT) > 0 {
             MemoryMark::Low
-        } else if self.room_bytes(MEMORY_EXHAUSTED_PERCENT) > 0 {
+        } else if self.bytes_below(MEMORY_EXHAUSTED_PERCENT) > 0 {
             MemoryMark::Full
         } else {
             MemoryMark::Exhausted

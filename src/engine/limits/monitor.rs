@@ -13,13 +13,13 @@ pub const HTTP_HEAD_BYTES_MAX: usize = 16 << 10;
 pub const HTTP_DESCRIPTORS: usize = HTTP_CONNECTIONS_MAX + 2 * 64 + 8;
 
 /// The pause between two questions to a shard. A shard that has not answered gets no further one.
-pub const PULSE_PAUSE: Duration = Duration::from_millis(500);
+pub const SHARD_POLL_PAUSE: Duration = Duration::from_millis(500);
 /// A shard hangs when it has not answered for so many pauses. Test: `all_routes_answer_while_a_shard_hangs`.
-pub const PULSES_MISSED_MAX: u32 = 6;
+pub const SHARD_POLLS_MISSED_MAX: u32 = 6;
 /// Another node is not heard when it has been silent for this long, and for an election timeout.
 pub const PEER_SILENT_TICKS: u64 = 300;
 /// All requests within this time get the same metrics. Shards have as long to tell theirs.
-pub const METRICS_FRESH: Duration = Duration::from_secs(1);
+pub const METRICS_CACHE_TIME: Duration = Duration::from_secs(1);
 /// Most keyspaces with series of their own. The fullest come first, and the others are counted.
 /// Test: `only_the_fullest_keyspaces_have_series`.
 pub const METRICS_KEYSPACES_MAX: usize = 100;
@@ -33,13 +33,13 @@ pub const CHART_STEP: Duration = Duration::from_secs(2);
 /// Points of a chart: five minutes. Older ones are dropped. Test: `a_chart_has_rates_and_forgets_the_oldest`.
 pub const CHART_POINTS_MAX: usize = 150;
 /// All pages get the same state of the cluster for this long, and for a millisecond more with each group.
-pub const PAGE_FRESH: Duration = Duration::from_secs(2);
+pub const PAGE_CACHE_TIME: Duration = Duration::from_secs(2);
 /// How long the page's question to all nodes may take.
-pub const PAGE_SURVEY_TIME: Duration = Duration::from_secs(6);
+pub const PAGE_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long its question for changes may take. Without a quorum there is no answer.
-pub const PAGE_CHANGES_TIME: Duration = Duration::from_secs(1);
+pub const PAGE_CHANGES_TIMEOUT: Duration = Duration::from_secs(1);
 const _: () = assert!(
-    PAGE_SURVEY_TIME.as_secs() + PAGE_CHANGES_TIME.as_secs() < HTTP_IDLE.as_secs(),
+    PAGE_SNAPSHOT_TIMEOUT.as_secs() + PAGE_CHANGES_TIMEOUT.as_secs() < HTTP_IDLE.as_secs(),
     "a page gets its answer before its connection is closed"
 );
 /// Most lines of reasons on the page. The others are counted.

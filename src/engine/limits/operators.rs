@@ -6,9 +6,9 @@ pub const GROUPS_PER_STATUS_MAX: usize = 1_024;
 /// Most questions under way that need an answer from all shards of a node. More are refused: `Overloaded`. Also the
 /// most questions that one shard may leave unanswered: then it is not asked any more, and reported as silent.
 /// Tests: `an_operator_who_asks_without_end_finds_an_end`, `a_shard_that_hangs_is_not_asked_without_end`.
-pub const SURVEYS_MAX: usize = 256;
+pub const SCATTER_GATHERS_MAX: usize = 256;
 /// Ticks that a shard has to answer such a question.
-pub const SURVEY_TICKS: u64 = 100;
+pub const GATHER_TIMEOUT_TICKS: u64 = 100;
 /// Most operators that wait for the end of one formation. More are refused: `Overloaded`.
 /// Test: `founders_who_wait_are_bounded`.
 pub const WAITING_FOUNDERS_MAX: usize = 64;

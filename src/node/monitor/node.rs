@@ -5,7 +5,9 @@ use super::snapshot::{ShardView, Snapshot};
 use crate::runtime::host::usage::Usage;
 use crate::runtime::{BootClock, RingSeams, ShardCore, Shards};
 use margay_engine::codes::Code;
-use margay_engine::limits::monitor::{CHART_STEP, METRICS_FRESH, PULSE_PAUSE, USAGE_AGE_MAX};
+use margay_engine::limits::monitor::{
+    CHART_STEP, METRICS_CACHE_TIME, SHARD_POLL_PAUSE, USAGE_AGE_MAX,
+};
 use margay_engine::shard::{Clock, Counts, Inventory, Shard};
 use margay_types::{ClusterId, ShardId};
 use margay_wire::admin::Formation;
@@ -76,9 +78,9 @@ impl Node {
     async fn follow(self: Rc<Self>, shard: ShardId) {
         let (at, mut asked) = (usize::from(shard.number()), None);
         loop {
-            let pulse = |it: &mut Shard<RingSeams>| (it.pulse(), BootClock.now_ns());
+            let pulse = |it: &mut Shard<RingSeams>| (it.sample(), BootClock.now_ns());
             let answer = asked.get_or_insert_with(|| self.ask(shard, pulse));
-            let Ok(answer) = timeout(PULSE_PAUSE, answer).await else {
+            let Ok(answer) = timeout(SHARD_POLL_PAUSE, answer).await else {
                 self.count_missed(shard);
                 continue;
             };
@@ -95,7 +97,7 @@ impl Node {
                 }
                 Err(_) => self.count_missed(shard),
             }
-            sleep(PULSE_PAUSE).await;
+            sleep(SHARD_POLL_PAUSE).await;
         }
     }
 
@@ -151,7 +153,7 @@ impl Node {
     /// The same with the inventory of all shards that answer in time.
     pub(super) async fn full_snapshot(&self) -> Snapshot {
         let began_ns = BootClock.now_ns();
-        let left = || METRICS_FRESH.saturating_sub(since(began_ns));
+        let left = || METRICS_CACHE_TIME.saturating_sub(since(began_ns));
         let asked: Vec<_> = (0..)
             .map(ShardId::new)
             .zip(self.shards.borrow().iter())
@@ -170,7 +172,7 @@ impl Node {
         if answered.contains(&ShardId::FIRST) {
             let known = std::mem::take(&mut inventory.known).into_iter().collect();
             let lost = self.ask(ShardId::FIRST, move |it| it.lost_count(&known, &answered));
-            if let Ok(Ok(count @ 1..)) = timeout(METRICS_FRESH, lost).await {
+            if let Ok(Ok(count @ 1..)) = timeout(METRICS_CACHE_TIME, lost).await {
                 *inventory
                     .reasons
                     .entry(Code::LostReplica.number())

@@ -5,7 +5,7 @@
 
 use super::snapshot::Snapshot;
 use margay_engine::codes::Code;
-use margay_engine::limits::monitor::PULSE_PAUSE;
+use margay_engine::limits::monitor::SHARD_POLL_PAUSE;
 use margay_wire::admin::{Formation, NodeState};
 
 /// A reason why the node is not ready.
@@ -30,7 +30,7 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
                 format!("shard {number} recovers, for {seconds:.0} s"),
             );
         } else if shard.is_hanging() {
-            let seconds = (PULSE_PAUSE * shard.missed).as_secs();
+            let seconds = (SHARD_POLL_PAUSE * shard.missed).as_secs();
             find(
                 Code::ShardSilent,
                 format!("shard {number} hangs, for {seconds} s"),
@@ -92,13 +92,13 @@ pub(super) fn text(verdict: &str, findings: &[Finding]) -> String {
 mod tests {
     use super::super::snapshot::ShardView;
     use super::*;
-    use margay_engine::limits::monitor::PULSES_MISSED_MAX;
-    use margay_engine::shard::{Counts, Pulse};
+    use margay_engine::limits::monitor::SHARD_POLLS_MISSED_MAX;
+    use margay_engine::shard::{Counts, ShardSample};
     use margay_types::{ClusterId, NodeId};
 
     /// The verdict on a member whose only peer is down, after this change to its shard.
-    fn verdict(change: fn(&mut Pulse), missed: u32) -> (bool, Vec<Code>) {
-        let mut pulse = Pulse {
+    fn verdict(change: fn(&mut ShardSample), missed: u32) -> (bool, Vec<Code>) {
+        let mut pulse = ShardSample {
             driver: margay_wire::admin::IoReport::default(),
             formation: Formation::Member {
                 cluster: ClusterId::new([1; 16]),
@@ -118,7 +118,7 @@ mod tests {
             address: None,
             turns: 1,
             requests: 0,
-            hopped_requests: 0,
+            forwarded_requests: 0,
             connections: 0,
             log_bytes: 0,
             written_bytes: 0,
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_shard_that_hangs_before_its_first_answer_does_not_pass_for_recovering() {
-        let (pulse, missed) = (None, PULSES_MISSED_MAX);
+        let (pulse, missed) = (None, SHARD_POLLS_MISSED_MAX);
         let snapshot = Snapshot {
             shards: vec![ShardView { pulse, missed }],
             ..Snapshot::default()
@@ -162,8 +162,8 @@ mod tests {
             Code::NodeNotActive,
         );
         assert_eq!(verdict(|it| it.state = None, 0), (true, vec![]));
-        assert_eq!(verdict(|_| {}, PULSES_MISSED_MAX - 1), (true, vec![]));
+        assert_eq!(verdict(|_| {}, SHARD_POLLS_MISSED_MAX - 1), (true, vec![]));
         let hangs = (false, vec![Code::ShardSilent]);
-        assert_eq!(verdict(|_| {}, PULSES_MISSED_MAX), hangs);
+        assert_eq!(verdict(|_| {}, SHARD_POLLS_MISSED_MAX), hangs);
     }
 }

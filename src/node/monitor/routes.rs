@@ -10,7 +10,7 @@ use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
 use margay_engine::codes::program;
-use margay_engine::limits::monitor::{METRICS_FRESH, PAGE_FRESH};
+use margay_engine::limits::monitor::{METRICS_CACHE_TIME, PAGE_CACHE_TIME};
 use margay_tls::{HostRule, HostVerdict};
 use margay_types::ClusterId;
 use margay_wire::admin::Formation;
@@ -67,13 +67,18 @@ pub(super) struct Routes {
 impl Routes {
     pub(super) fn begin(node: Rc<Node>, describe: Describe, hosts: HostRule) -> Rc<Self> {
         let (measured, asking) = (Rc::clone(&node), Rc::clone(&node));
-        let metrics = async move || (exposition(measured.full_snapshot().await), METRICS_FRESH);
+        let metrics = async move || {
+            (
+                exposition(measured.full_snapshot().await),
+                METRICS_CACHE_TIME,
+            )
+        };
         let cluster = async move || match description(&asking, describe).await {
             Ok(it) => (
                 it.json,
-                PAGE_FRESH + Duration::from_millis(it.group_count as u64),
+                PAGE_CACHE_TIME + Duration::from_millis(it.group_count as u64),
             ),
-            Err(reason) => (json!({ "error": reason }).to_string(), PAGE_FRESH),
+            Err(reason) => (json!({ "error": reason }).to_string(), PAGE_CACHE_TIME),
         };
         Rc::new(Self {
             node,

@@ -1,14 +1,14 @@
 //! All that is known of a node at one moment. Probes and metrics are functions of it.
 
 use crate::runtime::host::usage::Usage;
-use margay_engine::limits::monitor::{METRICS_KEYSPACES_MAX, PULSES_MISSED_MAX};
-use margay_engine::shard::{Counts, Inventory, KeyspaceInventory, Pulse};
+use margay_engine::limits::monitor::{METRICS_KEYSPACES_MAX, SHARD_POLLS_MISSED_MAX};
+use margay_engine::shard::{Counts, Inventory, KeyspaceInventory, ShardSample};
 
 /// What is known of one shard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ShardView {
     /// Its last answer. `None` until it has read its log.
-    pub(super) pulse: Option<Pulse>,
+    pub(super) pulse: Option<ShardSample>,
     /// The pauses since then, or since it has read its log: it may hang before its first answer. They are counted and
     /// not timed, so that a process that was suspended blames no shard.
     pub(super) missed: u32,
@@ -20,7 +20,7 @@ impl ShardView {
     }
 
     pub(super) fn is_hanging(&self) -> bool {
-        self.missed >= PULSES_MISSED_MAX
+        self.missed >= SHARD_POLLS_MISSED_MAX
     }
 
     pub(super) fn is_serving(&self) -> bool {
@@ -47,12 +47,12 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) fn pulses(&self) -> impl Iterator<Item = &Pulse> {
+    pub(super) fn pulses(&self) -> impl Iterator<Item = &ShardSample> {
         self.shards.iter().filter_map(|shard| shard.pulse.as_ref())
     }
 
     /// The pulse of the first shard, which knows most about the cluster.
-    pub(super) fn first(&self) -> Option<&Pulse> {
+    pub(super) fn first(&self) -> Option<&ShardSample> {
         self.shards.first()?.pulse.as_ref()
     }
 

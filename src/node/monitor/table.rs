@@ -8,7 +8,7 @@ use super::snapshot::{ShardView, Snapshot};
 use margay_engine::codes::Code;
 use margay_engine::limits::MemoryUse;
 use margay_engine::limits::monitor::METRICS_KEYSPACES_MAX;
-use margay_engine::shard::{KeyspaceInventory, Latencies, Pulse};
+use margay_engine::shard::{KeyspaceInventory, Latencies, ShardSample};
 use margay_wire::Refusal;
 use margay_wire::admin::Formation;
 use margay_wire::code::Code as Answer;
@@ -100,7 +100,7 @@ metrics! {
             |it| sum(it, |pulse| pulse.requests);
         HOPPED: Counter "requests_hopped_total" [], "Requests through another shard",
             "Requests that arrived at a shard that does not have their group.",
-            |it| sum(it, |pulse| pulse.hopped_requests);
+            |it| sum(it, |pulse| pulse.forwarded_requests);
         CONNECTIONS: Gauge "connections" ["shard"], "Connections",
             "Connections of clients and operators.",
             |it| by_shard(it, |pulse| pulse.connections);
@@ -244,7 +244,7 @@ fn labelled(label: impl ToString, value: u64) -> (Vec<String>, f64) {
     (vec![label.to_string()], value as f64)
 }
 
-fn sum(snapshot: &Snapshot, of: fn(&Pulse) -> u64) -> Series {
+fn sum(snapshot: &Snapshot, of: fn(&ShardSample) -> u64) -> Series {
     one(snapshot.pulses().map(of).sum())
 }
 
@@ -261,7 +261,7 @@ fn shards_that(snapshot: &Snapshot, are: fn(&ShardView) -> bool) -> Series {
     one(snapshot.shards.iter().filter(|shard| are(shard)).count() as u64)
 }
 
-fn by_shard(snapshot: &Snapshot, of: fn(&Pulse) -> u64) -> Series {
+fn by_shard(snapshot: &Snapshot, of: fn(&ShardSample) -> u64) -> Series {
     let shards = snapshot.shards.iter().enumerate();
     let shards = shards.map(|(number, it)| labelled(number, it.pulse.as_ref().map_or(0, of)));
     shards.collect()
@@ -352,7 +352,7 @@ fn info(snapshot: &Snapshot) -> Series {
 }
 
 fn driver(snapshot: &Snapshot) -> Series {
-    let series = |Pulse { driver: io, .. }: &Pulse| {
+    let series = |ShardSample { driver: io, .. }: &ShardSample| {
         let reasons = io.epoll_because.iter().chain(&io.buffered_because);
         let reason = reasons.cloned().collect::<Vec<_>>().join("; ");
         (

@@ -5,7 +5,7 @@
 //! overlap.
 
 use margay_engine::codes::Code;
-use margay_engine::shard::{ConnectionId, PeerId, Places, Principal, SiblingMessage};
+use margay_engine::shard::{ConnectionId, NodeLocations, PeerId, Principal, SiblingMessage};
 use margay_engine::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, Rules, ShardId};
 use margay_wire::hello::Counts;
@@ -80,8 +80,8 @@ pub trait Core {
     }
 
     /// The addresses and counts that keep two processes of one node apart.
-    fn places(&self) -> Places {
-        Places::default()
+    fn places(&self) -> NodeLocations {
+        NodeLocations::default()
     }
 
     /// This process answers at the address of a contested node.

@@ -103,8 +103,8 @@ pub const KEPT_SEND_BUFFER_BYTES_MAX: usize = 256 << 10;
 /// All send buffers that a shard keeps.
 pub const KEPT_SEND_BUFFERS_BYTES_MAX: usize = 64 << 20;
 
-/// Messages that may wait for a core. Further ones wait at their sender, where `HOP_BYTES_MAX` and
-/// `HOP_ANSWER_BYTES_MAX` bound them. Test: `a_full_mailbox_gives_the_letter_back`.
+/// Messages that may wait for a core. Further ones wait at their sender, where `FORWARDED_BYTES_MAX` and
+/// `FORWARDED_ANSWER_BYTES_MAX` bound them. Test: `a_full_mailbox_gives_the_letter_back`.
 pub const LETTERS_MAX: usize = 4_096;
 
 /// Connections that a core accepts in one turn. Each is a request to the kernel of its own, and may open a descriptor

@@ -1,7 +1,7 @@
 //! What a simulated node does before it serves: it formats its disk and recovers its shards.
 
 use crate::disk::virtual_disk::VirtualDisk;
-use margay_engine::shard::{BootError, BootPlace, Process, RecoveredShard, boot, prepare};
+use margay_engine::shard::{BootError, BootTarget, Process, RecoveredShard, boot, prepare};
 use margay_engine::storage::manifest::{ManifestCopy, ManifestKind};
 use margay_engine::storage::node_manifest::NodeManifest;
 use margay_engine::storage::{Block, Disk, LogOptions, OpenMode};
@@ -25,7 +25,7 @@ pub(crate) async fn boot_all(
     let (manifest, mut files) = (node.manifest, Some(node.files));
     let mut restored = Vec::new();
     for shard in (0..process.shard_count).map(ShardId::new) {
-        let place = BootPlace { data: &data, shard };
+        let place = BootTarget { data: &data, shard };
         let disk = disk.of_shard(shard);
         let manifest = (manifest.clone(), files.take());
         restored.push(boot(&disk, place, manifest, options).await?);

@@ -9,7 +9,7 @@ impl Node {
     pub(super) fn facts(&self, shard: ShardId) -> NodeFacts {
         NodeFacts {
             incarnation: self.incarnation,
-            life: self.process_life(),
+            boot_id: self.process_life(),
             address: self.address.clone(),
             version: "simulated".to_owned(),
             durability: Durability::Memory,
@@ -27,10 +27,10 @@ impl Node {
             services: margay_wire::admin::Services::default(),
             is_bare_metal: self.is_bare_metal,
             // A third of all lives move leadership very often.
-            homing_ticks: match self.process_life().number() % 3 {
+            rebalance_delay_ticks: match self.process_life().number() % 3 {
                 0 => 30,
                 1 => 300,
-                _ => margay_engine::limits::HOMING_TICKS,
+                _ => margay_engine::limits::REBALANCE_DELAY_TICKS,
             },
             seed: self.seed
                 ^ self

@@ -230,11 +230,11 @@ impl Node {
         let booted: Booted = Rc::default();
         let (disk, result) = (self.disk.clone(), Rc::clone(&booted));
         let log_options = self.log_options;
-        let life = self.process_life();
+        let boot_id = self.process_life();
         let process = Process {
-            life,
+            boot_id,
             shard_count: self.shard_count,
-            secret: life.number(),
+            secret: boot_id.number(),
         };
         self.disk.spawn(Box::pin(async move {
             let restored = boot_all(&disk, process, log_options).await;
@@ -273,7 +273,8 @@ impl Node {
     /// Whether one of its logs is short of room.
     #[must_use]
     pub fn has_little_room(&self) -> bool {
-        self.shards().any(|shard| shard.room() > SpaceLevel::Free)
+        self.shards()
+            .any(|shard| shard.space_level() > SpaceLevel::Free)
     }
 
     /// Whether its process accepts connections.
@@ -421,7 +422,7 @@ impl Node {
             for (to, message) in put.siblings.drain(..) {
                 self.mailboxes.post(now_ns, (number, to), message);
             }
-            put.news = shard.take_news();
+            put.news = shard.take_notices();
             gathered.push((number, put));
         }
         if self.disk.is_crashed() {

@@ -2,7 +2,7 @@
 
 use crate::disk::virtual_disk::VirtualDisk;
 use margay_engine::shard::{
-    Clock, ConnectionId, Outbox, PeerAddress, PeerId, Seams, SiblingMessage,
+    Clock, ConnectionId, Environment, Outbox, PeerAddress, PeerId, SiblingMessage,
 };
 use margay_engine::storage::Slice;
 use margay_types::ShardId;
@@ -15,7 +15,7 @@ use std::rc::Rc;
 /// Tests that bring a clock and an outbox of their own use them, too. The boxes spare the compiler a second shard.
 pub struct VirtualSeams;
 
-impl Seams for VirtualSeams {
+impl Environment for VirtualSeams {
     type Disk = VirtualDisk;
     type Outbox = Box<dyn Outbox>;
     type Clock = Box<dyn Clock>;
@@ -54,7 +54,7 @@ pub struct Outgoing {
     /// Messages for other shards of the same node.
     pub siblings: Vec<(ShardId, SiblingMessage)>,
     /// Lines for the log of the process.
-    pub news: Vec<margay_engine::shard::News>,
+    pub news: Vec<margay_engine::shard::Notice>,
 }
 
 /// What the shard sent and the world has not taken yet, and the state of its links.

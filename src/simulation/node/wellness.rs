@@ -27,7 +27,7 @@ impl Node {
         };
         self.is_listening()
             && self.damaged_groups().is_empty()
-            && self.shards().all(Shard::repairs)
+            && self.shards().all(Shard::can_repair)
             && self.replicas().all(votes)
     }
 }

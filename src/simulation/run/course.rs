@@ -9,7 +9,7 @@ use crate::run::{disaster, holding};
 use crate::trace::Trace;
 use crate::users::history::Readings;
 use crate::world::world::World;
-use margay_engine::limits::BACKUP_PATIENCE_NS;
+use margay_engine::limits::BACKUP_PIN_TIMEOUT_NS;
 use margay_engine::shard::Shard;
 use margay_raft::EntryKind;
 use std::any::Any;
@@ -101,7 +101,7 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     if options.trials.has(Trial::Rest) {
         if options.trials.has(Trial::Holds) {
             // A backup whose operator has died keeps its checkpoints, and so their segments, for this long.
-            world.pass(BACKUP_PATIENCE_NS)?;
+            world.pass(BACKUP_PIN_TIMEOUT_NS)?;
         }
         world.rest()?;
     }
@@ -127,7 +127,7 @@ fn report_of(world: &World, fences: u64, moments: u64) -> Report {
             .sum(),
         checkpoints: committed(EntryKind::Checkpoint),
         keeping_entries: committed(EntryKind::CommandKeeping),
-        copied_bytes: shards.map(Shard::copied_bytes).sum(),
+        copied_bytes: shards.map(Shard::relocated_bytes).sum(),
         refills: world
             .nodes
             .iter()

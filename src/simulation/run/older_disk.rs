@@ -141,7 +141,7 @@ impl World {
             view.is_some_and(|it| it.replica.number() >= *number)
         };
         had.iter().all(is_back)
-            && node.shards().all(Shard::repairs)
+            && node.shards().all(Shard::can_repair)
             && replicas.all(|it| it.is_recall_complete() || it.standing() == Standing::Fenced)
     }
 

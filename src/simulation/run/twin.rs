@@ -60,7 +60,7 @@ impl World {
             world
                 .nodes
                 .iter()
-                .all(|it| is_linked(it) && it.shards().all(Shard::repairs))
+                .all(|it| is_linked(it) && it.shards().all(Shard::can_repair))
         };
         let is_calm = self.run_until(|it| it.are_all_well() && has_links(it))?;
         // Datagrams could lose the one reminder, and all beats of an election timeout.

@@ -11,8 +11,8 @@ use crate::world::World;
 use margay_engine::codes::Code;
 use margay_engine::limits::MemoryUse;
 use margay_engine::limits::{
-    CLEANUP_TICKS, FULL_MEMORY_HAND_OVER_NS, GROWTH_UNSEEN_TICKS, RELOAD_PAUSE_NS, SHRINK_TICKS,
-    TICK_NS, UNLOAD_TICKS,
+    CLEANUP_TICKS, FULL_MEMORY_HAND_OVER_NS, GROWTH_UNMEASURED_TICKS, RELOAD_PAUSE_NS,
+    SHRINK_TICKS, TICK_NS, UNLOAD_TICKS,
 };
 use margay_machine::TIMERS_PER_ENTRY_MAX;
 use margay_types::Index;
@@ -583,7 +583,7 @@ fn a_state_that_makes_way_for_a_refill_is_no_misfit() {
         .set_memory(Some(MemoryUse::new(0, 3 << 20)));
     stage.world.start(follower);
     until_equal(&mut stage.world);
-    let told = stage.world.shard(follower).take_news();
+    let told = stage.world.shard(follower).take_notices();
     assert!(
         told.iter().any(|it| it.text.contains("drops its state")),
         "{told:?}"
@@ -624,7 +624,7 @@ fn near_the_marks_a_heavy_command_is_measured_before_the_next_one() {
         assert!(is_done(&mut stage, others[1]));
         stage.write(1, 10);
         assert_eq!(is_done(&mut stage, others[2]), !is_refused);
-        stage.world.steps(ticks(GROWTH_UNSEEN_TICKS));
+        stage.world.steps(ticks(GROWTH_UNMEASURED_TICKS));
         assert!(is_done(&mut stage, others[2]));
     }
 }

@@ -3,7 +3,7 @@
 use super::seams::{Put, TestClock, TestOutbox};
 use crate::machine;
 use margay_engine::shard::{
-    BootPlace, ConnectionId, NodeFacts, PeerId, Process, Shard, ShardError, boot, prepare,
+    BootTarget, ConnectionId, NodeFacts, PeerId, Process, Shard, ShardError, boot, prepare,
 };
 use margay_engine::storage::LogOptions;
 use margay_simulation::booting::write_blank;
@@ -172,16 +172,16 @@ impl Node {
         self.outbox = TestOutbox::default();
         self.clock.0.set(now_ns + self.ahead_ns);
         self.holds_writes = false;
-        let life = self.process_life(place);
+        let boot_id = self.process_life(place);
         let (disk, path) = (self.disk.clone(), data());
         let booted = async {
             let process = Process {
-                life,
+                boot_id,
                 shard_count: 1,
-                secret: life.number(),
+                secret: boot_id.number(),
             };
             let node = prepare(&disk, &path, process, log_options()).await?;
-            let place = BootPlace {
+            let place = BootTarget {
                 data: &path,
                 shard: ShardId::FIRST,
             };
@@ -200,7 +200,7 @@ impl Node {
         }
         let facts = NodeFacts {
             incarnation: self.incarnation,
-            life,
+            boot_id,
             address: self.address.clone(),
             version: "test".to_owned(),
             durability: Durability::Memory,
@@ -217,8 +217,8 @@ impl Node {
             settings: Vec::new(),
             services: margay_wire::admin::Services::default(),
             is_bare_metal: false,
-            homing_ticks: margay_engine::limits::HOMING_TICKS,
-            seed: life.number() * 7919,
+            rebalance_delay_ticks: margay_engine::limits::REBALANCE_DELAY_TICKS,
+            seed: boot_id.number() * 7919,
             shard: ShardId::FIRST,
             shard_count: 1,
         };

@@ -65,7 +65,7 @@ impl Outbox for TestOutbox {
     }
 
     /// The same rule as in `runtime::outbox`.
-    fn has_room(&self, connection: ConnectionId, bytes: usize) -> bool {
+    fn has_capacity(&self, connection: ConnectionId, bytes: usize) -> bool {
         let put = self.0.borrow();
         let waiting = put.backlogs.get(&connection).copied().unwrap_or_default();
         let is_full = put.line_bytes.is_some() && waiting > 0 && waiting + bytes > 8 << 20;

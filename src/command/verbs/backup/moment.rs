@@ -14,7 +14,7 @@ use super::saving::{DELETED, STANDSTILL_TIME};
 use super::shards::{Questions, Reply, Shards};
 use margay_client::operator::{Deadline, PAUSE};
 use margay_engine::codes::Failure;
-use margay_engine::limits::BACKUP_PATIENCE_NS;
+use margay_engine::limits::BACKUP_PIN_TIMEOUT_NS;
 use margay_types::{GroupId, Index, NodeId};
 use margay_wire::Refusal;
 use margay_wire::admin::Keyspace;
@@ -33,7 +33,7 @@ const HOLD_PAUSE: Duration = Duration::from_millis(1);
 const PREPARE_TIMEOUTS: u32 = 2;
 
 /// How often the nodes are told that the pins are still needed.
-const KEEP_PAUSE: Duration = Duration::from_nanos(BACKUP_PATIENCE_NS / 6);
+const KEEP_PAUSE: Duration = Duration::from_nanos(BACKUP_PIN_TIMEOUT_NS / 6);
 
 /// Why an attempt at one moment has failed.
 pub(super) enum Obstacle {

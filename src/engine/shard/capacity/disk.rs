@@ -3,7 +3,7 @@
 use crate::limits::RESERVE_SEGMENTS;
 
 /// An early checkpoint must replace entries of this share of its size.
-const WORTH_SHARE: u64 = 4;
+const REPLACED_SHARE_MIN: u64 = 4;
 /// Deletions go on while a checkpoint is written. The reserve has this share of its size for them.
 const DELETIONS_SHARE: u64 = 8;
 
@@ -13,13 +13,17 @@ pub(crate) fn reserve_bytes(needed_bytes: u64, grown_bytes: u64) -> u64 {
 }
 
 /// The bytes that checkpoints can take before the log refuses commands.
-pub(crate) const fn room_bytes(free_bytes: u64, segment_bytes: u64) -> u64 {
+pub(crate) const fn usable_bytes(free_bytes: u64, segment_bytes: u64) -> u64 {
     free_bytes.saturating_sub((RESERVE_SEGMENTS as u64 + 1) * segment_bytes)
 }
 
 /// Should a checkpoint be taken before it is due, because a later one may not fit?
-pub(crate) const fn is_worth_early(bytes: u64, replaced_bytes: u64, room_bytes: u64) -> bool {
-    bytes <= room_bytes && replaced_bytes >= bytes / WORTH_SHARE
+pub(crate) const fn is_early_checkpoint_useful(
+    bytes: u64,
+    replaced_bytes: u64,
+    usable_bytes: u64,
+) -> bool {
+    bytes <= usable_bytes && replaced_bytes >= bytes / REPLACED_SHARE_MIN
 }
 
 /// How large a checkpoint may become while commands are refused. The old one stays beside it, and both must leave the

@@ -15,7 +15,7 @@ pub(crate) const fn is_tiny(state_bytes: u64, limit_bytes: u64) -> bool {
 
 /// The largest states of one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Largest {
+pub(crate) struct LargestStates {
     /// Of all, also of those on disk: an attempt to read one takes the memory for a moment.
     bytes: u64,
     droppable_bytes: u64,
@@ -23,7 +23,7 @@ pub(crate) struct Largest {
     is_writing: bool,
 }
 
-impl Largest {
+impl LargestStates {
     pub(crate) const fn new(bytes: u64, droppable_bytes: u64, is_writing: bool) -> Self {
         Self {
             bytes,
@@ -35,17 +35,17 @@ impl Largest {
 
 /// What each shard of a node has told last.
 #[derive(Debug, Default)]
-pub(crate) struct Candidates(BTreeMap<ShardId, Largest>);
+pub(crate) struct Candidates(BTreeMap<ShardId, LargestStates>);
 
 impl Candidates {
     /// Returns whether that is new.
-    pub(crate) fn set(&mut self, shard: ShardId, largest: Largest) -> bool {
+    pub(crate) fn set(&mut self, shard: ShardId, largest: LargestStates) -> bool {
         self.0.insert(shard, largest).unwrap_or_default() != largest
     }
 
     /// The shard that must drop its largest state.
     pub(crate) fn choose(&self, usage: MemoryUse) -> Option<ShardId> {
-        if usage.room_bytes(MEMORY_CRITICAL_PERCENT) > 0 && self.0.values().any(|it| it.is_writing)
+        if usage.bytes_below(MEMORY_CRITICAL_PERCENT) > 0 && self.0.values().any(|it| it.is_writing)
         {
             return None;
         }
@@ -75,11 +75,14 @@ mod tests {
         ] {
             let mut candidates = Candidates::default();
             for (shard, (bytes, droppable)) in (0..).zip(shards) {
-                candidates.set(ShardId::new(shard), Largest::new(bytes, droppable, false));
+                candidates.set(
+                    ShardId::new(shard),
+                    LargestStates::new(bytes, droppable, false),
+                );
             }
             let [exhausted, critical] = [950_000, 980_000].map(|it| MemoryUse::new(it, 1_000_000));
             assert_eq!(candidates.choose(exhausted), chosen.map(ShardId::new));
-            candidates.set(ShardId::new(2), Largest::new(0, 0, true));
+            candidates.set(ShardId::new(2), LargestStates::new(0, 0, true));
             assert_eq!(candidates.choose(exhausted), None);
             assert_eq!(candidates.choose(critical), chosen.map(ShardId::new));
         }

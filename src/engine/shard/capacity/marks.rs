@@ -6,9 +6,9 @@ use crate::limits::{
 
 /// The commands under way in one group may take this share of the room. A state can be several times as large as the
 /// commands that make it.
-const UNDER_WAY_SHARE: u64 = 8;
+const IN_FLIGHT_SHARE: u64 = 8;
 /// A mark is left only when this share of the limit is free below it, so that the log has no line for each byte.
-const CALM_SHARE: u64 = 200;
+const HYSTERESIS_SHARE: u64 = 200;
 
 pub(crate) fn next_mark(before: MemoryMark, usage: MemoryUse, reserve_bytes: u64) -> MemoryMark {
     let mark_with =
@@ -19,13 +19,13 @@ pub(crate) fn next_mark(before: MemoryMark, usage: MemoryUse, reserve_bytes: u64
             .min(MemoryMark::Full)
             .max(mark_with(more_bytes))
     };
-    before.clamp(mark_at(0), mark_at(usage.limit_bytes / CALM_SHARE))
+    before.clamp(mark_at(0), mark_at(usage.limit_bytes / HYSTERESIS_SHARE))
 }
 
 /// The most bytes that the commands under way in one group may have.
-pub(crate) fn under_way_bytes_max(usage: MemoryUse, reserve_bytes: u64) -> usize {
-    let room_bytes = usage.room_bytes(MEMORY_EXHAUSTED_PERCENT);
-    usize::try_from(room_bytes.saturating_sub(reserve_bytes) / UNDER_WAY_SHARE)
+pub(crate) fn in_flight_bytes_max(usage: MemoryUse, reserve_bytes: u64) -> usize {
+    let free_bytes = usage.bytes_below(MEMORY_EXHAUSTED_PERCENT);
+    usize::try_from(free_bytes.saturating_sub(reserve_bytes) / IN_FLIGHT_SHARE)
         .unwrap_or(usize::MAX)
         .clamp(2 * COMMAND_BYTES_MAX, PROPOSAL_BYTES_MAX)
 }

@@ -10,7 +10,7 @@
 
 use crate::limits::{AUDIT_REPEAT_NS, AUDIT_WAITING_MAX};
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::{Outbox, PeerId, Seams, SiblingMessage, Word};
+use crate::shard::parts::{Environment, Outbox, PeerId, SiblingMessage, SiblingPayload};
 use crate::shard::replica::{ShardContext, journal};
 use margay_types::{Rules, ShardId};
 use margay_wire::admin::audit::{
@@ -33,14 +33,14 @@ pub(crate) struct Audit {
 }
 
 /// A text from the network must not forge a line, or fill the audit.
-fn clean(text: &mut String) {
+fn sanitize(text: &mut String) {
     *text = text.replace(char::is_control, "\u{fffd}");
     text.truncate(text.floor_char_boundary(AUDIT_TEXT_BYTES_MAX));
 }
 
 impl Audit {
     /// Takes the records of the commands that a call of the journal finds to be over.
-    pub(crate) fn collect<S: Seams>(
+    pub(crate) fn collect<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         call: impl FnOnce(&mut ShardContext<S>, &mut Vec<AuditRecord>),
@@ -51,7 +51,7 @@ impl Audit {
     }
 
     /// A command of an operator is over.
-    pub(crate) fn record<S: Seams>(
+    pub(crate) fn record<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         mut record: AuditRecord,
@@ -60,27 +60,27 @@ impl Audit {
         texts
             .into_iter()
             .chain(&mut record.principal)
-            .for_each(clean);
+            .for_each(sanitize);
         if context.facts.shard != ShardId::FIRST {
-            let word = SiblingMessage(Word::Audit(Box::new(record)));
-            return context.send_sibling(ShardId::FIRST, word);
+            let message = SiblingMessage(SiblingPayload::Audit(Box::new(record)));
+            return context.send_sibling(ShardId::FIRST, message);
         }
         if self.waiting.len() >= AUDIT_WAITING_MAX {
             self.dropped = (self.dropped.0 + 1, record.time_ms);
             return;
         }
         self.count += 1;
-        record.id = (context.facts.life, self.count);
+        record.id = (context.facts.boot_id, self.count);
         self.waiting.push_back(record);
     }
 
     /// Periodic: forgets the records that group 0 has, and sends it the others.
-    pub(crate) fn send<S: Seams>(&mut self, system: &mut SystemGroup<'_, S>) {
+    pub(crate) fn send<S: Environment>(&mut self, system: &mut SystemGroup<'_, S>) {
         if self.waiting.is_empty() || system.context.rules() < Rules::ACCESS {
             return;
         }
         let mut query = AuditStored::default();
-        query.life = system.context.facts.life;
+        query.life = system.context.facts.boot_id;
         let stored = system.ask(&query).unwrap_or(0);
         self.waiting.retain(|it| it.id.1 > stored);
         self.record_dropped(system.context);
@@ -113,12 +113,12 @@ impl Audit {
     }
 
     /// Are there records that group 0 could still get before this process ends?
-    pub(crate) fn has_to_send<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    pub(crate) fn has_to_send<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let waits = !self.waiting.is_empty() || journal::has_commands_to_tell(context);
         waits && context.facts.shard == ShardId::FIRST && context.rules() >= Rules::ACCESS
     }
 
-    fn record_dropped<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn record_dropped<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.dropped.0 > 0 && self.waiting.len() < AUDIT_WAITING_MAX {
             let (count, time_ms) = std::mem::take(&mut self.dropped);
             let mut record = AuditRecord::default();
@@ -131,24 +131,24 @@ impl Audit {
 }
 
 /// Another node sends its records.
-pub(crate) fn on_peer_records<S: Seams>(system: &mut SystemGroup<'_, S>, body: &[u8]) {
+pub(crate) fn on_peer_records<S: Environment>(system: &mut SystemGroup<'_, S>, body: &[u8]) {
     if let Ok(append) = decode::<AuditAppend>("records of the audit", body) {
         store(system, &append);
     }
 }
 
-fn store<S: Seams>(system: &mut SystemGroup<'_, S>, append: &AuditAppend) {
-    if append.is_valid() && system.demand_rules(Rules::ACCESS).is_ok() {
+fn store<S: Environment>(system: &mut SystemGroup<'_, S>, append: &AuditAppend) {
+    if append.is_valid() && system.require_rules(Rules::ACCESS).is_ok() {
         // If the log does not take them, they come again.
         let _ = system.propose(None, append);
     }
 }
 
 /// A page of the audit, for an operator.
-pub(crate) fn page<S: Seams>(
+pub(crate) fn page<S: Environment>(
     system: &mut SystemGroup<'_, S>,
-    asked: AuditRequest,
+    request: AuditRequest,
 ) -> Result<AuditPage, Refusal> {
-    system.demand_rules(Rules::ACCESS)?;
-    system.ask(&asked)
+    system.require_rules(Rules::ACCESS)?;
+    system.ask(&request)
 }

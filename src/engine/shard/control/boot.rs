@@ -7,7 +7,7 @@
 //!
 //! The node promises nothing before the restart batch of a log is durable. `recover` ends with that batch.
 
-use crate::shard::control::nodes::NodeCopy;
+use crate::shard::control::nodes::NodeTableCopy;
 use crate::shard::stored::recovery::{RecoveredReplicas, ReplicaError};
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::node_manifest::{LogListing, NodeManifest};
@@ -46,7 +46,7 @@ pub enum BootError {
 #[derive(Clone, Copy, Debug)]
 pub struct Process {
     /// Identifies the process among all processes of this node.
-    pub life: ProcessLife,
+    pub boot_id: ProcessLife,
     /// The number of shards that it runs.
     pub shard_count: u16,
     /// Random, and known only to this node.
@@ -63,7 +63,7 @@ pub struct Node<D: Disk> {
 
 /// The shard to boot, and its data directory.
 #[derive(Clone, Copy, Debug)]
-pub struct BootPlace<'a> {
+pub struct BootTarget<'a> {
     /// The data directory.
     pub data: &'a Path,
     /// The shard to boot.
@@ -106,7 +106,7 @@ pub async fn prepare<D: Disk>(
             wanted: shard_count,
         });
     }
-    manifest.boot_id = process.life;
+    manifest.boot_id = process.boot_id;
     files.replace(manifest.encode()).await?;
     Ok(Node { manifest, files })
 }
@@ -117,12 +117,12 @@ pub async fn prepare<D: Disk>(
 /// See [`BootError`]. Everything that was durable stays as it is.
 pub async fn boot<D: Disk>(
     disk: &D,
-    place: BootPlace<'_>,
+    target: BootTarget<'_>,
     (manifest, files): (NodeManifest, Option<ManifestFiles<D>>),
     options: LogOptions,
 ) -> Result<RecoveredShard<D>, BootError> {
-    let directory = log_directory(place.data, u32::from(place.shard.number()));
-    let nodes = NodeCopy::read(disk, place.data, manifest.incarnation).await?;
+    let directory = log_directory(target.data, u32::from(target.shard.number()));
+    let nodes = NodeTableCopy::read(disk, target.data, manifest.incarnation).await?;
     let recovery = RecoveryOptions {
         log: options,
         boot_id: manifest.boot_id,
@@ -162,7 +162,7 @@ async fn make_logs<D: Disk>(
         clear(disk, &log_directory(data, id)).await?;
     }
     let needed = u64::from(process.shard_count) * options.ready_bytes();
-    demand_room(disk, data, needed).await?;
+    require_space(disk, data, needed).await?;
     for id in ids {
         let name = log_name(process.secret, id);
         format_log(disk, &log_directory(data, id), name, options).await?;
@@ -191,7 +191,7 @@ async fn clear<D: Disk>(disk: &D, directory: &Path) -> Result<(), StorageError> 
 
 /// Refuses to make the logs if the disk is too small for them. A new log allocates most of its space later, while it
 /// serves, so a shortage would show only then.
-async fn demand_room<D: Disk>(disk: &D, data: &Path, needed: u64) -> Result<(), StorageError> {
+async fn require_space<D: Disk>(disk: &D, data: &Path, needed: u64) -> Result<(), StorageError> {
     let failed = |error| StorageError::io("create the logs in", data, error);
     let free = disk.free_bytes(data).await.map_err(failed)?;
     if free >= needed {
@@ -213,5 +213,5 @@ pub struct RecoveredShard<D: Disk> {
     /// The files of the manifest, for shard 0 only.
     pub manifest_files: Option<ManifestFiles<D>>,
     /// The node's copy of the table of nodes.
-    pub nodes: NodeCopy<D>,
+    pub nodes: NodeTableCopy<D>,
 }

@@ -5,7 +5,7 @@
 
 use crate::limits::{OVERLOADED_RETRY_MS, WAITING_FOUNDERS_MAX};
 use crate::shard::control::manifest::Manifest;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
 use margay_types::ClusterId;
@@ -43,15 +43,15 @@ impl Founding {
     }
 
     /// Forms a cluster. Returns whether this request has begun that: the shard then creates group 0.
-    pub(crate) fn on_bootstrap<S: Seams>(
+    pub(crate) fn on_bootstrap<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         manifest: &mut Manifest<S::Disk>,
         to: Requester,
-        asked: &Bootstrap,
+        request: &Bootstrap,
     ) -> Result<bool, Refusal> {
         let was_forming = manifest.forming().is_some();
-        let answer = match Genesis::decode(&asked.genesis) {
+        let answer = match Genesis::decode(&request.genesis) {
             Err(error) => BootstrapAnswer::NotAGenesis {
                 reason: error.to_string(),
             },
@@ -66,13 +66,13 @@ impl Founding {
 
     /// Reserves this node for an attempt. Nothing is written to disk: the reservation ends after its time, or with the
     /// process.
-    pub(crate) fn claim<S: Seams>(
+    pub(crate) fn claim<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
         manifest: &Manifest<S::Disk>,
-        asked: &Claim,
+        request: &Claim,
     ) -> Claimed {
-        let genesis = match Genesis::decode(&asked.genesis) {
+        let genesis = match Genesis::decode(&request.genesis) {
             Ok(genesis) => genesis,
             Err(error) => {
                 return Claimed::NotAGenesis {
@@ -88,13 +88,13 @@ impl Founding {
         if genesis.member(incarnation).is_none() {
             return Claimed::NotMe { incarnation };
         }
-        if let Some(held) = self.kept_for_another(context, cluster) {
+        if let Some(held) = self.other_reservation(context, cluster) {
             return Claimed::Busy {
                 cluster: held.cluster,
                 name: held.name.clone(),
             };
         }
-        let hold_ns = u64::from(asked.hold_ms) * 1_000_000;
+        let hold_ns = u64::from(request.hold_ms) * 1_000_000;
         self.claimed = (hold_ns > 0).then(|| Reservation {
             cluster,
             name: genesis.name().to_owned(),
@@ -104,7 +104,7 @@ impl Founding {
     }
 
     /// The attempt that this node is reserved for, if it is a different one.
-    fn kept_for_another<S: Seams>(
+    fn other_reservation<S: Environment>(
         &self,
         context: &ShardContext<S>,
         cluster: ClusterId,
@@ -114,19 +114,19 @@ impl Founding {
     }
 
     /// Another cluster that this node is becoming part of, or is reserved for.
-    pub(super) fn wanted_elsewhere<S: Seams>(
+    pub(super) fn conflicting_cluster<S: Environment>(
         &self,
         context: &ShardContext<S>,
         manifest: &Manifest<S::Disk>,
         cluster: ClusterId,
     ) -> Option<(ClusterId, String)> {
-        let held = self.kept_for_another(context, cluster);
+        let held = self.other_reservation(context, cluster);
         let held = held.map(|held| (held.cluster, held.name.clone()));
         other_cluster(manifest, cluster).or(held)
     }
 
     /// Forms a cluster. Returns `None` if the request was refused, or is answered later when everything is durable.
-    fn bootstrap<S: Seams>(
+    fn bootstrap<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         manifest: &mut Manifest<S::Disk>,
@@ -140,7 +140,7 @@ impl Founding {
         if !manifest.current().cluster.is_zero() {
             return Some(BootstrapAnswer::SameAttempt);
         }
-        if let Some(held) = self.kept_for_another(context, cluster) {
+        if let Some(held) = self.other_reservation(context, cluster) {
             return Some(BootstrapAnswer::OtherCluster {
                 cluster: held.cluster,
                 name: held.name.clone(),
@@ -168,7 +168,7 @@ impl Founding {
     }
 
     /// The formation is durable. Answers all requests that wait for it.
-    pub(crate) fn answer_founders<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn answer_founders<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for to in std::mem::take(&mut self.founders) {
             if context
                 .send_answer::<Bootstrap>(to, &BootstrapAnswer::Formed)

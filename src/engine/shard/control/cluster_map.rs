@@ -3,7 +3,7 @@
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;
 use crate::shard::parts::requests::requester::{Freshness, Purpose};
-use crate::shard::parts::{Outbox, Requester, Seams};
+use crate::shard::parts::{Environment, Outbox, Requester};
 use crate::shard::replica::{Groups, ShardContext};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::system::{Directory, DirectoryAnswer, DirectoryGroup, SpreadKeyspaces};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Starts to answer a request for the map. Group 0 knows the members; the leaders are known only by all shards
 /// together.
-pub(crate) fn confirm<S: Seams>(
+pub(crate) fn confirm<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
     fields: MapFields,
@@ -26,7 +26,7 @@ pub(crate) fn confirm<S: Seams>(
 }
 
 /// Sends the same map to all requesters, each with the fields that it asked for.
-pub(crate) fn send_maps<S: Seams>(
+pub(crate) fn send_maps<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: &[Requester],
     map: Map,
@@ -38,7 +38,7 @@ pub(crate) fn send_maps<S: Seams>(
     map.misses_nodes = peers
         .addresses()
         .iter()
-        .any(|it| peers.heard_on(it.peer).is_none());
+        .any(|it| peers.link_heard_tick(it.peer).is_none());
     let mut by_form: BTreeMap<(MapFields, Freshness), Vec<Requester>> = BTreeMap::new();
     for to in to {
         if let Purpose::Map(fields, freshness) = to.purpose {
@@ -53,7 +53,7 @@ pub(crate) fn send_maps<S: Seams>(
 }
 
 /// Sends the same bytes to all requesters.
-pub(crate) fn send_map<S: Seams>(
+pub(crate) fn send_map<S: Environment>(
     context: &mut ShardContext<S>,
     to: &[Requester],
     map: &ClusterMap,
@@ -65,7 +65,7 @@ pub(crate) fn send_map<S: Seams>(
     for to in to {
         if !fits {
             context.refuse(*to, head, &Refusal::OutputTooLarge);
-        } else if context.outbox.has_room(to.connection, output.len()) {
+        } else if context.outbox.has_capacity(to.connection, output.len()) {
             frame.clear();
             write_done(&mut frame, to.request, head, &output);
             context.send_client(to.connection, &frame);
@@ -77,7 +77,7 @@ pub(crate) fn send_map<S: Seams>(
 }
 
 /// The map as group 0 has it here, with these leaders.
-pub(crate) fn map<S: Seams>(
+pub(crate) fn map<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     leaders: &BTreeMap<GroupId, LeaderHint>,
 ) -> Result<Map, Refusal> {

@@ -3,7 +3,7 @@
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::{self, Changes};
-use crate::shard::parts::{Clock, Requester, Seams};
+use crate::shard::parts::{Clock, Environment, Requester};
 use crate::shard::replica::shapes::{fingerprint, is_in_force};
 use crate::shard::replica::{Groups, ShardContext};
 use margay_machine::Settings;
@@ -23,26 +23,26 @@ use margay_wire::admin::{
 use margay_wire::refusal::Refusal;
 
 /// How a keyspace is created.
-enum Creating {
+enum CreationCommand {
     /// On the nodes that this leader chose.
     Placed(KeyspacePlace),
     /// Under older rules: apply takes consecutive nodes.
-    InRing(KeyspaceFound),
+    Consecutive(KeyspaceFound),
 }
 
 /// Proposes the creation of a keyspace to group 0. The answer is sent when the entry is applied.
-pub(crate) fn create<S: Seams>(
+pub(crate) fn create<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
     to: Requester,
-    asked: KeyspaceCreate,
+    request: KeyspaceCreate,
 ) -> Result<(), Refusal> {
-    match plan_creation(system, changes, asked)? {
-        Ok(Creating::Placed(place)) => system.propose(Some(to), &place),
-        Ok(Creating::InRing(found)) if system.context.rules() == Rules::FIRST => {
+    match plan_creation(system, changes, request)? {
+        Ok(CreationCommand::Placed(command)) => system.propose(Some(to), &command),
+        Ok(CreationCommand::Consecutive(found)) if system.context.rules() == Rules::FIRST => {
             system.propose(Some(to), &found.asked)
         }
-        Ok(Creating::InRing(found)) => system.propose(Some(to), &found),
+        Ok(CreationCommand::Consecutive(found)) => system.propose(Some(to), &found),
         Err(refusal) => system
             .context
             .send_answer::<KeyspaceCreate>(to, &KeyspaceCreated::Refused(refusal)),
@@ -51,22 +51,25 @@ pub(crate) fn create<S: Seams>(
 
 /// The same for a keyspace whose keys are spread. Under older rules, the machine of group 0 does not know this
 /// command.
-pub(crate) fn create_spread<S: Seams>(
+pub(crate) fn create_spread<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
     to: Requester,
-    KeyspaceCreateSpread { asked, spread }: KeyspaceCreateSpread,
+    KeyspaceCreateSpread {
+        asked: request,
+        spread,
+    }: KeyspaceCreateSpread,
 ) -> Result<(), Refusal> {
     let Spread::Even = spread;
-    system.demand_leader()?;
+    system.require_leader()?;
     let answer = if system.context.rules() < Rules::SLOTS {
         SpreadCreated::RulesNeeded(Rules::SLOTS)
     } else {
-        match plan_creation(system, changes, asked)? {
-            Ok(Creating::Placed(place)) => {
-                return system.propose(Some(to), &KeyspacePlaceSpread(place));
+        match plan_creation(system, changes, request)? {
+            Ok(CreationCommand::Placed(command)) => {
+                return system.propose(Some(to), &KeyspacePlaceSpread(command));
             }
-            Ok(Creating::InRing(found)) => {
+            Ok(CreationCommand::Consecutive(found)) => {
                 return system.propose(Some(to), &KeyspaceFoundSpread(found));
             }
             Err(refusal) => SpreadCreated::Answered(KeyspaceCreated::Refused(refusal)),
@@ -78,13 +81,13 @@ pub(crate) fn create_spread<S: Seams>(
 }
 
 /// Proposes a keyspace whose groups wait for the states of a backup, unless it is there already.
-pub(crate) fn restore<S: Seams>(
+pub(crate) fn restore<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
     to: Requester,
     restore: KeyspaceRestore,
 ) -> Result<(), Refusal> {
-    system.demand_leader()?;
+    system.require_leader()?;
     if restore.states.len() != restore.asked.groups as usize {
         return Err(Refusal::BadRequest);
     }
@@ -100,10 +103,16 @@ pub(crate) fn restore<S: Seams>(
         (None, Err(refusal)) => refused(refusal),
         (None, Ok(_)) if restore.intent != Intent::Begin => KeyspaceRestored::Possible,
         (None, Ok(settings)) => {
-            let asked = restore.asked.clone();
-            match changes.place_keyspace(system, KeyspaceFound { asked, settings })? {
-                Ok(place) => {
-                    return system.propose(Some(to), &RestorePlace::new(place, restore));
+            let request = restore.asked.clone();
+            match changes.place_keyspace(
+                system,
+                KeyspaceFound {
+                    asked: request,
+                    settings,
+                },
+            )? {
+                Ok(command) => {
+                    return system.propose(Some(to), &RestorePlace::new(command, restore));
                 }
                 Err(refusal) => refused(refusal),
             }
@@ -113,32 +122,32 @@ pub(crate) fn restore<S: Seams>(
 }
 
 /// The settings of a restored keyspace. It has the version of its backup, which must not be ahead of the cluster.
-fn restored_settings<S: Seams>(
+fn restored_settings<S: Environment>(
     context: &ShardContext<S>,
-    asked: &KeyspaceCreate,
+    request: &KeyspaceCreate,
 ) -> Result<Vec<u8>, KeyspaceRefusal> {
     let (registry, unknown) = (&context.registry, |_| KeyspaceRefusal::UnknownMachine);
-    let (oldest, newest) = registry.versions(&asked.machine).map_err(unknown)?;
-    let newest = context.versions.of(&asked.machine).unwrap_or(newest);
-    if !(oldest..=newest).contains(&asked.machine_version) {
+    let (oldest, newest) = registry.versions(&request.machine).map_err(unknown)?;
+    let newest = context.versions.of(&request.machine).unwrap_or(newest);
+    if !(oldest..=newest).contains(&request.machine_version) {
         return Err(KeyspaceRefusal::UnknownMachine);
     }
-    let wanted = (context.rules(), asked.machine_version);
-    let settings = registry.first_settings(&asked.machine, &asked.options, wanted);
+    let wanted = (context.rules(), request.machine_version);
+    let settings = registry.first_settings(&request.machine, &request.options, wanted);
     settings
         .map_err(unknown)?
         .ok_or(KeyspaceRefusal::BadOptions)
 }
 
 /// Proposes the deletion of a keyspace to group 0. The answer is sent when the entry is applied.
-pub(crate) fn delete<S: Seams>(
+pub(crate) fn delete<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
-    asked: KeyspaceDelete,
+    request: KeyspaceDelete,
 ) -> Result<(), Refusal> {
-    system.demand_leader()?;
+    system.require_leader()?;
     if system.context.rules() >= Rules::HEALING {
-        return system.propose(Some(to), &asked);
+        return system.propose(Some(to), &request);
     }
     let needed = KeyspaceDeleted::RulesNeeded(Rules::HEALING);
     system.context.send_answer::<KeyspaceDelete>(to, &needed)
@@ -146,136 +155,144 @@ pub(crate) fn delete<S: Seams>(
 
 /// The command for a new keyspace. Refuses if the nodes cannot hold its groups, or if a different keyspace has the
 /// same name.
-fn plan_creation<S: Seams>(
+fn plan_creation<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
-    asked: KeyspaceCreate,
-) -> Result<Result<Creating, KeyspaceRefusal>, Refusal> {
-    let settings = match settings_of(system.context, &asked) {
+    request: KeyspaceCreate,
+) -> Result<Result<CreationCommand, KeyspaceRefusal>, Refusal> {
+    let settings = match settings_of(system.context, &request) {
         Ok(settings) => settings,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    system.demand_leader()?;
+    system.require_leader()?;
     // Its kept commands would be refused. Binaries of these rules lack `kv`, and may still be put back.
     let version = Settings::decode(&settings).map_or(1, |it| it.machine_version);
     if system.context.rules() < Rules::KEEPING
-        && (asked.machine == "kv" || system.context.registry.keeps(&asked.machine, version))
+        && (request.machine == "kv" || system.context.registry.keeps(&request.machine, version))
     {
         return Ok(Err(KeyspaceRefusal::UnknownMachine));
     }
-    if find_other_replicas(system, changes, &asked)? {
+    if find_other_replicas(system, changes, &request)? {
         return Ok(Err(KeyspaceRefusal::Exists));
     }
-    let known = options_of_keyspace(system, &asked.name)?;
+    let known = options_of_keyspace(system, &request.name)?;
     if known.is_none() {
         // The answer has no place for them, so the command line asks for the flaws.
         if system
             .context
             .registry
-            .types(&asked.machine)
+            .types(&request.machine)
             .is_some_and(|it| !it.flaws().is_empty())
         {
             return Ok(Err(KeyspaceRefusal::UnknownMachine));
         }
-        propose_first_shape(system, &asked.machine)?;
+        propose_first_shape(system, &request.machine)?;
     }
     // Under the first rules, the machine does not compare the options if the keyspace exists already.
     if system.context.rules() == Rules::FIRST
-        && known.as_ref().is_some_and(|it| *it != asked.options)
+        && known.as_ref().is_some_and(|it| *it != request.options)
     {
         return Ok(Err(KeyspaceRefusal::Exists));
     }
-    let found = KeyspaceFound { asked, settings };
+    let found = KeyspaceFound {
+        asked: request,
+        settings,
+    };
     if system.context.rules() >= Rules::MEMBERS {
         return Ok(match known {
-            Some(_) => Ok(Creating::Placed(KeyspacePlace::new(
+            Some(_) => Ok(CreationCommand::Placed(KeyspacePlace::new(
                 found,
                 Ballot::default(),
             ))),
-            None => changes.place_keyspace(system, found)?.map(Creating::Placed),
+            None => changes
+                .place_keyspace(system, found)?
+                .map(CreationCommand::Placed),
         });
     }
     let log = &system.context.log;
     // The groups of a keyspace are spread over the shards evenly.
-    let room =
+    let free_slots =
         (log.groups_max() - log.group_count()) * usize::from(system.context.facts.shard_count);
-    let max = u32::try_from(room).unwrap_or(u32::MAX);
+    let max = u32::try_from(free_slots).unwrap_or(u32::MAX);
     let checked = match known {
         Some(_) => Ok(()),
         None if found.asked.groups > max => Err(KeyspaceRefusal::BadGroupCount { max }),
-        None => changes::check_ring(system, &found.asked)?,
+        None => changes::check_consecutive_placement(system, &found.asked)?,
     };
-    Ok(checked.map(|()| Creating::InRing(found)))
+    Ok(checked.map(|()| CreationCommand::Consecutive(found)))
 }
 
 /// The settings for the groups of a new keyspace: the requested version or else the one that groups of this machine
 /// have, and the options with their defaults.
-fn settings_of<S: Seams>(
+fn settings_of<S: Environment>(
     context: &ShardContext<S>,
-    asked: &KeyspaceCreate,
+    request: &KeyspaceCreate,
 ) -> Result<Vec<u8>, KeyspaceRefusal> {
     let unknown = |_| KeyspaceRefusal::UnknownMachine;
-    let (oldest, newest) = context.registry.versions(&asked.machine).map_err(unknown)?;
+    let (oldest, newest) = context
+        .registry
+        .versions(&request.machine)
+        .map_err(unknown)?;
     // Under older rules, releases have let an operator name any version.
     let newest = match context.rules() >= Rules::TRUST {
-        true => context.versions.offered(&asked.machine, (oldest, newest)),
+        true => context.versions.offered(&request.machine, (oldest, newest)),
         false => newest,
     };
-    let in_force = context.versions.of(&asked.machine);
+    let in_force = context.versions.of(&request.machine);
     // Other nodes may have an older binary. A caller that has checked them names a version that all have.
-    let is_safe = context.registry.can_begin_with(&asked.machine, oldest);
+    let is_safe = context.registry.can_begin_with(&request.machine, oldest);
     let first = if is_safe { oldest } else { newest };
     // Clients send 1 if no version was named.
-    let version = match asked.machine_version {
+    let version = match request.machine_version {
         0 | 1 => in_force.unwrap_or(first),
         named => named,
     };
     let is_known = (oldest..=in_force.unwrap_or(newest).min(newest)).contains(&version);
-    if !is_known || !context.registry.can_begin_with(&asked.machine, version) {
+    if !is_known || !context.registry.can_begin_with(&request.machine, version) {
         return Err(KeyspaceRefusal::UnknownMachine);
     }
     let settings_of = |version| {
         let wanted = (context.rules(), version);
         let settings = context
             .registry
-            .first_settings(&asked.machine, &asked.options, wanted);
+            .first_settings(&request.machine, &request.options, wanted);
         settings.map_err(unknown)
     };
     let settings = match settings_of(version)? {
         // Only a newer version may have these options.
-        None if asked.machine_version <= 1 && in_force.is_none() => settings_of(newest)?,
+        None if request.machine_version <= 1 && in_force.is_none() => settings_of(newest)?,
         settings => settings,
     };
     settings.ok_or(KeyspaceRefusal::BadOptions)
 }
 
 /// Does a keyspace of this name exist whose groups have a different number of members than requested?
-fn find_other_replicas<S: Seams>(
+fn find_other_replicas<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
-    asked: &KeyspaceCreate,
+    request: &KeyspaceCreate,
 ) -> Result<bool, Refusal> {
     let directory = system.ask(&Directory)?;
     let mut keyspaces = directory.keyspaces.iter();
-    let known = keyspaces.find(|known| known.name == asked.name);
+    let known = keyspaces.find(|known| known.name == request.name);
     let first = known.and_then(|known| known.groups.first());
-    let Some(first) = first.copied().filter(|_| asked.replicas != 0) else {
+    let Some(first) = first.copied().filter(|_| request.replicas != 0) else {
         return Ok(false);
     };
     if system.context.rules() >= Rules::MEMBERS {
-        return Ok(changes.wanted_replicas(system, first)? != Some(asked.replicas));
+        return Ok(changes.wanted_replicas(system, first)? != Some(request.replicas));
     }
     let group = directory.groups.iter().find(|group| group.group == first);
-    Ok(group.is_some_and(|group| group.members.len() != usize::from(asked.replicas)))
+    Ok(group.is_some_and(|group| group.members.len() != usize::from(request.replicas)))
 }
 
 /// All keyspaces. Only the leader answers, so that the list contains a keyspace that was just created.
-pub(crate) fn list<S: Seams>(
+pub(crate) fn list<S: Environment>(
     system: &mut SystemGroup<'_, S>,
-    asked: KeyspaceListRequest,
+    request: KeyspaceListRequest,
 ) -> Result<KeyspaceList, Refusal> {
-    system.demand_leader()?;
-    let mut list = system.ask(&KeyspaceListAsked(asked))?;
+    system.require_leader()?;
+    let mut list = system.ask(&KeyspaceListQuery(request))?;
     for keyspace in &mut list.keyspaces {
         let in_force = system.context.versions.of(&keyspace.machine);
         keyspace.machine_version = keyspace.machine_version.max(in_force.unwrap_or(0));
@@ -284,22 +301,22 @@ pub(crate) fn list<S: Seams>(
 }
 
 /// One keyspace, with the options that its groups were created with.
-pub(crate) fn details<S: Seams>(
+pub(crate) fn details<S: Environment>(
     system: &mut SystemGroup<'_, S>,
-    asked: &KeyspaceDetailsRequest,
+    request: &KeyspaceDetailsRequest,
 ) -> Result<Option<KeyspaceDetails>, Refusal> {
-    let name = &asked.name;
+    let name = &request.name;
     let list = list(system, KeyspaceListRequest)?;
     let Some(keyspace) = list.keyspaces.into_iter().find(|it| it.name == *name) else {
         return Ok(None);
     };
-    let born = BirthSettings {
+    let initial = BirthSettings {
         keyspace: name.clone(),
     };
-    let born = system.ask(&born)?;
-    let born = born.as_deref().and_then(Settings::decode);
-    let (options, options_version) = match born {
-        Some(born) => (born.options.to_vec(), born.machine_version),
+    let initial = system.ask(&initial)?;
+    let initial = initial.as_deref().and_then(Settings::decode);
+    let (options, options_version) = match initial {
+        Some(initial) => (initial.options.to_vec(), initial.machine_version),
         None => (options_of_keyspace(system, name)?.unwrap_or_default(), 1),
     };
     Ok(Some(KeyspaceDetails {
@@ -310,7 +327,7 @@ pub(crate) fn details<S: Seams>(
 }
 
 /// The options that a keyspace was created with under the first rules. `None` if it does not exist.
-fn options_of_keyspace<S: Seams>(
+fn options_of_keyspace<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     name: &str,
 ) -> Result<Option<Vec<u8>>, Refusal> {
@@ -328,20 +345,20 @@ fn options_of_keyspace<S: Seams>(
 
 /// The query for the list of keyspaces. It gives the operator's request type to the machine of group 0.
 #[derive(serde::Serialize, serde::Deserialize)]
-struct KeyspaceListAsked(KeyspaceListRequest);
+struct KeyspaceListQuery(KeyspaceListRequest);
 
-impl SystemQuery for KeyspaceListAsked {
+impl SystemQuery for KeyspaceListQuery {
     const OPERATION: margay_types::OperationId = margay_types::OperationId::new(3);
     type Output = KeyspaceList;
 }
 
 /// A backup is whole. A wrong clock on its host must not put off the alert about its age.
-pub(crate) fn note_backup<S: Seams>(
+pub(crate) fn note_backup<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
     mut backup: BackupFinished,
 ) -> Result<(), Refusal> {
-    system.demand_rules(Rules::TRUST)?;
+    system.require_rules(Rules::TRUST)?;
     let now_seconds = system
         .context
         .clock
@@ -362,7 +379,7 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
 }
 
 /// The first keyspace of a machine begins with the shape of this binary, so that is in force.
-fn propose_first_shape<S: Seams>(
+fn propose_first_shape<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     machine: &str,
 ) -> Result<(), Refusal> {

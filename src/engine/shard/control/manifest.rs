@@ -4,7 +4,7 @@
 //! other shards have a copy.
 
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{ColdDone, ShardContext};
 use crate::storage::Disk;
 use crate::storage::manifest::ManifestFiles;
@@ -21,7 +21,7 @@ pub(crate) struct Manifest<D: Disk> {
     /// The genesis of the cluster that is being formed.
     forming: Option<Genesis>,
     /// Places that the manifest does not have yet, encoded.
-    places_to_keep: Option<Vec<u8>>,
+    unwritten_replacements: Option<Vec<u8>>,
 }
 
 impl<D: Disk> Manifest<D> {
@@ -30,7 +30,7 @@ impl<D: Disk> Manifest<D> {
             current,
             files,
             forming: None,
-            places_to_keep: None,
+            unwritten_replacements: None,
         }
     }
 
@@ -78,13 +78,13 @@ impl<D: Disk> Manifest<D> {
     }
 
     /// The next write has these places, unless they are too many.
-    pub(crate) fn keep_places(&mut self, encoded: Option<Vec<u8>>) {
+    pub(crate) fn set_replacements(&mut self, encoded: Option<Vec<u8>>) {
         let bytes_max = self.current.replacements_bytes_max();
-        self.places_to_keep = encoded.filter(|bytes| bytes.len() <= bytes_max);
+        self.unwritten_replacements = encoded.filter(|bytes| bytes.len() <= bytes_max);
     }
 
     /// Begins to write a changed manifest. Returns `false` if another write is under way.
-    pub(crate) fn try_write<S: Seams<Disk = D>>(
+    pub(crate) fn try_write<S: Environment<Disk = D>>(
         &mut self,
         system: &SystemGroup<'_, S>,
         change: impl FnOnce(&mut NodeManifest),
@@ -100,8 +100,8 @@ impl<D: Disk> Manifest<D> {
         {
             manifest.genesis = genesis;
         }
-        if let Some(places) = self.places_to_keep.take() {
-            manifest.replacements = places;
+        if let Some(replacements) = self.unwritten_replacements.take() {
+            manifest.replacements = replacements;
         }
         let inbox = system.context.cold.clone();
         system
@@ -121,7 +121,7 @@ impl<D: Disk> Manifest<D> {
     }
 
     /// The same, in a newer format.
-    pub(crate) fn try_write_in_format<S: Seams<Disk = D>>(
+    pub(crate) fn try_write_in_format<S: Environment<Disk = D>>(
         &mut self,
         system: &SystemGroup<'_, S>,
         format: u16,
@@ -134,7 +134,7 @@ impl<D: Disk> Manifest<D> {
     }
 
     /// Writes that the creations up to this entry of group 0 are carried out. That of group 0 itself forms the cluster.
-    pub(crate) fn write_creations<S: Seams<Disk = D>>(
+    pub(crate) fn write_creations<S: Environment<Disk = D>>(
         &mut self,
         system: &SystemGroup<'_, S>,
         created: Index,
@@ -159,11 +159,11 @@ impl<D: Disk> Manifest<D> {
     }
 
     /// Writes the manifest if it lacks something that the node needs to find its peers without group 0.
-    pub(crate) fn persist_peers<S: Seams<Disk = D>>(&mut self, system: &SystemGroup<'_, S>) {
+    pub(crate) fn persist_peers<S: Environment<Disk = D>>(&mut self, system: &SystemGroup<'_, S>) {
         let lacks_genesis =
             || self.current.genesis.is_empty() && self.genesis_known(system).is_some();
         if system.context.format.knows(Rules::HEALING)
-            && (self.places_to_keep.is_some() || lacks_genesis())
+            && (self.unwritten_replacements.is_some() || lacks_genesis())
         {
             self.try_write(system, |_| ());
         }
@@ -175,7 +175,7 @@ impl<D: Disk> Manifest<D> {
     }
 
     /// This manifest is durable: a write of this shard has ended, or shard 0 has sent it.
-    pub(crate) fn set<S: Seams<Disk = D>>(
+    pub(crate) fn set<S: Environment<Disk = D>>(
         &mut self,
         context: &mut ShardContext<S>,
         manifest: NodeManifest,
@@ -190,13 +190,13 @@ impl<D: Disk> Manifest<D> {
     }
 
     /// The election timeout in the manifest. `None` on other shards than the first, and during a write.
-    pub(crate) fn kept_timeout(&self) -> Option<Ticks> {
+    pub(crate) fn durable_timeout(&self) -> Option<Ticks> {
         self.can_write()
             .then_some(self.current.sticky_election_timeout)
     }
 
     /// The genesis, for the manifest.
-    fn genesis_known<S: Seams>(&self, system: &SystemGroup<'_, S>) -> Option<Vec<u8>> {
+    fn genesis_known<S: Environment>(&self, system: &SystemGroup<'_, S>) -> Option<Vec<u8>> {
         let own = system
             .replica()
             .map(|it| it.identity.description().options().to_vec());
@@ -205,7 +205,7 @@ impl<D: Disk> Manifest<D> {
     }
 
     /// The shard acts as the node that the manifest names.
-    pub(crate) fn check_invariants<S: Seams>(&self, context: &ShardContext<S>) {
+    pub(crate) fn check_invariants<S: Environment>(&self, context: &ShardContext<S>) {
         let NodeManifest { cluster, node, .. } = self.current;
         assert!(
             context.cluster == cluster,

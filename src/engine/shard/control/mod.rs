@@ -13,7 +13,7 @@
 //! | --- | --- | --- |
 //! | `bootstrap` | `Founding` | which cluster a blank node is reserved for, and when that is formed |
 //! | `manifest` | `Manifest` | what the node's manifest says, and when it is written |
-//! | `nodes` | `NodeCopy`, `Leaving` | which nodes there are, and how one joins, is replaced or leaves |
+//! | `nodes` | `NodeTableCopy`, `Leaving` | which nodes there are, and how one joins, is replaced or leaves |
 //! | `keyspaces` | | whether a keyspace may be created, restored or deleted |
 //! | `changes` | `Changes` | on which nodes the replicas of each group should be, and which groups move now |
 //! | `audit` | `Audit` | how the commands of operators get into group 0 |
@@ -57,4 +57,4 @@ pub(crate) const NOT_READY: Refusal = Refusal::NotReady {
 
 pub(crate) use changes::Changes;
 pub(crate) use manifest::Manifest;
-pub(crate) use nodes::NodeCopy;
+pub(crate) use nodes::NodeTableCopy;

@@ -3,7 +3,7 @@
 
 use crate::limits::OPTIONS_BYTES_MAX;
 use crate::shard::control::NOT_READY;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::EntryKind;
 use margay_types::{GroupId, Rules};
@@ -11,10 +11,10 @@ use margay_wire::admin::{GroupOptions, OptionsAnswer, OptionsRequest};
 use margay_wire::refusal::Refusal;
 
 /// Answers with the options in force. A change shows when it is applied, so the operator asks again.
-pub(crate) fn answer<S: Seams>(
+pub(crate) fn answer<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
-    asked: OptionsRequest,
+    request: OptionsRequest,
 ) -> Result<OptionsAnswer, Refusal> {
     // Other settings may be under way, which these would undo.
     let may_append = group.may_maintain();
@@ -24,7 +24,7 @@ pub(crate) fn answer<S: Seams>(
     }
     let host = &leader.machine.host;
     let in_force = GroupOptions::new(host.machine().1, host.options().to_vec());
-    let Some(change) = asked
+    let Some(change) = request
         .change
         .filter(|it| it.from == in_force && it.to != in_force.bytes)
     else {
@@ -37,7 +37,7 @@ pub(crate) fn answer<S: Seams>(
             Rules::TRUST
         )));
     }
-    if asked.group == GroupId::SYSTEM || change.to.len() > OPTIONS_BYTES_MAX {
+    if request.group == GroupId::SYSTEM || change.to.len() > OPTIONS_BYTES_MAX {
         return Err(Refusal::BadRequest);
     }
     let settings = match host.altered_settings(&change.to) {
@@ -47,7 +47,7 @@ pub(crate) fn answer<S: Seams>(
     if !change.is_plan
         && may_append
         && host.rules() >= Rules::TRUST
-        && context.format.demand(Rules::TRUST)
+        && context.format.request(Rules::TRUST)
     {
         leader.append_housekeeping(context, EntryKind::Settings, &settings);
     }

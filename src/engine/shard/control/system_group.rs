@@ -1,7 +1,7 @@
 //! How a shard uses its replica of group 0, for queries and to propose commands. The machine is in `admin`.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_machine::{CommandHeader, CommandView};
 use margay_raft::EntryKind;
@@ -10,13 +10,13 @@ use margay_wire::admin::system::{SystemCommand, SystemQuery};
 use margay_wire::refusal::Refusal;
 
 /// Borrows this node's replica of group 0 and the shard's context. The replica may be absent.
-pub(crate) struct SystemGroup<'a, S: Seams> {
+pub(crate) struct SystemGroup<'a, S: Environment> {
     /// Private: no other group is reached this way.
     groups: &'a mut Groups,
     pub(crate) context: &'a mut ShardContext<S>,
 }
 
-impl<'a, S: Seams> SystemGroup<'a, S> {
+impl<'a, S: Environment> SystemGroup<'a, S> {
     pub(crate) fn of(groups: &'a mut Groups, context: &'a mut ShardContext<S>) -> Self {
         Self { groups, context }
     }
@@ -57,7 +57,7 @@ impl<'a, S: Seams> SystemGroup<'a, S> {
         let header = CommandHeader::without_session(C::OPERATION);
         let mut payload = header.bytes().to_vec();
         margay_wire::admin::encode(&mut payload, command).map_err(|_| Refusal::BadRequest)?;
-        self.demand_leader()?;
+        self.require_leader()?;
         let (group, context) = self.enter()?;
         let mut leader = group.serving()?;
         if C::IS_UPKEEP {
@@ -85,7 +85,7 @@ impl<'a, S: Seams> SystemGroup<'a, S> {
     }
 
     /// Checks that this replica leads group 0 and has applied everything that was committed before its term.
-    pub(crate) fn demand_leader(&mut self) -> Result<(), Refusal> {
+    pub(crate) fn require_leader(&mut self) -> Result<(), Refusal> {
         let (group, _) = self.enter()?;
         if group.serving()?.has_applied_own_term() {
             return Ok(());
@@ -96,8 +96,8 @@ impl<'a, S: Seams> SystemGroup<'a, S> {
     }
 
     /// Checks that this replica leads group 0, and that the group has these rules.
-    pub(crate) fn demand_rules(&mut self, needed: Rules) -> Result<(), Refusal> {
-        self.demand_leader()?;
+    pub(crate) fn require_rules(&mut self, needed: Rules) -> Result<(), Refusal> {
+        self.require_leader()?;
         let rules = self.enter()?.0.machine.host.rules();
         (rules >= needed).then_some(()).ok_or(Refusal::BadRequest)
     }

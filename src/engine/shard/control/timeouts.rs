@@ -14,7 +14,7 @@
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::parts::timing::{Timing, TimingOrder, timeout_ticks};
-use crate::shard::parts::{Seams, SiblingMessage, Word};
+use crate::shard::parts::{Environment, SiblingMessage, SiblingPayload};
 use crate::shard::replica::{Groups, ShardContext};
 use margay_raft::Options;
 use margay_types::{Index, Rules, ShardId};
@@ -41,7 +41,7 @@ impl Timeouts {
     }
 
     /// Periodic: takes the next step of a change, or begins one.
-    pub(crate) fn follow<S: Seams>(
+    pub(crate) fn follow<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
@@ -52,8 +52,8 @@ impl Timeouts {
             if context.facts.shard == ShardId::FIRST {
                 self.changed.insert(ShardId::FIRST);
             } else {
-                let word = SiblingMessage(Word::TimingChanged(change));
-                context.send_sibling(ShardId::FIRST, word);
+                let message = SiblingMessage(SiblingPayload::TimingChanged(change));
+                context.send_sibling(ShardId::FIRST, message);
             }
             set_options(groups, context, options);
         }
@@ -62,15 +62,19 @@ impl Timeouts {
         }
         let mut order = context.timing.order();
         self.read_timing(&mut SystemGroup::of(groups, context), &mut order);
-        self.keep_timeout(&SystemGroup::of(groups, context), manifest, &mut order);
+        self.persist_timeout(&SystemGroup::of(groups, context), manifest, &mut order);
         if order != context.timing.order() {
-            context.tell_siblings(|| Word::Timing(order));
+            context.tell_siblings(|| SiblingPayload::Timing(order));
             on_order(groups, context, order);
         }
     }
 
     /// Reads the settings, if group 0 has applied something since the last time.
-    fn read_timing<S: Seams>(&mut self, system: &mut SystemGroup<'_, S>, order: &mut TimingOrder) {
+    fn read_timing<S: Environment>(
+        &mut self,
+        system: &mut SystemGroup<'_, S>,
+        order: &mut TimingOrder,
+    ) {
         let Some(group) = system.replica() else {
             return;
         };
@@ -107,14 +111,14 @@ impl Timeouts {
     }
 
     /// Brings the manifest to the timeout: up at once, and down when no shard keeps a longer one.
-    fn keep_timeout<S: Seams>(
+    fn persist_timeout<S: Environment>(
         &self,
         system: &SystemGroup<'_, S>,
         manifest: &mut Manifest<S::Disk>,
         order: &mut TimingOrder,
     ) {
         // Under older rules nothing relies on a promise, and nothing new is written.
-        let Some(kept) = manifest.kept_timeout().filter(|_| self.read.is_some()) else {
+        let Some(kept) = manifest.durable_timeout().filter(|_| self.read.is_some()) else {
             return;
         };
         if kept.number() > 0 {
@@ -129,7 +133,7 @@ impl Timeouts {
 }
 
 /// Shard 0 has decided anew.
-pub(crate) fn on_order<S: Seams>(
+pub(crate) fn on_order<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     order: TimingOrder,
@@ -138,7 +142,11 @@ pub(crate) fn on_order<S: Seams>(
     set_options(groups, context, options);
 }
 
-fn set_options<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, options: Options) {
+fn set_options<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    options: Options,
+) {
     if options == **context.timing.options() {
         return;
     }
@@ -146,8 +154,8 @@ fn set_options<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, opt
         group.advance_ticks(context);
     }
     context.timing.set_options(options);
-    let beat_ticks = u64::from(options.heartbeat_ticks.number());
-    context.alarms.set_beat(beat_ticks);
+    let heartbeat_ticks = u64::from(options.heartbeat_ticks.number());
+    context.alarms.set_heartbeat_ticks(heartbeat_ticks);
     for group in groups.values_mut() {
         let options = Arc::clone(context.timing.options());
         group.replica.set_options(options);

@@ -19,7 +19,7 @@
 
 use crate::codes::Code;
 use crate::shard::parts::reason::reason;
-use crate::shard::parts::{News, PeerId, Seams};
+use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::replica::ShardContext;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{NodeId, ProcessLife};
@@ -28,7 +28,7 @@ use margay_wire::admin::{HealthReason, NodeRow};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long `health` names a twin after its last hello, in ticks.
-const NAMED_TICKS: u64 = 500;
+const REPORT_TICKS: u64 = 500;
 
 /// How long a probe may take, and a given-up node to end after it, in ticks.
 const PROBE_TICKS: u64 = 150;
@@ -44,8 +44,8 @@ const SUCCESSORS: ProcessLife = ProcessLife::new(0);
 /// The processes of peers that a shard has met.
 #[derive(Debug, Default)]
 pub(crate) struct Twins {
-    peers: BTreeMap<PeerId, Admitted>,
-    refused: BTreeMap<(NodeId, ProcessLife), Refused>,
+    peers: BTreeMap<PeerId, AdmittedProcess>,
+    refused: BTreeMap<(NodeId, ProcessLife), RefusedProcess>,
     /// The processes of each node in whose place another one has answered at the node's address. The newest is last.
     copies: BTreeMap<NodeId, Vec<ProcessLife>>,
     /// The process that has answered last at the address of each contested node.
@@ -57,34 +57,34 @@ pub(crate) struct Twins {
 /// A process that wants to be a peer.
 #[derive(Clone, Copy)]
 pub(crate) struct Caller {
-    life: ProcessLife,
+    boot_id: ProcessLife,
     /// The moves that its directory has confirmed.
     move_count: u32,
     /// It claims a move or a recovery that is unknown here.
-    is_doubtful: bool,
+    is_suspect: bool,
 }
 
 impl Caller {
-    pub(crate) const fn new(life: ProcessLife, move_count: u32, is_doubtful: bool) -> Self {
+    pub(crate) const fn new(boot_id: ProcessLife, move_count: u32, is_suspect: bool) -> Self {
         Self {
-            life,
+            boot_id,
             move_count,
-            is_doubtful,
+            is_suspect,
         }
     }
 }
 
 /// The process that was let in last as one peer.
 #[derive(Debug, Default)]
-struct Admitted {
-    life: Option<ProcessLife>,
+struct AdmittedProcess {
+    boot_id: Option<ProcessLife>,
     /// The moves that its directory had confirmed at its hello.
     move_count: u32,
 }
 
 /// A process that was refused.
 #[derive(Debug)]
-struct Refused {
+struct RefusedProcess {
     first_tick: u64,
     last_tick: u64,
     /// What operators are told. `None` while it may be the node itself, after a restart.
@@ -96,14 +96,14 @@ impl Twins {
     ///
     /// # Errors
     /// The code of its refusal.
-    pub(crate) fn judge<S: Seams>(
+    pub(crate) fn admit<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         peer: PeerId,
         Caller {
-            life,
+            boot_id,
             move_count,
-            is_doubtful,
+            is_suspect,
         }: Caller,
     ) -> Result<(), AnyCode> {
         let node = peer.node;
@@ -111,21 +111,21 @@ impl Twins {
             let text = format!(
                 "a data directory from which node {node} was moved away was started, and is refused"
             );
-            self.refuse(context, node, life, |_| Some(text));
+            self.refuse(context, node, boot_id, |_| Some(text));
             return Err(AnyCode::MovedAway);
         }
-        if self.is_copy(node, life) {
-            let text = match context.peers.heard_tick(node) {
+        if self.is_copy(node, boot_id) {
+            let text = match context.peers.node_heard_tick(node) {
                 Some(_) => two_processes(node),
                 None => format!("a copy of node {node} is refused, and the node itself is silent"),
             };
-            self.refuse(context, node, life, |_| Some(text));
+            self.refuse(context, node, boot_id, |_| Some(text));
             return Err(AnyCode::TwinConnected);
         }
         let admitted = self.peers.entry(peer).or_default();
-        if is_doubtful
-            && admitted.life.is_some_and(|it| it != life)
-            && self.answering.get(&node) != Some(&life)
+        if is_suspect
+            && admitted.boot_id.is_some_and(|it| it != boot_id)
+            && self.answering.get(&node) != Some(&boot_id)
         {
             let text = format!(
                 "a process claims a move or a recovery of node {node}, and is refused until it answers at its address"
@@ -133,31 +133,35 @@ impl Twins {
             // The node itself answers there within a moment.
             let is_late = |tick: u64, first_tick| tick > first_tick + PROBE_TICKS;
             let tick = context.alarms.tick();
-            self.refuse(context, node, life, |first_tick| {
+            self.refuse(context, node, boot_id, |first_tick| {
                 is_late(tick, first_tick).then_some(text)
             });
             return Err(AnyCode::TwinConnected);
         }
-        let patience_ticks = u64::from(context.timing.options().election_ticks_max.number());
-        if let Some(heard_tick) = context.peers.heard_on(peer)
-            && context.alarms.tick() < heard_tick + patience_ticks
-            && admitted.life.is_some_and(|it| it != life)
+        let timeout_ticks = u64::from(context.timing.options().election_ticks_max.number());
+        if let Some(heard_tick) = context.peers.link_heard_tick(peer)
+            && context.alarms.tick() < heard_tick + timeout_ticks
+            && admitted.boot_id.is_some_and(|it| it != boot_id)
             && !mutant::is(Mutant::TwinAdmitted)
         {
             // The last beats of a process may arrive after its end, but not for so long.
-            let are_two = |first_tick| heard_tick > first_tick + patience_ticks;
-            self.refuse(context, node, life, |first_tick| {
+            let are_two = |first_tick| heard_tick > first_tick + timeout_ticks;
+            self.refuse(context, node, boot_id, |first_tick| {
                 are_two(first_tick).then(|| two_processes(node))
             });
             return Err(AnyCode::TwinConnected);
         }
         admitted.move_count = move_count;
-        admitted.life = Some(life);
+        admitted.boot_id = Some(boot_id);
         Ok(())
     }
 
     /// A node has dialed that belongs to a copy of this node, which was recovered.
-    pub(crate) fn on_successor<S: Seams>(&mut self, context: &mut ShardContext<S>, node: NodeId) {
+    pub(crate) fn on_successor<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        node: NodeId,
+    ) {
         let text = format!(
             "node {node} or a copy of it was recovered by force, and the nodes of that history are refused; \
              if the recovery was meant, stop this node"
@@ -166,26 +170,26 @@ impl Twins {
     }
 
     /// Notes a refusal. `text` gets the tick of the first one of this life.
-    fn refuse<S: Seams>(
+    fn refuse<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         node: NodeId,
-        life: ProcessLife,
+        boot_id: ProcessLife,
         text: impl FnOnce(u64) -> Option<String>,
     ) {
         let tick = context.alarms.tick();
-        let new = Refused {
+        let new = RefusedProcess {
             first_tick: tick,
             last_tick: tick,
             text: None,
         };
-        let refused = self.refused.entry((node, life)).or_insert(new);
+        let refused = self.refused.entry((node, boot_id)).or_insert(new);
         refused.last_tick = tick;
         if let Some(text) = text(refused.first_tick).filter(|it| refused.text.as_ref() != Some(it))
         {
             refused.text = Some(text.clone());
             let (code, group) = (Code::TwinRefused, None);
-            context.news.tell(News { code, group, text });
+            context.news.push(Notice { code, group, text });
         }
         if self.refused.len() > REFUSED_MAX
             && let Some((&oldest, _)) = self.refused.iter().min_by_key(|(_, it)| it.last_tick)
@@ -195,56 +199,60 @@ impl Twins {
     }
 
     /// The nodes in whose name a process was refused lately. One refusal counts: a node may dial a shard only once.
-    pub(crate) fn contested<S: Seams>(&self, context: &ShardContext<S>) -> BTreeSet<NodeId> {
+    pub(crate) fn contested<S: Environment>(&self, context: &ShardContext<S>) -> BTreeSet<NodeId> {
         let processes = self
             .recent(context)
-            .filter(|((_, life), _)| *life != SUCCESSORS);
+            .filter(|((_, boot_id), _)| *boot_id != SUCCESSORS);
         processes.map(|((node, _), _)| *node).collect()
     }
 
     /// This process answers at the address of a node. A late answer of an earlier life marks the node itself as a copy,
     /// but the node goes on dialing, and the next answer is its own.
-    pub(crate) fn on_probed<S: Seams>(
+    pub(crate) fn on_probed<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
         node: NodeId,
-        life: ProcessLife,
+        boot_id: ProcessLife,
     ) {
-        self.answering.insert(node, life);
+        self.answering.insert(node, boot_id);
         let admitted = self.peers.iter().filter(|(peer, _)| peer.node == node);
-        let admitted = admitted.filter_map(|(_, it)| it.life);
+        let admitted = admitted.filter_map(|(_, it)| it.boot_id);
         let refused = self.recent(context).filter(|((it, _), _)| *it == node);
-        let refused: Vec<ProcessLife> = refused.map(|((_, life), _)| *life).collect();
+        let refused: Vec<ProcessLife> = refused.map(|((_, boot_id), _)| *boot_id).collect();
         let copies = self.copies.entry(node).or_default();
         for other in admitted.chain(refused) {
             copies.retain(|it| *it != other);
             copies.push(other);
         }
-        copies.retain(|it| *it != life);
+        copies.retain(|it| *it != boot_id);
         copies.drain(..copies.len().saturating_sub(COPIES_MAX));
     }
 
     /// A node that a recovery gave up answers at its address. Normally it ends right after that.
     pub(crate) fn on_given_up_answered(&mut self, row: &NodeRow, tick: u64) {
         self.given_up
-            .retain(|_, (_, last_tick)| tick < *last_tick + NAMED_TICKS);
+            .retain(|_, (_, last_tick)| tick < *last_tick + REPORT_TICKS);
         self.given_up
             .entry(row.address.clone())
             .or_insert((tick, tick))
             .1 = tick;
     }
 
-    fn is_copy(&self, node: NodeId, life: ProcessLife) -> bool {
-        self.copies.get(&node).is_some_and(|it| it.contains(&life))
+    fn is_copy(&self, node: NodeId, boot_id: ProcessLife) -> bool {
+        self.copies
+            .get(&node)
+            .is_some_and(|it| it.contains(&boot_id))
     }
 
     /// The connected peers that are known copies, or whose directories lack a move that was confirmed after their
     /// hellos. The moved one is among those, and shows its new count when it connects again.
-    pub(crate) fn displaced<S: Seams>(&self, context: &ShardContext<S>) -> Vec<PeerId> {
-        let is_displaced = |peer: &PeerId, admitted: &Admitted| {
-            let is_copy = admitted.life.is_some_and(|it| self.is_copy(peer.node, it));
+    pub(crate) fn displaced<S: Environment>(&self, context: &ShardContext<S>) -> Vec<PeerId> {
+        let is_displaced = |peer: &PeerId, admitted: &AdmittedProcess| {
+            let is_copy = admitted
+                .boot_id
+                .is_some_and(|it| self.is_copy(peer.node, it));
             (is_copy || admitted.move_count < context.nodes.confirmed_moves(peer.node))
-                && context.peers.heard_on(*peer).is_some()
+                && context.peers.link_heard_tick(*peer).is_some()
         };
         let displaced = self
             .peers
@@ -254,7 +262,7 @@ impl Twins {
     }
 
     /// The twins that still knock, and the given-up nodes that still answer.
-    pub(crate) fn reasons<S: Seams>(&self, context: &ShardContext<S>) -> Vec<HealthReason> {
+    pub(crate) fn reasons<S: Environment>(&self, context: &ShardContext<S>) -> Vec<HealthReason> {
         let texts: BTreeSet<String> = self
             .recent(context)
             .filter_map(|(_, it)| it.text.clone())
@@ -264,21 +272,21 @@ impl Twins {
         let running = self
             .given_up
             .iter()
-            .filter(|(_, (first, last))| *last > first + PROBE_TICKS && tick < last + NAMED_TICKS);
+            .filter(|(_, (first, last))| *last > first + PROBE_TICKS && tick < last + REPORT_TICKS);
         let running = running.map(|(address, _)| {
 let text = format!("a node that was given up still runs at {address}, and may serve the old history: stop it");
 reason(context.facts.shard, Code::NodeGone, None, text) });
         texts.into_iter().map(named).chain(running).collect()
     }
 
-    fn recent<S: Seams>(
+    fn recent<S: Environment>(
         &self,
         context: &ShardContext<S>,
-    ) -> impl Iterator<Item = (&(NodeId, ProcessLife), &Refused)> {
+    ) -> impl Iterator<Item = (&(NodeId, ProcessLife), &RefusedProcess)> {
         let tick = context.alarms.tick();
         self.refused
             .iter()
-            .filter(move |(_, it)| tick < it.last_tick + NAMED_TICKS)
+            .filter(move |(_, it)| tick < it.last_tick + REPORT_TICKS)
     }
 }
 

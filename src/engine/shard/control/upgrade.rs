@@ -3,7 +3,7 @@
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::parts::versions::Versions;
-use crate::shard::parts::{Requester, Seams, SiblingMessage, Word};
+use crate::shard::parts::{Environment, Requester, SiblingMessage, SiblingPayload};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::pressure::space::Space;
 use crate::shard::replica::versions::follow;
@@ -15,7 +15,7 @@ use margay_wire::admin::{Raise, Upgrade, UpgradeRequest};
 use margay_wire::refusal::Refusal;
 
 /// Group 0 applied an entry, which may have raised versions.
-pub(crate) fn learn<S: Seams>(
+pub(crate) fn learn<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     space: &Space,
@@ -34,13 +34,13 @@ pub(crate) fn learn<S: Seams>(
     let versions = Versions::new(rules, machines);
     // A new replica of group 0 begins with the versions of its creation.
     if *context.versions != versions && !versions.are_before(&context.versions) {
-        context.tell_siblings(|| Word::Versions(versions.clone()));
+        context.tell_siblings(|| SiblingPayload::Versions(versions.clone()));
         follow(groups, context, space, repairs.damaged(), versions);
     }
 }
 
 /// A record waits for the newest manifest format. Shard 0 writes the manifest and tells the other shards.
-pub(crate) fn raise_format<S: Seams>(
+pub(crate) fn raise_format<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     manifest: &mut Manifest<S::Disk>,
 ) {
@@ -48,8 +48,8 @@ pub(crate) fn raise_format<S: Seams>(
         return;
     };
     if system.context.facts.shard != ShardId::FIRST {
-        let word = SiblingMessage(Word::RaiseFormat(wanted));
-        system.context.send_sibling(ShardId::FIRST, word);
+        let message = SiblingMessage(SiblingPayload::RaiseFormat(wanted));
+        system.context.send_sibling(ShardId::FIRST, message);
         return;
     }
     if !manifest.try_write_in_format(system, wanted, |_| ()) {
@@ -59,23 +59,23 @@ pub(crate) fn raise_format<S: Seams>(
 }
 
 /// Another shard waits for this format of the manifest.
-pub(crate) fn on_format_wanted<S: Seams>(context: &mut ShardContext<S>, wanted: u16) {
+pub(crate) fn on_format_wanted<S: Environment>(context: &mut ShardContext<S>, wanted: u16) {
     let written = context.format.written();
     if written >= wanted {
-        context.tell_siblings(|| Word::FormatRaised(written));
+        context.tell_siblings(|| SiblingPayload::FormatRaised(written));
     }
     context.format.want(wanted);
 }
 
 /// The number of replicas on this shard whose versions are behind.
-pub(crate) fn count_behind<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> u32 {
+pub(crate) fn count_behind<S: Environment>(groups: &Groups, context: &ShardContext<S>) -> u32 {
     let behind = groups.values();
     let behind = behind.filter(|group| group.is_behind(context));
     u32::try_from(behind.count()).unwrap_or(u32::MAX)
 }
 
 /// Answers with the versions of this node.
-pub(crate) fn answer<S: Seams>(
+pub(crate) fn answer<S: Environment>(
     context: &mut ShardContext<S>,
     to: Requester,
     groups_behind: u32,
@@ -104,11 +104,11 @@ pub(crate) fn answer<S: Seams>(
 
 /// Raises versions, one step per request. Returns the nodes that prevent it, because they do not know the rules or
 /// are not connected.
-pub(crate) fn raise<S: Seams>(
+pub(crate) fn raise<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     raise: &Raise,
 ) -> Result<Vec<NodeId>, Refusal> {
-    system.demand_leader()?;
+    system.require_leader()?;
     let nodes = system.ask(&Directory)?.nodes;
     let own = system.context.node;
     let lacking = nodes.iter().map(|node| node.node).filter(|node| {
@@ -139,7 +139,7 @@ pub(crate) fn raise<S: Seams>(
     // The version of group 0's machine follows the rules.
     let version = u32::from(raise.rules.number());
     if let Some(settings) = group.machine.host.raised_settings(raise.rules, version) {
-        if context.format.demand(raise.rules)
+        if context.format.request(raise.rules)
             && let Some(mut leader) = group.as_leader()
             && !leader.is_housekeeping()
         {

@@ -23,26 +23,26 @@ const WHEEL_TICKS_MAX: u64 = 1_024;
 pub(crate) struct Alarms {
     tick: u64,
     /// Leaders send their heartbeats together, in ticks that are multiples of this.
-    beat_ticks: u64,
+    heartbeat_ticks: u64,
     /// The groups whose alarms ring in the next tick, in the one after it, and so on.
     slots: VecDeque<Vec<GroupId>>,
 }
 
 impl Alarms {
     /// No alarms, at tick 0.
-    pub(crate) fn new(beat_ticks: u64) -> Self {
-        assert!(beat_ticks > 0, "heartbeats have an interval");
+    pub(crate) fn new(heartbeat_ticks: u64) -> Self {
+        assert!(heartbeat_ticks > 0, "heartbeats have an interval");
         Self {
             tick: 0,
-            beat_ticks,
+            heartbeat_ticks,
             slots: VecDeque::new(),
         }
     }
 
     /// Heartbeats have another interval from now on.
-    pub(crate) fn set_beat(&mut self, beat_ticks: u64) {
-        assert!(beat_ticks > 0, "heartbeats have an interval");
-        self.beat_ticks = beat_ticks;
+    pub(crate) fn set_heartbeat_ticks(&mut self, heartbeat_ticks: u64) {
+        assert!(heartbeat_ticks > 0, "heartbeats have an interval");
+        self.heartbeat_ticks = heartbeat_ticks;
     }
 
     /// Ticks since the shard started.
@@ -51,13 +51,13 @@ impl Alarms {
     }
 
     /// Whether all leaders of the shard send heartbeats in this tick.
-    pub(crate) fn is_beat(&self) -> bool {
-        self.tick.is_multiple_of(self.beat_ticks)
+    pub(crate) fn is_heartbeat_tick(&self) -> bool {
+        self.tick.is_multiple_of(self.heartbeat_ticks)
     }
 
     /// The next tick in which leaders send heartbeats.
-    pub(crate) fn next_beat(&self) -> u64 {
-        (self.tick / self.beat_ticks + 1) * self.beat_ticks
+    pub(crate) fn next_heartbeat_tick(&self) -> u64 {
+        (self.tick / self.heartbeat_ticks + 1) * self.heartbeat_ticks
     }
 
     /// Sets the alarm of a group to this tick, or to an earlier one if it is too far away. Returns the tick that was
@@ -65,11 +65,11 @@ impl Alarms {
     pub(crate) fn set(&mut self, group: GroupId, at: u64) -> u64 {
         assert!(at > self.tick, "tick {at} has passed at {}", self.tick);
         let at = at.min(self.tick + WHEEL_TICKS_MAX);
-        let place = usize::try_from(at - self.tick - 1).expect("the wheel is small");
-        if place >= self.slots.len() {
-            self.slots.resize_with(place + 1, Vec::new);
+        let offset = usize::try_from(at - self.tick - 1).expect("the wheel is small");
+        if offset >= self.slots.len() {
+            self.slots.resize_with(offset + 1, Vec::new);
         }
-        let slot = self.slots.get_mut(place).expect("the wheel was enlarged");
+        let slot = self.slots.get_mut(offset).expect("the wheel was enlarged");
         slot.push(group);
         at
     }
@@ -112,9 +112,9 @@ mod tests {
     #[test]
     fn beats_come_at_multiples_of_their_interval() {
         let mut alarms = Alarms::new(6);
-        assert_eq!(alarms.next_beat(), 6);
+        assert_eq!(alarms.next_heartbeat_tick(), 6);
         (0..6).for_each(|_| drop(alarms.advance()));
-        assert!(alarms.is_beat());
-        assert_eq!(alarms.next_beat(), 12);
+        assert!(alarms.is_heartbeat_tick());
+        assert_eq!(alarms.next_heartbeat_tick(), 12);
     }
 }

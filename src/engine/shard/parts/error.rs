@@ -21,7 +21,7 @@ pub enum ShardError {
     Gone(NodeEnd),
     /// This version cannot read a `created` record.
     #[error("this version cannot read the creation record of group {group}")]
-    Birth {
+    UnreadableCreation {
         /// The group of the record.
         group: GroupId,
     },

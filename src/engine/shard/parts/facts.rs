@@ -10,7 +10,7 @@ pub struct NodeFacts {
     /// Identifies its data directory.
     pub incarnation: Incarnation,
     /// Identifies its process.
-    pub life: ProcessLife,
+    pub boot_id: ProcessLife,
     /// The `host:port` that it listens on.
     pub address: String,
     /// The version of its binary.
@@ -32,7 +32,7 @@ pub struct NodeFacts {
     /// Whether it is known that no hypervisor can stop its clock.
     pub is_bare_metal: bool,
     /// How many ticks a leader other than the preferred one leads before it hands over.
-    pub homing_ticks: u64,
+    pub rebalance_delay_ticks: u64,
     /// Seeds election timeouts. Differs between all lives of all nodes.
     pub seed: u64,
     /// The number of this shard.

@@ -51,8 +51,9 @@ impl GroupInventory {
 
     /// Is it known that no group was ever deleted?
     pub(crate) fn has_all_groups(&self) -> bool {
-        let is_whole = |it: &Arc<Census>| it.deleted.is_empty() && it.forgotten == Index::ZERO;
-        self.census.as_ref().is_some_and(is_whole)
+        let has_no_deletions =
+            |it: &Arc<Census>| it.deleted.is_empty() && it.forgotten == Index::ZERO;
+        self.census.as_ref().is_some_and(has_no_deletions)
     }
 
     /// The removal of a replica is in this batch.

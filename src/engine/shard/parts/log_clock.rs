@@ -4,8 +4,8 @@
 //! the previous turn, but at most [`TURN_NS_MAX`]. If a process was stopped for a minute, log time has not advanced by
 //! a minute, so no session expires because its *leader* slept (semantics, 9).
 //!
-//! All groups of a shard see the same turns. So the shard measures them once ([`Observed`]), and the clock of a group
-//! is only an offset into that time.
+//! All groups of a shard see the same turns. So the shard measures them once ([`ObservedTime`]), and the clock of a
+//! group is only an offset into that time.
 
 use crate::limits::HEARTBEAT_NS;
 use margay_types::LogTime;
@@ -15,12 +15,12 @@ const TURN_NS_MAX: u64 = 2 * HEARTBEAT_NS;
 
 /// The time that a shard has observed, turn by turn, in nanoseconds since its start.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Observed {
+pub(crate) struct ObservedTime {
     passed_ns: u64,
     seen_ns: u64,
 }
 
-impl Observed {
+impl ObservedTime {
     /// Nothing is observed yet. `now_ns` is the time of the shard's clock.
     pub(crate) fn new(now_ns: u64) -> Self {
         Self {
@@ -57,7 +57,7 @@ pub(crate) struct LogClock {
 
 impl LogClock {
     /// A clock that continues from `inherited` at the time `observed`.
-    pub(crate) fn new(inherited: LogTime, observed: Observed) -> Self {
+    pub(crate) fn new(inherited: LogTime, observed: ObservedTime) -> Self {
         Self {
             inherited,
             since_ns: observed.passed_ns,
@@ -66,7 +66,7 @@ impl LogClock {
     }
 
     /// Stops the clock, or lets it go on from where it was stopped.
-    pub(crate) fn set_stopped(&mut self, is_stopped: bool, observed: Observed) {
+    pub(crate) fn set_stopped(&mut self, is_stopped: bool, observed: ObservedTime) {
         self.since_ns += observed.passed_ns.saturating_sub(self.stopped_ns);
         self.stopped_ns = if is_stopped {
             observed.passed_ns
@@ -76,7 +76,7 @@ impl LogClock {
     }
 
     /// The log time for entries of this turn.
-    pub(crate) fn now(self, observed: Observed) -> LogTime {
+    pub(crate) fn now(self, observed: ObservedTime) -> LogTime {
         assert!(
             observed.passed_ns >= self.since_ns,
             "a leader began before it was observed"
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_turn_adds_what_passed() {
-        let mut observed = Observed::new(1_000);
+        let mut observed = ObservedTime::new(1_000);
         let clock = LogClock::new(LogTime::new(500), observed);
         observed.observe(1_040);
         assert_eq!(clock.now(observed), LogTime::new(540));
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_pause_of_the_process_is_not_log_time() {
-        let mut observed = Observed::new(0);
+        let mut observed = ObservedTime::new(0);
         let clock = LogClock::new(LogTime::ZERO, observed);
         observed.observe(60_000_000_000);
         assert_eq!(clock.now(observed), LogTime::new(TURN_NS_MAX));
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_log_time_is_reached_when_so_much_was_observed() {
-        let mut observed = Observed::new(7);
+        let mut observed = ObservedTime::new(7);
         observed.observe(107);
         let clock = LogClock::new(LogTime::new(1_000), observed);
         assert_eq!(clock.observed_at(LogTime::new(1_050)), 150);

@@ -3,7 +3,7 @@
 //! The numbers are plain, belong to the shard, and only grow. All times are those that the shard has read anyway.
 
 use crate::limits::WRITE_DELAYED_NS;
-use crate::shard::parts::stages::Stages;
+use crate::shard::parts::stage_sampler::StageSampler;
 use crate::storage::Sequence;
 use margay_wire::code::Code;
 use std::collections::BTreeMap;
@@ -121,7 +121,7 @@ impl Counts {
 /// Keeps the counts of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
-    stages: Stages,
+    stages: StageSampler,
     counts: Counts,
     /// The time that went into long waits of writes: for the budget, and for the device.
     delays_ns: (u64, u64),
@@ -160,7 +160,7 @@ impl Meters {
         *self.counts.refusals.entry(code).or_default() += 1;
     }
 
-    pub(crate) fn stages(&mut self) -> &mut Stages {
+    pub(crate) fn stages(&mut self) -> &mut StageSampler {
         &mut self.stages
     }
 

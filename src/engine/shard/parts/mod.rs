@@ -7,8 +7,8 @@
 //! | `alarms`, `log_clock`, `timing` | when a group is due, its log time, and the timeouts in force |
 //! | `facts`, `node_states`, `inventory`, `versions` | what is known of this node, other nodes, groups and versions |
 //! | `steps` | messages about changes of members that wait for the end of the turn |
-//! | `write_pacer`, `stages` | when the log may write, and where the time of a command goes |
-//! | `news`, `reason`, `meters`, `error` | lines of the log, reasons of `health`, counts, and why a shard ends |
+//! | `write_pacer`, `stage_sampler` | when the log may write, and where the time of a command goes |
+//! | `notice`, `reason`, `meters`, `error` | lines of the log, reasons of `health`, counts, and why a shard ends |
 
 pub(crate) mod alarms;
 pub(crate) mod error;
@@ -17,11 +17,11 @@ pub(crate) mod inventory;
 pub(crate) mod links;
 pub(crate) mod log_clock;
 pub(crate) mod meters;
-pub(crate) mod news;
 pub(crate) mod node_states;
+pub(crate) mod notice;
 pub(crate) mod reason;
 pub(crate) mod requests;
-pub(crate) mod stages;
+pub(crate) mod stage_sampler;
 pub(crate) mod steps;
 pub(crate) mod timing;
 pub(crate) mod versions;
@@ -29,8 +29,8 @@ pub(crate) mod write_pacer;
 
 pub(crate) use links::address::{ConnectionId, PeerId};
 pub(crate) use links::clock::Clock;
-pub(crate) use links::message::{SiblingMessage, Word};
+pub(crate) use links::environment::Environment;
+pub(crate) use links::message::{SiblingMessage, SiblingPayload};
 pub(crate) use links::outbox::Outbox;
-pub(crate) use links::seams::Seams;
-pub(crate) use news::News;
+pub(crate) use notice::Notice;
 pub(crate) use requests::requester::Requester;

@@ -29,14 +29,14 @@ pub(crate) fn seconds_at_pace(left: u64, done: u64, took_ns: u64) -> Option<u64>
     u64::try_from(left_ns / 1_000_000_000).ok()
 }
 
-/// `1 entry`, `4 entries`.
-pub(crate) fn entries(count: u64) -> String {
+/// `1 entry`, `4 format_entry_count`.
+pub(crate) fn format_entry_count(count: u64) -> String {
     let noun = if count == 1 { "entry" } else { "entries" };
     format!("{count} {noun}")
 }
 
 /// A duration in words, in the largest unit of which it has at least two.
-pub(crate) fn spoken(seconds: u64) -> String {
+pub(crate) fn format_duration(seconds: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(86_400, "days"), (3_600, "hours"), (60, "minutes")];
     let unit = UNITS.iter().find(|(length, _)| seconds >= 2 * length);
     match unit {
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn a_time_is_told_in_its_unit() {
-        let told = [0, 119, 120, 7_199, 7_200, 172_799, 172_800].map(spoken);
+        let told = [0, 119, 120, 7_199, 7_200, 172_799, 172_800].map(format_duration);
         let expected = [
             "0 seconds",
             "119 seconds",

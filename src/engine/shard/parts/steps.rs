@@ -6,16 +6,16 @@ use std::collections::BTreeMap;
 
 /// What the changes of members on a shard wait for.
 #[derive(Debug, Default)]
-pub(crate) struct Steps {
+pub(crate) struct PendingSteps {
     /// Words that leave at the end of the turn, with their receivers. `None` is the leader of group 0.
     outgoing: Vec<(Option<NodeId>, StepWord)>,
     /// Groups that are visited in each tick, up to this one.
     hurried: BTreeMap<GroupId, u64>,
 }
 
-impl Steps {
-    pub(crate) fn send(&mut self, to: Option<NodeId>, word: StepWord) {
-        self.outgoing.push((to, word));
+impl PendingSteps {
+    pub(crate) fn send(&mut self, to: Option<NodeId>, message: StepWord) {
+        self.outgoing.push((to, message));
     }
 
     #[inline]

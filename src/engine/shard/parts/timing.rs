@@ -144,7 +144,7 @@ impl Timing {
     }
 
     /// When a shard was silent for this many ticks, three beats or more, the groups that rely on it wake.
-    pub(crate) fn rest_silence_ticks(&self) -> u64 {
+    pub(crate) fn quiescence_timeout_ticks(&self) -> u64 {
         self.election_ticks() * 3 / 5
     }
 
@@ -159,18 +159,18 @@ impl Timing {
 
     /// Leases of other nodes rest on what this node promises. `kept` is the timeout in the manifest, if that is known.
     pub(crate) fn check_invariants(&self, kept: Option<Ticks>) {
-        let (promised, waited) = (
+        let (sticky, waited) = (
             self.options.sticky_ticks_max,
             self.options.election_ticks_min,
         );
         assert!(
-            promised <= waited,
-            "replicas promise to wait {promised:?}, but wait only {waited:?}"
+            sticky <= waited,
+            "replicas promise to wait {sticky:?}, but wait only {waited:?}"
         );
         let at_start = kept.map(|it| if it.number() == 0 { self.usual } else { it });
         assert!(
-            at_start.is_none_or(|it| promised <= it),
-            "replicas promise to wait {promised:?}, but a restart waits only {at_start:?}"
+            at_start.is_none_or(|it| sticky <= it),
+            "replicas promise to wait {sticky:?}, but a restart waits only {at_start:?}"
         );
     }
 }

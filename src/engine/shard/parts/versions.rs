@@ -67,12 +67,12 @@ impl Versions {
 /// The format of the manifest. Binaries that do not know it refuse the directory, so it says which records may be
 /// written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Format {
+pub(crate) struct ManifestFormat {
     written: u16,
     wanted: u16,
 }
 
-impl Default for Format {
+impl Default for ManifestFormat {
     fn default() -> Self {
         Self {
             written: node_manifest::format_of(Rules::FIRST),
@@ -81,9 +81,9 @@ impl Default for Format {
     }
 }
 
-impl Format {
+impl ManifestFormat {
     /// Whether records of these rules may be written now. If not, they wait, and the format that they need is wanted.
-    pub(crate) fn demand(&mut self, rules: Rules) -> bool {
+    pub(crate) fn request(&mut self, rules: Rules) -> bool {
         let needed = node_manifest::format_of(rules);
         if self.written < needed {
             self.wanted = self.wanted.max(needed);
@@ -135,18 +135,18 @@ mod tests {
     /// Until the rules are raised, the binary before must be able to open the directory.
     #[test]
     fn a_record_wants_no_newer_format_than_its_rules_need() {
-        let mut format = Format::default();
+        let mut format = ManifestFormat::default();
         assert!(!format.on_written(1));
-        assert!(format.demand(Rules::FIRST));
+        assert!(format.request(Rules::FIRST));
         assert_eq!(format.take_wanted(), None);
-        assert!(!format.demand(Rules::SLOTS));
+        assert!(!format.request(Rules::SLOTS));
         assert_eq!(format.take_wanted(), Some(2));
         assert!(format.on_written(2));
-        assert!(format.demand(Rules::SLOTS));
-        assert!(!format.demand(Rules::HEALING));
+        assert!(format.request(Rules::SLOTS));
+        assert!(!format.request(Rules::HEALING));
         assert_eq!(format.take_wanted(), Some(3));
         assert!(format.on_written(4));
-        assert!(format.demand(Rules::MEMBERS));
-        assert!(!format.demand(Rules::READERS));
+        assert!(format.request(Rules::MEMBERS));
+        assert!(!format.request(Rules::READERS));
     }
 }

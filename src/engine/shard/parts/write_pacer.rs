@@ -13,7 +13,7 @@ use crate::storage::{DiskBudget, ReadyBatches, Sequence};
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum WriteDecision {
     Write,
     /// It must be asked again after so many nanoseconds.
     WakeAfter(u64),
@@ -94,7 +94,7 @@ impl WritePacer {
         ready: ReadyBatches,
         hold_ns_max: u64,
         now_ns: u64,
-    ) -> Verdict {
+    ) -> WriteDecision {
         if let Some(budget) = &self.budget {
             let needed_ns = budget.load_ns(ready.bytes, now_ns);
             self.overdrawn_until_ns = now_ns + needed_ns.saturating_sub(hold_ns_max);
@@ -117,11 +117,11 @@ impl WritePacer {
             .max(spaced_ns)
             .min(self.queued.1 + hold_ns_max);
         if now_ns >= due_ns || self.urgent > self.submitted {
-            Verdict::Write
+            WriteDecision::Write
         } else if hold.wake_ns.replace(due_ns) == Some(due_ns) {
-            Verdict::Wait
+            WriteDecision::Wait
         } else {
-            Verdict::WakeAfter(due_ns - now_ns)
+            WriteDecision::WakeAfter(due_ns - now_ns)
         }
     }
 
@@ -149,7 +149,7 @@ mod tests {
 
     const MS: u64 = 1_000_000;
 
-    fn ask(pacer: &mut WritePacer, newest: u64, is_full: bool, ms: u64) -> Verdict {
+    fn ask(pacer: &mut WritePacer, newest: u64, is_full: bool, ms: u64) -> WriteDecision {
         let ready = ReadyBatches {
             bytes: 100,
             is_full,
@@ -161,18 +161,22 @@ mod tests {
     #[test]
     fn the_interval_holds_back_neither_an_idle_log_nor_a_full_batch_nor_a_vote() {
         let pacer = &mut WritePacer::new(None, 5 * MS);
-        assert_eq!(ask(pacer, 1, false, 10), Verdict::Write);
+        assert_eq!(ask(pacer, 1, false, 10), WriteDecision::Write);
         pacer.on_submitted(Sequence(1), 4096, 10 * MS);
         let verdicts = [11, 12, 15].map(|ms| ask(pacer, 2, false, ms));
         assert_eq!(
             verdicts,
-            [Verdict::WakeAfter(4 * MS), Verdict::Wait, Verdict::Write]
+            [
+                WriteDecision::WakeAfter(4 * MS),
+                WriteDecision::Wait,
+                WriteDecision::Write
+            ]
         );
         assert_eq!(pacer.on_submitted(Sequence(2), 4096, 15 * MS), (4 * MS, 0));
-        assert_eq!(ask(pacer, 4, true, 16), Verdict::Write);
+        assert_eq!(ask(pacer, 4, true, 16), WriteDecision::Write);
         pacer.on_submitted(Sequence(3), 4096, 16 * MS);
         pacer.hurry(Sequence(4));
-        assert_eq!(ask(pacer, 4, false, 17), Verdict::Write);
+        assert_eq!(ask(pacer, 4, false, 17), WriteDecision::Write);
     }
 
     #[test]
@@ -180,9 +184,9 @@ mod tests {
         let budget = DiskBudget::new(None, Some(1 << 20)).map(Arc::new);
         let pacer = &mut WritePacer::new(budget, 0);
         pacer.on_submitted(Sequence(1), 2 << 20, 0);
-        assert_eq!(ask(pacer, 9, true, 0), Verdict::WakeAfter(100 * MS));
+        assert_eq!(ask(pacer, 9, true, 0), WriteDecision::WakeAfter(100 * MS));
         for batch in 2..=9 {
-            assert_eq!(ask(pacer, 9, true, 100), Verdict::Write);
+            assert_eq!(ask(pacer, 9, true, 100), WriteDecision::Write);
             pacer.on_submitted(Sequence(batch), 2 << 20, 100 * MS);
         }
         assert!(pacer.is_overdrawn(900 * MS) && !pacer.is_overdrawn(1_100 * MS));

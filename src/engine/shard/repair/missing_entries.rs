@@ -9,7 +9,7 @@
 //! If nobody has them, the replica must be replaced.
 
 use crate::limits::MISSING_BYTES_MAX;
-use crate::shard::parts::{PeerId, Seams};
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{ColdDone, Groups, ShardContext};
 use crate::shard::stored::recovery::{ReplicaError, read_group};
@@ -32,7 +32,7 @@ impl Repairs {
     }
 
     /// Asks all members for the entries that damaged replicas lack.
-    pub(super) fn ask_for_missing<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn ask_for_missing<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.peers.connected().is_empty() {
             // With no peer connected, this does not count as an attempt.
             return;
@@ -46,7 +46,7 @@ impl Repairs {
         }
     }
 
-    fn ask_peer_for_missing<S: Seams>(
+    fn ask_peer_for_missing<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         peer: PeerId,
@@ -69,7 +69,7 @@ impl Repairs {
     }
 
     /// A member lacks entries, or sends some that are missing here.
-    pub(crate) fn on_missing<S: Seams>(
+    pub(crate) fn on_missing<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &mut ShardContext<S>,
@@ -89,7 +89,7 @@ impl Repairs {
     }
 
     /// Reads entries for a member, if they are here. Otherwise says nothing: the member asks everybody.
-    fn lend_entries<S: Seams>(
+    fn lend_entries<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &ShardContext<S>,
@@ -130,7 +130,7 @@ impl Repairs {
     }
 
     /// Entries for a member were read.
-    pub(crate) fn on_lent<S: Seams>(
+    pub(crate) fn on_lent<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         peer: PeerId,
@@ -146,7 +146,7 @@ impl Repairs {
     }
 
     /// A member sent missing entries. Those that came already are passed over.
-    fn on_entries<S: Seams>(
+    fn on_entries<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         peer: PeerId,
@@ -202,7 +202,7 @@ impl Repairs {
     }
 
     /// Takes up the replicas whose missing entries are durable.
-    pub(crate) fn start_repaired<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn start_repaired<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for repair in self.pending.take_intact(context.log.durable()) {
             let found = repair.wound.finish_repair(&mut context.log);
             match &found.status {
@@ -232,7 +232,7 @@ impl Repairs {
         }
     }
 
-    pub(crate) fn read_repaired<S: Seams>(
+    pub(crate) fn read_repaired<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
         found: &RecoveredGroup,

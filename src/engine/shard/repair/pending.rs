@@ -1,6 +1,6 @@
 //! Damaged replicas that other members can repair, and the reads of entries for damaged replicas elsewhere.
 
-use crate::limits::{LENDINGS_MAX, MENDING_TRIES, MENDINGS_MAX};
+use crate::limits::{REPAIR_READS_MAX, REPAIR_TRIES, REPAIRS_MAX};
 use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::options::Sequence;
 use crate::storage::recovery::LogDamage;
@@ -71,7 +71,7 @@ impl PendingRepairs {
             .filter(|(_, repair)| repair.intact_at.is_none())
             .collect();
         waiting.sort_by_key(|(_, repair)| repair.asked);
-        let chosen = waiting.into_iter().take(MENDINGS_MAX);
+        let chosen = waiting.into_iter().take(REPAIRS_MAX);
         let chosen = chosen.map(|(group, repair)| {
             repair.asked = repair.asked.saturating_add(1);
             *group
@@ -82,7 +82,7 @@ impl PendingRepairs {
     /// Can others probably still repair this replica? Otherwise it needs a new one in its place.
     pub(super) fn is_hopeful(&self, group: GroupId) -> bool {
         let waiting = self.waiting.get(&group);
-        waiting.is_some_and(|repair| repair.asked < MENDING_TRIES) || self.is_reading(group)
+        waiting.is_some_and(|repair| repair.asked < REPAIR_TRIES) || self.is_reading(group)
     }
 
     /// Takes the replicas whose missing entries are all durable.
@@ -123,7 +123,7 @@ impl PendingRepairs {
 
     /// Takes a place for a read for somebody else. Returns whether there was one.
     pub(super) fn begin_lending(&mut self) -> bool {
-        let has_place = self.lending < LENDINGS_MAX;
+        let has_place = self.lending < REPAIR_READS_MAX;
         self.lending += usize::from(has_place);
         has_place
     }

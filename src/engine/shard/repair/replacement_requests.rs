@@ -11,8 +11,8 @@
 //! An older copy of a disk may bring back a replica that was replaced since. Its successor is lost then, and the node
 //! asks for a new one in the same way.
 
-use crate::limits::PLEAS_MAX;
-use crate::shard::parts::{PeerId, Seams};
+use crate::limits::REPLACEMENT_REQUESTS_MAX;
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Groups, ShardContext};
 use margay_types::Rules;
@@ -23,7 +23,7 @@ const REQUEST_TICKS: u64 = 100;
 
 impl Repairs {
     /// Asks the leaders for new replicas instead of those here that are of no use.
-    pub(crate) fn request_replacements<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn request_replacements<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.alarms.tick().is_multiple_of(REQUEST_TICKS) {
             self.request_for_outdated(context);
             self.request_for_damaged(context);
@@ -31,19 +31,21 @@ impl Repairs {
     }
 
     /// The members keep speaking, so groups that find no place now have their turn later.
-    fn request_for_outdated<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn request_for_outdated<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let groups = std::mem::take(&mut self.pending.outdated).into_iter();
-        let pleas = groups.take(PLEAS_MAX).map(|group| Plea {
+        let pleas = groups.take(REPLACEMENT_REQUESTS_MAX).map(|group| Plea {
             group,
             replica: None,
         });
         let pleas: Vec<Plea> = pleas.collect();
         if !pleas.is_empty() {
-            context.peers.plead(&pleas, &mut context.outbox);
+            context
+                .peers
+                .request_replacements(&pleas, &mut context.outbox);
         }
     }
 
-    fn request_for_damaged<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn request_for_damaged<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.damaged.is_empty() || !context.format.knows(Rules::HEALING) {
             return;
         }
@@ -53,19 +55,24 @@ impl Repairs {
         let lost: Vec<_> = lost.collect();
         // All have their turn, also if the first ones cannot be replaced.
         let turn = context.alarms.tick() / REQUEST_TICKS;
-        let first = usize::try_from(turn).unwrap_or(0).wrapping_mul(PLEAS_MAX) % lost.len().max(1);
+        let first = usize::try_from(turn)
+            .unwrap_or(0)
+            .wrapping_mul(REPLACEMENT_REQUESTS_MAX)
+            % lost.len().max(1);
         let pleas = lost
             .iter()
             .cycle()
             .skip(first)
-            .take(lost.len().min(PLEAS_MAX));
+            .take(lost.len().min(REPLACEMENT_REQUESTS_MAX));
         let pleas = pleas.map(|damaged| Plea {
             group: damaged.group,
             replica: damaged.replica,
         });
         let pleas: Vec<Plea> = pleas.collect();
         if !pleas.is_empty() {
-            context.peers.plead(&pleas, &mut context.outbox);
+            context
+                .peers
+                .request_replacements(&pleas, &mut context.outbox);
         }
         // Last, so that each question has its second.
         self.ask_for_missing(context);
@@ -73,7 +80,7 @@ impl Repairs {
 }
 
 /// A node asks for new replicas.
-pub(crate) fn on_replacement_requests<S: Seams>(
+pub(crate) fn on_replacement_requests<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,

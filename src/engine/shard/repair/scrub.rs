@@ -1,12 +1,12 @@
-//! Reads every segment of the log again within [`CHECK_PERIOD_NS`]. So damage is found while the replicas still
+//! Reads every segment of the log again within [`SCRUB_PERIOD_NS`]. So damage is found while the replicas still
 //! have the data in memory. A segment whose file was deleted counts as damaged, and is found within seconds.
 //!
 //! ```text
 //!   segment ──>      read, slowly ──> damaged? ──> its groups take checkpoints ──> unused: it is written anew
 //! ```
 
-use crate::limits::{CHECK_PERIOD_NS, SEGMENT_FILES_NS};
-use crate::shard::parts::{News, Seams};
+use crate::limits::{SCRUB_PERIOD_NS, SEGMENT_FILES_POLL_NS};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{ColdDone, ShardContext};
 use crate::storage::recovery::is_intact;
@@ -56,7 +56,7 @@ impl Pass {
 
 impl Repairs {
     /// Checks the next segment if it is time.
-    pub(crate) fn scrub_if_due<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(crate) fn scrub_if_due<S: Environment>(&mut self, context: &ShardContext<S>) {
         let now_ns = context.now_ns;
         if self.scrub.next_ns == 0 {
             self.scrub.next_ns = now_ns + scrub_pause_ns(context);
@@ -73,7 +73,7 @@ impl Repairs {
     }
 
     /// Begins to look whether the file of each segment is there.
-    pub(crate) fn look_for_files<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(crate) fn look_for_files<S: Environment>(&mut self, context: &ShardContext<S>) {
         if !self.is_looking_for_files() {
             self.scrub.files_ns = u64::MAX;
             let (missing, inbox) = (context.log.find_missing(), context.cold.clone());
@@ -83,7 +83,7 @@ impl Repairs {
     }
 
     /// The files of the segments were looked for.
-    pub(crate) fn on_segments_gone<S: Seams>(
+    pub(crate) fn on_segments_gone<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         segments: &[SegmentName],
@@ -92,24 +92,24 @@ impl Repairs {
         self.scrub.lacks_files = !segments.is_empty();
         self.scrub.files_ns = context.now_ns
             + if segments.is_empty() {
-                SEGMENT_FILES_NS
+                SEGMENT_FILES_POLL_NS
             } else {
                 0
             };
         for segment in segments {
             if context.log.on_missing(*segment) {
-                context.news.tell(News::of_missing_segment(*segment));
+                context.news.push(Notice::of_missing_segment(*segment));
             }
         }
     }
 
     /// Would a restart miss something in a damaged or deleted segment?
-    pub(crate) fn is_rewriting<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    pub(crate) fn is_rewriting<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         self.scrub.lacks_files || context.log.has_damaged_segments()
     }
 
     /// Reads the next segment of the log, and has it emptied if it is damaged.
-    pub(crate) fn scrub_next<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(crate) fn scrub_next<S: Environment>(&mut self, context: &ShardContext<S>) {
         self.scrub.next_ns = context.now_ns + scrub_pause_ns(context);
         if self.scrub.is_under_way {
             return;
@@ -133,7 +133,7 @@ impl Repairs {
     }
 
     /// A segment was read.
-    pub(crate) fn on_scrubbed<S: Seams>(
+    pub(crate) fn on_scrubbed<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         segment: SegmentName,
@@ -147,8 +147,8 @@ impl Repairs {
 }
 
 /// So long that two passes fit into the period: a new segment may just have missed one.
-fn scrub_pause_ns<S: Seams>(context: &ShardContext<S>) -> u64 {
-    CHECK_PERIOD_NS / (2 * context.log.used_segments() as u64 + 2)
+fn scrub_pause_ns<S: Environment>(context: &ShardContext<S>) -> u64 {
+    SCRUB_PERIOD_NS / (2 * context.log.used_segments() as u64 + 2)
 }
 
 #[cfg(test)]

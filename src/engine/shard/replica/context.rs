@@ -4,20 +4,22 @@ use crate::shard::parts::alarms::Alarms;
 use crate::shard::parts::error::ShardError;
 use crate::shard::parts::facts::NodeFacts;
 use crate::shard::parts::inventory::GroupInventory;
-use crate::shard::parts::links::exit::Exit;
 use crate::shard::parts::links::peers::Peers;
-use crate::shard::parts::log_clock::Observed;
+use crate::shard::parts::links::shard_outbox::ShardOutbox;
+use crate::shard::parts::log_clock::ObservedTime;
 use crate::shard::parts::meters::Meters;
-use crate::shard::parts::news::Notices;
 use crate::shard::parts::node_states::NodeStates;
-use crate::shard::parts::requests::attachments::{Attachment, Attachments, NotAttached};
+use crate::shard::parts::notice::Notices;
+use crate::shard::parts::requests::attachments::{AttachError, Attachment, Attachments};
 use crate::shard::parts::requests::origins::Origins;
 use crate::shard::parts::requests::responses::Responses;
-use crate::shard::parts::steps::Steps;
+use crate::shard::parts::steps::PendingSteps;
 use crate::shard::parts::timing::Timing;
-use crate::shard::parts::versions::{Format, Versions};
+use crate::shard::parts::versions::{ManifestFormat, Versions};
 use crate::shard::parts::write_pacer::WritePacer;
-use crate::shard::parts::{Clock, ConnectionId, Outbox, Requester, Seams, SiblingMessage, Word};
+use crate::shard::parts::{
+    Clock, ConnectionId, Environment, Outbox, Requester, SiblingMessage, SiblingPayload,
+};
 use crate::shard::replica::catch_up::Pacer;
 use crate::shard::replica::checkpoint::{Pins, Workers};
 use crate::shard::replica::cleaning::Cleaner;
@@ -43,7 +45,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// Shared by all groups of a shard, and lent to one group at a time.
-pub(crate) struct ShardContext<S: Seams> {
+pub(crate) struct ShardContext<S: Environment> {
     /// What this node knew about itself at its start.
     pub(crate) facts: NodeFacts,
     /// The cluster of this node, as the manifest has it. Zero while the node is blank.
@@ -55,13 +57,13 @@ pub(crate) struct ShardContext<S: Seams> {
     /// Decides when it writes.
     pub(super) write_pacer: WritePacer,
     /// The way out for frames.
-    pub(crate) outbox: Exit<S::Outbox>,
+    pub(crate) outbox: ShardOutbox<S::Outbox>,
     /// The source of time.
     pub(crate) clock: S::Clock,
     /// The time of this turn. All events of a turn have the same time.
     pub(crate) now_ns: u64,
     /// The time that log time is derived from.
-    pub(super) observed: Observed,
+    pub(super) observed: ObservedTime,
     /// The timeouts in force.
     pub(crate) timing: Timing,
     /// The tick at which each group is due.
@@ -70,7 +72,7 @@ pub(crate) struct ShardContext<S: Seams> {
     /// The groups that need periodic upkeep.
     pub(super) upkeep: Upkeep,
     /// What changes of members wait for.
-    pub(crate) steps: Steps,
+    pub(crate) steps: PendingSteps,
     /// The connections to other nodes.
     pub(crate) peers: Peers,
     /// The nodes of the cluster, and where each is in its life.
@@ -99,7 +101,7 @@ pub(crate) struct ShardContext<S: Seams> {
     /// The placement policies, as far as this node has applied group 0. They name preferred leaders.
     pub(crate) policies: Arc<Policies>,
     /// The log format that may be written.
-    pub(crate) format: Format,
+    pub(crate) format: ManifestFormat,
     /// The machines of this binary.
     pub(crate) registry: Registry,
     /// Decides when followers that are far behind receive entries.
@@ -128,7 +130,7 @@ pub(crate) struct ShardContext<S: Seams> {
     failed: Option<ShardError>,
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Creates the shared parts when the shard starts.
     pub(crate) fn new(
         facts: NodeFacts,
@@ -145,15 +147,15 @@ impl<S: Seams> ShardContext<S> {
             node: manifest.node,
             write_pacer: WritePacer::new(log.disk().budget(), log.options().write_interval_ns),
             log,
-            outbox: Exit::new(outbox, facts.shard),
+            outbox: ShardOutbox::new(outbox, facts.shard),
             clock,
             now_ns,
-            observed: Observed::new(now_ns),
+            observed: ObservedTime::new(now_ns),
             alarms: Alarms::new(u64::from(timing.options().heartbeat_ticks.number())),
             timing,
 
             upkeep: Upkeep::default(),
-            steps: Steps::default(),
+            steps: PendingSteps::default(),
             peers: Peers::default(),
             nodes: NodeStates::default(),
             inventory: GroupInventory::default(),
@@ -169,7 +171,7 @@ impl<S: Seams> ShardContext<S> {
             registry,
             versions: Rc::default(),
             policies: Arc::default(),
-            format: Format::default(),
+            format: ManifestFormat::default(),
             pacer: Pacer::default(),
             effects: Vec::new(),
             answers: None,
@@ -224,8 +226,8 @@ impl<S: Seams> ShardContext<S> {
                 self.responses
                     .attached(to, head, &attached, &mut self.outbox);
             }
-            Err(NotAttached::TooMany) => self.refuse(to, head, &Refusal::TooManySessions),
-            Err(NotAttached::Gone) => {}
+            Err(AttachError::TooMany) => self.refuse(to, head, &Refusal::TooManySessions),
+            Err(AttachError::Gone) => {}
         }
     }
 
@@ -245,7 +247,7 @@ impl<S: Seams> ShardContext<S> {
     /// Writes down what a replica remembers of the other members. This must not cost the space that others need, and
     /// earlier binaries must not find it. Returns whether it was possible.
     pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
-        let can = self.format.demand(Rules::HEALING) && self.log.make_space(recollections.len());
+        let can = self.format.request(Rules::HEALING) && self.log.make_space(recollections.len());
         if can {
             let written = self.log.save_recollections(group, recollections.to_vec());
             self.fail_on_error(written);
@@ -285,7 +287,7 @@ impl<S: Seams> ShardContext<S> {
     }
 
     /// Sends a message to all other shards of this node.
-    pub(crate) fn tell_siblings(&mut self, word: impl Fn() -> Word) {
+    pub(crate) fn tell_siblings(&mut self, word: impl Fn() -> SiblingPayload) {
         for shard in self.siblings() {
             self.send_sibling(shard, SiblingMessage(word()));
         }

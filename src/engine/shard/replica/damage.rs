@@ -1,10 +1,10 @@
 //! Marks the segments that could not be read, so that the log writes their contents again.
 
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::ShardContext;
 use crate::storage::{SegmentName, StorageError};
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Something was read for other reasons, and could not be.
     pub(crate) fn on_unread(&mut self, error: &StorageError) {
         if let Some(segment) = self.log.newly_damaged(error) {
@@ -22,7 +22,7 @@ impl<S: Seams> ShardContext<S> {
     }
 
     pub(crate) fn on_damaged_segment(&mut self, segment: SegmentName) {
-        self.news.tell(News::of_damaged_segment(segment));
+        self.news.push(Notice::of_damaged_segment(segment));
         self.log.mark_damaged(segment);
     }
 }

@@ -16,8 +16,10 @@
 //! while members change, or if the preferred leader is behind, silent, full, draining, leaving or does not apply.
 //! A leader that an operator has chosen stays for its term.
 
-use crate::limits::{HOMING_DOUBLINGS_MAX, HOMING_LOOKS, HOMING_PAUSE_TICKS, NOT_READY_RETRY_MS};
-use crate::shard::parts::{Seams, Word};
+use crate::limits::{
+    NOT_READY_RETRY_MS, REBALANCE_DOUBLINGS_MAX, REBALANCE_PAUSE_TICKS, REBALANCE_SCAN_GROUPS_MAX,
+};
+use crate::shard::parts::{Environment, SiblingPayload};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::{Member, ReplicationMode};
 use margay_types::{GroupId, ReplicaNumber, Rules};
@@ -63,7 +65,7 @@ impl Tenure {
     fn give(&mut self, tick: u64) {
         self.since_tick = tick;
         self.given_tick = Some(tick);
-        self.doublings = (self.doublings + 1).min(HOMING_DOUBLINGS_MAX);
+        self.doublings = (self.doublings + 1).min(REBALANCE_DOUBLINGS_MAX);
     }
 
     fn wait_ticks(&self, patience_ticks: u64) -> u64 {
@@ -110,13 +112,13 @@ fn preferred_among(group: GroupId, voters: &[Member], shard_count: usize) -> Opt
 }
 
 /// Called after group 0 has applied entries. If they changed the policies, gives the new ones to all shards.
-pub(crate) fn learn_policies<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(crate) fn learn_policies<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let query = PoliciesRead(context.policies.changed);
     if let Some(system) = groups.get(&GroupId::SYSTEM)
         && let Ok(Some(policies)) = system.ask_as_system(&query)
     {
         let policies = Arc::new(policies);
-        context.tell_siblings(|| Word::Policies(Arc::clone(&policies)));
+        context.tell_siblings(|| SiblingPayload::Policies(Arc::clone(&policies)));
         context.policies = policies;
     }
 }
@@ -124,7 +126,7 @@ pub(crate) fn learn_policies<S: Seams>(groups: &Groups, context: &mut ShardConte
 impl Group {
     /// An operator wants a node to lead a group. Commands wait during a transfer, so it begins only when the node has
     /// nearly everything.
-    pub(crate) fn transfer<S: Seams>(
+    pub(crate) fn transfer<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         asked: GroupTransfer,
@@ -166,7 +168,7 @@ impl Group {
     }
 
     /// The member that should lead. `None` if the replica does not know the voters yet.
-    pub(crate) fn preferred_leader<S: Seams>(
+    pub(crate) fn preferred_leader<S: Environment>(
         &self,
         context: &ShardContext<S>,
     ) -> Option<ReplicaNumber> {
@@ -188,9 +190,12 @@ impl Group {
 
     /// Hands leadership to the preferred leader, if this replica has led long enough and the other is fit. Returns
     /// whether a transfer has begun.
-    fn hand_over_to_preferred<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+    fn hand_over_to_preferred<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         let tick = context.alarms.tick();
-        let is_due = self.is_leading() && self.tenure.is_over(tick, context.facts.homing_ticks);
+        let is_due = self.is_leading()
+            && self
+                .tenure
+                .is_over(tick, context.facts.rebalance_delay_ticks);
         let Some(preferred) = self
             .preferred_leader(context)
             .filter(|preferred| *preferred != self.replica.number())
@@ -207,7 +212,7 @@ impl Group {
             .find(|member| member.number == preferred);
         let Some(member) = member else { return false };
         let is_unfit = self.routing().node_of(preferred).is_some_and(|node| {
-            context.peers.has_room(node, self.id()) == Some(false)
+            context.peers.has_space(node, self.id()) == Some(false)
                 || context.nodes.is_shedding(node)
         });
         if member.silent.number() >= self.replica.election_timeout().number() * 2 / 5
@@ -246,15 +251,22 @@ impl Default for Balancer {
 }
 
 impl Balancer {
-    /// Every [`HOMING_PAUSE_TICKS`], hands over one group that is led here but should be led on another node.
-    pub(crate) fn balance<S: Seams>(&mut self, groups: &mut Groups, context: &mut ShardContext<S>) {
-        if !context.alarms.tick().is_multiple_of(HOMING_PAUSE_TICKS) {
+    /// Every [`REBALANCE_PAUSE_TICKS`], hands over one group that is led here but should be led on another node.
+    pub(crate) fn balance<S: Environment>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+    ) {
+        if !context.alarms.tick().is_multiple_of(REBALANCE_PAUSE_TICKS) {
             return;
         }
         let behind = groups.from(self.last).map(|(id, _)| id);
         let behind = behind.filter(|id| *id != self.last);
         let before = groups.keys().take_while(|id| *id <= self.last);
-        let next: Vec<GroupId> = behind.chain(before).take(HOMING_LOOKS).collect();
+        let next: Vec<GroupId> = behind
+            .chain(before)
+            .take(REBALANCE_SCAN_GROUPS_MAX)
+            .collect();
         for id in next {
             self.last = id;
             if let Some(group) = groups.get_mut(&id)
@@ -295,7 +307,7 @@ mod tests {
         for _ in 0..20 {
             tenure.give(0);
         }
-        let longest = 100 << HOMING_DOUBLINGS_MAX;
+        let longest = 100 << REBALANCE_DOUBLINGS_MAX;
         assert!(!tenure.is_over(longest - 1, 100));
         assert!(tenure.is_over(longest, 100));
     }

@@ -1,14 +1,14 @@
 //! Starts the writes of the log, at the pace that the settings of the node ask for.
 
 use crate::limits::{TICK_NS, WRITE_HOLD_NS_MAX};
-use crate::shard::parts::write_pacer::Verdict;
-use crate::shard::parts::{Clock, Seams};
+use crate::shard::parts::write_pacer::WriteDecision;
+use crate::shard::parts::{Clock, Environment};
 use crate::shard::replica::{ColdDone, ShardContext};
 use crate::storage::{Disk, Log, StorageError};
 use margay_types::{GroupId, Index};
 use std::time::Duration;
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Writes the open batch, if a slot is free and its time has come.
     pub(crate) fn submit(&mut self) {
         if !self.write_pacer.is_on() {
@@ -31,10 +31,12 @@ impl<S: Seams> ShardContext<S> {
             .ready()
             .map(|it| self.write_pacer.on_ready(it, hold_ns_max, now_ns));
         // Without a batch, the log may still have a failure to report.
-        match verdict.unwrap_or(Verdict::Write) {
-            Verdict::Write => self.write_counted(Log::submit),
-            Verdict::WakeAfter(ns) => self.wake_after(Duration::from_nanos(ns), ColdDone::WriteDue),
-            Verdict::Wait => {}
+        match verdict.unwrap_or(WriteDecision::Write) {
+            WriteDecision::Write => self.write_counted(Log::submit),
+            WriteDecision::WakeAfter(ns) => {
+                self.wake_after(Duration::from_nanos(ns), ColdDone::WriteDue)
+            }
+            WriteDecision::Wait => {}
         }
     }
 

@@ -10,7 +10,7 @@
 //! readmit it keeps its vote, and gets a reason instead.
 
 use crate::codes::Code;
-use crate::shard::parts::{News, Seams, Word};
+use crate::shard::parts::{Environment, Notice, SiblingPayload};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::{Replica, Standing};
 use margay_types::{GroupId, Index};
@@ -73,7 +73,7 @@ impl OlderDisk {
     }
 
     /// What no operator has acknowledged yet.
-    pub(crate) fn news(&self, groups: &Groups) -> Vec<News> {
+    pub(crate) fn news(&self, groups: &Groups) -> Vec<Notice> {
         let unfenced = self.unfenced.iter().filter(|id| groups.contains_key(id));
         unfenced.map(|id| news_of(*id)).collect()
     }
@@ -81,9 +81,9 @@ impl OlderDisk {
 
 /// Fences all replicas of this shard, and has the other shards do the same.
 #[cold]
-pub(crate) fn fence_all<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+pub(crate) fn fence_all<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     if std::mem::replace(&mut context.older_disk.proof, Proof::ActedOn) == Proof::New {
-        context.tell_siblings(|| Word::OlderDisk);
+        context.tell_siblings(|| SiblingPayload::DiskRollback);
     }
     if groups.contains_key(&GroupId::SYSTEM) {
         doubt_creations(context, ALL_CREATIONS);
@@ -94,14 +94,14 @@ pub(crate) fn fence_all<S: Seams>(groups: &mut Groups, context: &mut ShardContex
 }
 
 /// A replica from the disk starts late, after its repair.
-pub(crate) fn on_repaired<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+pub(crate) fn on_repaired<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     if context.older_disk.proof == Proof::ActedOn {
         fence(group, context);
     }
 }
 
 /// The first replica of a group starts, which this entry of group 0 has created.
-pub(crate) fn on_created<S: Seams>(
+pub(crate) fn on_created<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
     created: Index,
@@ -112,7 +112,7 @@ pub(crate) fn on_created<S: Seams>(
 }
 
 /// The shard starts. If an earlier life left group 0 fenced, forgotten creations may still come.
-pub(crate) fn resume<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(crate) fn resume<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let system = groups.get(&GroupId::SYSTEM);
     if system.is_some_and(|it| it.replica.standing() == Standing::Fenced) {
         doubt_creations(context, ALL_CREATIONS);
@@ -120,7 +120,7 @@ pub(crate) fn resume<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
 }
 
 /// Periodic: keeps the replicas silent while other shards start, and ends the doubt about creations.
-pub(crate) fn tend<S: Seams>(
+pub(crate) fn tend<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     have_all_started: bool,
@@ -142,24 +142,24 @@ pub(crate) fn tend<S: Seams>(
     }
 }
 
-fn doubt_creations<S: Seams>(context: &mut ShardContext<S>, up_to: Index) {
+fn doubt_creations<S: Environment>(context: &mut ShardContext<S>, up_to: Index) {
     context.older_disk.doubt_up_to(up_to);
-    context.tell_siblings(|| Word::CreationsDoubted(up_to));
+    context.tell_siblings(|| SiblingPayload::CreationsDoubted(up_to));
 }
 
-fn fence<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+fn fence<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     if !group.step(context, Replica::on_disk_rollback) {
         // That reason is durable, and stays after a restart.
         group.step(context, Replica::note_tail_lost);
         context.older_disk.unfenced.insert(group.id());
-        context.news.tell(news_of(group.id()));
+        context.news.push(news_of(group.id()));
     }
 }
 
-fn news_of(group: GroupId) -> News {
+fn news_of(group: GroupId) -> Notice {
     let text = "the disk of this node went back in time, and the group cannot do without its replica: it may have \
                 lost acknowledged writes";
-    News {
+    Notice {
         code: Code::OlderDiskInUse,
         group: Some(group),
         text: text.to_owned(),

@@ -2,9 +2,9 @@
 //! lets them in: a client goes back and forth while its cluster changes the mode.
 
 use crate::codes::Code;
-use crate::limits::SESSIONS_LEFT_TO_OTHERS;
+use crate::limits::SESSIONS_RESERVED_SHARE;
 use crate::shard::parts::requests::requester::NOT_READY;
-use crate::shard::parts::{ConnectionId, Requester, Seams};
+use crate::shard::parts::{ConnectionId, Environment, Requester};
 use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_machine::Ownership;
 use margay_raft::EntryKind;
@@ -15,7 +15,7 @@ use zerocopy::IntoBytes;
 impl Group {
     /// Refuses the session of a client to a principal that does not own it. Returns the principal if the session has no
     /// owner yet, or is still to be opened.
-    pub(crate) fn check_owner<S: Seams>(
+    pub(crate) fn check_owner<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         connection: ConnectionId,
@@ -54,7 +54,7 @@ impl Leader<'_> {
     pub(crate) fn check_share(&self, client: ClientId, owner: PrincipalId) -> Result<(), Refusal> {
         let host = &self.machine.host;
         let places = host.limits().sessions_max;
-        let has_share = host.sessions_owned_by(owner) >= places - places / SESSIONS_LEFT_TO_OTHERS;
+        let has_share = host.sessions_owned_by(owner) >= places - places / SESSIONS_RESERVED_SHARE;
         match has_share && host.session_of(client).is_none() {
             true => Err(Refusal::TooManySessions),
             false => Ok(()),
@@ -62,7 +62,7 @@ impl Leader<'_> {
     }
 
     /// Two principals may open a session with one client's id before either is applied. The first owns it.
-    pub(crate) fn is_of_another<S: Seams>(
+    pub(crate) fn is_of_another<S: Environment>(
         &self,
         context: &ShardContext<S>,
         to: Requester,
@@ -74,7 +74,7 @@ impl Leader<'_> {
     }
 
     /// Appends the entry that gives the session of a client to a principal.
-    pub(crate) fn append_ownership<S: Seams>(
+    pub(crate) fn append_ownership<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         client: ClientId,

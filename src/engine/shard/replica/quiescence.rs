@@ -10,8 +10,8 @@
 //! `src/raft/leadership/quiescence.rs`. So a lost or crossing message costs at most the time after which beats count as
 //! missed.
 
-use crate::limits::REST_AFTER_TICKS;
-use crate::shard::parts::{PeerId, Seams};
+use crate::limits::QUIESCE_AFTER_TICKS;
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::pressure::space::Space;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::Member;
@@ -32,10 +32,10 @@ impl Quiescence {
     }
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Relies on the beats of these nodes for a group, if all were heard recently. Returns whether it does.
     fn rely_on(&mut self, nodes: &[NodeId], group: GroupId) -> bool {
-        let silence_ticks = self.timing.rest_silence_ticks();
+        let silence_ticks = self.timing.quiescence_timeout_ticks();
         let since_tick = (self.alarms.tick() + 1).saturating_sub(silence_ticks);
         self.peers.rely_on(nodes, group, since_tick)
     }
@@ -43,12 +43,12 @@ impl<S: Seams> ShardContext<S> {
 
 impl Group {
     /// Lets the group quiesce, if it may, instead of sending the heartbeat that is due. Returns whether it does.
-    pub(crate) fn try_quiesce<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+    pub(crate) fn try_quiesce<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         let (tick, last) = (context.alarms.tick(), self.replica.last_index());
         if self.quiescence.idle_since.0 != last {
             self.quiescence.idle_since = (last, tick);
         }
-        let is_long_idle = tick - self.quiescence.idle_since.1 >= REST_AFTER_TICKS;
+        let is_long_idle = tick - self.quiescence.idle_since.1 >= QUIESCE_AFTER_TICKS;
         if !is_long_idle || context.versions.rules() == Rules::FIRST || !self.replica.can_quiesce()
         {
             return false;
@@ -71,7 +71,7 @@ impl Group {
     }
 
     /// Does the shard have work for this group that no message triggers?
-    fn is_busy<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    fn is_busy<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         self.needs_upkeep(context) || self.on_agenda().sends() || self.on_agenda().applies()
     }
 
@@ -87,13 +87,13 @@ impl Group {
         others.map(|member| (member.number, member.node))
     }
 
-    fn send_quiescence<S: Seams>(&self, context: &mut ShardContext<S>, says: RestSays) {
+    fn send_quiescence<S: Environment>(&self, context: &mut ShardContext<S>, says: RestSays) {
         for (to, node) in self.relied_on() {
             self.send_quiescence_to(context, to, node, says);
         }
     }
 
-    fn send_quiescence_to<S: Seams>(
+    fn send_quiescence_to<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -106,15 +106,17 @@ impl Group {
             last: self.replica.last_index(),
             says,
         };
-        context.peers.send_rest(node, word, &mut context.outbox);
+        context
+            .peers
+            .send_quiescence(node, word, &mut context.outbox);
     }
 
     /// Wakes the replica because of an input or missed beats. It continues as if the last beat had been a message from
     /// each member that it relies on.
-    pub(crate) fn wake<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn wake<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (tick, group) = (context.alarms.tick(), self.id());
         let heard = self.relied_on();
-        let heard = heard.filter_map(|(_, node)| context.peers.beat_of(node, group));
+        let heard = heard.filter_map(|(_, node)| context.peers.last_shard_heartbeat(node, group));
         let heard_tick = heard.min().unwrap_or(tick);
         self.count_ticks_from(heard_tick);
         self.quiescence = Quiescence {
@@ -128,7 +130,7 @@ impl Group {
     }
 
     /// Another member sent a message about quiescence.
-    fn on_quiescence_message<S: Seams>(
+    fn on_quiescence_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         word: RestWord,
@@ -154,24 +156,28 @@ impl Group {
 }
 
 /// Sends a beat to all peers, and wakes the groups that rely on a peer that has gone silent.
-pub(crate) fn beat<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, space: &Space) {
-    if !context.alarms.is_beat() || context.versions.rules() == Rules::FIRST {
+pub(crate) fn beat<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    space: &Space,
+) {
+    if !context.alarms.is_heartbeat_tick() || context.versions.rules() == Rules::FIRST {
         return;
     }
     context
         .peers
-        .beat(space.takes_commands(), &mut context.outbox);
+        .send_shard_heartbeats(space.takes_commands(), &mut context.outbox);
     let tick = context.alarms.tick();
     for peer in context
         .peers
-        .take_silent(tick.saturating_sub(context.timing.rest_silence_ticks()))
+        .take_silent(tick.saturating_sub(context.timing.quiescence_timeout_ticks()))
     {
         wake_groups_with(groups, context, peer);
     }
 }
 
 /// Wakes the quiescent groups that rely on this peer.
-pub(crate) fn wake_groups_with<S: Seams>(
+pub(crate) fn wake_groups_with<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
@@ -187,14 +193,14 @@ pub(crate) fn wake_groups_with<S: Seams>(
 }
 
 /// A beat of a peer arrived. It may carry messages about individual groups.
-pub(crate) fn on_peer_beat<S: Seams>(
+pub(crate) fn on_peer_beat<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
     body: &[u8],
 ) {
     let tick = context.alarms.tick();
-    context.peers.on_beat(peer, tick);
+    context.peers.on_shard_heartbeat(peer, tick);
     let Ok(words) = rest(body) else { return };
     for word in words {
         let id = word.envelope.group;

@@ -1,7 +1,7 @@
 //! What the layers above ask a replica.
 
 use crate::codes::Code;
-use crate::shard::parts::News;
+use crate::shard::parts::Notice;
 use crate::shard::replica::Group;
 use margay_machine::LiveSet;
 use margay_types::Index;
@@ -41,8 +41,8 @@ impl Group {
     }
 
     /// Says that the replica cannot serve yet, although nothing is wrong with it.
-    pub(crate) fn news_of_rebuilding(&self) -> Option<News> {
-        (self.is_rebuilding() && self.machine.state.is_running()).then(|| News {
+    pub(crate) fn news_of_rebuilding(&self) -> Option<Notice> {
+        (self.is_rebuilding() && self.machine.state.is_running()).then(|| Notice {
             code: Code::MemberBehind,
             group: Some(self.id()),
             text: "its machine is being rebuilt from the entries that it keeps".to_owned(),
@@ -50,11 +50,11 @@ impl Group {
     }
 
     /// What operators should know if others do not count on this replica.
-    pub(crate) fn news_of_standing(&self) -> Option<News> {
+    pub(crate) fn news_of_standing(&self) -> Option<Notice> {
         let by = self
             .replica
             .evidence()
             .and_then(|it| self.routing().node_of(it.by));
-        News::of_standing(self.id(), &self.replica, by)
+        Notice::of_standing(self.id(), &self.replica, by)
     }
 }

@@ -1,7 +1,7 @@
 //! Gives each group that has work its share of a turn. The order of these steps is in `turn::shard`.
 
 use crate::limits::GROUPS_AT_ONCE;
-use crate::shard::parts::{Clock, Seams};
+use crate::shard::parts::{Clock, Environment};
 use crate::shard::replica::pressure::memory;
 use crate::shard::replica::pressure::space::Space;
 use crate::shard::replica::{ColdDone, Group, Groups, ShardContext, catch_up, quiescence};
@@ -9,7 +9,7 @@ use crate::storage::Sequence;
 use margay_types::GroupId;
 
 /// A read of entries ended: the machines that wait for a place get their turn, and then the followers.
-pub(crate) fn give_load_places<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+pub(crate) fn give_load_places<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     for id in context.loads.end() {
         if let Some(group) = groups.get_mut(&id) {
             group.on_load_place(context);
@@ -21,7 +21,10 @@ pub(crate) fn give_load_places<S: Seams>(groups: &mut Groups, context: &mut Shar
 /// Lets machines apply, up to the limits of a turn. Groups that got no share come first in the next turn, before
 /// groups that had one and want more. So no group starves, and heartbeats are never delayed for long.
 /// Returns whether group 0 had its share.
-pub(crate) fn apply_groups<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) -> bool {
+pub(crate) fn apply_groups<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+) -> bool {
     let to_apply = context.agenda.take_to_apply();
     let mut served: usize = 0;
     for id in &to_apply {
@@ -49,7 +52,7 @@ pub(crate) fn apply_groups<S: Seams>(groups: &mut Groups, context: &mut ShardCon
 
 /// Sends what the turn made possible. If the log refused a write, nothing is sent, because the entry does not
 /// exist.
-pub(crate) fn flush_groups<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+pub(crate) fn flush_groups<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     if context.failure.is_some() {
         return;
     }
@@ -64,7 +67,11 @@ pub(crate) fn flush_groups<S: Seams>(groups: &mut Groups, context: &mut ShardCon
 }
 
 /// Alarms ring, and sessions are refreshed or expire.
-pub(crate) fn tick<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, space: &Space) {
+pub(crate) fn tick<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    space: &Space,
+) {
     memory::watch(groups, context);
     for id in context.alarms.advance() {
         if let Some(group) = groups.get_mut(&id) {
@@ -87,7 +94,10 @@ pub(crate) fn tick<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>,
 
 /// Sends and applies before the end of the turn, if many groups wait. Returns whether group 0 had its share.
 #[inline]
-pub(crate) fn serve_if_many<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) -> bool {
+pub(crate) fn serve_if_many<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+) -> bool {
     let (to_send, to_apply) = context.agenda.counts();
     if to_send >= GROUPS_AT_ONCE {
         flush_groups(groups, context);
@@ -99,7 +109,7 @@ pub(crate) fn serve_if_many<S: Seams>(groups: &mut Groups, context: &mut ShardCo
 }
 
 /// What holds for all replicas between two turns.
-pub(crate) fn check_invariants<S: Seams>(groups: &Groups, context: &ShardContext<S>) {
+pub(crate) fn check_invariants<S: Environment>(groups: &Groups, context: &ShardContext<S>) {
     assert!(context.effects.is_empty(), "effects were not executed");
     let group = || groups.values().map(|group| &**group);
     let (sends, applies) = context.agenda.counts();
@@ -115,7 +125,7 @@ pub(crate) fn check_invariants<S: Seams>(groups: &Groups, context: &ShardContext
     context.cleaner.check_invariants();
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Sets the time of a turn, and its budget.
     pub(crate) fn begin_turn(&mut self) {
         self.now_ns = self.clock.now_ns().max(self.now_ns);

@@ -3,7 +3,7 @@
 //! Group 0 keeps a fingerprint of each shape that all nodes have offered, among the versions of machines. A leader
 //! whose binary has such a shape writes it into its group.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
 use margay_machine::Registry;
 use margay_wire::admin::MachineTypes;
@@ -21,12 +21,12 @@ pub(crate) fn fingerprint(registry: &Registry, machine: &str) -> Option<String> 
 }
 
 /// Have all nodes offered the shape of this binary?
-pub(crate) fn is_in_force<S: Seams>(context: &ShardContext<S>, machine: &str) -> bool {
+pub(crate) fn is_in_force<S: Environment>(context: &ShardContext<S>, machine: &str) -> bool {
     fingerprint(&context.registry, machine).is_some_and(|it| context.versions.of(&it).is_some())
 }
 
 /// The types of the machines that this binary has inspected.
-pub(crate) fn offers<S: Seams>(context: &ShardContext<S>) -> Vec<MachineTypes> {
+pub(crate) fn offers<S: Environment>(context: &ShardContext<S>) -> Vec<MachineTypes> {
     let registry = &context.registry;
     let offer = |name: &str| {
         let (types, mut offer) = (registry.types(name)?, MachineTypes::default());
@@ -44,7 +44,7 @@ pub(crate) fn offers<S: Seams>(context: &ShardContext<S>) -> Vec<MachineTypes> {
 }
 
 /// The flaws for which a machine is not raised to this version.
-pub(crate) fn obstacles<S: Seams>(
+pub(crate) fn obstacles<S: Environment>(
     context: &ShardContext<S>,
     machine: &str,
     version: u32,

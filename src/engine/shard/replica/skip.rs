@@ -9,8 +9,8 @@
 //! A replica that has carried out the callback stops at the skip, and goes the same way. If its checkpoint is too new
 //! for that, it gets the state of the others.
 
-use crate::limits::{APPLY_BYTES_PER_TURN, STREAM_USELESS_NS};
-use crate::shard::parts::Seams;
+use crate::limits::{APPLY_BYTES_PER_TURN, STREAM_UNREADABLE_RETRY_NS};
+use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::{DecodedState, NotRead};
 use crate::shard::replica::cold::LoadFor;
 use crate::shard::replica::{ColdDone, Group, Leader, ShardContext, Task};
@@ -48,11 +48,11 @@ impl Skips {
 
 /// A replica whose callback has failed searches for its skip, and rebuilds the machine when it is found.
 impl Task for Skips {
-    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+    fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         group.awaits_skip()
     }
 
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+    fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         group.run_skips(context);
     }
 }
@@ -99,7 +99,7 @@ impl Group {
     }
 
     /// Searches for the skip of the callback that has failed, and rebuilds the machine when it is found.
-    fn run_skips<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn run_skips<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (Some(failed), Some(stopped)) = (
             self.machine.host.failed_callback(),
             self.machine.state.stopped(),
@@ -123,7 +123,7 @@ impl Group {
         }
     }
 
-    fn search_skips<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn search_skips<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (group, first, last) = (
             self.id(),
             self.skips.searched.next(),
@@ -143,7 +143,7 @@ impl Group {
     }
 
     /// Entries for the search were read from disk.
-    pub(crate) fn on_skips_loaded<S: Seams>(
+    pub(crate) fn on_skips_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         result: Result<LoadedEntries, StorageError>,
@@ -151,7 +151,7 @@ impl Group {
         self.skips.is_reading = false;
         match result {
             Ok(loaded) => self.note_skips(&loaded.bytes),
-            Err(_) => self.skips.again_ns = context.now_ns + STREAM_USELESS_NS,
+            Err(_) => self.skips.again_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS,
         }
         self.run_skips(context);
     }
@@ -169,7 +169,7 @@ impl Group {
         }
     }
 
-    fn begin_rebuilding<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn begin_rebuilding<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (group, replica) = (self.id(), self.replica.number());
         if self.checkpoints.index() == Index::ZERO {
             let description = self.identity.description();
@@ -189,7 +189,7 @@ impl Group {
     }
 
     /// The replica's own checkpoint was read. The state of another replica may have come first.
-    pub(crate) fn on_rebuilt<S: Seams>(
+    pub(crate) fn on_rebuilt<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         result: Result<Box<DecodedState>, NotRead>,
@@ -204,13 +204,13 @@ impl Group {
     }
 
     /// Goes on with a host that has applied less than the one before. Without one, tries again later.
-    fn go_back_to<S: Seams>(
+    fn go_back_to<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         base: Option<(Host, (Index, Configuration))>,
     ) {
         let Some((host, configuration)) = base.filter(|(host, _)| host.stopped().is_none()) else {
-            self.skips.again_ns = context.now_ns + STREAM_USELESS_NS;
+            self.skips.again_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS;
             return;
         };
         let missed = self.missed_skip();
@@ -226,7 +226,7 @@ impl Group {
 
 impl Leader<'_> {
     /// An operator wants a callback skipped, or asks which one has failed.
-    pub(crate) fn skip<S: Seams>(
+    pub(crate) fn skip<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         asked: &GroupSkip,
@@ -275,7 +275,7 @@ impl Leader<'_> {
     }
 
     /// Admits a skip regardless of the backlog, from the log's reserve if needed.
-    fn admit_skip<S: Seams>(&self, context: &mut ShardContext<S>) -> Result<(), Refusal> {
+    fn admit_skip<S: Environment>(&self, context: &mut ShardContext<S>) -> Result<(), Refusal> {
         let bytes = record::record_bytes(size_of::<Callback>());
         match context.log.make_space(bytes) || context.log.make_space_using_reserve(bytes) {
             true => Ok(()),

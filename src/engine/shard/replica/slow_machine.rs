@@ -3,7 +3,7 @@
 //! The first slow entry causes a line in the log. If more follow, `health` reports it too: a single one may be caused
 //! by other work of the host. Entries that are only above their budget cause a line when they come again and again.
 
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::group::applying::keeping_entry;
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record::RecordView;
@@ -30,7 +30,7 @@ pub(crate) struct SlowEntries(Option<SlowMachine>);
 
 impl SlowEntries {
     /// The reason for `health`, if the problem lasts.
-    pub(crate) fn reason(&self, now_ns: u64) -> Option<&News> {
+    pub(crate) fn reason(&self, now_ns: u64) -> Option<&Notice> {
         self.0.as_ref()?.reason(now_ns)
     }
 }
@@ -41,12 +41,12 @@ pub(super) struct SlowMachine {
     since_ns: u64,
     last_ns: u64,
     times: u32,
-    last: News,
+    last: Notice,
 }
 
 impl SlowMachine {
     /// Counts a slow entry. Returns whether it is the first for a while, which deserves a line in the log.
-    pub(crate) fn count(slow: &mut Option<Self>, last: &News, now_ns: u64) -> bool {
+    pub(crate) fn count(slow: &mut Option<Self>, last: &Notice, now_ns: u64) -> bool {
         match slow {
             Some(slow) if !slow.is_over(now_ns) => {
                 slow.times += 1;
@@ -66,7 +66,7 @@ impl SlowMachine {
         }
     }
 
-    fn reason(&self, now_ns: u64) -> Option<&News> {
+    fn reason(&self, now_ns: u64) -> Option<&Notice> {
         let is_new = now_ns.saturating_sub(self.last_ns) <= LASTS_NS;
         let is_lasting = self.times >= TIMES_MIN && is_new;
         is_lasting.then_some(&self.last)
@@ -98,7 +98,7 @@ impl Overruns {
 impl Group {
     /// Records how long an entry took, if that is too long. The time in which the thread waited for a processor is
     /// subtracted, because it is not the machine's fault.
-    pub(crate) fn on_applied_in<S: Seams>(
+    pub(crate) fn on_applied_in<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         entry: &RecordView<'_>,
@@ -110,9 +110,9 @@ impl Group {
             return;
         }
         let (machine, _) = self.machine.host.machine();
-        let last = News::of_slow_machine(self.id(), machine, &name_of(entry), took_ns);
+        let last = Notice::of_slow_machine(self.id(), machine, &name_of(entry), took_ns);
         if !is_slow || SlowMachine::count(&mut self.machine.slow.0, &last, context.now_ns) {
-            context.news.tell(last);
+            context.news.push(last);
         }
     }
 }

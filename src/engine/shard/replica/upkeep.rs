@@ -2,7 +2,7 @@
 //!
 //! * **By time**: the sessions of a group that is led here must be refreshed, or expire. Each such group is listed with
 //!   the time at which the first refresh or expiry is due.
-//! * **At intervals**: a group with a [`Task`] that is due is visited every [`HOUSE_TICKS`], until none is.
+//! * **At intervals**: a group with a [`Task`] that is due is visited every [`HOUSEKEEPING_TICKS`], until none is.
 //!
 //! The end of a turn adds a group after it has visited the group's machine, because this work changes with the applied
 //! entries.
@@ -10,7 +10,7 @@
 //! To add periodic work for a group, implement [`Task`] on the subject's state and name it in `tasks!`. Work for the
 //! whole shard goes into `turn::upkeep`.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::parts::versions::Versions;
 use crate::shard::replica::checkpoint::Checkpoints;
 use crate::shard::replica::divergence::OwnChain;
@@ -30,10 +30,10 @@ pub(crate) trait Task {
     const PREVENTS_QUIESCENCE: bool = true;
 
     /// Is there work? Asked after each visit of the group's machine, so it must be cheap.
-    fn is_due<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool;
+    fn is_due<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool;
 
     /// Does the work. Called at every visit, also when only another task is due.
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>);
+    fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>);
 }
 
 /// Generates `has_due_task`, `needs_upkeep` and `run_tasks` from one list, so that they cannot disagree. The calls stay
@@ -42,17 +42,17 @@ macro_rules! tasks {
     ($($task:ty),+ $(,)?) => {
         impl Group {
             /// Must the group be visited?
-            fn has_due_task<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+            fn has_due_task<S: Environment>(&self, context: &ShardContext<S>) -> bool {
                 ($(<$task>::is_due(self, context))||+) && !self.is_set_aside()
             }
 
             /// Is a task due for which the group must stay awake?
-            pub(crate) fn needs_upkeep<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+            pub(crate) fn needs_upkeep<S: Environment>(&self, context: &ShardContext<S>) -> bool {
                 ($((<$task>::PREVENTS_QUIESCENCE && <$task>::is_due(self, context)))||+)
                     && !self.is_set_aside()
             }
 
-            fn run_tasks<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+            fn run_tasks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
                 $(<$task>::run(self, context);)+
             }
         }
@@ -81,7 +81,7 @@ pub(crate) struct NextVisit {
 impl Group {
     /// Lists the group if a task is due. One that is listed is not asked again, because its tasks lie all over its
     /// memory.
-    pub(crate) fn arrange_visit<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn arrange_visit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.next_visit.is_arranged && self.has_due_task(context) {
             self.next_visit.is_arranged = true;
             context.upkeep.add(self.id());
@@ -142,7 +142,7 @@ impl Upkeep {
 }
 
 /// Runs the tasks of the groups that have a due one, and of these.
-pub(crate) fn visit<S: Seams>(
+pub(crate) fn visit<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     holders: Vec<GroupId>,

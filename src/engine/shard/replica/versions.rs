@@ -13,7 +13,7 @@
 //! directory with an error that says why. A follower that receives such a record earlier accepts no entries, as if its
 //! disk were full, and requests the new manifest format.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::parts::versions::Versions;
 use crate::shard::replica::members::stamps;
 use crate::shard::replica::pressure::space::Space;
@@ -27,7 +27,7 @@ use margay_wire::admin::MachineOffer;
 use std::rc::Rc;
 
 /// Adopts the versions that groups should have, and schedules upkeep for the groups that are led here.
-pub(crate) fn follow<S: Seams>(
+pub(crate) fn follow<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     space: &Space,
@@ -54,13 +54,14 @@ pub(crate) fn follow<S: Seams>(
 impl Task for Versions {
     const PREVENTS_QUIESCENCE: bool = false;
 
-    fn is_due<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
+    fn is_due<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
         group.is_behind(context)
     }
 
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+    fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         let rules = context.versions.rules();
-        if !Self::is_due(group, context) || !group.may_maintain() || !context.format.demand(rules) {
+        if !Self::is_due(group, context) || !group.may_maintain() || !context.format.request(rules)
+        {
             return;
         }
         let Some(mut leader) = group.as_leader() else {
@@ -82,7 +83,7 @@ impl Task for Versions {
 impl Group {
     /// Does this replica have older versions than its group should have, or could a restart lose them? A stopped
     /// replica is never behind, because it could not catch up by itself. One that is being built cannot tell yet.
-    pub(crate) fn is_behind<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    pub(crate) fn is_behind<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if !self.machine.state.is_running() || self.id() == GroupId::SYSTEM {
             return self.is_being_built();
         }
@@ -97,7 +98,7 @@ impl Group {
     }
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Does the log format allow these entries of a leader?
     pub(crate) fn knows_format_of(&mut self, records: &[RecordView<'_>]) -> bool {
         // Entries of the first rules have only limits.
@@ -117,7 +118,7 @@ impl<S: Seams> ShardContext<S> {
         rules
             .max()
             .max(members)
-            .is_none_or(|rules| self.format.demand(rules))
+            .is_none_or(|rules| self.format.request(rules))
     }
 
     /// The machines of this binary.

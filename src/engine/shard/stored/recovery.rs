@@ -1,7 +1,7 @@
 //! Turns what storage recovered into what a shard starts with: reads the checkpoint and the last log time of every
 //! group.
 
-use crate::limits::BUILT_LATER_SHARE;
+use crate::limits::DEFERRED_BUILD_SHARE;
 use crate::shard::stored::checkpoint_format::Stream;
 use crate::shard::stored::identity::Description;
 use crate::storage::payload::CreatedRecord;
@@ -219,7 +219,7 @@ impl Extent {
             .checkpoint
             .as_ref()
             .map_or(0, |it| it.pointer.stream_bytes);
-        let is_large = bytes > log.segment_bytes() / BUILT_LATER_SHARE;
+        let is_large = bytes > log.segment_bytes() / DEFERRED_BUILD_SHARE;
         let may_fit = memory_left_for_states(log.disk(), found.group) > bytes;
         match is_large && may_fit && found.group != GroupId::SYSTEM {
             true => Self::Opening,

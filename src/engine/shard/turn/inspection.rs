@@ -1,6 +1,6 @@
 //! Read-only views for simulators and assertions: replicas and machines as they are between two turns.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::cleaning;
 use crate::shard::replica::group::leader::LeaderState;
 use crate::shard::turn::shard::Shard;
@@ -32,9 +32,9 @@ pub struct ReplicaView<'a> {
     pub awaits_witness: bool,
 }
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// How full the log is.
-    pub fn room(&self) -> SpaceLevel {
+    pub fn space_level(&self) -> SpaceLevel {
         self.context.log.space_level()
     }
 
@@ -59,7 +59,7 @@ impl<S: Seams> Shard<S> {
     }
 
     /// May this shard repair its replicas? Not before all nodes know how.
-    pub fn repairs(&self) -> bool {
+    pub fn can_repair(&self) -> bool {
         self.context.format.knows(Rules::HEALING) && self.context.versions.rules() >= Rules::HEALING
     }
 
@@ -92,7 +92,7 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Bytes of kept entries that were copied to free segments, since the start of the process.
-    pub fn copied_bytes(&self) -> u64 {
+    pub fn relocated_bytes(&self) -> u64 {
         self.context.log.relocated_bytes()
     }
 

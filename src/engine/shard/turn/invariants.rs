@@ -1,11 +1,11 @@
 //! Invariants that hold between any two turns of a shard. Only tests and simulators check them, because the check
 //! visits every group.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::schedule;
 use crate::shard::turn::shard::Shard;
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// Checks that the state of this shard is consistent. A shard that has failed promises nothing any more, and is not
     /// checked.
     ///
@@ -37,7 +37,7 @@ impl<S: Seams> Shard<S> {
             .check_invariants(groups, repairs, |id| self.membership.has_invited_of(id));
         context
             .timing
-            .check_invariants(self.manifest.kept_timeout());
+            .check_invariants(self.manifest.durable_timeout());
     }
 
     /// Every attached session is open: a session that ends leaves no attachment.

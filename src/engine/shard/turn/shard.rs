@@ -14,15 +14,15 @@ use crate::shard::control::access::Access;
 use crate::shard::control::audit::Audit;
 use crate::shard::control::boot::RecoveredShard;
 use crate::shard::control::bootstrap::Founding;
-use crate::shard::control::nodes::Leaving;
-use crate::shard::control::recovery::promises::Promise;
+use crate::shard::control::nodes::Departure;
+use crate::shard::control::recovery::promised_ballot::PromisedBallot;
 use crate::shard::control::timeouts::Timeouts;
 use crate::shard::control::twins::Twins;
-use crate::shard::control::{Changes, Manifest, NodeCopy, SystemGroup, upgrade};
+use crate::shard::control::{Changes, Manifest, NodeTableCopy, SystemGroup, upgrade};
 use crate::shard::parts::error::ShardError;
 use crate::shard::parts::facts::NodeFacts;
-use crate::shard::parts::requests::askers::Operators;
-use crate::shard::parts::{News, Seams, Word};
+use crate::shard::parts::requests::requester_kind::OperatorConnections;
+use crate::shard::parts::{Environment, Notice, SiblingPayload};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{OtherHistories, TakeOvers};
 use crate::shard::replica::leader_balance::{self, Balancer};
@@ -32,10 +32,10 @@ use crate::shard::replica::{
     ColdDone, Group, Groups, ShardContext, catch_up, checkpoint, cleaning, older_disk, schedule,
 };
 use crate::shard::turn::health::Health;
-use crate::shard::turn::input::hops::Siblings;
+use crate::shard::turn::input::forwarding::Siblings;
+use crate::shard::turn::map_fallback::MapFallback;
 use crate::shard::turn::membership::{Membership, Tombstones};
-use crate::shard::turn::stand_in::StandIn;
-use crate::shard::turn::stop::{Rewrite, Stop};
+use crate::shard::turn::stop::{RewriteStatus, StopPhase};
 use crate::storage::WriteToken;
 use margay_machine::Registry;
 use margay_types::{GroupId, ReplicaNumber};
@@ -45,20 +45,20 @@ use std::io;
 /// All replicas of one core.
 //
 // A field whose type belongs to a subject is that subject's state, and only it can look inside.
-pub struct Shard<S: Seams> {
+pub struct Shard<S: Environment> {
     pub(crate) groups: Groups,
     pub(crate) context: ShardContext<S>,
 
     // `control`
     pub(crate) manifest: Manifest<S::Disk>,
     pub(crate) founding: Founding,
-    pub(crate) nodes: NodeCopy<S::Disk>,
-    pub(crate) leaving: Leaving,
+    pub(crate) nodes: NodeTableCopy<S::Disk>,
+    pub(crate) leaving: Departure,
     pub(crate) changes: Changes,
     pub(crate) audit: Audit,
     pub(crate) timeouts: Timeouts,
     // `forced_recovery`
-    pub(crate) promise: Promise,
+    pub(crate) recovery_ballot: PromisedBallot,
     pub(crate) take_overs: TakeOvers,
     pub(crate) histories: OtherHistories,
     // The other subjects
@@ -71,21 +71,21 @@ pub struct Shard<S: Seams> {
     pub(crate) twins: Twins,
     pub(crate) balancer: Balancer,
     pub(crate) space: Space,
-    pub(crate) operators: Operators,
+    pub(crate) operators: OperatorConnections,
     pub(crate) access: Access,
     pub(crate) siblings: Siblings,
-    pub(crate) stand_in: StandIn,
+    pub(crate) map_fallback: MapFallback,
     pub(crate) turns: u64,
     pub(crate) requests: u64,
     /// Ticks of this turn that the groups have not received yet.
     pub(crate) pending_ticks: u64,
 
     /// Group 0 has applied entries in this turn and may have created groups.
-    is_system_served: bool,
-    pub(crate) stop: Stop,
+    has_system_applied: bool,
+    pub(crate) stop: StopPhase,
 }
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// Creates a shard with the replicas that recovery found. If this binary cannot run the machine of a replica, that
     /// machine does not apply, and the status names the group.
     pub fn new(
@@ -106,11 +106,11 @@ impl<S: Seams> Shard<S> {
         let mut shard = Self {
             groups: Groups::default(),
             membership: Membership::new(recovered.manifest.created_up_to),
-            promise: Promise::new(recovered.manifest.promised_ballot),
+            recovery_ballot: PromisedBallot::new(recovered.manifest.promised_ballot),
             manifest: Manifest::new(recovered.manifest, recovered.manifest_files),
             founding: Founding::default(),
             nodes: recovered.nodes,
-            leaving: Leaving::default(),
+            leaving: Departure::default(),
             take_overs: TakeOvers::default(),
             histories: OtherHistories::default(),
             tombstones: Tombstones::default(),
@@ -123,25 +123,25 @@ impl<S: Seams> Shard<S> {
             balancer: Balancer::default(),
             space: Space::default(),
             twins: Twins::default(),
-            operators: Operators::default(),
+            operators: OperatorConnections::default(),
             access: Access::default(),
             audit: Audit::default(),
             timeouts: Timeouts::default(),
             siblings: Siblings::default(),
-            stand_in: StandIn::default(),
+            map_fallback: MapFallback::default(),
             turns: 0,
             requests: 0,
             pending_ticks: 0,
 
             // The first turn learns the versions and continues creations. The log writes nothing before that.
-            is_system_served: true,
-            stop: Stop::Running,
+            has_system_applied: true,
+            stop: StopPhase::Running,
         };
         for damaged in shard.repairs.damaged() {
-            shard.context.news.tell(News::of_damaged(damaged));
+            shard.context.news.push(Notice::of_damaged(damaged));
         }
         shard.restart_replicas(recovered.found.whole);
-        shard.context.tell_siblings(|| Word::Ready);
+        shard.context.tell_siblings(|| SiblingPayload::Ready);
         older_disk::resume(&shard.groups, &mut shard.context);
         shard.follow_format();
         shard.resume_bootstrap();
@@ -232,11 +232,11 @@ impl<S: Seams> Shard<S> {
             ColdDone::Built { group: id, result } => builds.on_read(groups, context, id, result),
             ColdDone::SegmentsGone(segments) => {
                 self.repairs.on_segments_gone(context, &segments);
-                self.stop.tend(groups, context, &self.repairs);
+                self.stop.advance(groups, context, &self.repairs);
             }
             ColdDone::DiskRoom(to, bytes) => {
-                let question = self.health.on_disk_room(bytes);
-                self.survey_for(vec![to], question);
+                let query = self.health.on_disk_space(bytes);
+                self.gather_for(vec![to], query);
             }
             ColdDone::Free(bytes) => self.health.on_free_bytes(&mut context.log, bytes),
             ColdDone::CatchUpsDue => catch_up::on_catch_ups_due(groups, context),
@@ -277,7 +277,7 @@ impl<S: Seams> Shard<S> {
             }
             if let Some(group) = self.groups.get_mut(id) {
                 group.on_written(&mut self.context, *write);
-                self.go_on_if_many();
+                self.serve_if_many();
             }
         }
         let log_durable = self.context.on_write_completed();
@@ -303,8 +303,8 @@ impl<S: Seams> Shard<S> {
         }
         schedule::flush_groups(&mut self.groups, &mut self.context);
         self.context.submit();
-        self.is_system_served |= schedule::apply_groups(&mut self.groups, &mut self.context);
-        if std::mem::take(&mut self.is_system_served) {
+        self.has_system_applied |= schedule::apply_groups(&mut self.groups, &mut self.context);
+        if std::mem::take(&mut self.has_system_applied) {
             let (groups, context) = (&mut self.groups, &mut self.context);
             upgrade::learn(groups, context, &self.space, &self.repairs);
             self.access.learn(groups, context);
@@ -326,8 +326,8 @@ impl<S: Seams> Shard<S> {
 
     /// Called after each input. Normally the end of the turn sends and applies. When many groups are waiting, they are
     /// served now, while their data is still in the processor's caches.
-    pub(crate) fn go_on_if_many(&mut self) {
-        self.is_system_served |= schedule::serve_if_many(&mut self.groups, &mut self.context);
+    pub(crate) fn serve_if_many(&mut self) {
+        self.has_system_applied |= schedule::serve_if_many(&mut self.groups, &mut self.context);
     }
 
     /// Is there more work although no new input has come? Then the next turn should follow at once.
@@ -340,22 +340,22 @@ impl<S: Seams> Shard<S> {
         self.stop.begin(self.context.alarms.tick());
         self.repairs.look_for_files(&self.context);
         self.stop
-            .tend(&mut self.groups, &mut self.context, &self.repairs);
+            .advance(&mut self.groups, &mut self.context, &self.repairs);
     }
 
     /// Was the process asked to end?
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stop != Stop::Running
+        self.stop != StopPhase::Running
     }
 
     /// The rewrite of lost segments that its stop waits for, or has given up.
-    pub fn unfinished_rewrite(&self) -> Option<Rewrite> {
+    pub fn unfinished_rewrite(&self) -> Option<RewriteStatus> {
         self.stop.rewrite()
     }
 
     /// Has the shard handed over all leaderships and its records of the audit, or has the time for that passed?
     pub fn is_ready_to_stop(&self) -> bool {
-        let Stop::HandingOver { until_tick, .. } = self.stop else {
+        let StopPhase::HandingOver { until_tick, .. } = self.stop else {
             return false;
         };
         let is_shared_leader = |group: &Group| {

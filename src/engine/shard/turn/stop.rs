@@ -8,14 +8,14 @@
 
 use crate::codes::Code;
 use crate::limits::{STOP_REWRITE_IDLE_TICKS, STOP_REWRITE_TICKS_MAX, STOP_TICKS, STOP_TICKS_MAX};
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Groups, ShardContext};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stop {
+pub(crate) enum StopPhase {
     Running,
-    Looking {
+    CheckingFiles {
         until_tick: u64,
     },
     Rewriting {
@@ -32,40 +32,40 @@ pub(crate) enum Stop {
 /// Why a shard that stops lacks segments of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Rewrite {
+pub enum RewriteStatus {
     /// The stop waits until they are written again.
     Awaited,
     /// The stop has waited in vain.
     GivenUp,
 }
 
-impl Stop {
-    pub(crate) const fn rewrite(self) -> Option<Rewrite> {
+impl StopPhase {
+    pub(crate) const fn rewrite(self) -> Option<RewriteStatus> {
         match self {
-            Self::Rewriting { .. } => Some(Rewrite::Awaited),
+            Self::Rewriting { .. } => Some(RewriteStatus::Awaited),
             Self::HandingOver {
                 has_given_up: true, ..
-            } => Some(Rewrite::GivenUp),
-            Self::Running | Self::Looking { .. } | Self::HandingOver { .. } => None,
+            } => Some(RewriteStatus::GivenUp),
+            Self::Running | Self::CheckingFiles { .. } | Self::HandingOver { .. } => None,
         }
     }
 
     pub(crate) fn begin(&mut self, tick: u64) {
         if *self == Self::Running {
             let until_tick = tick + STOP_TICKS;
-            *self = Self::Looking { until_tick };
+            *self = Self::CheckingFiles { until_tick };
         }
     }
 
     /// Periodic: goes on with a stop that has begun.
-    pub(crate) fn tend<S: Seams>(
+    pub(crate) fn advance<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
         repairs: &Repairs,
     ) {
         let tick = context.alarms.tick();
-        if let Self::Looking { until_tick } = *self
+        if let Self::CheckingFiles { until_tick } = *self
             && (!repairs.is_looking_for_files() || tick >= until_tick)
         {
             let (until_tick, written) = (tick + STOP_REWRITE_TICKS_MAX, (0, tick));
@@ -87,7 +87,7 @@ impl Stop {
                 return;
             }
             if is_rewriting {
-                context.news.tell(unfinished());
+                context.news.push(unfinished_rewrite_notice());
             }
             let until_tick = tick + STOP_TICKS_MAX.min(STOP_TICKS + context.timing.extra_ticks());
             *self = Self::HandingOver {
@@ -104,10 +104,10 @@ impl Stop {
     }
 }
 
-fn unfinished() -> News {
+fn unfinished_rewrite_notice() -> Notice {
     let text = "the node stops before it has written its lost segments again; stop no other node until this one is \
                 healthy";
-    News {
+    Notice {
         code: Code::DamageFound,
         group: None,
         text: text.to_owned(),

@@ -200,5 +200,5 @@ pub trait Disk: Clone + 'static {
 /// How much more of a state may be read into memory right now.
 pub(crate) fn memory_left_for_states(disk: &impl Disk, group: GroupId) -> u64 {
     let usage = disk.memory().filter(|_| group != GroupId::SYSTEM);
-    usage.map_or(u64::MAX, |it| it.room_bytes(MEMORY_EXHAUSTED_PERCENT))
+    usage.map_or(u64::MAX, |it| it.bytes_below(MEMORY_EXHAUSTED_PERCENT))
 }

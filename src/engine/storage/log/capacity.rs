@@ -124,7 +124,7 @@ impl<D: Disk> Log<D> {
         if spares.can_make() {
             return u64::MAX;
         }
-        let kept = self.segment_bytes / limits::UNASKED_SHARE;
+        let kept = self.segment_bytes / limits::LAST_SEGMENT_RESERVE_SHARE;
         let tail = self.segment_bytes.saturating_sub(self.tail_offset + kept);
         tail + spares.ready_count() as u64 * self.segment_bytes
     }
@@ -200,7 +200,7 @@ impl<D: Disk> Log<D> {
         let has_space = match (purpose, spares.can_make()) {
             (SpacePurpose::Ordinary, _) | (SpacePurpose::Reclamation, true) => has_beyond_reserve,
             (SpacePurpose::Reclamation, false) => {
-                ready > 0 || fits(self.segment_bytes / limits::UNASKED_SHARE)
+                ready > 0 || fits(self.segment_bytes / limits::LAST_SEGMENT_RESERVE_SHARE)
             }
             (SpacePurpose::Heads, true) => ready > 0 || fits(self.reserved_tail_bytes),
             (SpacePurpose::Heads, false) => ready > 0 || fits(0),
@@ -255,7 +255,7 @@ impl<D: Disk> Log<D> {
     /// written without asking. When a node fails, every group may write a few small records at once, and full
     /// directories close their batches early. The reservation is at most a quarter of the pool and half of a segment.
     pub(super) fn update_reservations(&mut self) {
-        let records = self.groups.len() * limits::UNASKED_RECORDS_PER_GROUP;
+        let records = self.groups.len() * limits::RESERVED_RECORDS_PER_GROUP;
         let runs = self.options.runs_max();
         let blocks = records / (runs * BATCHES_PER_BLOCK);
         let most = self.options.pool_bytes / self.options.block_bytes() / 4;

@@ -11,8 +11,8 @@ use crate::runtime::sockets::outbox::RingOutbox;
 use margay_engine::codes::Code;
 use margay_engine::limits::{STOP_REWRITE_TICKS_MAX, TICK_NS};
 use margay_engine::shard::{
-    ConnectionId, News, NodeFacts, PeerId, Places, Principal, Rewrite, Shard, ShardError,
-    SiblingMessage,
+    ConnectionId, NodeFacts, NodeLocations, Notice, PeerId, Principal, RewriteStatus, Shard,
+    ShardError, SiblingMessage,
 };
 use margay_engine::storage::WriteToken;
 use margay_types::{ClusterId, Incarnation, NodeId, ProcessLife, ShardId};
@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// The seams of a server: the ring's disk and sockets, and the machine's clock.
 pub struct RingSeams;
 
-impl margay_engine::shard::Seams for RingSeams {
+impl margay_engine::shard::Environment for RingSeams {
     type Disk = RingDisk;
     type Outbox = RingOutbox;
     type Clock = BootClock;
@@ -105,7 +105,7 @@ impl ShardCore {
             security.store.keep_host_of(address);
         }
         let problems = security.problems(address);
-        let foreign = match self.shard.pulse().formation {
+        let foreign = match self.shard.sample().formation {
             Formation::Member { name, .. } => security.foreign_in_words(&name),
             Formation::Blank => None,
         };
@@ -137,7 +137,7 @@ impl Core for ShardCore {
             cluster,
             node,
             incarnation: self.facts.incarnation,
-            life: self.facts.life,
+            life: self.facts.boot_id,
             shard: self.facts.shard,
             shard_count: self.facts.shard_count,
             rules: self.shard.rules(),
@@ -191,8 +191,8 @@ impl Core for ShardCore {
         self.shard.admit_peer(peer, life, counts)
     }
 
-    fn places(&self) -> Places {
-        self.shard.places()
+    fn places(&self) -> NodeLocations {
+        self.shard.node_locations()
     }
 
     fn on_probed(&mut self, incarnation: Incarnation, life: ProcessLife) {
@@ -246,9 +246,9 @@ impl Core for ShardCore {
 
     fn end_turn(&mut self) {
         self.shard.end_turn();
-        for news in self.shard.take_news() {
+        for news in self.shard.take_notices() {
             let is_routine = news.is_routine();
-            let News { code, group, text } = news;
+            let Notice { code, group, text } = news;
             match group {
                 Some(group) if is_routine => tracing::info!(%code, %group, "{text}"),
                 None if is_routine => tracing::info!(%code, "{text}"),
@@ -281,7 +281,7 @@ impl Core for ShardCore {
     }
 
     fn stop_delay_ns(&self) -> u64 {
-        u64::from(self.shard.unfinished_rewrite() == Some(Rewrite::Awaited))
+        u64::from(self.shard.unfinished_rewrite() == Some(RewriteStatus::Awaited))
             * STOP_REWRITE_TICKS_MAX
             * TICK_NS
     }
@@ -291,7 +291,7 @@ impl Core for ShardCore {
     }
 
     fn failure(&self) -> Option<Code> {
-        let is_damaged = self.shard.unfinished_rewrite() == Some(Rewrite::GivenUp);
+        let is_damaged = self.shard.unfinished_rewrite() == Some(RewriteStatus::GivenUp);
         self.failure.or(is_damaged.then_some(Code::LogDeviceFailed))
     }
 }
@@ -302,6 +302,6 @@ const fn code_of(failure: &ShardError) -> Code {
         ShardError::Left => Code::NodeLeft,
         ShardError::Gone(_) => Code::NodeGone,
         ShardError::Diverged => Code::ReplicaDiverged,
-        ShardError::Birth { .. } => Code::DirectoryFailed,
+        ShardError::UnreadableCreation { .. } => Code::DirectoryFailed,
     }
 }

@@ -417,7 +417,7 @@ impl Outbox for RingOutbox {
         }
     }
 
-    fn has_room(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
+    fn has_capacity(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
         let key = Key::from_number(connection.number);
         self.outgoing.borrow().has_room(key, frame_bytes)
     }
@@ -527,16 +527,19 @@ mod tests {
     #[test]
     fn a_client_has_room_for_so_much_and_always_when_nothing_waits_for_it() {
         let (outgoing, mut outbox, key) = connected(8);
-        assert!(outbox.has_room(connection(key), 100));
+        assert!(outbox.has_capacity(connection(key), 100));
         outbox.send_client(connection(key), b"12345");
-        assert!(outbox.has_room(connection(key), 3));
-        assert!(!outbox.has_room(connection(key), 4));
+        assert!(outbox.has_capacity(connection(key), 3));
+        assert!(!outbox.has_capacity(connection(key), 4));
         let Some(Wish::Send(parts)) = wish(&outgoing) else {
             panic!("nothing to send");
         };
-        assert!(!outbox.has_room(connection(key), 4), "it has not left yet");
+        assert!(
+            !outbox.has_capacity(connection(key), 4),
+            "it has not left yet"
+        );
         outgoing.borrow_mut().on_sent(key, parts);
-        assert!(outbox.has_room(connection(key), 100));
+        assert!(outbox.has_capacity(connection(key), 100));
     }
 
     /// Four clients of whom nobody reads: the limit of all is reached before anybody's own.
@@ -553,7 +556,10 @@ mod tests {
             outbox.send_client(connection(*key), &vec![0; bytes]);
             assert_eq!(victim(10), None);
         }
-        assert!(!outbox.has_room(connection(keys[1]), 1), "there is a crowd");
+        assert!(
+            !outbox.has_capacity(connection(keys[1]), 1),
+            "there is a crowd"
+        );
         outbox.send_client(connection(keys[1]), b"one more");
         assert_eq!(
             victim(11),

@@ -13,7 +13,7 @@
 
 use crate::runtime::clock::nanoseconds;
 use crate::runtime::limits::{FIRST_PROBE_WAIT, PLACES_PERIOD};
-use margay_engine::shard::{PeerAddress, PeerId, Places};
+use margay_engine::shard::{NodeLocations, PeerAddress, PeerId};
 use margay_types::ShardId;
 use margay_wire::{Checksums, Hello};
 
@@ -26,7 +26,7 @@ pub(super) fn is_probe(peer: PeerId) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct Probes {
     peers: Vec<PeerAddress>,
-    places: Places,
+    places: NodeLocations,
     /// The addresses that need no more probes: this process has answered there, or another node than the expected one.
     settled: Vec<PeerAddress>,
     /// Peers wait for the first probe until then. `None` before that probe.
@@ -84,13 +84,13 @@ impl Probes {
     /// All links that the core should have, now that its shard has these places.
     pub(super) fn links(
         &mut self,
-        places: Places,
+        places: NodeLocations,
         shard: ShardId,
         now_ns: u64,
     ) -> Vec<PeerAddress> {
         self.places = places;
         self.next_look_ns = self.next_look_ns.max(now_ns + nanoseconds(PLACES_PERIOD));
-        let Places {
+        let NodeLocations {
             own,
             given_up,
             contested,

@@ -10,13 +10,13 @@
 //!   have roles that were taken away since, and lack some that were given. Meanwhile principals are told to wait.
 //! * The grants never go back because that replica is replaced, and begins again.
 
-mod needs;
+mod required_role;
 
 use crate::codes::Code;
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::requests::askers::Asked;
 use crate::shard::parts::requests::requester::NOT_READY;
-use crate::shard::parts::{ConnectionId, Outbox, Requester, Seams, Word};
+use crate::shard::parts::requests::requester_kind::DecodedRequest;
+use crate::shard::parts::{ConnectionId, Environment, Outbox, Requester, SiblingPayload};
 use crate::shard::replica::{Groups, ShardContext, journal};
 use margay_types::{GroupId, Rules};
 use margay_wire::admin::access::{
@@ -24,7 +24,7 @@ use margay_wire::admin::access::{
 };
 use margay_wire::admin::security::SecurityReport;
 use margay_wire::refusal::Refusal;
-use needs::Need;
+use required_role::RequiredRole;
 use std::sync::Arc;
 
 /// What a shard knows of the security of its cluster and of its node.
@@ -57,11 +57,11 @@ impl Access {
     }
 
     /// The grants for the callers of a door. A door with roles of its own learns nothing of other keyspaces.
-    pub(crate) fn callers<S: Seams>(
+    pub(crate) fn callers<S: Environment>(
         &self,
         context: &ShardContext<S>,
         to: Requester,
-        asked: CallersRequest,
+        request: CallersRequest,
     ) -> Result<Callers, Refusal> {
         let table = self.table.as_deref().ok_or(NOT_READY)?;
 
@@ -69,15 +69,16 @@ impl Access {
             .origins
             .get(to.connection)
             .and_then(|it| it.limited());
-        let is_meant = |grant: &&Grant| {
+        let is_visible = |grant: &&Grant| {
             door.is_none_or(|door| table.of(&door.name).any(|own| own.overlaps(grant)))
         };
         let mut callers = Callers::default();
-        if asked.known != Some(table.revision) {
-            let told = callers.table.insert(AccessTable::default());
-            told.revision = table.revision;
-            told.grants
-                .extend(table.grants.iter().filter(is_meant).cloned());
+        if request.known != Some(table.revision) {
+            let visible = callers.table.insert(AccessTable::default());
+            visible.revision = table.revision;
+            visible
+                .grants
+                .extend(table.grants.iter().filter(is_visible).cloned());
         }
         callers
             .administrators
@@ -96,7 +97,7 @@ impl Access {
     }
 
     /// Takes newer grants from the replica of group 0, if this shard has it.
-    pub(crate) fn learn<S: Seams>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
+    pub(crate) fn learn<S: Environment>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
         let Some(system) = groups.get(&GroupId::SYSTEM) else {
             return;
         };
@@ -112,14 +113,14 @@ impl Access {
             && (has_caught_up || known < Some(table.revision))
         {
             let table = Arc::new(table);
-            context.tell_siblings(|| Word::Access(Arc::clone(&table)));
+            context.tell_siblings(|| SiblingPayload::Access(Arc::clone(&table)));
             self.follow(context, table);
         }
     }
 
     /// Goes by these grants from now on. Events need no request, and an opening may be under way: so the connections of
     /// a principal that has lost a grant are closed. Its clients connect again, with the roles that are left.
-    pub(crate) fn follow<S: Seams>(
+    pub(crate) fn follow<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         table: Arc<AccessTable>,
@@ -145,12 +146,12 @@ impl Access {
 
     /// Checks a request against the roles of its principal.
     #[inline(never)]
-    pub(crate) fn check<S: Seams>(
+    pub(crate) fn check<S: Environment>(
         &self,
         groups: &Groups,
         context: &mut ShardContext<S>,
         connection: ConnectionId,
-        asked: &Asked<'_>,
+        request: &DecodedRequest<'_>,
     ) -> Result<(), Refusal> {
         let Some(origin) = context.origins.get(connection) else {
             return Ok(());
@@ -158,18 +159,18 @@ impl Access {
         let Some(principal) = origin.limited() else {
             return Ok(());
         };
-        let need = needs::need_of(groups, context, connection, asked)?;
+        let need = required_role::required_role(groups, context, connection, request)?;
         let table = match &self.table {
-            _ if need == Need::Certificate => return Ok(()),
+            _ if need == RequiredRole::Certificate => return Ok(()),
             Some(table) => table,
             None if context.cluster.is_zero() => &AccessTable::default(),
             None => return Err(NOT_READY),
         };
         if need.is_met(table, &principal.name) {
             // Or a flood of commands would hide one of them from the log and the audit.
-            let must_wait = matches!(need, Need::In(_, Role::Admin))
+            let must_wait = matches!(need, RequiredRole::In(_, Role::Admin))
                 && journal::has_many_commands(context)
-                && !Need::Cluster.is_met(table, &principal.name);
+                && !RequiredRole::Cluster.is_met(table, &principal.name);
             return if must_wait { Err(NOT_READY) } else { Ok(()) };
         }
         let text = format!("{} at {} needs {need}", principal.name, origin.address);
@@ -179,12 +180,12 @@ impl Access {
 }
 
 /// An administrator grants or revokes a role.
-pub(crate) fn change<S: Seams>(
+pub(crate) fn change<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
     change: &AccessChange,
 ) -> Result<(), Refusal> {
-    system.demand_rules(if change.role == Some(Role::Backup) {
+    system.require_rules(if change.role == Some(Role::Backup) {
         Rules::TRUST
     } else {
         Rules::ACCESS

@@ -1,13 +1,13 @@
 //! Chooses the first members of the groups of a new keyspace.
 
-use super::lacks::bar_without;
+use super::constraints::exclude_without_machine;
 use super::layout::Layout;
-use super::mirror::Mirror;
-use super::{DOWN_TICKS, Driver, demand_live_quorum, is_live};
+use super::mirror::PlacementMirror;
+use super::{DOWN_TICKS, PlacementDriver, is_live, require_live_quorum};
 use crate::limits::{GROUPS_PER_KEYSPACE_MAX, REPLICAS_DEFAULT};
 use crate::shard::control::changes::Changes;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use margay_raft::configuration::VOTERS_MAX;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::KeyspacePlace;
@@ -20,14 +20,17 @@ pub(super) type FirstMembers = (u16, Vec<Vec<NodeId>>);
 
 /// Places the groups from the id `first` on. Each gets a quorum of nodes that answer.
 pub(super) fn first_members(
-    mirror: &Mirror,
+    mirror: &PlacementMirror,
     layout: &mut Layout,
     first: u32,
     groups: u32,
     replicas: u16,
 ) -> Result<FirstMembers, KeyspaceRefusal> {
-    let node_count = layout.founders().count();
-    let live_count = layout.founders().filter(|it| layout.answers(*it)).count();
+    let node_count = layout.first_member_candidates().count();
+    let live_count = layout
+        .first_member_candidates()
+        .filter(|it| layout.answers(*it))
+        .count();
     let max = node_count.min(VOTERS_MAX);
     let max = max.min((2 * live_count).saturating_sub(1).max(live_count));
     let (wanted, count) = match usize::from(replicas) {
@@ -61,7 +64,7 @@ pub(super) fn first_members(
 
 impl Changes {
     /// The command that creates a keyspace which does not exist yet. The caller proposes it at once.
-    pub(crate) fn place_keyspace<S: Seams>(
+    pub(crate) fn place_keyspace<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         found: KeyspaceFound,
@@ -71,9 +74,9 @@ impl Changes {
             let max = GROUPS_PER_KEYSPACE_MAX;
             return Ok(Err(KeyspaceRefusal::BadGroupCount { max }));
         }
-        let driver = Driver::current(&mut self.driver, system)?;
-        driver.demand_up_to_date(system)?;
-        let mut layout = driver.layout_with_lacks(system.context, &self.offers);
+        let driver = PlacementDriver::current(&mut self.driver, system)?;
+        driver.require_up_to_date(system)?;
+        let mut layout = driver.constrained_layout(system.context, &self.offers);
         let (mut first, applied) = (driver.mirror.next_group(), driver.mirror.applied());
         driver.placed.retain(|(index, _)| *index > applied);
         for nodes in driver.placed.iter().flat_map(|(_, members)| members) {
@@ -83,7 +86,7 @@ impl Changes {
         let mut fit = layout.clone();
         let ids: Vec<GroupId> = (first..first + groups).map(GroupId::new).collect();
         let (machine, version) = (found.asked.machine.as_str(), found.asked.machine_version);
-        bar_without(
+        exclude_without_machine(
             system.context,
             &self.offers,
             &mut fit,
@@ -96,9 +99,13 @@ impl Changes {
         let placed = place(&mut fit).or_else(|_| place(&mut layout));
         // In a cluster that has just begun, some nodes are about to connect.
         let is_new = system.context.alarms.tick() < driver.since_tick + DOWN_TICKS;
-        let has_all = |(_, members): &FirstMembers| members[0].len() == layout.founders().count();
+        let has_all = |(_, members): &FirstMembers| {
+            members[0].len() == layout.first_member_candidates().count()
+        };
         if is_new
-            && !layout.founders().all(|it| layout.answers(it))
+            && !layout
+                .first_member_candidates()
+                .all(|it| layout.answers(it))
             && !placed.as_ref().is_ok_and(has_all)
         {
             return Err(NOT_READY);
@@ -113,20 +120,20 @@ impl Changes {
     }
 
     /// The number of voters that a group should have.
-    pub(crate) fn wanted_replicas<S: Seams>(
+    pub(crate) fn wanted_replicas<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         group: GroupId,
     ) -> Result<Option<u16>, Refusal> {
-        let driver = Driver::current(&mut self.driver, system)?;
+        let driver = PlacementDriver::current(&mut self.driver, system)?;
         Ok(driver.mirror.get(group).map(|it| it.wanted.counts.0))
     }
 }
 
 /// Under older rules, apply takes consecutive nodes. Refuses if that would give a group no quorum that answers.
-pub(crate) fn check_ring<S: Seams>(
+pub(crate) fn check_consecutive_placement<S: Environment>(
     system: &mut SystemGroup<'_, S>,
-    asked: &KeyspaceCreate,
+    request: &KeyspaceCreate,
 ) -> Result<Result<(), KeyspaceRefusal>, Refusal> {
     let directory = system.ask(&Directory)?;
     let nodes = directory.nodes.iter();
@@ -139,19 +146,19 @@ pub(crate) fn check_ring<S: Seams>(
     let last = deleted.map(|origin| origin.last).chain(known).max();
     let first = last.map_or(0, GroupId::number) as usize + 1;
     let have_quorums = |count: usize| {
-        (first..first + live.len().min(asked.groups as usize)).all(|group| {
+        (first..first + live.len().min(request.groups as usize)).all(|group| {
             let members = (group..group + count).filter(|at| live[at % live.len()]);
             members.count() > count / 2
         })
     };
-    let count = match asked.replicas {
+    let count = match request.replicas {
         0 => live.len().min(usize::from(REPLICAS_DEFAULT)),
         named => usize::from(named),
     };
     if count > live.len() || have_quorums(count) {
         return Ok(Ok(()));
     }
-    demand_live_quorum(system)?;
+    require_live_quorum(system)?;
     // A node that has never been heard may be about to connect.
     if system.context.alarms.tick() < 3 * DOWN_TICKS {
         return Err(NOT_READY);

@@ -10,21 +10,21 @@
 //! The change has the cause [`Cause::Refill`] and remembers the earlier counts. Therefore `health` does not report the
 //! new replicas as lost ones while they catch up.
 
+use super::automatic::{filled, wanted_with};
 use super::layout::Layout;
-use super::mirror::Mirror;
-use super::needs::{filled, wanting};
+use super::mirror::PlacementMirror;
 use margay_raft::configuration::VOTERS_MAX;
 use margay_types::GroupId;
 use margay_wire::admin::placement::{Edit, Placement, Wanted};
 use margay_wire::admin::{Cause, ChangeRefusal, Members};
 
 /// Returns the groups that can grow now. The layout counts their new replicas.
-pub(super) fn plan(mirror: &Mirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
+pub(super) fn plan(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
     let mut plan = Vec::new();
     for placement in mirror.ordinary() {
         if let Some((count, members)) = next_voters(mirror, layout, placement) {
             layout.shift(placement.group, &placement.wanted.members, &members);
-            let mut wanted = wanting(placement, members, Some(Cause::Refill));
+            let mut wanted = wanted_with(placement, members, Some(Cause::Refill));
             wanted.counts.0 = count;
             plan.push((placement.group, wanted));
         }
@@ -34,7 +34,7 @@ pub(super) fn plan(mirror: &Mirror, layout: &mut Layout) -> Vec<(GroupId, Wanted
 
 /// Returns the largest number of voters that a group can grow to now, and its members then.
 pub(super) fn next_voters(
-    mirror: &Mirror,
+    mirror: &PlacementMirror,
     layout: &Layout,
     placement: &Placement,
 ) -> Option<(u16, Members)> {
@@ -54,7 +54,7 @@ pub(super) fn next_voters(
 }
 
 /// Returns whether an edit gives a group a higher number of voters than the mirror has.
-pub(super) fn raises_count(mirror: &Mirror, group: GroupId, edit: &Edit) -> bool {
+pub(super) fn raises_count(mirror: &PlacementMirror, group: GroupId, edit: &Edit) -> bool {
     let known = mirror.get(group).map(|it| it.wanted.counts.0);
     matches!(edit, Edit::Want(wanted) if known.is_some_and(|it| it < wanted.counts.0))
 }
@@ -66,7 +66,7 @@ pub(super) fn is_growing(placement: &Placement) -> bool {
 
 /// Returns the edits that raise the targets of these groups. A group without a target keeps its number.
 pub(super) fn raise_targets(
-    mirror: &Mirror,
+    mirror: &PlacementMirror,
     groups: &[GroupId],
     replicas: u16,
 ) -> Result<Vec<(GroupId, Edit)>, ChangeRefusal> {
@@ -86,7 +86,7 @@ pub(super) fn raise_targets(
 }
 
 /// Returns the edits that end the growth of these groups, because an operator has chosen their number of replicas.
-pub(super) fn remove_targets(mirror: &Mirror, groups: &[GroupId]) -> Vec<(GroupId, Edit)> {
+pub(super) fn remove_targets(mirror: &PlacementMirror, groups: &[GroupId]) -> Vec<(GroupId, Edit)> {
     let growing = groups
         .iter()
         .filter(|it| mirror.replica_target(**it).is_some());

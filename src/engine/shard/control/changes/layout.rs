@@ -3,7 +3,7 @@
 //! A group lives on the shard whose number is its id modulo the node's number of shards. Counting by nodes alone would
 //! leave shards idle whenever the choice follows the id.
 
-use super::mirror::Mirror;
+use super::mirror::PlacementMirror;
 use crate::limits::GROUPS_PER_NODE_MAX;
 use crate::shard::replica::leader_balance::{common_shard_count, preferred_position};
 use margay_types::{GroupId, NodeId, Rules};
@@ -32,7 +32,7 @@ impl Liveness {
 
 /// Why a node cannot get a replica of one group.
 #[derive(Clone, Debug)]
-pub(super) enum Lack {
+pub(super) enum Constraint {
     /// Its binary lacks this machine, in this version.
     Machine(String, u32),
     /// The log of its shard can hold no more groups.
@@ -41,7 +41,7 @@ pub(super) enum Lack {
 
 /// One node.
 #[derive(Clone, Debug)]
-struct Host {
+struct HostLoad {
     node: NodeId,
     /// Equal for the nodes of one zone. A node without a zone is a zone of its own.
     zone: usize,
@@ -52,7 +52,7 @@ struct Host {
     replica_count: usize,
 }
 
-impl Host {
+impl HostLoad {
     fn shard_of(&self, group: GroupId) -> usize {
         group.number() as usize % self.shards.len()
     }
@@ -68,21 +68,21 @@ impl Host {
 }
 
 /// How badly a node suits a group: the members in its zone, the replicas on the group's shard, and on the node.
-type Burden = (usize, usize, usize);
+type PlacementCost = (usize, usize, usize);
 
 /// The nodes, by number. Of a number, it has the row that is not gone if there is one.
 #[derive(Clone, Debug)]
 pub(super) struct Layout {
-    hosts: Vec<Host>,
+    hosts: Vec<HostLoad>,
     shard_groups_max: usize,
     rules: Rules,
-    lacks: BTreeMap<(GroupId, NodeId), Lack>,
+    constraints: BTreeMap<(GroupId, NodeId), Constraint>,
 }
 
 impl Layout {
     /// The nodes with their wanted replicas. Each shard can have `shard_groups_max`.
     pub(super) fn new(
-        mirror: &Mirror,
+        mirror: &PlacementMirror,
         liveness: impl Fn(NodeId) -> Liveness,
         shard_groups_max: usize,
         rules: Rules,
@@ -92,7 +92,7 @@ impl Layout {
         rows.dedup_by_key(|row| row.node);
         let host = |(at, row): (usize, &&NodeRow)| {
             let is_same = |other: &&NodeRow| !row.zone.is_empty() && other.zone == row.zone;
-            Host {
+            HostLoad {
                 node: row.node,
                 zone: rows.iter().position(is_same).unwrap_or(at),
                 state: row.state,
@@ -109,7 +109,7 @@ impl Layout {
             hosts: rows.iter().enumerate().map(host).collect(),
             shard_groups_max,
             rules,
-            lacks: BTreeMap::new(),
+            constraints: BTreeMap::new(),
         };
         for placement in mirror.all() {
             layout.shift(
@@ -128,7 +128,7 @@ impl Layout {
         self.hosts.binary_search_by_key(&node, |it| it.node).ok()
     }
 
-    fn host(&self, node: NodeId) -> Option<&Host> {
+    fn host(&self, node: NodeId) -> Option<&HostLoad> {
         self.hosts.get(self.position(node)?)
     }
 
@@ -167,24 +167,24 @@ impl Layout {
     }
 
     /// Keeps a group from a node.
-    pub(super) fn bar(&mut self, group: GroupId, node: NodeId, lack: Lack) {
-        self.lacks.insert((group, node), lack);
+    pub(super) fn exclude(&mut self, group: GroupId, node: NodeId, constraint: Constraint) {
+        self.constraints.insert((group, node), constraint);
     }
 
-    pub(super) fn lack(&self, group: GroupId, node: NodeId) -> Option<&Lack> {
-        self.lacks.get(&(group, node))
+    pub(super) fn constraint(&self, group: GroupId, node: NodeId) -> Option<&Constraint> {
+        self.constraints.get(&(group, node))
     }
 
-    fn has_place(&self, host: &Host, group: GroupId) -> bool {
+    fn has_slot(&self, host: &HostLoad, group: GroupId) -> bool {
         host.load(group) < self.shard_groups_max
             && host.replica_count < GROUPS_PER_NODE_MAX
-            && self.lack(group, host.node).is_none()
+            && self.constraint(group, host.node).is_none()
     }
 
     /// Can this node get a replica of the group now?
     pub(super) fn can_take(&self, node: NodeId, group: GroupId) -> bool {
         let host = self.host(node);
-        host.is_some_and(|host| is_ready(host) && self.has_place(host, group))
+        host.is_some_and(|host| is_ready(host) && self.has_slot(host, group))
     }
 
     /// The number of these other nodes that are in the zone of a node.
@@ -195,7 +195,7 @@ impl Layout {
     }
 
     /// How badly the replica on this node is placed beside these others.
-    pub(super) fn burden(&self, node: NodeId, group: GroupId, others: &[NodeId]) -> Burden {
+    pub(super) fn cost(&self, node: NodeId, group: GroupId, others: &[NodeId]) -> PlacementCost {
         self.host(node).map_or((0, 0, 0), |host| {
             let weight = host.weight((2 * host.replica_count).saturating_sub(1));
             (self.neighbour_count(node, others), host.load(group), weight)
@@ -204,7 +204,12 @@ impl Layout {
 
     /// The burden that a node would have with one more replica. A move to a lower one than its source has evens the
     /// cluster out, so moves of that kind come to an end.
-    pub(super) fn next_burden(&self, node: NodeId, group: GroupId, others: &[NodeId]) -> Burden {
+    pub(super) fn next_cost(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        others: &[NodeId],
+    ) -> PlacementCost {
         self.host(node).map_or((0, 0, 0), |host| {
             let weight = host.weight(2 * host.replica_count + 1);
             let load = host.load(group) + 1;
@@ -229,14 +234,14 @@ impl Layout {
         &self,
         group: GroupId,
         others: &[NodeId],
-        may: impl Fn(&Host) -> bool,
+        may: impl Fn(&HostLoad) -> bool,
     ) -> Option<NodeId> {
         let zones = others.iter().filter_map(|node| self.host(*node));
         let zones: Vec<usize> = zones.map(|host| host.zone).collect();
         // Among equals, each group begins with another node.
         let first = group.number() as usize % self.hosts.len().max(1);
         let hosts = self.hosts[first..].iter().chain(&self.hosts[..first]);
-        let hosts = hosts.filter(|host| may(host) && self.has_place(host, group));
+        let hosts = hosts.filter(|host| may(host) && self.has_slot(host, group));
         let best = hosts.min_by_key(|host| {
             let neighbours = zones.iter().filter(|zone| **zone == host.zone).count();
             let weight = host.weight(2 * host.replica_count + 1);
@@ -247,8 +252,8 @@ impl Layout {
     }
 
     /// The nodes that can be first members of a group: a joining one creates nothing, and a leaving one should not.
-    pub(super) fn founders(&self) -> impl Iterator<Item = NodeId> {
-        let hosts = self.hosts.iter().filter(|host| can_found(host));
+    pub(super) fn first_member_candidates(&self) -> impl Iterator<Item = NodeId> {
+        let hosts = self.hosts.iter().filter(|host| can_be_first_member(host));
         hosts.map(|host| host.node)
     }
 
@@ -257,13 +262,13 @@ impl Layout {
     pub(super) fn place(&mut self, group: GroupId, count: usize) -> Option<Vec<NodeId>> {
         let mut nodes = Vec::new();
         while nodes.len() < count {
-            let may = |host: &Host| can_found(host) && !nodes.contains(&host.node);
+            let may = |host: &HostLoad| can_be_first_member(host) && !nodes.contains(&host.node);
             let best = self.best(group, &nodes, may)?;
             nodes.push(best);
         }
         nodes.sort_unstable();
         // Where all groups have the same nodes, their ids spread the leaders.
-        if self.founders().count() > count {
+        if self.first_member_candidates().count() > count {
             let preferred = self.preferred(group, &nodes);
             let leads = |at: &usize| {
                 let host = self.host(nodes[*at]);
@@ -295,7 +300,11 @@ impl Layout {
     }
 
     /// Returns the node that this layout counts as the preferred leader of a group.
-    pub(super) fn leader_of(&self, mirror: &Mirror, placement: &Placement) -> Option<NodeId> {
+    pub(super) fn leader_of(
+        &self,
+        mirror: &PlacementMirror,
+        placement: &Placement,
+    ) -> Option<NodeId> {
         let chosen = mirror.preferred_leader(placement.group);
         chosen
             .filter(|it| placement.wanted.members.voters.contains(it))
@@ -307,7 +316,7 @@ impl Layout {
 
     /// Returns whether the leader of a group would hand over to this node now.
     pub(super) fn can_lead(&self, node: NodeId, group: GroupId) -> bool {
-        self.host(node).is_some_and(is_ready) && self.lack(group, node).is_none()
+        self.host(node).is_some_and(is_ready) && self.constraint(group, node).is_none()
     }
 
     /// Returns how many groups a node should lead if it got `added` more: first on the shard of this group, and then
@@ -355,10 +364,10 @@ impl Layout {
     }
 }
 
-fn is_ready(host: &Host) -> bool {
+fn is_ready(host: &HostLoad) -> bool {
     (host.state, host.liveness) == (NodeState::Active, Liveness::Live)
 }
 
-fn can_found(host: &Host) -> bool {
+fn can_be_first_member(host: &HostLoad) -> bool {
     matches!(host.state, NodeState::Active | NodeState::Draining)
 }

@@ -6,8 +6,8 @@
 //! `replica::leader_balance` transfers the leadership. No data is copied for that.
 
 use super::layout::Layout;
-use super::mirror::Mirror;
-use super::orders::is_calm;
+use super::mirror::PlacementMirror;
+use super::orders::is_stable;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::Wanted;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 const PASSES_MAX: usize = 6;
 
 /// One group whose preferred leader may change.
-struct Choice<'a> {
+struct LeaderChoice<'a> {
     group: GroupId,
     /// The voters after the planned moves.
     voters: &'a [NodeId],
@@ -27,7 +27,7 @@ struct Choice<'a> {
 
 /// Returns the groups that need another preferred leader once these moves are done, each with its node.
 pub(super) fn even_out(
-    mirror: &Mirror,
+    mirror: &PlacementMirror,
     layout: &mut Layout,
     moves: &[(GroupId, Wanted)],
 ) -> Vec<(GroupId, NodeId)> {
@@ -38,8 +38,8 @@ pub(super) fn even_out(
         let Some(leader) = layout.leader_of(mirror, placement) else {
             continue;
         };
-        if is_calm(mirror, layout, placement) {
-            choices.push(Choice {
+        if is_stable(mirror, layout, placement) {
+            choices.push(LeaderChoice {
                 group,
                 voters: &moved.unwrap_or(&placement.wanted).members.voters,
                 leader,
@@ -64,7 +64,7 @@ pub(super) fn even_out(
     choices.iter().map(|it| (it.group, it.leader)).collect()
 }
 
-impl Choice<'_> {
+impl LeaderChoice<'_> {
     /// Returns the voter with the lowest load, if the present leader loses its vote or has a higher load. Each such
     /// step makes the cluster more even, so the steps come to an end.
     fn better_leader(&self, layout: &Layout) -> Option<NodeId> {

@@ -1,9 +1,9 @@
 //! The changes that are under way. They follow from the rows and the placements, so none needs a record of its own.
 
+use super::automatic::{busy_nodes, differs, group_members, system_members};
 use super::growth;
-use super::layout::{Lack, Layout, Liveness};
-use super::mirror::Mirror;
-use super::needs::{busy_nodes, differs, of_group, of_system};
+use super::layout::{Constraint, Layout, Liveness};
+use super::mirror::PlacementMirror;
 use super::step_queue::StepQueue;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::Placement;
@@ -11,7 +11,7 @@ use margay_wire::admin::{Cause, Change, Members, NodeState, Obstacle};
 use std::collections::BTreeMap;
 
 /// All changes, also those that the next plan begins.
-pub(super) fn changes(mirror: &Mirror, layout: &Layout, steps: &StepQueue) -> Vec<Change> {
+pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQueue) -> Vec<Change> {
     let mut all: BTreeMap<Cause, Change> = BTreeMap::new();
     let mut count = |cause: Cause, group: GroupId, obstacle: Option<Obstacle>| {
         let change = all.entry(cause.clone());
@@ -67,7 +67,7 @@ pub(super) fn changes(mirror: &Mirror, layout: &Layout, steps: &StepQueue) -> Ve
 
 /// Why the members of group 0 change, each with the node that must answer for it.
 fn system_causes(
-    mirror: &Mirror,
+    mirror: &PlacementMirror,
     layout: &Layout,
     steps: &StepQueue,
 ) -> Vec<(Cause, Option<NodeId>)> {
@@ -90,7 +90,7 @@ fn system_causes(
         })
     };
     let mut causes: Vec<_> = layout.nodes().filter_map(cause_of).collect();
-    let next = of_system(system, layout, &busy_nodes(mirror, steps));
+    let next = system_members(system, layout, &busy_nodes(mirror, steps));
     let actual = system.actual.members();
     let gains_voter = next.voters.iter().any(|it| !actual.voters.contains(it));
     if gains_voter || (causes.is_empty() && (system.wanted.is_open || next != actual)) {
@@ -105,7 +105,7 @@ fn is_short(members: &Members, counts: (u16, u16)) -> bool {
 
 /// Has a group fewer voters on nodes that are not gone than it should have? Voters that an alteration or a growth
 /// is only just adding do not count.
-pub(super) fn lacks_voter(mirror: &Mirror, placement: &Placement) -> bool {
+pub(super) fn lacks_voter(mirror: &PlacementMirror, placement: &Placement) -> bool {
     let wanted = &placement.wanted;
     let before = wanted.undo.as_ref().map_or(u16::MAX, |(.., it)| it.0);
     let is_there = |node: NodeId| {
@@ -124,7 +124,7 @@ fn is_gone(layout: &Layout, node: NodeId) -> bool {
 }
 
 /// The changes that a group has not finished.
-fn causes(mirror: &Mirror, layout: &Layout, placement: &Placement) -> Vec<Cause> {
+fn causes(mirror: &PlacementMirror, layout: &Layout, placement: &Placement) -> Vec<Cause> {
     let wanted = &placement.wanted;
     let renewed = wanted.renew.iter().filter(|it| !is_gone(layout, **it));
     let mut causes: Vec<Cause> = renewed.copied().map(Cause::Replace).collect();
@@ -167,12 +167,13 @@ pub(super) fn step_obstacle(layout: &Layout, placement: &Placement) -> Option<Ob
     if let Some(node) = joining.clone().find(is_full) {
         return Some(Obstacle::Held(format!("node {node} has no room")));
     }
-    let (node, lack) = joining.find_map(|it| Some((it, layout.lack(placement.group, *it)?)))?;
-    Some(Obstacle::Held(match lack {
-        Lack::Machine(name, version) => {
+    let (node, constraint) =
+        joining.find_map(|it| Some((it, layout.constraint(placement.group, *it)?)))?;
+    Some(Obstacle::Held(match constraint {
+        Constraint::Machine(name, version) => {
             format!("the binary of node {node} lacks version {version} of machine {name}")
         }
-        Lack::Slot => format!(
+        Constraint::Slot => format!(
             "a shard of node {node} can hold no more groups; those that have moved away from it still count"
         ),
     }))
@@ -180,7 +181,7 @@ pub(super) fn step_obstacle(layout: &Layout, placement: &Placement) -> Option<Ob
 
 /// Why a group cannot finish a change, as far as that can be seen without asking it.
 fn obstacle(
-    mirror: &Mirror,
+    mirror: &PlacementMirror,
     layout: &Layout,
     placement: &Placement,
     cause: &Cause,
@@ -193,12 +194,12 @@ fn obstacle(
         .filter(|it| !matches!(it, Obstacle::Down(node) if is_gone(layout, *node)))
         .or_else(|| {
             let lacks_node = if let Cause::Leave(node) | Cause::Remove(node) = cause {
-                of_group(placement, layout).has(*node)
+                group_members(placement, layout).has(*node)
             } else {
                 let is_short = |next: &Members| is_short(next, placement.wanted.counts);
                 *cause == Cause::Refill
                     && !placement.wanted.is_open
-                    && of_group(placement, layout) == placement.wanted.members
+                    && group_members(placement, layout) == placement.wanted.members
                     && is_short(&placement.wanted.members)
             };
             lacks_node.then_some(Obstacle::NoNode)

@@ -3,10 +3,10 @@
 //! Only the leader edits placements. So it reads again just the groups that it has edited, and all of them only after
 //! a keyspace was created or deleted, or a node replaced.
 
-use super::Driver;
-use super::needs::{adopted, system_voters_max};
+use super::PlacementDriver;
+use super::automatic::{adopted, system_voters_max};
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::Group;
 use margay_raft::Member;
 use margay_types::{Ballot, GroupId, History, Index, NodeId, Revision};
@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of group 0 that the driver goes by.
 #[derive(Default)]
-pub(super) struct Mirror {
+pub(super) struct PlacementMirror {
     /// How far group 0 was when this was read. `None` before that.
     read: Option<Revision>,
     /// Without its placements.
@@ -33,7 +33,7 @@ pub(super) struct Mirror {
     is_changed: bool,
 }
 
-impl Mirror {
+impl PlacementMirror {
     pub(super) fn rows(&self) -> &[NodeRow] {
         &self.list.rows
     }
@@ -127,7 +127,7 @@ impl Mirror {
     /// Takes what was read, with the configuration of group 0. Returns whether more than edits have happened.
     pub(super) fn take(&mut self, read: Revision, mut list: PlacementList, system: Actual) -> bool {
         let placements = std::mem::take(&mut list.placements);
-        let is_news = self.read.is_none() || self.list != list;
+        let is_new = self.read.is_none() || self.list != list;
         if self.list.reshaped != list.reshaped {
             self.placements.clear();
         }
@@ -142,7 +142,7 @@ impl Mirror {
         if !self.is_behind() {
             self.edited.clear();
         }
-        is_news
+        is_new
     }
 
     /// The leader knows the members of its own group, so a cluster that never changes writes nothing about them.
@@ -180,9 +180,9 @@ fn actual_of(group: &Group) -> Actual {
     actual
 }
 
-impl Driver {
+impl PlacementDriver {
     /// Reads what group 0 has applied since the last call.
-    pub(super) fn refresh_mirror<S: Seams>(
+    pub(super) fn refresh_mirror<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
     ) -> Result<(), Refusal> {

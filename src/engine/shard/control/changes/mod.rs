@@ -7,28 +7,28 @@
 //!                                   actual members <── reports <─────────────┘
 //! ```
 //!
-//! `layout`, `needs`, `growth`, `orders`, `leaders` and `listing` are pure. All that lasts is in group 0, so the next
-//! leader goes on from there. While wanted equals actual, the driver only watches which nodes answer.
+//! `layout`, `automatic`, `growth`, `orders`, `leaders` and `listing` are pure. All that lasts is in group 0, so the
+//! next leader goes on from there. While wanted equals actual, the driver only watches which nodes answer.
 
+mod automatic;
+mod constraints;
 mod first_members;
 mod growth;
-mod lacks;
 mod layout;
 mod leaders;
 mod listing;
 mod mirror;
-mod needs;
+mod order_lock;
 mod orders;
 mod reports;
 mod requests;
 #[cfg(test)]
 mod samples;
 mod step_queue;
-mod turn;
 
 use crate::limits::TICK_NS;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::SpaceLevel;
 use layout::{Layout, Liveness};
@@ -36,11 +36,11 @@ use margay_types::{GroupId, Incarnation, Index, NodeId, Rules, Term};
 use margay_wire::admin::placement::{Edit, PlacementsEdit, Wanted};
 use margay_wire::admin::{Change, ClusterSetting, MachineOffer, NodeChange, NodeRow, NodeState};
 use margay_wire::refusal::Refusal;
-use mirror::Mirror;
+use mirror::PlacementMirror;
 use std::collections::BTreeMap;
 use step_queue::StepQueue;
 
-pub(crate) use first_members::check_ring;
+pub(crate) use first_members::check_consecutive_placement;
 
 /// A node without a beat for this long is down.
 const DOWN_TICKS: u64 = 100;
@@ -54,7 +54,7 @@ const EDITS_PER_ENTRY: usize = 256;
 /// The driver of this shard. Only the leader of group 0 has one.
 #[derive(Default)]
 pub(crate) struct Changes {
-    driver: Option<Box<Driver>>,
+    driver: Option<Box<PlacementDriver>>,
     /// The machines that each peer has named last.
     offers: Offers,
 }
@@ -64,22 +64,22 @@ type Offers = BTreeMap<NodeId, Vec<MachineOffer>>;
 
 /// What the leader of group 0 knows in one term.
 #[derive(Default)]
-struct Driver {
+struct PlacementDriver {
     term: Term,
     since_tick: u64,
-    mirror: Mirror,
+    mirror: PlacementMirror,
     /// For each data directory, when it was last heard, and what follows from that. Each leader counts anew.
-    heard: BTreeMap<Incarnation, (u64, Liveness)>,
+    liveness_by_node: BTreeMap<Incarnation, (u64, Liveness)>,
     steps: StepQueue,
     /// What the next entry says about the reports.
     noted: BTreeMap<GroupId, Vec<Edit>>,
     /// The groups for which a fork with a lower ballot than the known one has sent a report.
-    doubts: BTreeMap<GroupId, reports::Doubt>,
+    fork_probes: BTreeMap<GroupId, reports::ForkProbe>,
     /// The nodes that have no slot for a group, and until when that is believed.
     slotless: BTreeMap<(GroupId, NodeId), u64>,
     /// The last entry that an operator caused, or that lets groups grow. Requests wait until it is applied.
     ordered: Index,
-    turn: turn::Turn,
+    order_lock: order_lock::OrderLock,
     /// The first members of groups whose creation is not applied yet, with its entry.
     placed: Vec<(Index, Vec<Vec<NodeId>>)>,
     /// The tick of the last plan. `None` if the next one must not wait.
@@ -92,11 +92,11 @@ struct Driver {
 
 impl Changes {
     /// Periodic: notes reports, plans if anything has changed, and hands out steps.
-    pub(crate) fn drive<S: Seams>(&mut self, system: &mut SystemGroup<'_, S>) {
+    pub(crate) fn drive<S: Environment>(&mut self, system: &mut SystemGroup<'_, S>) {
         if !system.replica().is_some_and(Group::is_leading) {
             self.driver = None;
         } else if system.context.rules() >= Rules::MEMBERS
-            && let Ok(driver) = Driver::current(&mut self.driver, system)
+            && let Ok(driver) = PlacementDriver::current(&mut self.driver, system)
         {
             // What cannot be done now is still to do at the next visit.
             let _ = driver.advance(system, &self.offers);
@@ -104,9 +104,9 @@ impl Changes {
     }
 }
 
-impl Driver {
+impl PlacementDriver {
     /// The driver of this term, up to date with all that group 0 has applied. A new leader gets a new one.
-    fn current<'a, S: Seams>(
+    fn current<'a, S: Environment>(
         slot: &'a mut Option<Box<Self>>,
         system: &mut SystemGroup<'_, S>,
     ) -> Result<&'a mut Self, Refusal> {
@@ -118,7 +118,7 @@ impl Driver {
         let driver = match slot.take().filter(|it| is_current(it)) {
             Some(driver) => driver,
             None => {
-                system.demand_leader()?;
+                system.require_leader()?;
                 Box::new(Self {
                     term,
                     since_tick: system.context.alarms.tick(),
@@ -135,13 +135,13 @@ impl Driver {
         let liveness = |node| {
             let mut rows = self.mirror.rows().iter();
             let row = rows.find(|row| row.node == node && !row.is_gone());
-            let heard = row.and_then(|row| self.heard.get(&row.incarnation));
-            heard.map_or(Liveness::Down, |it| it.1)
+            let liveness_by_node = row.and_then(|row| self.liveness_by_node.get(&row.incarnation));
+            liveness_by_node.map_or(Liveness::Down, |it| it.1)
         };
         Layout::new(&self.mirror, liveness, shard_groups_max, rules)
     }
 
-    fn advance<S: Seams>(
+    fn advance<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         offers: &Offers,
@@ -155,7 +155,7 @@ impl Driver {
             return Ok(());
         }
         self.activate_joined(system)?;
-        let is_changed = self.mirror.is_changed() || self.steps.has_news();
+        let is_changed = self.mirror.is_changed() || self.steps.is_changed();
         let is_idle = self.steps.is_idle() && self.noted.is_empty();
         let is_due = |planned| is_changed && (is_idle || tick >= planned + PLAN_TICKS);
         let mut edits = Vec::new();
@@ -181,21 +181,21 @@ impl Driver {
     }
 
     /// Finds the members that groups need, and the groups that need steps.
-    fn plan<S: Seams>(
+    fn plan<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
         offers: &Offers,
     ) -> Vec<(GroupId, Edit)> {
         self.planned_tick = Some(context.alarms.tick());
         self.mirror.on_planned();
-        let mut layout = self.layout_with_lacks(context, offers);
-        self.steps.line_up(&self.mirror, &layout);
+        let mut layout = self.constrained_layout(context, offers);
+        self.steps.rebuild_queues(&self.mirror, &layout);
         self.stuck = listing::changes(&self.mirror, &layout, &self.steps);
         self.stuck.retain(|change| change.stuck.is_some());
         let short = self.mirror.ordinary();
         let short = short.filter(|it| listing::lacks_voter(&self.mirror, it));
         self.short = short.map(|it| it.group).collect();
-        let mut needs = needs::of_all(&self.mirror, &mut layout, &self.steps);
+        let mut needs = automatic::plan_all(&self.mirror, &mut layout, &self.steps);
         // Lost replicas get the free nodes first. Writing their edits causes the next plan.
         if needs.is_empty() {
             needs = self.plan_growth(&mut layout);
@@ -218,7 +218,7 @@ impl Driver {
         plan
     }
 
-    fn write_edits<S: Seams>(
+    fn write_edits<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         edits: Vec<(GroupId, Edit)>,
@@ -231,19 +231,19 @@ impl Driver {
         Ok(())
     }
 
-    fn watch_nodes<S: Seams>(&mut self, context: &ShardContext<S>) {
+    fn watch_nodes<S: Environment>(&mut self, context: &ShardContext<S>) {
         let tick = context.alarms.tick();
         let dead_ticks = self.mirror.setting(ClusterSetting::DEAD_AFTER) / (TICK_NS / 1_000_000);
         for row in self.mirror.rows().iter().filter(|row| !row.is_gone()) {
-            let known = self.heard.entry(row.incarnation);
+            let known = self.liveness_by_node.entry(row.incarnation);
             let (heard_tick, liveness) = known.or_insert((tick, Liveness::Down));
-            let has_room = if row.node == context.node {
+            let has_space = if row.node == context.node {
                 context.log.space_level() == SpaceLevel::Free && !context.memory.is_full()
             } else {
-                context.peers.has_room(row.node, GroupId::SYSTEM) != Some(false)
+                context.peers.has_space(row.node, GroupId::SYSTEM) != Some(false)
             };
             let now = match tick - *heard_tick {
-                _ if is_live(context, row.node) && has_room => Liveness::Live,
+                _ if is_live(context, row.node) && has_space => Liveness::Live,
                 _ if is_live(context, row.node) => Liveness::Full,
                 silent if silent >= dead_ticks => Liveness::Dead,
                 silent if silent >= AWAY_TICKS => Liveness::Away,
@@ -259,7 +259,7 @@ impl Driver {
     }
 
     /// A joining node is active once its replica of group 0 has the entry that admitted it.
-    fn activate_joined<S: Seams>(
+    fn activate_joined<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
     ) -> Result<(), Refusal> {
@@ -286,16 +286,16 @@ impl Driver {
 }
 
 /// Is this node connected, and does it beat?
-fn is_live<S: Seams>(context: &ShardContext<S>, node: NodeId) -> bool {
+fn is_live<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
     let (peers, tick) = (&context.peers, context.alarms.tick());
-    let beat = peers.beat_of(node, GroupId::SYSTEM);
+    let heartbeat = peers.last_shard_heartbeat(node, GroupId::SYSTEM);
     let down_ticks = DOWN_TICKS + context.timing.extra_ticks();
     node == context.node
-        || (peers.is_up(node, GroupId::SYSTEM) && beat.is_none_or(|it| tick - it < down_ticks))
+        || (peers.is_up(node, GroupId::SYSTEM) && heartbeat.is_none_or(|it| tick - it < down_ticks))
 }
 
 /// A leader that is cut off takes all nodes for dead, and must not refuse anything for that reason.
-fn demand_live_quorum<S: Seams>(system: &SystemGroup<'_, S>) -> Result<(), Refusal> {
+fn require_live_quorum<S: Environment>(system: &SystemGroup<'_, S>) -> Result<(), Refusal> {
     let is_heard = system.replica().is_some_and(|group| {
         let is_live = |it| {
             group

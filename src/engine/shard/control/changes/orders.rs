@@ -1,9 +1,11 @@
 //! The changes that operators order: what each would do, or why it is refused.
 
+use super::automatic::{
+    exchanged, filled, group_members, must_move, system_members, undone, wanted_with,
+};
 use super::growth::is_growing;
-use super::layout::{Lack, Layout, Liveness};
-use super::mirror::Mirror;
-use super::needs::{exchanged, filled, must_go, of_group, of_system, undone, wanting};
+use super::layout::{Constraint, Layout, Liveness};
+use super::mirror::PlacementMirror;
 use margay_raft::configuration::VOTERS_MAX;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::placement::{Placement, Wanted};
@@ -20,8 +22,8 @@ const PASSES_MAX: usize = 6;
 pub(super) type Plan = Result<Vec<(GroupId, Wanted)>, ChangeRefusal>;
 
 /// Checks that no other change that can be cancelled has this group.
-fn demand_free(
-    mirror: &Mirror,
+fn require_free(
+    mirror: &PlacementMirror,
     placement: &Placement,
     own: Option<&Cause>,
 ) -> Result<(), ChangeRefusal> {
@@ -32,7 +34,7 @@ fn demand_free(
     }
 }
 
-fn demand_quorum(
+fn require_quorum(
     placement: &Placement,
     layout: &Layout,
     after: &Members,
@@ -45,7 +47,7 @@ fn demand_quorum(
 
 /// Moves one replica.
 pub(super) fn move_replica(
-    mirror: &Mirror,
+    mirror: &PlacementMirror,
     layout: &Layout,
     group: GroupId,
     from: NodeId,
@@ -65,7 +67,7 @@ pub(super) fn move_replica(
         (false, true) => return Ok(Vec::new()),
         (false, false) => return Err(ChangeRefusal::NoReplica(group, from)),
         (true, true) => return Err(ChangeRefusal::HasReplica(group, to)),
-        (true, false) => demand_free(mirror, placement, None)?,
+        (true, false) => require_free(mirror, placement, None)?,
     }
     match layout.state(to) {
         None | Some(NodeState::Gone) => return Err(ChangeRefusal::NoSuchNode(to)),
@@ -74,21 +76,21 @@ pub(super) fn move_replica(
         Some(state) if state != NodeState::Active => return Err(ChangeRefusal::NotActive(to)),
         Some(_) => {}
     }
-    if let Some(Lack::Machine(name, version)) = layout.lack(group, to) {
+    if let Some(Constraint::Machine(name, version)) = layout.constraint(group, to) {
         return Err(ChangeRefusal::LacksMachine(to, name.clone(), *version));
     }
     if !layout.can_take(to, group) {
         return Err(ChangeRefusal::Full(to));
     }
     let after = exchanged(members, from, Some(to));
-    demand_quorum(placement, layout, &after)?;
+    require_quorum(placement, layout, &after)?;
     let cause = Cause::Move(group);
-    Ok(vec![(group, wanting(placement, after, Some(cause)))])
+    Ok(vec![(group, wanted_with(placement, after, Some(cause)))])
 }
 
 /// Gives the groups of a keyspace other numbers of voters and of passive members.
 pub(super) fn alter(
-    mirror: &Mirror,
+    mirror: &PlacementMirror,
     layout: &mut Layout,
     keyspace: &str,
     groups: &[GroupId],
@@ -112,14 +114,14 @@ pub(super) fn alter(
             continue;
         }
         let own = if is_growing { &Cause::Refill } else { &cause };
-        demand_free(mirror, placement, Some(own))?;
+        require_free(mirror, placement, Some(own))?;
         let after = resized(placement, layout, counts);
         if (after.voters.len(), after.passive.len()) != (counts.0.into(), counts.1.into()) {
             return Err(ChangeRefusal::NoNode(placement.group));
         }
-        demand_quorum(placement, layout, &after)?;
+        require_quorum(placement, layout, &after)?;
         layout.shift(placement.group, &placement.wanted.members, &after);
-        let mut wanted = wanting(placement, after, Some(cause.clone()));
+        let mut wanted = wanted_with(placement, after, Some(cause.clone()));
         wanted.counts = counts;
         wanted
             .undo
@@ -133,20 +135,20 @@ pub(super) fn alter(
 /// The members for other counts. A replica that one role does not need any more takes the other, which saves a copy.
 fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Members {
     let actual = placement.actual.members();
-    let lacks = |node| layout.lack(placement.group, node).is_some();
+    let lacks = |node| layout.constraint(placement.group, node).is_some();
     let shrink = |nodes: &mut Vec<NodeId>, count: u16| {
         let mut spare = Vec::new();
         while nodes.len() > usize::from(count) {
             let worst = nodes.iter().copied().max_by_key(|node| {
                 let is_draining = layout.state(*node) == Some(NodeState::Draining);
                 let unfitness = (lacks(*node), layout.liveness(*node), is_draining);
-                let is_bad = (must_go(placement, layout, *node), unfitness);
-                let burden = layout.burden(*node, placement.group, nodes);
-                (is_bad, !actual.has(*node), burden)
+                let is_bad = (must_move(placement, layout, *node), unfitness);
+                let cost = layout.cost(*node, placement.group, nodes);
+                (is_bad, !actual.has(*node), cost)
             });
             nodes.retain(|node| Some(*node) != worst);
             let is_fit = |it: &NodeId| layout.liveness(*it) == Liveness::Live && !lacks(*it);
-            spare.extend(worst.filter(|it| is_fit(it) && !must_go(placement, layout, *it)));
+            spare.extend(worst.filter(|it| is_fit(it) && !must_move(placement, layout, *it)));
         }
         spare
     };
@@ -161,7 +163,7 @@ fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Member
 }
 
 /// Returns whether a rebalancing may change a group: its members are not changing, and all of them answer.
-pub(super) fn is_calm(mirror: &Mirror, layout: &Layout, placement: &Placement) -> bool {
+pub(super) fn is_stable(mirror: &PlacementMirror, layout: &Layout, placement: &Placement) -> bool {
     let mut nodes = placement.wanted.members.nodes();
     mirror.is_confirmed(placement)
         && !placement.wanted.is_open
@@ -170,15 +172,15 @@ pub(super) fn is_calm(mirror: &Mirror, layout: &Layout, placement: &Placement) -
 
 /// Moves replicas as long as that spreads them over more zones, or evens out the shards. Groups that change, or lack a
 /// member, are left alone.
-pub(super) fn rebalance(mirror: &Mirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
-    let calm = mirror.ordinary().filter(|it| is_calm(mirror, layout, it));
-    let calm: Vec<&Placement> = calm.collect();
+pub(super) fn rebalance(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
+    let stable = mirror.ordinary().filter(|it| is_stable(mirror, layout, it));
+    let stable: Vec<&Placement> = stable.collect();
     let mut moved: BTreeMap<GroupId, Members> = BTreeMap::new();
     for _ in 0..PASSES_MAX {
         let mut is_even = true;
-        for Placement { group, wanted, .. } in calm.iter().copied() {
+        for Placement { group, wanted, .. } in stable.iter().copied() {
             let before = moved.get(group).unwrap_or(&wanted.members);
-            if let Some(after) = better(layout, *group, before) {
+            if let Some(after) = improve_by_one_move(layout, *group, before) {
                 layout.shift(*group, before, &after);
                 moved.insert(*group, after);
                 is_even = false;
@@ -188,30 +190,29 @@ pub(super) fn rebalance(mirror: &Mirror, layout: &mut Layout) -> Vec<(GroupId, W
             break;
         }
     }
-    let plan = calm.into_iter().filter_map(|it| {
+    let plan = stable.into_iter().filter_map(|it| {
         let after = moved.remove(&it.group)?;
         let is_other = after != it.wanted.members;
-        is_other.then(|| (it.group, wanting(it, after, Some(Cause::Rebalance))))
+        is_other.then(|| (it.group, wanted_with(it, after, Some(Cause::Rebalance))))
     });
     plan.collect()
 }
 
 /// The members after one move that helps, which begins at the replica that is placed worst.
-fn better(layout: &Layout, group: GroupId, members: &Members) -> Option<Members> {
-    let burden = |node| (layout.burden(node, group, &members.voters), node);
-    let mut burdens: Vec<_> = members.nodes().map(burden).collect();
-    burdens.sort_unstable();
-    burdens.into_iter().rev().find_map(|(burden, from)| {
+fn improve_by_one_move(layout: &Layout, group: GroupId, members: &Members) -> Option<Members> {
+    let cost = |node| (layout.cost(node, group, &members.voters), node);
+    let mut costs: Vec<_> = members.nodes().map(cost).collect();
+    costs.sort_unstable();
+    costs.into_iter().rev().find_map(|(cost, from)| {
         let mut others = members.voters.clone();
         others.retain(|other| *other != from);
         let to = layout.choose(group, members, &others)?;
-        (layout.next_burden(to, group, &others) < burden)
-            .then(|| exchanged(members, from, Some(to)))
+        (layout.next_cost(to, group, &others) < cost).then(|| exchanged(members, from, Some(to)))
     })
 }
 
 /// The groups that have not finished a change return to their earlier members.
-pub(super) fn cancel(mirror: &Mirror, cause: &Cause) -> Plan {
+pub(super) fn cancel(mirror: &PlacementMirror, cause: &Cause) -> Plan {
     use Cause::{Alter, Leave, Move, Rebalance};
     if !matches!(cause, Move(_) | Alter(_) | Rebalance | Leave(_)) {
         return Err(ChangeRefusal::NotCancellable(cause.clone()));
@@ -225,7 +226,7 @@ pub(super) fn cancel(mirror: &Mirror, cause: &Cause) -> Plan {
 }
 
 /// What happens if a node leaves. No group may lose its quorum or a replica.
-pub(super) fn leave(mirror: &Mirror, layout: &mut Layout, node: NodeId) -> Plan {
+pub(super) fn leave(mirror: &PlacementMirror, layout: &mut Layout, node: NodeId) -> Plan {
     match layout.state(node) {
         None => return Err(ChangeRefusal::NoSuchNode(node)),
         Some(NodeState::Leaving | NodeState::Gone) => return Ok(Vec::new()),
@@ -234,22 +235,22 @@ pub(super) fn leave(mirror: &Mirror, layout: &mut Layout, node: NodeId) -> Plan 
         }
         Some(_) => layout.suppose_leaving(node),
     }
-    if layout.founders().next().is_none() {
+    if layout.first_member_candidates().next().is_none() {
         return Err(ChangeRefusal::LastNode);
     }
     let mut plan = Vec::new();
     for placement in mirror.all().filter(|it| it.wanted.members.has(node)) {
         let (group, before) = (placement.group, &placement.wanted.members);
         let after = if group == GroupId::SYSTEM {
-            let after = of_system(placement, layout, &BTreeSet::new());
+            let after = system_members(placement, layout, &BTreeSet::new());
             if after.voters.contains(&node) {
                 return Err(ChangeRefusal::NoNode(group));
             }
             exchanged(&after, node, None)
         } else {
-            of_group(placement, layout)
+            group_members(placement, layout)
         };
-        demand_quorum(placement, layout, &after)?;
+        require_quorum(placement, layout, &after)?;
         // Another node that leaves may need the same target.
         let is_leaving = |it: NodeId| layout.state(it) == Some(NodeState::Leaving);
         let is_short = after.nodes().count() < before.nodes().count();
@@ -257,7 +258,7 @@ pub(super) fn leave(mirror: &Mirror, layout: &mut Layout, node: NodeId) -> Plan 
             return Err(ChangeRefusal::NoNode(group));
         }
         layout.shift(group, before, &after);
-        plan.push((group, wanting(placement, after, None)));
+        plan.push((group, wanted_with(placement, after, None)));
     }
     Ok(plan)
 }

@@ -192,7 +192,7 @@ fn each_node_has_a_bounded_number_of_steps() {
     sample.put(3, NodeState::Leaving);
     sample.plan();
     let ((mirror, layout), mut steps) = (sample.seen(), StepQueue::default());
-    steps.line_up(&mirror, &layout);
+    steps.rebuild_queues(&mirror, &layout);
     let mut stepped = BTreeSet::new();
     let mut visit = |steps: &mut StepQueue, tick| {
         steps.start(&mirror, tick);
@@ -202,7 +202,7 @@ fn each_node_has_a_bounded_number_of_steps() {
     };
     let counts: Vec<usize> = (1..=6).map(|tick| visit(&mut steps, tick)).collect();
     assert_eq!(counts, [16, 32, 48, 64, 64, STEPS_PER_NODE_MAX]);
-    steps.land(&mirror, 1_000);
+    steps.retire(&mirror, 1_000);
     assert_eq!(visit(&mut steps, 1_000), 80, "stuck groups make way");
     assert!(steps.obstacle(GROUP).is_some());
 }

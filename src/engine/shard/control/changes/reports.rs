@@ -4,32 +4,32 @@
 //! leader that knows of a fork repeats its report. It is taken when the nodes of the known fork answer, but no leader
 //! of it does.
 
-use super::mirror::Mirror;
-use super::needs::adopted;
-use super::{Driver, is_live};
+use super::automatic::adopted;
+use super::mirror::PlacementMirror;
+use super::{PlacementDriver, is_live};
 use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::Changes;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
 use margay_types::{GroupId, NodeId, Revision, Rules};
 use margay_wire::admin::placement::{Actual, Edit, Placement, last_ballot};
 use margay_wire::peer::{Hint, Report, Step};
 
 /// A fork has ended when this many questions for its leader got no answer.
-const QUESTIONS_MAX: u32 = 4;
+const PROBES_MAX: u32 = 4;
 /// The least time between two of them.
-const QUESTION_PAUSE_TICKS: u64 = 90;
+const PROBE_PAUSE_TICKS: u64 = 90;
 
 /// Another fork of a group reports, so the known one is asked whether it still has a leader.
 #[derive(Debug, Default)]
-pub(super) struct Doubt {
-    question_count: u32,
+pub(super) struct ForkProbe {
+    probe_count: u32,
     next_tick: u64,
 }
 
 /// What a report means for group 0.
 #[derive(Debug, Default)]
-struct Meaning {
+struct ReportOutcome {
     edits: Vec<Edit>,
     /// The group needs no further step for what it has been asked.
     is_done: bool,
@@ -39,14 +39,18 @@ struct Meaning {
 
 /// Is the report of a fork with a lower ballot than the known one?
 fn is_of_lesser_fork(placement: &Placement, report: &Report) -> bool {
-    let (known, told) = (&placement.actual.revision.history, &report.actual.history);
+    let (known, reported) = (&placement.actual.revision.history, &report.actual.history);
     report.stamp == placement.stamp
-        && last_ballot(told) < last_ballot(known)
-        && known.recoveries_since(told.number()).is_none()
+        && last_ballot(reported) < last_ballot(known)
+        && known.recoveries_since(reported.number()).is_none()
 }
 
 /// `None` if the report is outdated, or of another group with this number. One of a lesser fork is taken.
-fn meaning(mirror: &Mirror, placement: &Placement, report: &Report) -> Option<Meaning> {
+fn evaluate_report(
+    mirror: &PlacementMirror,
+    placement: &Placement,
+    report: &Report,
+) -> Option<ReportOutcome> {
     let (wanted, known) = (&placement.wanted, &placement.actual);
     let mut actual = Actual::default();
     actual.revision = report.actual.clone();
@@ -58,7 +62,7 @@ fn meaning(mirror: &Mirror, placement: &Placement, report: &Report) -> Option<Me
     if report.stamp != placement.stamp || is_outdated || actual.voters.is_empty() {
         return None;
     }
-    let mut meaning = Meaning::default();
+    let mut outcome = ReportOutcome::default();
     let is_ordinary = placement.group != GroupId::SYSTEM;
     // Until a group takes wishes of this history of group 0, it may be carrying out those of an earlier one.
     let follows_earlier =
@@ -67,8 +71,8 @@ fn meaning(mirror: &Mirror, placement: &Placement, report: &Report) -> Option<Me
     if is_ordinary && (is_unconfirmed || follows_earlier) {
         // Both halves of a joint configuration are more members than anybody wanted. The next one follows at once.
         if report.is_joint || mirror.is_edited(placement.group) {
-            meaning.is_early = true;
-            return Some(meaning);
+            outcome.is_early = true;
+            return Some(outcome);
         }
         let rows = mirror.rows();
         let is_member = |node| rows.iter().any(|row| row.node == node && !row.is_gone());
@@ -80,26 +84,26 @@ fn meaning(mirror: &Mirror, placement: &Placement, report: &Report) -> Option<Me
                 adopted.renew.push(node);
             }
         }
-        meaning.edits.push(Edit::Want(adopted));
-        meaning.is_done = true;
+        outcome.edits.push(Edit::Want(adopted));
+        outcome.is_done = true;
     } else if wanted.is_open
         && report.is_settled
         && report.wanted_at == Revision::new(mirror.history(), wanted.at)
     {
-        meaning.edits.push(Edit::Close(wanted.at));
-        meaning.is_done = true;
+        outcome.edits.push(Edit::Close(wanted.at));
+        outcome.is_done = true;
     }
     if is_ordinary && is_reset {
-        meaning.edits.insert(0, Edit::Reset(actual));
+        outcome.edits.insert(0, Edit::Reset(actual));
     } else if is_ordinary && actual.rank() > known.rank() {
-        meaning.edits.insert(0, Edit::Note(actual));
+        outcome.edits.insert(0, Edit::Note(actual));
     }
-    Some(meaning)
+    Some(outcome)
 }
 
 impl Changes {
     /// The leader of a group reports. Returns whether group 0 has all that the report says.
-    pub(crate) fn on_group_report<S: Seams>(
+    pub(crate) fn on_group_report<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         report: &Report,
@@ -108,24 +112,26 @@ impl Changes {
             return false;
         }
         let (group, tick) = (report.group, system.context.alarms.tick());
-        let Ok(driver) = Driver::current(&mut self.driver, system) else {
+        let Ok(driver) = PlacementDriver::current(&mut self.driver, system) else {
             return false;
         };
         let placement = driver.mirror.get(group);
         let is_lesser = placement.is_some_and(|it| is_of_lesser_fork(it, report));
-        if is_lesser && !driver.doubt_known_fork(system.context, group) {
+        if is_lesser && !driver.probe_known_fork(system.context, group) {
             return false;
         }
         let (mirror, steps) = (&driver.mirror, &mut driver.steps);
-        let Some(Meaning {
+        let Some(ReportOutcome {
             edits,
             is_done,
             is_early,
-        }) = mirror.get(group).and_then(|it| meaning(mirror, it, report))
+        }) = mirror
+            .get(group)
+            .and_then(|it| evaluate_report(mirror, it, report))
         else {
             return true;
         };
-        driver.doubts.remove(&group);
+        driver.fork_probes.remove(&group);
         if is_done {
             steps.on_done(group);
         }
@@ -141,7 +147,7 @@ impl Changes {
     }
 
     /// A node that got a step does not lead the group.
-    pub(crate) fn on_group_hint<S: Seams>(
+    pub(crate) fn on_group_hint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         from: NodeId,
@@ -161,7 +167,7 @@ impl Changes {
     }
 }
 
-impl Driver {
+impl PlacementDriver {
     /// Keeps the edits for the next entry. Those of a later configuration take the place of earlier ones.
     fn note(&mut self, group: GroupId, edits: Vec<Edit>) {
         let worth = |edits: &[Edit]| {
@@ -179,7 +185,7 @@ impl Driver {
 
     /// Asks the voters of the known fork for a report. Returns whether it has ended. While most of their nodes are
     /// down, silence says nothing.
-    fn doubt_known_fork<S: Seams>(
+    fn probe_known_fork<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         group: GroupId,
@@ -194,19 +200,19 @@ impl Driver {
             rows.any(|row| row.node == **node && !row.is_gone()) && !is_live(context, **node)
         };
         if 2 * voters.iter().filter(is_down).count() >= voters.len() {
-            self.doubts.remove(&group);
+            self.fork_probes.remove(&group);
             return false;
         }
-        let doubt = self.doubts.entry(group).or_default();
-        if tick < doubt.next_tick {
+        let probe = self.fork_probes.entry(group).or_default();
+        if tick < probe.next_tick {
             return false;
         }
-        doubt.question_count += 1;
-        doubt.next_tick = tick + QUESTION_PAUSE_TICKS;
+        probe.probe_count += 1;
+        probe.next_tick = tick + PROBE_PAUSE_TICKS;
         for node in voters {
             context.send_step(node, Step::new(group, placement.stamp, None));
         }
-        doubt.question_count > QUESTIONS_MAX
+        probe.probe_count > PROBES_MAX
     }
 }
 
@@ -217,8 +223,8 @@ mod tests {
     use margay_types::{Ballot, History, Index};
 
     fn edits(sample: &Sample, report: &Report) -> Vec<Edit> {
-        let meaning = meaning(&sample.seen().0, &sample.placements[1], report);
-        meaning.unwrap_or_default().edits
+        let outcome = evaluate_report(&sample.seen().0, &sample.placements[1], report);
+        outcome.unwrap_or_default().edits
     }
 
     fn report(voters: &[u16]) -> Report {

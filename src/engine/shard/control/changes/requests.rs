@@ -1,12 +1,12 @@
 //! Answers what operators and other subjects ask the driver.
 
-use super::mirror::Mirror;
-use super::turn::Wish;
-use super::{Driver, Offers, demand_live_quorum, growth, leaders, listing, orders};
+use super::mirror::PlacementMirror;
+use super::order_lock::OperatorChange;
+use super::{Offers, PlacementDriver, growth, leaders, listing, orders, require_live_quorum};
 use crate::codes::Code;
 use crate::shard::control::changes::Changes;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::parts::reason::reason;
 use crate::shard::replica::journal::note_proposed;
 use margay_types::{GroupId, NodeId, Rules, ShardId};
@@ -25,14 +25,14 @@ type Answer<T> = Result<Result<T, ChangeRefusal>, Refusal>;
 /// The edits that carry out an order.
 type Edits = Vec<(GroupId, Edit)>;
 
-fn wants(plan: Vec<(GroupId, Wanted)>) -> Edits {
+fn edits_of(plan: Vec<(GroupId, Wanted)>) -> Edits {
     plan.into_iter()
         .map(|(id, it)| (id, Edit::Want(it)))
         .collect()
 }
 
 /// Describes edits for an operator. A group that only gets another preferred leader moves between equal members.
-fn moves(mirror: &Mirror, edits: Edits) -> Vec<Move> {
+fn moves(mirror: &PlacementMirror, edits: Edits) -> Vec<Move> {
     let mut moves = BTreeMap::new();
     for (group, edit) in edits {
         let Some(before) = mirror.get(group).map(|it| &it.wanted.members) else {
@@ -51,7 +51,7 @@ fn moves(mirror: &Mirror, edits: Edits) -> Vec<Move> {
 
 impl Changes {
     /// The last entry changes the table of nodes. No other change is checked before it is applied.
-    pub(crate) fn on_node_change_proposed<S: Seams>(&mut self, system: &SystemGroup<'_, S>) {
+    pub(crate) fn on_node_change_proposed<S: Environment>(&mut self, system: &SystemGroup<'_, S>) {
         let index = system.last_index();
         if let Some(driver) = &mut self.driver {
             driver.ordered = index;
@@ -59,24 +59,25 @@ impl Changes {
     }
 
     /// An operator plans or begins a change.
-    pub(crate) fn order<S: Seams>(
+    pub(crate) fn order<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
-        asked: ChangeRequest,
+        request: ChangeRequest,
     ) -> Answer<Vec<Move>> {
-        let Some(driver) = Driver::for_request(&mut self.driver, system)? else {
+        let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         };
-        let wish = Wish::Order(asked.order.clone());
-        if asked.intent == Intent::Begin {
-            driver.turn.admit(&wish, system.context.now_ns)?;
+        let operation = OperatorChange::Order(request.order.clone());
+        if request.intent == Intent::Begin {
+            driver.order_lock.admit(&operation, system.context.now_ns)?;
         }
-        let plan = match driver.plan_order(system, &self.offers, &asked.order)? {
-            Ok(plan) if asked.intent == Intent::Begin => plan,
+        let plan = match driver.plan_order(system, &self.offers, &request.order)? {
+            Ok(plan) if request.intent == Intent::Begin => plan,
             plan => return Ok(plan.map(|plan| moves(&driver.mirror, plan))),
         };
         let leaving = driver.mirror.rows().iter().find(|row| {
-            row.state == NodeState::Leaving && asked.order == Order::Cancel(Cause::Leave(row.node))
+            row.state == NodeState::Leaving
+                && request.order == Order::Cancel(Cause::Leave(row.node))
         });
         if let Some(row) = leaving {
             system.propose(None, &NodeChange::Undrain(row.incarnation))?;
@@ -84,16 +85,16 @@ impl Changes {
             return Ok(Ok(Vec::new()));
         }
         driver.write_edits(system, plan)?;
-        driver.on_ordered(system, wish)
+        driver.on_ordered(system, operation)
     }
 
     /// The moves that it takes for a node to leave, or why it cannot. Nothing is changed.
-    pub(crate) fn plan_leave<S: Seams>(
+    pub(crate) fn plan_leave<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         node: NodeId,
     ) -> Answer<Vec<Move>> {
-        let Some(driver) = Driver::for_request(&mut self.driver, system)? else {
+        let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         };
         // A group that is being created may need the node.
@@ -101,14 +102,18 @@ impl Changes {
         if driver.placed.iter().any(|(index, _)| *index > applied) {
             return Err(NOT_READY);
         }
-        let mut layout = driver.layout_with_lacks(system.context, &self.offers);
+        let mut layout = driver.constrained_layout(system.context, &self.offers);
         let plan = orders::leave(&driver.mirror, &mut layout, node);
-        Ok(plan.map(|plan| moves(&driver.mirror, wants(plan))))
+        Ok(plan.map(|plan| moves(&driver.mirror, edits_of(plan))))
     }
 
     /// Does no group have or want a replica on this node, but for a passive one of group 0? Only the leader of group 0
     /// ever says so.
-    pub(crate) fn is_vacated<S: Seams>(&self, system: &SystemGroup<'_, S>, node: NodeId) -> bool {
+    pub(crate) fn is_vacated<S: Environment>(
+        &self,
+        system: &SystemGroup<'_, S>,
+        node: NodeId,
+    ) -> bool {
         let (Some(driver), Some(group)) = (&self.driver, system.replica()) else {
             return false;
         };
@@ -120,33 +125,33 @@ impl Changes {
             let actual = placement.actual.members();
             placement.wanted.members.voters.contains(&node) || actual.voters.contains(&node)
         });
-        is_current && !votes && !super::needs::busy_nodes(mirror, &driver.steps).contains(&node)
+        is_current && !votes && !super::automatic::busy_nodes(mirror, &driver.steps).contains(&node)
     }
 
     /// The changes that are under way.
-    pub(crate) fn list<S: Seams>(
+    pub(crate) fn list<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         _: ChangeListRequest,
     ) -> Answer<Vec<Change>> {
-        let Some(driver) = Driver::for_request(&mut self.driver, system)? else {
+        let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         };
-        let layout = driver.layout_with_lacks(system.context, &self.offers);
+        let layout = driver.constrained_layout(system.context, &self.offers);
         Ok(Ok(listing::changes(&driver.mirror, &layout, &driver.steps)))
     }
 
     /// The settings of the cluster that are set, after an operator has changed one.
-    pub(crate) fn settings<S: Seams>(
+    pub(crate) fn settings<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
-        asked: SettingsRequest,
+        request: SettingsRequest,
     ) -> Answer<Vec<(String, u64)>> {
-        let Some(driver) = Driver::for_request(&mut self.driver, system)? else {
+        let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         };
         let set = driver.mirror.settings().to_vec();
-        let Some((name, value)) = asked.put else {
+        let Some((name, value)) = request.put else {
             return Ok(Ok(set));
         };
         let Some(setting) = ClusterSetting::named(&name) else {
@@ -156,19 +161,19 @@ impl Changes {
         if system.context.rules() < setting.since {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         }
-        let wish = Wish::Setting(name.clone(), value);
-        driver.turn.admit(&wish, system.context.now_ns)?;
+        let operation = OperatorChange::Setting(name.clone(), value);
+        driver.order_lock.admit(&operation, system.context.now_ns)?;
         if setting.among(&set) == value || setting.check(value).is_err() {
             return Ok(setting.check(value).map(|()| set));
         }
         system.propose(None, &SettingPut(name, value))?;
-        driver.on_ordered(system, wish)
+        driver.on_ordered(system, operation)
     }
 
     /// That groups lack voters while the cluster makes them, for `health`. A change that cannot go on says more.
     pub(crate) fn short_groups(&self) -> Option<HealthReason> {
         let driver = self.driver.as_ref();
-        let Driver { mirror, short, .. } = &**driver.filter(|it| it.stuck.is_empty())?;
+        let PlacementDriver { mirror, short, .. } = &**driver.filter(|it| it.stuck.is_empty())?;
         let short = short.iter().filter_map(|group| mirror.get(*group));
         let mut short = short.filter(|it| listing::lacks_voter(mirror, it));
         let text = match (short.next()?.group, short.count()) {
@@ -201,27 +206,27 @@ impl Changes {
     }
 }
 
-impl Driver {
+impl PlacementDriver {
     /// The driver, if it can answer a request now. `None` under rules that have no driver.
-    fn for_request<'a, S: Seams>(
+    fn for_request<'a, S: Environment>(
         slot: &'a mut Option<Box<Self>>,
         system: &mut SystemGroup<'_, S>,
     ) -> Result<Option<&'a mut Self>, Refusal> {
         if system.context.rules() < Rules::MEMBERS {
-            system.demand_leader()?;
+            system.require_leader()?;
             return Ok(None);
         }
         let driver = Self::current(slot, system)?;
-        driver.demand_up_to_date(system)?;
+        driver.require_up_to_date(system)?;
         Ok(Some(driver))
     }
 
     /// Checks that the driver knows which nodes answer, and what the last order has changed: a node may be leaving.
-    pub(super) fn demand_up_to_date<S: Seams>(
+    pub(super) fn require_up_to_date<S: Environment>(
         &mut self,
         system: &SystemGroup<'_, S>,
     ) -> Result<(), Refusal> {
-        demand_live_quorum(system)?;
+        require_live_quorum(system)?;
         self.watch_nodes(system.context);
         (self.mirror.applied() >= self.ordered)
             .then_some(())
@@ -229,12 +234,12 @@ impl Driver {
     }
 
     /// The last entry is an operator's, who repeats the request until it is in force.
-    fn on_ordered<T, S: Seams>(
+    fn on_ordered<T, S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
-        wish: Wish,
+        operation: OperatorChange,
     ) -> Answer<T> {
-        self.turn.begin(wish, system.context.now_ns);
+        self.order_lock.begin(operation, system.context.now_ns);
         note_proposed(system.context);
         self.ordered = system.last_index();
         self.mirror.on_written(self.ordered, []);
@@ -242,19 +247,22 @@ impl Driver {
         Err(NOT_READY)
     }
 
-    fn plan_order<S: Seams>(
+    fn plan_order<S: Environment>(
         &self,
         system: &mut SystemGroup<'_, S>,
         offers: &Offers,
         order: &Order,
     ) -> Answer<Edits> {
-        let (mirror, mut layout) = (&self.mirror, self.layout_with_lacks(system.context, offers));
+        let (mirror, mut layout) = (
+            &self.mirror,
+            self.constrained_layout(system.context, offers),
+        );
         let has_policies = system
             .replica()
             .is_some_and(|it| it.machine.host.rules() >= Rules::GROWTH);
         Ok(match order {
             Order::Move { group, from, to } => {
-                orders::move_replica(mirror, &layout, *group, *from, *to).map(wants)
+                orders::move_replica(mirror, &layout, *group, *from, *to).map(edits_of)
             }
             Order::Alter {
                 keyspace,
@@ -266,7 +274,7 @@ impl Driver {
                 // The targets go first. Otherwise the groups would grow again if only some entries were committed.
                 let mut edits =
                     replicas.map_or_else(Vec::new, |_| growth::remove_targets(mirror, &groups));
-                edits.extend(wants(plan));
+                edits.extend(edits_of(plan));
                 Ok(edits)
             }),
             Order::Grow { .. } if !has_policies => Err(ChangeRefusal::RulesNeeded),
@@ -276,17 +284,20 @@ impl Driver {
                 let plan = orders::rebalance(mirror, &mut layout);
                 let leaders = has_policies.then(|| leaders::even_out(mirror, &mut layout, &plan));
                 let leaders = leaders.into_iter().flatten();
-                let mut edits = wants(plan);
+                let mut edits = edits_of(plan);
                 edits.extend(leaders.map(|(id, node)| (id, Edit::PreferredLeader(node))));
                 Ok(edits)
             }
-            Order::Cancel(cause) => orders::cancel(mirror, cause).map(wants),
+            Order::Cancel(cause) => orders::cancel(mirror, cause).map(edits_of),
             _ => return Err(Refusal::BadRequest),
         })
     }
 }
 
-fn groups_of<S: Seams>(system: &mut SystemGroup<'_, S>, keyspace: &str) -> Answer<Vec<GroupId>> {
+fn groups_of<S: Environment>(
+    system: &mut SystemGroup<'_, S>,
+    keyspace: &str,
+) -> Answer<Vec<GroupId>> {
     let mut all = system.ask(&Directory)?.keyspaces.into_iter();
     let known = all.find(|it| it.name == keyspace).map(|it| it.groups);
     Ok(known.ok_or_else(|| ChangeRefusal::NoSuchKeyspace(keyspace.to_owned())))

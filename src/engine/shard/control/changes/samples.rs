@@ -1,9 +1,9 @@
 //! A cluster on paper, for the tests of the driver's choices.
 
+use super::automatic;
 use super::first_members::first_members;
 use super::layout::{Layout, Liveness};
-use super::mirror::Mirror;
-use super::needs;
+use super::mirror::PlacementMirror;
 use super::step_queue::StepQueue;
 use margay_types::{GroupId, History, Incarnation, Index, NodeId, ReplicaNumber, Revision};
 use margay_wire::admin::placement::{Actual, Placement, PlacementList, Policies, Wanted};
@@ -94,8 +94,8 @@ impl Sample {
         }
     }
 
-    pub(super) fn seen(&self) -> (Mirror, Layout) {
-        let (mut mirror, mut list) = (Mirror::default(), PlacementList::default());
+    pub(super) fn seen(&self) -> (PlacementMirror, Layout) {
+        let (mut mirror, mut list) = (PlacementMirror::default(), PlacementList::default());
         (list.rows, list.placements) = (self.rows.clone(), self.placements.clone());
         let read = Revision::new(self.history.clone(), Index::new(9));
         mirror.take(read, list, self.placements[0].actual.clone());
@@ -121,7 +121,11 @@ impl Sample {
     /// Wants what the driver would by itself. Returns the number of groups that this concerns.
     pub(super) fn plan(&mut self) -> usize {
         let (mirror, mut layout) = self.seen();
-        self.want(needs::of_all(&mirror, &mut layout, &StepQueue::default()))
+        self.want(automatic::plan_all(
+            &mirror,
+            &mut layout,
+            &StepQueue::default(),
+        ))
     }
 
     /// All groups get their wanted members.

@@ -9,11 +9,11 @@
 //! The leader of a group goes through all stages by itself. A step is repeated because it may be lost, the leader may
 //! change, and each repeat is answered with the progress.
 
-use super::Driver;
+use super::PlacementDriver;
 use super::layout::Layout;
 use super::listing::step_obstacle;
-use super::mirror::Mirror;
-use crate::shard::parts::Seams;
+use super::mirror::PlacementMirror;
+use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
 use margay_types::{GroupId, Index, NodeId, Revision};
 use margay_wire::admin::placement::Placement;
@@ -28,7 +28,7 @@ pub(super) const STEPS_PER_NODE_MAX: usize = 64;
 const STARTS_PER_NODE_MAX: usize = 16;
 /// Most groups at once that are only asked, in the whole cluster: a repeat of such a step goes to all nodes.
 /// Test: `a_bounded_number_of_groups_is_asked_at_once`.
-const SURVEYS_MAX: usize = 256;
+const QUERY_STEPS_MAX: usize = 256;
 /// While the replicas that a node gains or loses lack this many bytes, no other begins.
 const LEFT_BYTES_MAX: u64 = 256 << 20;
 /// The time after which a step is repeated.
@@ -42,13 +42,13 @@ const SETBACKS_MAX: u32 = 2;
 
 /// How far the new replicas of one configuration have come, over all flights.
 #[derive(Debug, Default)]
-struct Fill {
+struct FillProgress {
     done_bytes: u64,
     done_bytes_max: u64,
     setback_count: u32,
 }
 
-impl Fill {
+impl FillProgress {
     /// They have this much now. Returns whether that is progress.
     fn advance(&mut self, done_bytes: u64) -> bool {
         self.setback_count += u32::from(done_bytes < self.done_bytes);
@@ -63,7 +63,7 @@ impl Fill {
 
 /// A group that has a step.
 #[derive(Debug)]
-struct Flight {
+struct ActiveStep {
     /// The entry whose wishes it has; `None` if the group is only asked.
     at: Option<Index>,
     /// The nodes that it counts for.
@@ -86,16 +86,16 @@ struct Flight {
 pub(super) struct StepQueue {
     /// By the first node that each counts for, so that a visit does not look at all of them.
     waiting: BTreeMap<NodeId, VecDeque<GroupId>>,
-    flights: BTreeMap<GroupId, Flight>,
-    fills: BTreeMap<GroupId, Fill>,
+    active: BTreeMap<GroupId, ActiveStep>,
+    fills: BTreeMap<GroupId, FillProgress>,
     /// Why a group did not go on, and when that was last seen.
     stuck: BTreeMap<GroupId, (u64, Obstacle)>,
     /// `stuck` has changed since the last plan.
-    has_news: bool,
+    is_changed: bool,
 }
 
-/// The wishes that a group should have, as in [`Flight::at`]. `None` if it needs no step.
-fn need_of(mirror: &Mirror, placement: &Placement) -> Option<Option<Index>> {
+/// The wishes that a group should have, as in [`ActiveStep::at`]. `None` if it needs no step.
+fn need_of(mirror: &PlacementMirror, placement: &Placement) -> Option<Option<Index>> {
     if !mirror.is_confirmed(placement) {
         return Some(None);
     }
@@ -125,11 +125,11 @@ impl StepQueue {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.flights.is_empty() && self.waiting.is_empty()
+        self.active.is_empty() && self.waiting.is_empty()
     }
 
-    pub(super) fn has_news(&self) -> bool {
-        self.has_news
+    pub(super) fn is_changed(&self) -> bool {
+        self.is_changed
     }
 
     pub(super) fn obstacle(&self, group: GroupId) -> Option<&Obstacle> {
@@ -138,11 +138,11 @@ impl StepQueue {
 
     /// The bytes that the new replicas of a group have and lack.
     pub(super) fn filling(&self, group: GroupId) -> Option<(u64, u64)> {
-        self.flights.get(&group)?.filling
+        self.active.get(&group)?.filling
     }
 
     /// Lines up the groups that need a step and can use one. Those that were stuck come last.
-    pub(super) fn line_up(&mut self, mirror: &Mirror, layout: &Layout) {
+    pub(super) fn rebuild_queues(&mut self, mirror: &PlacementMirror, layout: &Layout) {
         let is_due = |it: &Placement| match need_of(mirror, it) {
             Some(Some(_)) if it.group != GroupId::SYSTEM => {
                 // A node creates other replicas only once it has group 0.
@@ -152,13 +152,13 @@ impl StepQueue {
             need => need.is_some(),
         };
         let is_still_due = |group: &GroupId| mirror.get(*group).is_some_and(is_due);
-        self.flights.retain(|group, _| is_still_due(group));
+        self.active.retain(|group, _| is_still_due(group));
         self.stuck.retain(|group, _| is_still_due(group));
         self.fills.retain(|group, _| is_still_due(group));
         let mut due: Vec<&Placement> = mirror.all().filter(|it| is_due(it)).collect();
         due.sort_by_key(|it| self.stuck.get(&it.group).map(|(tick, _)| *tick));
         self.waiting.clear();
-        self.has_news = false;
+        self.is_changed = false;
         due.into_iter().for_each(|it| self.queue(it));
     }
 
@@ -171,35 +171,38 @@ impl StepQueue {
     }
 
     /// Ends the flights that are outdated or stuck.
-    pub(super) fn land(&mut self, mirror: &Mirror, tick: u64) {
+    pub(super) fn retire(&mut self, mirror: &PlacementMirror, tick: u64) {
         let mut again = Vec::new();
-        self.flights.retain(|group, flight| {
+        self.active.retain(|group, active_step| {
             let Some(placement) = mirror.get(*group) else {
                 return false;
             };
-            let is_stuck = tick >= flight.progress_tick + STUCK_TICKS;
+            let is_stuck = tick >= active_step.progress_tick + STUCK_TICKS;
             if is_stuck {
-                self.stuck.insert(*group, (tick, flight.obstacle(tick)));
-                self.has_news = true;
+                self.stuck
+                    .insert(*group, (tick, active_step.obstacle(tick)));
+                self.is_changed = true;
                 again.push(placement);
             }
-            !is_stuck && need_of(mirror, placement) == Some(flight.at)
+            !is_stuck && need_of(mirror, placement) == Some(active_step.at)
         });
         again.into_iter().for_each(|it| self.queue(it));
     }
 
     /// Begins as many flights as the nodes have room for. The lines take turns.
-    pub(super) fn start(&mut self, mirror: &Mirror, tick: u64) {
+    pub(super) fn start(&mut self, mirror: &PlacementMirror, tick: u64) {
         let mut loads: BTreeMap<NodeId, (usize, usize, u64)> = BTreeMap::new();
-        for flight in self.flights.values() {
-            for node in &flight.nodes {
+        for active_step in self.active.values() {
+            for node in &active_step.nodes {
                 let (count, started, left_bytes) = loads.entry(*node).or_default();
                 *count += 1;
-                *started += usize::from(flight.sent_tick == Some(tick) && flight.leader.is_none());
-                *left_bytes += flight.filling.map_or(0, |(_, left)| left);
+                *started += usize::from(
+                    active_step.sent_tick == Some(tick) && active_step.leader.is_none(),
+                );
+                *left_bytes += active_step.filling.map_or(0, |(_, left)| left);
             }
         }
-        let mut survey_count = self.flights.values().filter(|it| it.at.is_none()).count();
+        let mut query_count = self.active.values().filter(|it| it.at.is_none()).count();
         let mut lines: VecDeque<_> = self.waiting.values_mut().collect();
         while let Some(line) = lines.pop_front() {
             let Some(group) = line.front().copied() else {
@@ -207,7 +210,7 @@ impl StepQueue {
             };
             let placement = mirror
                 .get(group)
-                .filter(|_| !self.flights.contains_key(&group));
+                .filter(|_| !self.active.contains_key(&group));
             if let Some((placement, at)) = placement.and_then(|it| Some((it, need_of(mirror, it)?)))
             {
                 let mut nodes = nodes_of(placement);
@@ -218,17 +221,17 @@ impl StepQueue {
                         || *left_bytes >= LEFT_BYTES_MAX
                 };
                 if nodes.iter().filter_map(|it| loads.get(it)).any(is_full)
-                    || (at.is_none() && survey_count >= SURVEYS_MAX)
+                    || (at.is_none() && query_count >= QUERY_STEPS_MAX)
                 {
                     continue;
                 }
-                survey_count += usize::from(at.is_none());
+                query_count += usize::from(at.is_none());
                 for node in &nodes {
                     let (count, started, _) = loads.entry(*node).or_default();
                     (*count, *started) = (*count + 1, *started + 1);
                 }
-                let flight = Flight::new(placement, at, nodes, tick);
-                self.flights.insert(group, flight);
+                let active_step = ActiveStep::new(placement, at, nodes, tick);
+                self.active.insert(group, active_step);
             }
             line.pop_front();
             lines.push_back(line);
@@ -237,14 +240,16 @@ impl StepQueue {
     }
 
     /// The steps that are due, each with a node to send it to.
-    pub(super) fn take_due(&mut self, mirror: &Mirror, tick: u64) -> Vec<(NodeId, Step)> {
+    pub(super) fn take_due(&mut self, mirror: &PlacementMirror, tick: u64) -> Vec<(NodeId, Step)> {
         let mut due = Vec::new();
-        for (group, flight) in &mut self.flights {
-            if flight.sent_tick.is_none_or(|it| tick >= it + REPEAT_TICKS)
+        for (group, active_step) in &mut self.active {
+            if active_step
+                .sent_tick
+                .is_none_or(|it| tick >= it + REPEAT_TICKS)
                 && let Some(placement) = mirror.get(*group)
             {
-                let step = flight.step(mirror, placement);
-                let nodes = flight.take_receivers(mirror, placement, tick);
+                let step = active_step.step(mirror, placement);
+                let nodes = active_step.take_receivers(mirror, placement, tick);
                 due.extend(nodes.into_iter().map(|node| (node, step.clone())));
             }
         }
@@ -254,43 +259,43 @@ impl StepQueue {
     /// Learns who leads a group. Returns the step for that node, if it has not got one.
     pub(super) fn on_leader(
         &mut self,
-        mirror: &Mirror,
+        mirror: &PlacementMirror,
         group: GroupId,
         leader: NodeId,
         tick: u64,
     ) -> Option<Step> {
-        let (flight, placement) = (self.flights.get_mut(&group)?, mirror.get(group)?);
-        let is_news = flight.leader.replace(leader) != Some(leader);
+        let (active_step, placement) = (self.active.get_mut(&group)?, mirror.get(group)?);
+        let is_new = active_step.leader.replace(leader) != Some(leader);
         // Two nodes may name each other for a moment.
-        let is_early = flight.sent_tick == Some(tick);
-        if is_news && is_early {
-            flight.sent_tick = None;
+        let is_early = active_step.sent_tick == Some(tick);
+        if is_new && is_early {
+            active_step.sent_tick = None;
         }
-        let is_due = is_news && !is_early && need_of(mirror, placement) == Some(flight.at);
+        let is_due = is_new && !is_early && need_of(mirror, placement) == Some(active_step.at);
         is_due.then(|| {
-            flight.sent_tick = Some(tick);
-            flight.step(mirror, placement)
+            active_step.sent_tick = Some(tick);
+            active_step.step(mirror, placement)
         })
     }
 
     /// The group needs no further step.
     pub(super) fn on_done(&mut self, group: GroupId) {
-        self.flights.remove(&group);
+        self.active.remove(&group);
         self.fills.remove(&group);
-        self.has_news |= self.stuck.remove(&group).is_some();
+        self.is_changed |= self.stuck.remove(&group).is_some();
     }
 
     /// The group is on its way, or says why not.
     pub(super) fn on_report(&mut self, report: &Report, tick: u64) {
-        let Some(flight) = self.flights.get_mut(&report.group) else {
+        let Some(active_step) = self.active.get_mut(&report.group) else {
             return;
         };
-        let is_further = report.actual > flight.expected;
+        let is_further = report.actual > active_step.expected;
         if is_further {
-            flight.expected = report.actual.clone();
+            active_step.expected = report.actual.clone();
             self.fills.remove(&report.group);
             if report.hold == Some(Hold::Unexpected) {
-                flight.sent_tick = None;
+                active_step.sent_tick = None;
             }
         }
         let bytes = report
@@ -300,16 +305,16 @@ impl StepQueue {
         let filling = bytes.reduce(|sum, it| (sum.0 + it.0, sum.1 + it.1));
         let fill = self.fills.entry(report.group).or_default();
         let is_fuller = filling.is_some_and(|(done_bytes, _)| fill.advance(done_bytes));
-        (flight.filling, flight.hold) = (filling, report.hold);
-        flight.answered_tick = Some(tick);
+        (active_step.filling, active_step.hold) = (filling, report.hold);
+        active_step.answered_tick = Some(tick);
         if is_further || (is_fuller && report.hold.is_none()) {
-            flight.progress_tick = tick;
-            self.has_news |= self.stuck.remove(&report.group).is_some();
+            active_step.progress_tick = tick;
+            self.is_changed |= self.stuck.remove(&report.group).is_some();
         }
     }
 }
 
-impl Flight {
+impl ActiveStep {
     fn new(placement: &Placement, at: Option<Index>, nodes: Vec<NodeId>, tick: u64) -> Self {
         Self {
             at,
@@ -338,21 +343,26 @@ impl Flight {
         Obstacle::Held(reason)
     }
 
-    fn step(&self, mirror: &Mirror, placement: &Placement) -> Step {
-        let wishes = self.at.map(|at| {
+    fn step(&self, mirror: &PlacementMirror, placement: &Placement) -> Step {
+        let change_request = self.at.map(|at| {
             let (wanted, wanted_at) = (&placement.wanted, Revision::new(mirror.history(), at));
             let voters = wanted.members.voters.clone();
-            let mut wishes = Wishes::new(wanted_at, self.expected.clone(), voters);
-            wishes.passive.clone_from(&wanted.members.passive);
-            wishes.renew = wanted.renewed().collect();
-            wishes
+            let mut change_request = Wishes::new(wanted_at, self.expected.clone(), voters);
+            change_request.passive.clone_from(&wanted.members.passive);
+            change_request.renew = wanted.renewed().collect();
+            change_request
         });
-        Step::new(placement.group, placement.stamp, wishes)
+        Step::new(placement.group, placement.stamp, change_request)
     }
 
     /// The leader that has answered since the last step, or else all who may lead. A group whose members may have gone
     /// back can be on any node.
-    fn take_receivers(&mut self, mirror: &Mirror, placement: &Placement, tick: u64) -> Vec<NodeId> {
+    fn take_receivers(
+        &mut self,
+        mirror: &PlacementMirror,
+        placement: &Placement,
+        tick: u64,
+    ) -> Vec<NodeId> {
         let is_repeat = self.sent_tick.replace(tick).is_some();
         let has_answered =
             tick < self.answered_tick.unwrap_or(self.progress_tick) + 2 * REPEAT_TICKS;
@@ -371,14 +381,14 @@ impl Flight {
     }
 }
 
-impl Driver {
+impl PlacementDriver {
     /// Begins steps for groups that wait, and repeats those that are due.
-    pub(super) fn hand_out_steps<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn hand_out_steps<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (steps, tick) = (&mut self.steps, context.alarms.tick());
         if steps.is_idle() {
             return;
         }
-        steps.land(&self.mirror, tick);
+        steps.retire(&self.mirror, tick);
         steps.start(&self.mirror, tick);
         for (node, step) in steps.take_due(&self.mirror, tick) {
             context.send_step(node, step);
@@ -399,11 +409,11 @@ mod tests {
         sample.put(3, NodeState::Leaving);
         sample.plan();
         let ((mirror, layout), mut steps) = (sample.seen(), StepQueue::default());
-        steps.line_up(&mirror, &layout);
+        steps.rebuild_queues(&mirror, &layout);
         let mut report = Report::default();
         (report.group, report.learners) = (GroupId::new(1), vec![Filling::default()]);
         for tick in 0..2 * STUCK_TICKS {
-            steps.land(&mirror, tick);
+            steps.retire(&mirror, tick);
             steps.start(&mirror, tick);
             steps.on_report(&report, tick);
             let is_held = matches!(steps.obstacle(report.group), Some(Obstacle::Held(_)));
@@ -416,7 +426,7 @@ mod tests {
 
     #[test]
     fn a_filling_that_begins_again_and_again_is_stuck() {
-        let mut fill = Fill::default();
+        let mut fill = FillProgress::default();
         let rounds = [(); 5].map(|()| [0, 5, 9].map(|bytes| fill.advance(bytes)).contains(&true));
         assert_eq!(rounds, [true, true, true, false, false]);
         assert!(fill.advance(10));
@@ -430,8 +440,8 @@ mod tests {
             placement.wanted.made_for = None;
         }
         let ((mirror, layout), mut steps) = (sample.seen(), StepQueue::default());
-        steps.line_up(&mirror, &layout);
+        steps.rebuild_queues(&mirror, &layout);
         (0..10).for_each(|tick| steps.start(&mirror, tick));
-        assert_eq!(steps.flights.len(), SURVEYS_MAX);
+        assert_eq!(steps.active.len(), QUERY_STEPS_MAX);
     }
 }

@@ -4,9 +4,9 @@
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::control::nodes::{NodeCopy, moves};
+use crate::shard::control::nodes::{NodeTableCopy, moves};
 use crate::shard::parts::node_states::NodeStates;
-use crate::shard::parts::{News, Seams, Word};
+use crate::shard::parts::{Environment, Notice, SiblingPayload};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
@@ -17,9 +17,9 @@ use margay_wire::admin::system::Directory;
 use margay_wire::admin::{MapNode, NodeRow, NodeTable};
 use margay_wire::genesis::Genesis;
 
-impl<D: Disk> NodeCopy<D> {
+impl<D: Disk> NodeTableCopy<D> {
     /// Shard 0 finds out who the nodes of the cluster are, and tells the other shards.
-    pub(crate) fn update_peers<S: Seams<Disk = D>>(
+    pub(crate) fn update_peers<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -31,7 +31,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// Tells all shards of this node who it is, and where the others are.
-    pub(super) fn announce_nodes<S: Seams<Disk = D>>(
+    pub(super) fn announce_nodes<S: Environment<Disk = D>>(
         &self,
         context: &mut ShardContext<S>,
         manifest: &Manifest<D>,
@@ -49,9 +49,9 @@ impl<D: Disk> NodeCopy<D> {
         };
         let address = own(&nodes).filter(|now| own(&context.nodes).as_ref() != Some(now));
         if let Some(text) = address.and_then(|address| context.facts.listens_elsewhere(&address)) {
-            context.news.tell(News::of_other_address(text));
+            context.news.push(Notice::of_other_address(text));
         }
-        context.tell_siblings(|| Word::Membership {
+        context.tell_siblings(|| SiblingPayload::Membership {
             manifest: Box::new(manifest.current().clone()),
             nodes: nodes.clone(),
         });
@@ -59,7 +59,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// The table by which this node finds its peers, with the addresses that outrank it. `None` if it knows no nodes.
-    pub(super) fn dialed_table<S: Seams<Disk = D>>(
+    pub(super) fn dialed_table<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -67,7 +67,7 @@ impl<D: Disk> NodeCopy<D> {
     ) -> Option<NodeTable> {
         let mut table = match self.is_in_force() {
             true => self.kept.table.clone(),
-            false => self.table_of_places(system, manifest, repairs)?,
+            false => self.table_from_replacements(system, manifest, repairs)?,
         };
         for address in &self.kept.addresses {
             address.apply_to(&mut table.rows);
@@ -76,7 +76,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// The table of a cluster whose nodes have not changed under rules 6: from group 0 or the genesis, and the places.
-    fn table_of_places<S: Seams<Disk = D>>(
+    fn table_from_replacements<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -86,7 +86,7 @@ impl<D: Disk> NodeCopy<D> {
             Ok(directory) => directory.nodes,
             Err(_) => MapNode::all_of(&genesis_found(system, manifest, repairs)?),
         };
-        for placed in self.known_places(system, manifest) {
+        for placed in self.known_replacements(system, manifest) {
             let mut known = nodes.iter_mut();
             if let Some(node) = known.find(|node| node.node == placed.node.node) {
                 *node = placed.node;
@@ -97,7 +97,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// The nodes to be connected to, this one included. A node that is gone has none.
-    fn node_states<S: Seams<Disk = D>>(
+    fn node_states<S: Environment<Disk = D>>(
         &self,
         context: &ShardContext<S>,
         table: NodeTable,
@@ -124,7 +124,7 @@ impl<D: Disk> NodeCopy<D> {
 
 /// The genesis that group 0 was created with. It still names the nodes when group 0 is damaged or stopped, so the
 /// other groups need not wait for its repair.
-fn genesis_found<S: Seams>(
+fn genesis_found<S: Environment>(
     system: &SystemGroup<'_, S>,
     manifest: &Manifest<S::Disk>,
     repairs: &Repairs,
@@ -141,7 +141,7 @@ fn genesis_found<S: Seams>(
 }
 
 /// Sets the nodes of the cluster. The shard keeps connections to all others.
-fn set_nodes<S: Seams>(context: &mut ShardContext<S>, nodes: NodeStates) {
+fn set_nodes<S: Environment>(context: &mut ShardContext<S>, nodes: NodeStates) {
     let others = nodes.rows.iter().filter(|row| row.node != context.node);
     let others: Vec<MapNode> = others.map(MapNode::from).collect();
     let (shard, count) = (context.facts.shard, context.facts.shard_count);
@@ -152,12 +152,12 @@ fn set_nodes<S: Seams>(context: &mut ShardContext<S>, nodes: NodeStates) {
 }
 
 /// From shard 0: the identity of this node, and the nodes of the cluster.
-pub(crate) fn on_membership<S: Seams>(
+pub(crate) fn on_membership<S: Environment>(
     context: &mut ShardContext<S>,
     manifest: &mut Manifest<S::Disk>,
-    told: NodeManifest,
+    received: NodeManifest,
     nodes: NodeStates,
 ) {
-    manifest.set(context, told);
+    manifest.set(context, received);
     set_nodes(context, nodes);
 }

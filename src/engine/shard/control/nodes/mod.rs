@@ -9,10 +9,10 @@
 //! A table is committed state of group 0, so a node may take it from anybody of its cluster. It takes one only from its
 //! own history or a descendant. Between forks nothing passes, until the replica of group 0 here is in the other one.
 
+pub(crate) mod departure;
 mod dialing;
-pub(crate) mod leaving;
+pub(crate) mod legacy_replacements;
 mod moves;
-pub(crate) mod places;
 mod replacement;
 mod requests;
 
@@ -20,7 +20,7 @@ use crate::codes::Code;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::parts::error::ShardError;
-use crate::shard::parts::{News, Outbox, PeerId, Seams};
+use crate::shard::parts::{Environment, Notice, Outbox, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::journal::node_changes;
 use crate::shard::replica::{ColdDone, ShardContext};
@@ -34,29 +34,29 @@ use margay_wire::peer::NodeWord;
 use std::io::ErrorKind::StorageFull;
 use std::path::Path;
 
+pub(crate) use departure::{Departure, on_node_empty};
 pub(crate) use dialing::on_membership;
-pub(crate) use leaving::{Leaving, on_node_empty};
-pub(crate) use moves::{is_doubtful, places, recovered_copy};
-pub(crate) use replacement::{Joining, change_place};
+pub(crate) use moves::{is_suspect, node_locations, recovered_copy};
+pub(crate) use replacement::{JoinOutcome, replace_directory};
 pub(crate) use requests::change_nodes;
 
 /// The copy of a node, with its files.
 #[derive(Debug)]
-pub struct NodeCopy<D: Disk> {
+pub struct NodeTableCopy<D: Disk> {
     kept: KeptNodes,
     /// `None` while they are written.
     files: Option<ManifestFiles<D>>,
     /// The files lack something, and no write of it has begun.
     is_unwritten: bool,
     /// The nodes with another data directory than at first, from group 0 and from peers that know more of it.
-    places: Vec<Placed>,
+    replacements: Vec<Placed>,
     /// The count of this directory in the files. Peers must not hear of a greater one, which a crash could take back.
     own_moves: u32,
     /// That a fork of group 0 has been heard of since the process started.
-    fork: Option<News>,
+    fork: Option<Notice>,
 }
 
-impl<D: Disk> NodeCopy<D> {
+impl<D: Disk> NodeTableCopy<D> {
     /// Reads the files in a data directory, if there are any.
     pub(crate) async fn read(
         disk: &D,
@@ -73,7 +73,7 @@ impl<D: Disk> NodeCopy<D> {
             kept,
             files: Some(files),
             is_unwritten: chosen.is_some_and(|chosen| !chosen.copies_agree),
-            places: Vec::new(),
+            replacements: Vec::new(),
             fork: None,
         })
     }
@@ -85,7 +85,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// That other nodes belong to a fork of group 0, for `health`.
-    pub(crate) fn news_of_fork(&self) -> Option<News> {
+    pub(crate) fn fork_notice(&self) -> Option<Notice> {
         self.fork.clone()
     }
 
@@ -99,7 +99,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// Group 0 applied entries, which may have changed the table.
-    pub(crate) fn learn_table<S: Seams<Disk = D>>(
+    pub(crate) fn learn_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -115,7 +115,7 @@ impl<D: Disk> NodeCopy<D> {
         }
     }
 
-    pub(crate) fn on_table<S: Seams<Disk = D>>(
+    pub(crate) fn on_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -139,7 +139,7 @@ impl<D: Disk> NodeCopy<D> {
         }
     }
 
-    fn adopt_table<S: Seams<Disk = D>>(
+    fn adopt_table<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -162,12 +162,12 @@ impl<D: Disk> NodeCopy<D> {
         kept.adopt(table);
         kept.end_if_forgotten(system.context.facts.incarnation, promised);
         let frame = self.introduction(system.context);
-        tell_first_shards(system.context, &frame);
+        send_to_first_shards(system.context, &frame);
         self.on_changed(system, manifest, repairs);
     }
 
     /// The copy has changed.
-    pub(super) fn on_changed<S: Seams<Disk = D>>(
+    pub(super) fn on_changed<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -179,31 +179,35 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// Tells a peer that has just connected, and names the machines here: it may come to lead group 0.
-    pub(crate) fn send_table<S: Seams<Disk = D>>(&self, context: &mut ShardContext<S>, to: PeerId) {
+    pub(crate) fn send_table<S: Environment<Disk = D>>(
+        &self,
+        context: &mut ShardContext<S>,
+        to: PeerId,
+    ) {
         let frame = self.introduction(context);
-        tell_first_shard(context, to, &frame);
+        send_to_first_shard(context, to, &frame);
         if context.facts.shard == ShardId::FIRST {
             let frame = NodeWord::Machines(context.machine_offers()).frame();
-            tell_first_shard(context, to, &frame);
+            send_to_first_shard(context, to, &frame);
         }
     }
 
-    fn own_end<S: Seams<Disk = D>>(&self, context: &ShardContext<S>) -> Option<NodeEnd> {
+    fn own_end<S: Environment<Disk = D>>(&self, context: &ShardContext<S>) -> Option<NodeEnd> {
         self.kept.end_of(context.facts.incarnation)
     }
 
     /// A node that has written down its end does not start.
-    pub(crate) fn end_if_gone<S: Seams<Disk = D>>(&self, context: &mut ShardContext<S>) {
+    pub(crate) fn end_if_gone<S: Environment<Disk = D>>(&self, context: &mut ShardContext<S>) {
         if let Some(end) = self.own_end(context) {
             context.fail(ShardError::Gone(end));
         }
     }
 
     /// Writes the copy as cold work, if the files lack something.
-    pub(crate) fn persist<S: Seams<Disk = D>>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn persist<S: Environment<Disk = D>>(&mut self, context: &mut ShardContext<S>) {
         if context.facts.shard != ShardId::FIRST
             || !self.is_unwritten
-            || !context.format.demand(Rules::MEMBERS)
+            || !context.format.request(Rules::MEMBERS)
         {
             return;
         }
@@ -220,7 +224,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// A write of the copy has ended. On a full disk it is repeated later, and the node goes by its memory meanwhile.
-    pub(crate) fn on_written<S: Seams<Disk = D>>(
+    pub(crate) fn on_written<S: Environment<Disk = D>>(
         &mut self,
         context: &mut ShardContext<S>,
         files: ManifestFiles<D>,
@@ -241,7 +245,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// A node has a table of nodes from a fork of group 0. Each side has given the other up, so no link carries more.
-    fn on_forked_table<S: Seams<Disk = D>>(
+    fn on_forked_table<S: Environment<Disk = D>>(
         &mut self,
         context: &mut ShardContext<S>,
         own: &History,
@@ -251,15 +255,18 @@ impl<D: Disk> NodeCopy<D> {
             "group 0 was recovered twice: nodes of this cluster have the history [{other}], and this one has [{own}]"
         );
         let (code, group) = (Code::GroupForked, Some(GroupId::SYSTEM));
-        let news = News { code, group, text };
-        let known = self.fork.replace(news.clone());
-        if known.as_ref() != Some(&news) {
-            context.news.tell(news);
+        let notice = Notice { code, group, text };
+        let known = self.fork.replace(notice.clone());
+        if known.as_ref() != Some(&notice) {
+            context.news.push(notice);
         }
     }
 
     /// What to send to a node of this cluster that is refused, or has refused this one. It may be nothing.
-    pub(crate) fn introduction<S: Seams<Disk = D>>(&self, context: &ShardContext<S>) -> Vec<u8> {
+    pub(crate) fn introduction<S: Environment<Disk = D>>(
+        &self,
+        context: &ShardContext<S>,
+    ) -> Vec<u8> {
         if context.facts.shard != ShardId::FIRST || !self.is_in_force() {
             return Vec::new();
         }
@@ -268,7 +275,7 @@ impl<D: Disk> NodeCopy<D> {
 }
 
 /// The table as the replica of group 0 here has applied it. `None` before rules 6.
-pub(super) fn applied_table<S: Seams>(system: &mut SystemGroup<'_, S>) -> Option<NodeTable> {
+pub(super) fn applied_table<S: Environment>(system: &mut SystemGroup<'_, S>) -> Option<NodeTable> {
     let group = system.replica()?;
     if group.machine.host.rules() < Rules::MEMBERS {
         return None;
@@ -278,13 +285,13 @@ pub(super) fn applied_table<S: Seams>(system: &mut SystemGroup<'_, S>) -> Option
     Some(NodeTable::new(Revision::new(history, changed), rows))
 }
 
-pub(super) fn tell_first_shards<S: Seams>(context: &mut ShardContext<S>, frame: &[u8]) {
+pub(super) fn send_to_first_shards<S: Environment>(context: &mut ShardContext<S>, frame: &[u8]) {
     for peer in context.peers.connected() {
-        tell_first_shard(context, peer, frame);
+        send_to_first_shard(context, peer, frame);
     }
 }
 
-fn tell_first_shard<S: Seams>(context: &mut ShardContext<S>, to: PeerId, frame: &[u8]) {
+fn send_to_first_shard<S: Environment>(context: &mut ShardContext<S>, to: PeerId, frame: &[u8]) {
     let understands = context.peers.offer_of(to.node) >= Some(Rules::MEMBERS);
     if to.shard == ShardId::FIRST && understands && !frame.is_empty() {
         context.outbox.send_peer(to, frame);

@@ -2,11 +2,11 @@
 //! that a node greets although no peer is there.
 
 use crate::shard::control::manifest::Manifest;
-use crate::shard::control::nodes::NodeCopy;
+use crate::shard::control::nodes::NodeTableCopy;
 use crate::shard::control::twins::Twins;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::links::address::{PeerAddress, Places};
-use crate::shard::parts::{PeerId, Seams};
+use crate::shard::parts::links::address::{NodeLocations, PeerAddress};
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
@@ -22,7 +22,10 @@ const HEARD_LATELY_TICKS: u64 = 60_000;
 const STARTING_TICKS: u64 = 200;
 
 /// The places of this shard, with what it knows of twins.
-pub(crate) fn places<S: Seams>(context: &ShardContext<S>, twins: &Twins) -> Places {
+pub(crate) fn node_locations<S: Environment>(
+    context: &ShardContext<S>,
+    twins: &Twins,
+) -> NodeLocations {
     let (nodes, own) = (&context.nodes, context.facts.incarnation);
 
     let given_up = nodes
@@ -36,9 +39,9 @@ pub(crate) fn places<S: Seams>(context: &ShardContext<S>, twins: &Twins) -> Plac
         .filter(|_| context.rules() >= Rules::TRUST);
     let contested = contested.filter_map(|node| nodes.row_numbered(node));
     let mut keys = 1..;
-    let mut keyed = |row: &NodeRow| greeted(keys.next().unwrap_or_default(), row);
-    Places {
-        own: nodes.row_of(own).map(|row| greeted(0, row)),
+    let mut keyed = |row: &NodeRow| probe_address(keys.next().unwrap_or_default(), row);
+    NodeLocations {
+        own: nodes.row_of(own).map(|row| probe_address(0, row)),
         counts: Counts::new(nodes.own_moves, nodes.recovery_count()),
         is_moved: nodes.row_of(own).is_some_and(|it| it.move_count > 0),
         has_moves: nodes
@@ -54,7 +57,7 @@ pub(crate) fn places<S: Seams>(context: &ShardContext<S>, twins: &Twins) -> Plac
 
 /// An address at which any shard may answer, and none becomes a peer. Rows may share a number, so `key` stands in
 /// for it.
-fn greeted(key: u16, row: &NodeRow) -> PeerAddress {
+fn probe_address(key: u16, row: &NodeRow) -> PeerAddress {
     PeerAddress {
         peer: PeerId {
             node: NodeId::new(key),
@@ -83,9 +86,9 @@ pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
         .collect()
 }
 
-impl<D: Disk> NodeCopy<D> {
+impl<D: Disk> NodeTableCopy<D> {
     /// Takes the counts of an operator, who repeats the request until they are durable.
-    pub(crate) fn confirm_moves<S: Seams<Disk = D>>(
+    pub(crate) fn confirm_moves<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -96,20 +99,23 @@ impl<D: Disk> NodeCopy<D> {
         if !system.context.format.knows(Rules::TRUST) {
             return Ok(None);
         }
-        let (own, life) = (system.context.facts.incarnation, system.context.facts.life);
-        let mut is_news = false;
+        let (own, boot_id) = (
+            system.context.facts.incarnation,
+            system.context.facts.boot_id,
+        );
+        let mut is_changed = false;
         for confirmed in moves
             .iter()
-            .filter(|it| it.incarnation != own || it.life == life)
+            .filter(|it| it.incarnation != own || it.life == boot_id)
         {
             let is_member = system.context.nodes.row_of(confirmed.incarnation).is_some();
-            is_news |= is_member
+            is_changed |= is_member
                 && self
                     .kept
                     .moves
                     .raise(confirmed.incarnation, confirmed.count);
         }
-        if is_news {
+        if is_changed {
             self.on_changed(system, manifest, repairs);
         }
         if !self.is_durable() && !moves.is_empty() {
@@ -123,7 +129,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// Shard 0 takes the count from the hello of a peer.
-    pub(crate) fn learn_move<S: Seams<Disk = D>>(
+    pub(crate) fn learn_move<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -143,7 +149,7 @@ impl<D: Disk> NodeCopy<D> {
 /// The node of which a copy was recovered, if this table comes from that. Such a table would end the real nodes.
 ///
 /// The node that a recovery keeps has the new history, so it would have told this one, if the two were connected.
-pub(crate) fn recovered_copy<S: Seams>(
+pub(crate) fn recovered_copy<S: Environment>(
     context: &ShardContext<S>,
     table: &NodeTable,
 ) -> Option<NodeId> {
@@ -188,7 +194,7 @@ pub(crate) fn recovered_copy<S: Seams>(
     original.map(|it| it.node)
 }
 
-fn was_heard_lately<S: Seams>(context: &ShardContext<S>, node: NodeId) -> bool {
+fn was_heard_lately<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
     context.peers.was_connected_since(
         node,
         context.alarms.tick().saturating_sub(HEARD_LATELY_TICKS),
@@ -197,7 +203,7 @@ fn was_heard_lately<S: Seams>(context: &ShardContext<S>, node: NodeId) -> bool {
 
 /// Does a caller claim a move or a recovery that is unknown here, of a node that was heard lately? It may be a copy
 /// from a rehearsal, and what it brings would end the real nodes.
-pub(crate) fn is_doubtful<S: Seams>(
+pub(crate) fn is_suspect<S: Environment>(
     context: &ShardContext<S>,
     node: NodeId,
     counts: Counts,

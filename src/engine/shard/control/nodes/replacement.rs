@@ -16,9 +16,9 @@ use super::requests::{change_nodes, is_connected};
 use crate::shard::control::bootstrap::Founding;
 use crate::shard::control::changes::Changes;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::control::nodes::NodeCopy;
+use crate::shard::control::nodes::NodeTableCopy;
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::storage::Disk;
 use crate::storage::node_manifest::format_of;
 use margay_types::{Incarnation, Index, Revision, Rules};
@@ -30,7 +30,7 @@ use margay_wire::admin::{
 use margay_wire::refusal::Refusal;
 
 /// What comes of a request that this node joins a cluster.
-pub(crate) enum Joining {
+pub(crate) enum JoinOutcome {
     Answered(NodeReplaced),
     /// The write of the manifest has begun. The node creates no replicas for entries of group 0 up to this one.
     Begun(Index),
@@ -38,15 +38,15 @@ pub(crate) enum Joining {
     Waiting,
 }
 
-impl<D: Disk> NodeCopy<D> {
+impl<D: Disk> NodeTableCopy<D> {
     /// This blank node joins a cluster. Who asks repeats the request until the manifest is durable.
-    pub(crate) fn join<S: Seams<Disk = D>>(
+    pub(crate) fn join<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
         manifest: &mut Manifest<D>,
         founding: &mut Founding,
         welcome: Welcome,
-    ) -> Joining {
+    ) -> JoinOutcome {
         if let Formation::Member {
             cluster,
             name,
@@ -54,7 +54,7 @@ impl<D: Disk> NodeCopy<D> {
         } = manifest.formation()
         {
             if (cluster, node) != (welcome.cluster, welcome.node) {
-                return Joining::Answered(NodeReplaced::OtherCluster { cluster, name });
+                return JoinOutcome::Answered(NodeReplaced::OtherCluster { cluster, name });
             }
             if system.replica().is_none() && !self.is_in_force() {
                 // An earlier life has forgotten where the others are.
@@ -65,17 +65,17 @@ impl<D: Disk> NodeCopy<D> {
                     NodeTable::new(Revision::default(), rows),
                 );
             }
-            return Joining::Answered(NodeReplaced::Joined);
+            return JoinOutcome::Answered(NodeReplaced::Joined);
         }
         let mut nodes = welcome.nodes.iter();
         let own = (welcome.node, system.context.facts.incarnation);
         if !nodes.any(|node| (node.node, node.incarnation) == own) {
-            return Joining::Answered(NodeReplaced::NoSuchNode);
+            return JoinOutcome::Answered(NodeReplaced::NoSuchNode);
         }
         if let Some((cluster, name)) =
-            founding.wanted_elsewhere(system.context, manifest, welcome.cluster)
+            founding.conflicting_cluster(system.context, manifest, welcome.cluster)
         {
-            return Joining::Answered(NodeReplaced::OtherCluster { cluster, name });
+            return JoinOutcome::Answered(NodeReplaced::OtherCluster { cluster, name });
         }
         founding.reserve_for_joining(welcome.cluster, welcome.name.clone());
         let is_begun = manifest.try_write_in_format(system, format_of(Rules::HEALING), |it| {
@@ -86,31 +86,31 @@ impl<D: Disk> NodeCopy<D> {
             it.created_up_to = welcome.since;
         });
         match is_begun {
-            true => Joining::Begun(welcome.since),
-            false => Joining::Waiting,
+            true => JoinOutcome::Begun(welcome.since),
+            false => JoinOutcome::Waiting,
         }
     }
 }
 
 /// Changes the data directory of a node, as the leader of group 0. Who asks repeats the request until it is in
 /// force.
-pub(crate) fn change_place<S: Seams>(
+pub(crate) fn replace_directory<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
     manifest: &Manifest<S::Disk>,
     lost: Incarnation,
     new: MapNode,
 ) -> Result<NodeReplaced, Refusal> {
-    system.demand_leader()?;
+    system.require_leader()?;
     if system.context.rules() < Rules::HEALING {
         return Ok(NodeReplaced::RulesNeeded(Rules::HEALING));
     }
     if let Some(table) = applied_table(system) {
-        return change_row(system, changes, manifest, &table, PlaceChange { lost, new });
+        return replace_row(system, changes, manifest, &table, PlaceChange { lost, new });
     }
     let nodes = system.ask(&Directory)?.nodes;
-    let places = system.ask(&Places)?;
-    let placed = places.into_iter().find(|it| it.node == new);
+    let replacements = system.ask(&Places)?;
+    let placed = replacements.into_iter().find(|it| it.node == new);
     if let Some(placed) = placed {
         return Ok(NodeReplaced::InForce(Welcome {
             cluster: manifest.current().cluster,
@@ -140,7 +140,7 @@ pub(crate) fn change_place<S: Seams>(
 }
 
 /// The same under rules 6. A repeat may correct the address of the new node.
-fn change_row<S: Seams>(
+fn replace_row<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
     manifest: &Manifest<S::Disk>,

@@ -4,9 +4,9 @@ use super::applied_table;
 use super::replacement::welcome;
 use crate::shard::control::changes::Changes;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::control::nodes::{Leaving, NodeCopy};
+use crate::shard::control::nodes::{Departure, NodeTableCopy};
 use crate::shard::control::{NOT_READY, SystemGroup};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::repair::Repairs;
 use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
@@ -22,14 +22,14 @@ use margay_wire::refusal::Refusal;
 /// A node that has been silent for so long may be removed or replaced. The connections of one that hangs never end.
 const DEAD_TICKS: u64 = 300;
 
-impl<D: Disk> NodeCopy<D> {
+impl<D: Disk> NodeTableCopy<D> {
     /// What this node knows of the nodes. It needs neither a quorum nor a replica of group 0.
-    pub(crate) fn known_nodes<S: Seams<Disk = D>>(
+    pub(crate) fn known_nodes<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
         repairs: &Repairs,
-        leaving: &Leaving,
+        leaving: &Departure,
     ) -> KnownNodes {
         let table = self
             .dialed_table(system, manifest, repairs)
@@ -46,7 +46,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// Takes addresses that outrank the table. Who asks repeats the request until they are durable.
-    pub(crate) fn set_addresses<S: Seams<Disk = D>>(
+    pub(crate) fn set_addresses<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -65,14 +65,14 @@ impl<D: Disk> NodeCopy<D> {
             return Ok(Err(NodeRefusal::Invalid(error.to_string())));
         }
         // A node that this one has not heard of yet comes with a later table.
-        let mut news = addresses;
-        news.retain(|new| table.members().any(|row| new.outranks(row)));
-        if news.is_empty() && self.is_durable() {
+        let mut newer = addresses;
+        newer.retain(|new| table.members().any(|row| new.outranks(row)));
+        if newer.is_empty() && self.is_durable() {
             return Ok(Ok(()));
         }
-        if !news.is_empty() {
+        if !newer.is_empty() {
             let kept = &mut self.kept.addresses;
-            for new in news {
+            for new in newer {
                 kept.retain(|old| old.incarnation != new.incarnation);
                 kept.push(new);
             }
@@ -82,7 +82,7 @@ impl<D: Disk> NodeCopy<D> {
     }
 
     /// Periodic: the leader of group 0 commits the addresses that an operator gave it.
-    pub(crate) fn commit_addresses<S: Seams<Disk = D>>(
+    pub(crate) fn commit_addresses<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
         changes: &mut Changes,
@@ -98,17 +98,18 @@ impl<D: Disk> NodeCopy<D> {
 }
 
 /// Changes the table, as the leader of group 0. Who asks repeats the request until it is in force.
-pub(crate) fn change_nodes<S: Seams>(
+pub(crate) fn change_nodes<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
     manifest: &Manifest<S::Disk>,
-    asked: NodeChangeRequest,
+    request: NodeChangeRequest,
 ) -> Result<NodeChangeAnswer, Refusal> {
-    let is_plan = matches!(asked, NodeChangeRequest::Plan(_));
-    let (NodeChangeRequest::Plan(mut change) | NodeChangeRequest::Make(mut change)) = asked else {
+    let is_plan = matches!(request, NodeChangeRequest::Plan(_));
+    let (NodeChangeRequest::Plan(mut change) | NodeChangeRequest::Make(mut change)) = request
+    else {
         return Err(Refusal::BadRequest);
     };
-    system.demand_leader()?;
+    system.require_leader()?;
     let Some(before) = applied_table(system) else {
         return Ok(Err(NodeRefusal::RulesNeeded));
     };
@@ -143,7 +144,7 @@ pub(crate) fn change_nodes<S: Seams>(
 }
 
 /// The checks that need more than the state of group 0.
-fn check_change<S: Seams>(
+fn check_change<S: Environment>(
     context: &ShardContext<S>,
     table: &NodeTable,
     change: &mut NodeChange,
@@ -168,14 +169,14 @@ fn check_change<S: Seams>(
 }
 
 /// Does a data directory belong to this node, or to one of its peers that is connected and beats?
-pub(super) fn is_connected<S: Seams>(
+pub(super) fn is_connected<S: Environment>(
     context: &ShardContext<S>,
     table: &NodeTable,
     incarnation: Incarnation,
 ) -> bool {
     let row = table.members().find(|row| row.incarnation == incarnation);
     row.is_some_and(|row| {
-        let heard_tick = context.peers.heard_tick(row.node);
+        let heard_tick = context.peers.node_heard_tick(row.node);
         let dead_ticks = DEAD_TICKS + context.timing.extra_ticks();
         row.node == context.node
             || heard_tick.is_some_and(|it| context.alarms.tick() < it + dead_ticks)

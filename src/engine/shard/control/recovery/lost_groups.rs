@@ -3,8 +3,8 @@
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;
-use crate::shard::control::recovery::promises::Promise;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::control::recovery::promised_ballot::PromisedBallot;
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::stored::NewReplica;
 use margay_machine::Settings;
 use margay_types::{GroupId, History, Index, Rules};
@@ -14,9 +14,9 @@ use margay_wire::admin::{GroupsCountOn, RecoveryAnswer, RecoveryRestart, Replica
 use margay_wire::refusal::Refusal;
 
 /// The replica with which the group starts again, or the answer if it cannot. The operator waits until it leads.
-pub(crate) fn plan_restart<S: Seams>(
+pub(crate) fn plan_restart<S: Environment>(
     system: &mut SystemGroup<'_, S>,
-    promise: &mut Promise,
+    promise: &mut PromisedBallot,
     RecoveryRestart(run, id): RecoveryRestart,
 ) -> Result<Result<NewReplica, RecoveryAnswer>, Refusal> {
     if let Some(greater) = promise.greater_ballot(system.context, run)? {
@@ -53,7 +53,7 @@ pub(crate) fn plan_restart<S: Seams>(
 }
 
 /// The last history of a group that group 0 knows.
-fn reported_history<S: Seams>(
+fn reported_history<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     id: GroupId,
 ) -> Result<History, Refusal> {
@@ -63,14 +63,14 @@ fn reported_history<S: Seams>(
 }
 
 /// Group 0 was recovered. Makes it skip the group numbers that it may have assigned in the entries that it lost.
-pub(crate) fn skip_group_numbers<S: Seams>(
+pub(crate) fn skip_group_numbers<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
-    asked: GroupsCountOn,
+    request: GroupsCountOn,
 ) -> Result<(), Refusal> {
-    system.demand_leader()?;
-    if asked.0 != system.context.cluster || system.context.rules() < Rules::MEMBERS {
+    system.require_leader()?;
+    if request.0 != system.context.cluster || system.context.rules() < Rules::MEMBERS {
         return Err(Refusal::BadRequest);
     }
-    system.propose(Some(to), &asked)
+    system.propose(Some(to), &request)
 }

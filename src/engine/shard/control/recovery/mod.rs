@@ -7,5 +7,5 @@
 //! ```
 
 pub(crate) mod lost_groups;
-pub(crate) mod promises;
+pub(crate) mod promised_ballot;
 pub(crate) mod system_history;

@@ -3,7 +3,7 @@
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::storage::node_manifest::NodeManifest;
 use margay_types::{Ballot, Index, Stamp};
 
@@ -19,7 +19,7 @@ pub(crate) enum SystemHistory {
 
 impl SystemHistory {
     /// Compares both, and begins the write if it is needed and no creation waits for the manifest.
-    pub(crate) fn follow<S: Seams>(
+    pub(crate) fn follow<S: Environment>(
         system: &SystemGroup<'_, S>,
         manifest: &mut Manifest<S::Disk>,
         is_creating: bool,

@@ -35,7 +35,7 @@ pub struct PeerAddress {
 /// What a driver must know to keep two processes of one node apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Places {
+pub struct NodeLocations {
     /// The address of this node in the table. If another process of this node answers there, this one must end.
     pub own: Option<PeerAddress>,
     /// For the hellos of this node.

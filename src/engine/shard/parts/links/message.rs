@@ -1,10 +1,10 @@
 //! Messages between the shards of one node.
 
-use crate::limits::HOP_ANSWER_BYTES_TOLD;
-use crate::shard::capacity::dropping::Largest;
+use crate::limits::FORWARDED_ANSWER_ACK_BYTES;
+use crate::shard::capacity::dropping::LargestStates;
 use crate::shard::parts::links::address::ConnectionId;
+use crate::shard::parts::links::gather_query::{GatherPart, GatherQuery};
 use crate::shard::parts::links::principal::Origin;
-use crate::shard::parts::links::question::{Part, Question};
 use crate::shard::parts::node_states::NodeStates;
 use crate::shard::parts::timing::TimingOrder;
 use crate::shard::parts::versions::Versions;
@@ -20,17 +20,17 @@ use std::sync::Arc;
 
 /// A message from one shard of a node to another. Drivers carry it without looking inside.
 #[derive(Debug)]
-pub struct SiblingMessage(pub(crate) Word);
+pub struct SiblingMessage(pub(crate) SiblingPayload);
 
 impl SiblingMessage {
     /// The shortest message, for the tests of drivers.
     #[doc(hidden)]
-    pub const READY: Self = Self(Word::Ready);
+    pub const READY: Self = Self(SiblingPayload::Ready);
 }
 
 /// The content of a [`SiblingMessage`].
 #[derive(Debug)]
-pub(crate) enum Word {
+pub(crate) enum SiblingPayload {
     /// The sender serves: frames may hop to it.
     Ready,
     /// A frame of a client that is connected to the sender.
@@ -41,11 +41,11 @@ pub(crate) enum Word {
         bytes: Vec<u8>,
     },
     /// The sender took these bytes, so more may cross.
-    Taken(Taken),
+    Consumed(ConsumedBytes),
     /// The origin of a client of the sender, before its first frame.
     Origin(ConnectionId, Box<Origin>),
     /// The connection of a client of the sender is gone.
-    Gone(ConnectionId),
+    Disconnected(ConnectionId),
     /// Frames for a client that is connected to the receiver.
     Answer {
         /// The connection to send them on.
@@ -63,16 +63,16 @@ pub(crate) enum Word {
         nodes: NodeStates,
     },
     /// To shard 0: the sender knows that the node is leaving.
-    Held {
+    ReplicasHeld {
         /// The table that says so.
         revision: Revision,
         /// How many replicas it still holds.
         count: u32,
     },
     /// Memory is exhausted, and these are the states of the sender.
-    LargestStates(Largest),
+    LargestStates(LargestStates),
     /// A replica of the sender has forgotten its promises.
-    OlderDisk,
+    DiskRollback,
     /// From shard 0: the node may have carried out the creations up to here before, and forgotten them.
     CreationsDoubted(Index),
     /// From shard 0: the versions that groups should have.
@@ -98,9 +98,9 @@ pub(crate) enum Word {
     /// From shard 0: the replica with which a lost group starts again.
     CreateEmpty(Box<NewReplica>),
     /// To shard 0: the records of these births are durable.
-    Logged(Vec<GroupId>),
+    CreationsLogged(Vec<GroupId>),
     /// From shard 0: the manifest covers these births.
-    Recorded(Vec<GroupId>),
+    CreationsRecorded(Vec<GroupId>),
     /// To shard 0: a word for this node, or for the leader of group 0. From shard 0: a word of this node.
     Step(Option<NodeId>, Box<StepWord>),
     /// From shard 0: the map to tell while it does not answer.
@@ -108,36 +108,36 @@ pub(crate) enum Word {
     /// To shard 0: the sender has the copy of this version.
     MapCopied(Index),
     /// To shard 0: would it take a request now?
-    Knock,
+    Ping,
     /// From shard 0: it would.
-    Present,
+    Pong,
     /// From shard 0: a question, whose answer shard 0 needs for an operator or a client.
-    Asked {
+    GatherRequest {
         /// The number of the survey.
-        survey: u64,
+        gather_id: u64,
         /// The question to answer.
-        question: Question,
+        query: GatherQuery,
     },
     /// To shard 0: the answer to a question.
-    Told {
+    GatherResponse {
         /// The number of the survey.
-        survey: u64,
+        gather_id: u64,
         /// The answer of the sender.
-        part: Box<Part>,
+        part: Box<GatherPart>,
     },
 }
 
 /// Bytes that a shard took from another shard and has not reported yet.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Taken {
+pub(crate) struct ConsumedBytes {
     pub(crate) requests: usize,
     pub(crate) answers: usize,
 }
 
-impl Taken {
+impl ConsumedBytes {
     /// Whether to report now. Requests are reported at once, because the sender refuses further ones while it has no
     /// room. Answers are many, and are reported in larger amounts.
-    pub(crate) const fn must_be_told(&self) -> bool {
-        self.requests > 0 || self.answers >= HOP_ANSWER_BYTES_TOLD
+    pub(crate) const fn is_report_due(&self) -> bool {
+        self.requests > 0 || self.answers >= FORWARDED_ANSWER_ACK_BYTES
     }
 }

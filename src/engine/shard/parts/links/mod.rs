@@ -2,12 +2,12 @@
 
 pub(crate) mod address;
 pub mod clock;
-pub(crate) mod crossing;
-pub(crate) mod exit;
+pub(crate) mod environment;
+pub(crate) mod gather_query;
 pub mod message;
 pub mod outbox;
 pub(crate) mod peers;
 pub(crate) mod principal;
-pub(crate) mod question;
-pub(crate) mod seams;
+pub(crate) mod shard_outbox;
+pub(crate) mod sibling_window;
 pub(crate) mod taps;

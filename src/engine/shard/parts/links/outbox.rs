@@ -16,7 +16,7 @@ pub trait Outbox {
 
     /// Whether a frame of this size fits in addition to the frames that wait for this client already. If not, the
     /// client should ask for a large answer again later; `send_client` accepts the frame nevertheless.
-    fn has_room(&self, _connection: ConnectionId, _frame_bytes: usize) -> bool {
+    fn has_capacity(&self, _connection: ConnectionId, _frame_bytes: usize) -> bool {
         true
     }
 
@@ -45,8 +45,8 @@ impl Outbox for Box<dyn Outbox> {
         (**self).send_client(connection, frame);
     }
 
-    fn has_room(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
-        (**self).has_room(connection, frame_bytes)
+    fn has_capacity(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
+        (**self).has_capacity(connection, frame_bytes)
     }
 
     fn send_peer(&mut self, peer: PeerId, bytes: &[u8]) {

@@ -25,11 +25,11 @@ struct Link {
     gathered: Vec<u8>,
     messages: MessagesWriter,
     /// Whether its log accepts commands, according to its last report. `None` before the first.
-    has_room: Option<bool>,
+    has_space: Option<bool>,
     /// The tick in which it was opened.
     up_tick: u64,
     /// The tick in which its last beat arrived.
-    beat_tick: Option<u64>,
+    heartbeat_tick: Option<u64>,
     /// Whether resting groups rely on its beats.
     is_relied_on: bool,
 }
@@ -122,9 +122,9 @@ impl Peers {
         let link = Link {
             gathered: Vec::new(),
             messages: MessagesWriter::new(),
-            has_room: None,
+            has_space: None,
             up_tick: tick,
-            beat_tick: None,
+            heartbeat_tick: None,
             is_relied_on: false,
         };
         self.on_down(peer);
@@ -145,7 +145,8 @@ impl Peers {
 
     /// Is the node connected, or was it at or after this tick?
     pub(crate) fn was_connected_since(&self, node: NodeId, tick: u64) -> bool {
-        self.heard_tick(node).is_some() || self.lost_ticks.get(&node).is_some_and(|it| *it >= tick)
+        self.node_heard_tick(node).is_some()
+            || self.lost_ticks.get(&node).is_some_and(|it| *it >= tick)
     }
 
     /// An append had a damaged record.
@@ -169,9 +170,9 @@ impl Peers {
     }
 
     /// A peer reported whether its log accepts commands.
-    pub(crate) fn on_room(&mut self, peer: PeerId, has_room: bool) {
+    pub(crate) fn on_space_report(&mut self, peer: PeerId, has_space: bool) {
         if let Some(link) = self.link_mut(peer) {
-            link.has_room = Some(has_room);
+            link.has_space = Some(has_space);
         }
         self.count_full();
     }
@@ -179,14 +180,14 @@ impl Peers {
     fn count_full(&mut self) {
         let links = self.links.iter();
         self.full_count = links
-            .filter(|(_, link)| link.has_room == Some(false))
+            .filter(|(_, link)| link.has_space == Some(false))
             .count();
     }
 
     /// Whether any peer reported that its log accepts commands.
     pub(crate) fn is_any_free(&self) -> bool {
         let mut links = self.links.iter();
-        links.any(|(_, link)| link.has_room == Some(true))
+        links.any(|(_, link)| link.has_space == Some(true))
     }
 
     /// Whether any peer reported that its log accepts no commands.
@@ -196,8 +197,8 @@ impl Peers {
 
     /// Whether the log that has this group on a node accepts commands. `None` if the node is not connected or has not
     /// reported it.
-    pub(crate) fn has_room(&self, node: NodeId, group: GroupId) -> Option<bool> {
-        self.link(self.peer_of(node, group))?.has_room
+    pub(crate) fn has_space(&self, node: NodeId, group: GroupId) -> Option<bool> {
+        self.link(self.peer_of(node, group))?.has_space
     }
 
     /// Whether there is a connection to the shard that has this group on a node.
@@ -220,9 +221,9 @@ impl Peers {
     }
 
     /// Sends a beat to every peer. Repeats whether the log here accepts commands, because the first report may be lost.
-    pub(crate) fn beat(&mut self, has_room: bool, outbox: &mut impl Outbox) {
+    pub(crate) fn send_shard_heartbeats(&mut self, has_space: bool, outbox: &mut impl Outbox) {
         self.scratch.clear();
-        write_room(&mut self.scratch, has_room);
+        write_room(&mut self.scratch, has_space);
         write_rest(&mut self.scratch, &[]);
         for (peer, _) in &self.links {
             outbox.send_peer(*peer, &self.scratch);
@@ -230,27 +231,27 @@ impl Peers {
     }
 
     /// A beat of a peer arrived.
-    pub(crate) fn on_beat(&mut self, peer: PeerId, tick: u64) {
+    pub(crate) fn on_shard_heartbeat(&mut self, peer: PeerId, tick: u64) {
         if let Some(link) = self.link_mut(peer) {
-            link.beat_tick = Some(tick);
+            link.heartbeat_tick = Some(tick);
         }
     }
 
     /// The tick of the last beat from the shard that has this group on a node.
-    pub(crate) fn beat_of(&self, node: NodeId, group: GroupId) -> Option<u64> {
-        self.link(self.peer_of(node, group))?.beat_tick
+    pub(crate) fn last_shard_heartbeat(&self, node: NodeId, group: GroupId) -> Option<u64> {
+        self.link(self.peer_of(node, group))?.heartbeat_tick
     }
 
     /// The tick of the last sign of life on the link to a peer. `None` if there is no link.
-    pub(crate) fn heard_on(&self, peer: PeerId) -> Option<u64> {
+    pub(crate) fn link_heard_tick(&self, peer: PeerId) -> Option<u64> {
         self.link(peer)
-            .map(|link| link.beat_tick.unwrap_or(link.up_tick))
+            .map(|link| link.heartbeat_tick.unwrap_or(link.up_tick))
     }
 
     /// The tick of the last sign of life from any shard of a node. `None` if the node is not connected.
-    pub(crate) fn heard_tick(&self, node: NodeId) -> Option<u64> {
+    pub(crate) fn node_heard_tick(&self, node: NodeId) -> Option<u64> {
         let links = self.links.iter().filter(|(peer, _)| peer.node == node);
-        let ticks = links.map(|(_, link)| link.beat_tick.unwrap_or(link.up_tick));
+        let ticks = links.map(|(_, link)| link.heartbeat_tick.unwrap_or(link.up_tick));
         ticks.max()
     }
 
@@ -258,8 +259,8 @@ impl Peers {
     /// `tick`; only then are they relied on.
     pub(crate) fn rely_on(&mut self, nodes: &[NodeId], group: GroupId, tick: u64) -> bool {
         let is_heard = |node: &NodeId| {
-            let beat = self.beat_of(*node, group);
-            beat.is_some_and(|beat| beat >= tick)
+            let heartbeat = self.last_shard_heartbeat(*node, group);
+            heartbeat.is_some_and(|heartbeat| heartbeat >= tick)
         };
         let are_heard = nodes.iter().all(is_heard);
         for node in nodes.iter().filter(|_| are_heard) {
@@ -273,7 +274,8 @@ impl Peers {
     /// The peers that groups rely on and that have sent no beat since `tick`. Each is returned once.
     pub(crate) fn take_silent(&mut self, tick: u64) -> Vec<PeerId> {
         let silent = self.links.iter_mut().filter_map(|(peer, link)| {
-            let is_silent = link.is_relied_on && link.beat_tick.is_none_or(|beat| beat < tick);
+            let is_silent =
+                link.is_relied_on && link.heartbeat_tick.is_none_or(|heartbeat| heartbeat < tick);
             link.is_relied_on &= !is_silent;
             is_silent.then_some(*peer)
         });
@@ -281,24 +283,29 @@ impl Peers {
     }
 
     /// Sends a member a word about rest.
-    pub(crate) fn send_rest(&mut self, node: NodeId, word: RestWord, outbox: &mut impl Outbox) {
-        let peer = self.peer_of(node, word.envelope.group);
+    pub(crate) fn send_quiescence(
+        &mut self,
+        node: NodeId,
+        message: RestWord,
+        outbox: &mut impl Outbox,
+    ) {
+        let peer = self.peer_of(node, message.envelope.group);
         if self.link(peer).is_some() {
             self.scratch.clear();
-            write_rest(&mut self.scratch, &[word]);
+            write_rest(&mut self.scratch, &[message]);
             outbox.send_peer(peer, &self.scratch);
         }
     }
 
     /// Tells one peer, or all, whether the log here accepts commands.
-    pub(crate) fn tell_room(
+    pub(crate) fn send_space_report(
         &mut self,
         to: Option<PeerId>,
-        has_room: bool,
+        has_space: bool,
         outbox: &mut impl Outbox,
     ) {
         self.scratch.clear();
-        write_room(&mut self.scratch, has_room);
+        write_room(&mut self.scratch, has_space);
         let links = self.links.iter().map(|(peer, _)| *peer);
         for peer in links.filter(|peer| to.is_none_or(|to| to == *peer)) {
             outbox.send_peer(peer, &self.scratch);
@@ -317,14 +324,14 @@ impl Peers {
     pub(crate) fn send_chain(
         &mut self,
         node: NodeId,
-        word: ChainWord,
+        message: ChainWord,
         outbox: &mut impl Outbox,
     ) -> bool {
-        let peer = self.peer_of(node, word.envelope.group);
+        let peer = self.peer_of(node, message.envelope.group);
         let is_there = self.link(peer).is_some();
         if is_there {
             self.scratch.clear();
-            write_chains(&mut self.scratch, &[word]);
+            write_chains(&mut self.scratch, &[message]);
             outbox.send_peer(peer, &self.scratch);
         }
         is_there
@@ -353,9 +360,9 @@ impl Peers {
     }
 
     /// Asks every peer for new replicas. Only leaders act on it.
-    pub(crate) fn plead(&mut self, pleas: &[Plea], outbox: &mut impl Outbox) {
+    pub(crate) fn request_replacements(&mut self, requests: &[Plea], outbox: &mut impl Outbox) {
         self.scratch.clear();
-        write_pleas(&mut self.scratch, pleas);
+        write_pleas(&mut self.scratch, requests);
         for (peer, _) in &self.links {
             outbox.send_peer(*peer, &self.scratch);
         }
@@ -380,12 +387,12 @@ impl Peers {
     pub(crate) fn send_kept(
         &mut self,
         (peer, envelope): (PeerId, Envelope),
-        says: &KeptSays<'_>,
+        message: &KeptSays<'_>,
         outbox: &mut impl Outbox,
     ) {
         if self.link(peer).is_some() {
             self.scratch.clear();
-            write_kept(&mut self.scratch, envelope, says);
+            write_kept(&mut self.scratch, envelope, message);
             outbox.send_peer(peer, &self.scratch);
         }
     }
@@ -394,13 +401,13 @@ impl Peers {
     pub(crate) fn send_stream(
         &mut self,
         node: NodeId,
-        word: &StreamWord<'_>,
+        message: &StreamWord<'_>,
         outbox: &mut impl Outbox,
     ) {
-        let peer = self.peer_of(node, word.envelope.group);
+        let peer = self.peer_of(node, message.envelope.group);
         if self.link(peer).is_some() {
             self.scratch.clear();
-            write_stream(&mut self.scratch, word);
+            write_stream(&mut self.scratch, message);
             outbox.send_peer(peer, &self.scratch);
         }
     }
@@ -476,8 +483,8 @@ impl Peers {
             if link.messages.is_open() {
                 link.messages.close(&mut link.gathered);
             }
-            let has_room = outbox.peer_backlog_bytes(*peer) < PEER_BACKLOG_BYTES_MAX;
-            if !link.gathered.is_empty() && has_room {
+            let has_capacity = outbox.peer_backlog_bytes(*peer) < PEER_BACKLOG_BYTES_MAX;
+            if !link.gathered.is_empty() && has_capacity {
                 outbox.send_peer(*peer, &link.gathered);
             }
             link.gathered.clear();
@@ -489,9 +496,9 @@ impl Peers {
 /// number is the group's id modulo the number of shards. So the two shard numbers are equal modulo the greatest common
 /// divisor of the two counts.
 fn sharing_shards(own: ShardId, own_count: u16, count: u16) -> impl Iterator<Item = ShardId> {
-    let (mut divisor, mut rest) = (own_count.max(1), count.max(1));
-    while rest > 0 {
-        (divisor, rest) = (rest, divisor % rest);
+    let (mut divisor, mut remainder) = (own_count.max(1), count.max(1));
+    while remainder > 0 {
+        (divisor, remainder) = (remainder, divisor % remainder);
     }
     (own.number() % divisor..count.max(1))
         .step_by(usize::from(divisor))

@@ -25,7 +25,7 @@ pub(crate) struct Attachment {
 
 /// Why a session could not be attached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NotAttached {
+pub(crate) enum AttachError {
     /// The connection's table is full.
     TooMany,
     /// The connection was closed in the meantime.
@@ -84,11 +84,11 @@ impl Attachments {
         &mut self,
         connection: ConnectionId,
         attachment: Attachment,
-    ) -> Result<u32, NotAttached> {
+    ) -> Result<u32, AttachError> {
         let table = self
             .connections
             .get_mut(&connection)
-            .ok_or(NotAttached::Gone)?;
+            .ok_or(AttachError::Gone)?;
         let key = (attachment.group, attachment.session, connection);
         if let Some(number) = self.numbers.get(&key) {
             return Ok(*number);
@@ -97,7 +97,7 @@ impl Attachments {
         let is_used_up = table.next >= AttachmentNumber::NONE.0 - step;
         let is_full = table.attachments.len() >= SESSIONS_PER_CONNECTION_MAX;
         if is_used_up || is_full || self.numbers.len() >= ATTACHMENTS_MAX {
-            return Err(NotAttached::TooMany);
+            return Err(AttachError::TooMany);
         }
         let number = table.next;
         table.next += step;
@@ -234,7 +234,7 @@ mod tests {
         assert_eq!(attachments.attach(two, attachment), Ok(0));
         attachments.on_closed(one);
         assert_eq!(attachments.find(one, 0), None);
-        assert_eq!(attachments.attach(one, attachment), Err(NotAttached::Gone));
+        assert_eq!(attachments.attach(one, attachment), Err(AttachError::Gone));
         assert_eq!(attachments.find(two, 0), Some(attachment));
     }
 
@@ -253,7 +253,7 @@ mod tests {
             assert!(attachments.attach(connection, attachment(number)).is_ok());
         }
         let beyond = attachments.attach(connection, attachment(most + 1));
-        assert_eq!(beyond, Err(NotAttached::TooMany));
+        assert_eq!(beyond, Err(AttachError::TooMany));
         attachments.on_ended(GroupId::new(3), SessionId::new(1));
         assert!(attachments.attach(connection, attachment(most + 1)).is_ok());
     }
@@ -279,7 +279,7 @@ mod tests {
         }
         let beyond = connection(most + 1);
         let refused = attachments.attach(beyond, attachment(1));
-        assert_eq!(refused, Err(NotAttached::TooMany));
+        assert_eq!(refused, Err(AttachError::TooMany));
         attachments.on_ended(GroupId::new(3), SessionId::new(1));
         for session in 2..2 + most {
             assert!(attachments.attach(beyond, attachment(session)).is_ok());

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 /// How a command relates to the earlier commands of its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum SequencePosition {
     /// It is the next one: append it.
     Next,
     /// A command with its number was appended before, usually itself: answer it, or attach to the one under way.
@@ -37,14 +37,14 @@ pub(crate) enum Place {
 /// replaces it, and another one begins. So a large output stops counting soon after its command is applied, and no
 /// output under way is ever underestimated.
 #[derive(Clone, Copy, Debug, Default)]
-struct Largest {
+struct OutputBound {
     older_bytes: u64,
     newer_bytes: u64,
     /// The first number of the newer generation.
     newer_from: u64,
 }
 
-impl Largest {
+impl OutputBound {
     fn count(&mut self, output_bytes_max: u64) {
         self.newer_bytes = self.newer_bytes.max(output_bytes_max);
     }
@@ -65,16 +65,16 @@ impl Largest {
 
 /// What the leader knows about the commands of a session.
 #[derive(Clone, Copy, Debug)]
-struct Counted {
+struct SessionCounter {
     next: SequenceNumber,
-    largest: Largest,
+    largest: OutputBound,
 }
 
-impl Counted {
+impl SessionCounter {
     fn before(next: SequenceNumber) -> Self {
         Self {
             next,
-            largest: Largest::default(),
+            largest: OutputBound::default(),
         }
     }
 }
@@ -85,11 +85,11 @@ impl Counted {
 pub(crate) struct Sequencing {
     /// The session with the latest command. Each command causes several lookups, and with few sessions this saves the
     /// search.
-    at_hand: Option<(SessionId, Counted)>,
+    cached: Option<(SessionId, SessionCounter)>,
     /// All other sessions, and perhaps an outdated copy of the one at hand.
-    sessions: BTreeMap<SessionId, Counted>,
+    sessions: BTreeMap<SessionId, SessionCounter>,
     /// The largest output over all sessions, counted by index.
-    largest: Largest,
+    largest: OutputBound,
     /// Numbers are known when everything up to this index is applied.
     ready_at: Index,
 }
@@ -98,9 +98,9 @@ impl Sequencing {
     /// For a leader that could not read its unapplied tail. It must first apply everything up to `tail_last`.
     pub(crate) fn waiting(tail_last: Index) -> Self {
         Self {
-            at_hand: None,
+            cached: None,
             sessions: BTreeMap::new(),
-            largest: Largest::default(),
+            largest: OutputBound::default(),
             ready_at: tail_last,
         }
     }
@@ -123,31 +123,31 @@ impl Sequencing {
     /// applied record, or `None` if there is no such session. It is called for the first command of a session, and for
     /// a command that comes too early: if a session was forgotten, commands of it may have been under way that nobody
     /// counts, and that are applied by now.
-    pub(crate) fn place(
+    pub(crate) fn position(
         &mut self,
         session: SessionId,
         sequence: SequenceNumber,
         applied_last: impl Fn() -> Option<SequenceNumber>,
-    ) -> Option<Place> {
-        let unknown = || Some(Counted::before(applied_last()?.next()));
-        let counted = self.counted(session, unknown)?;
-        if sequence > counted.next {
-            counted.next = counted.next.max(applied_last()?.next());
+    ) -> Option<SequencePosition> {
+        let unknown = || Some(SessionCounter::before(applied_last()?.next()));
+        let counter = self.counter(session, unknown)?;
+        if sequence > counter.next {
+            counter.next = counter.next.max(applied_last()?.next());
         }
-        let next = counted.next;
+        let next = counter.next;
         Some(match sequence.cmp(&next) {
-            Ordering::Less => Place::Earlier,
-            Ordering::Equal => Place::Next,
-            Ordering::Greater => Place::Gap { next },
+            Ordering::Less => SequencePosition::Earlier,
+            Ordering::Equal => SequencePosition::Next,
+            Ordering::Greater => SequencePosition::Gap { next },
         })
     }
 
     /// The number that the session's next command must have. `applied` is the greatest number in its applied record.
     pub(crate) fn next(&self, session: SessionId, applied: SequenceNumber) -> SequenceNumber {
-        let at_hand = self.at_hand.as_ref().filter(|(known, _)| *known == session);
-        let counted = at_hand.map(|(_, counted)| counted);
-        let counted = counted.or_else(|| self.sessions.get(&session));
-        counted.map_or(applied.next(), |counted| counted.next.max(applied.next()))
+        let cached = self.cached.as_ref().filter(|(known, _)| *known == session);
+        let counter = cached.map(|(_, counter)| counter);
+        let counter = counter.or_else(|| self.sessions.get(&session));
+        counter.map_or(applied.next(), |counter| counter.next.max(applied.next()))
     }
 
     /// Counts a command that was appended or is in the unapplied tail. Its output takes at most `output_bytes_max` of
@@ -160,26 +160,26 @@ impl Sequencing {
         output_bytes_max: u64,
     ) {
         let next = sequence.next();
-        if let Some(counted) = self.counted(session, || Some(Counted::before(next))) {
-            counted.next = counted.next.max(next);
-            counted.largest.count(output_bytes_max);
+        if let Some(counter) = self.counter(session, || Some(SessionCounter::before(next))) {
+            counter.next = counter.next.max(next);
+            counter.largest.count(output_bytes_max);
         }
         self.largest.count(output_bytes_max);
     }
 
     /// The most bytes that the outputs of a session's unapplied commands can take.
     #[inline(always)]
-    pub(crate) fn promised_bytes(&mut self, session: SessionId, applied: SequenceNumber) -> u64 {
-        let Some(counted) = self.counted(session, || None) else {
+    pub(crate) fn reserved_bytes(&mut self, session: SessionId, applied: SequenceNumber) -> u64 {
+        let Some(counter) = self.counter(session, || None) else {
             return 0;
         };
-        let (applied, next) = (applied.number(), counted.next.number());
+        let (applied, next) = (applied.number(), counter.next.number());
         let under_way = next.saturating_sub(applied + 1);
-        under_way.saturating_mul(counted.largest.bytes(applied, next))
+        under_way.saturating_mul(counter.largest.bytes(applied, next))
     }
 
     /// The same for all sessions. `applied` is the last applied entry, `last` the last appended one.
-    pub(crate) fn promised_bytes_of_all(&mut self, applied: Index, last: Index) -> u64 {
+    pub(crate) fn reserved_bytes_of_all(&mut self, applied: Index, last: Index) -> u64 {
         let largest_bytes = self.largest.bytes(applied.number(), last.next().number());
         last.since(applied).saturating_mul(largest_bytes)
     }
@@ -188,25 +188,25 @@ impl Sequencing {
     /// and its record is gone, and when a command was refused on being applied, so that the record is behind the count.
     /// A command may be appended twice as a result, but is applied once, because it has the same number both times.
     pub(crate) fn forget(&mut self, session: SessionId) {
-        self.at_hand.take_if(|(known, _)| *known == session);
+        self.cached.take_if(|(known, _)| *known == session);
         self.sessions.remove(&session);
     }
 
     /// Brings a session to hand. `unknown` provides the start value for a session that is not counted yet.
-    fn counted(
+    fn counter(
         &mut self,
         session: SessionId,
-        unknown: impl FnOnce() -> Option<Counted>,
-    ) -> Option<&mut Counted> {
-        let at_hand = self.at_hand.as_ref().map(|(known, _)| *known);
-        if at_hand != Some(session) {
+        unknown: impl FnOnce() -> Option<SessionCounter>,
+    ) -> Option<&mut SessionCounter> {
+        let cached = self.cached.as_ref().map(|(known, _)| *known);
+        if cached != Some(session) {
             let known = self.sessions.get(&session).copied();
-            let counted = known.or_else(unknown)?;
-            if let Some((before, counted)) = self.at_hand.replace((session, counted)) {
-                self.sessions.insert(before, counted);
+            let counter = known.or_else(unknown)?;
+            if let Some((before, counter)) = self.cached.replace((session, counter)) {
+                self.sessions.insert(before, counter);
             }
         }
-        self.at_hand.as_mut().map(|(_, counted)| counted)
+        self.cached.as_mut().map(|(_, counter)| counter)
     }
 }
 
@@ -221,14 +221,17 @@ mod tests {
         let tail = [6, 7].map(|number| (SESSION, SequenceNumber::new(number)));
         let mut sequencing = Sequencing::from_tail(tail.into_iter());
         let applied = || Some(SequenceNumber::new(5));
-        let place = |sequencing: &mut Sequencing, number| {
-            sequencing.place(SESSION, SequenceNumber::new(number), applied)
+        let position = |sequencing: &mut Sequencing, number| {
+            sequencing.position(SESSION, SequenceNumber::new(number), applied)
         };
-        assert_eq!(place(&mut sequencing, 7), Some(Place::Earlier));
-        assert_eq!(place(&mut sequencing, 8), Some(Place::Next));
         assert_eq!(
-            place(&mut sequencing, 9),
-            Some(Place::Gap {
+            position(&mut sequencing, 7),
+            Some(SequencePosition::Earlier)
+        );
+        assert_eq!(position(&mut sequencing, 8), Some(SequencePosition::Next));
+        assert_eq!(
+            position(&mut sequencing, 9),
+            Some(SequencePosition::Gap {
                 next: SequenceNumber::new(8)
             })
         );
@@ -239,8 +242,8 @@ mod tests {
         let mut sequencing = Sequencing::from_tail(std::iter::empty());
         let applied = || Some(SequenceNumber::new(0));
         for _ in 0..2 {
-            let place = sequencing.place(SESSION, SequenceNumber::new(1), applied);
-            assert_eq!(place, Some(Place::Next));
+            let position = sequencing.position(SESSION, SequenceNumber::new(1), applied);
+            assert_eq!(position, Some(SequencePosition::Next));
         }
     }
 
@@ -249,13 +252,13 @@ mod tests {
     #[test]
     fn what_was_applied_since_a_gap_was_seen_is_no_gap() {
         let mut sequencing = Sequencing::from_tail(std::iter::empty());
-        let mut place = |applied| {
+        let mut position = |applied| {
             let applied = SequenceNumber::new(applied);
-            sequencing.place(SESSION, SequenceNumber::new(6), || Some(applied))
+            sequencing.position(SESSION, SequenceNumber::new(6), || Some(applied))
         };
         let next = SequenceNumber::new(5);
-        assert_eq!(place(4), Some(Place::Gap { next }));
-        assert_eq!(place(5), Some(Place::Next));
+        assert_eq!(position(4), Some(SequencePosition::Gap { next }));
+        assert_eq!(position(5), Some(SequencePosition::Next));
         let applied = SequenceNumber::new(6);
         assert_eq!(sequencing.next(SESSION, applied), SequenceNumber::new(7));
     }
@@ -267,10 +270,10 @@ mod tests {
         let mut sequencing = Sequencing::from_tail(std::iter::empty());
         let mut promised = |number, output_bytes_max, applied| {
             let applied = SequenceNumber::new(applied);
-            let of_session = sequencing.promised_bytes(SESSION, applied);
+            let of_session = sequencing.reserved_bytes(SESSION, applied);
             // Numbers and indexes are equal in this test.
             let (first, last) = (Index::new(applied.number()), Index::new(number - 1));
-            assert_eq!(sequencing.promised_bytes_of_all(first, last), of_session);
+            assert_eq!(sequencing.reserved_bytes_of_all(first, last), of_session);
             sequencing.count(SESSION, SequenceNumber::new(number), output_bytes_max);
             of_session
         };
@@ -286,7 +289,7 @@ mod tests {
     fn a_session_without_a_record_has_no_place() {
         let mut sequencing = Sequencing::from_tail(std::iter::empty());
         assert_eq!(
-            sequencing.place(SESSION, SequenceNumber::new(1), || None),
+            sequencing.position(SESSION, SequenceNumber::new(1), || None),
             None
         );
     }

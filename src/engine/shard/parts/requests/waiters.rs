@@ -15,11 +15,11 @@ use margay_types::{Index, SequenceNumber, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The name of a command: its session and its sequence number.
-pub(crate) type CommandName = (SessionId, SequenceNumber);
+pub(crate) type CommandId = (SessionId, SequenceNumber);
 
 /// A request whose entry was appended.
 #[derive(Clone, Copy, Debug)]
-struct Appended {
+struct AppendedRequest {
     index: Index,
     requester: Requester,
     payload_bytes: usize,
@@ -29,9 +29,9 @@ struct Appended {
 /// All requests that wait for an entry of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
-    appended: VecDeque<Appended>,
+    appended: VecDeque<AppendedRequest>,
     appended_bytes: usize,
-    attached: BTreeMap<CommandName, Vec<(Requester, CommandDigest)>>,
+    attached: BTreeMap<CommandId, Vec<(Requester, CommandDigest)>>,
     attached_count: usize,
 }
 
@@ -80,7 +80,7 @@ impl Waiters {
             "requests wait in index order, and {index} is not behind the last"
         );
         self.appended_bytes += payload_bytes;
-        self.appended.push_back(Appended {
+        self.appended.push_back(AppendedRequest {
             index,
             requester,
             payload_bytes,
@@ -89,14 +89,9 @@ impl Waiters {
     }
 
     /// Adds a duplicate of a command under way.
-    pub(crate) fn attach(
-        &mut self,
-        name: CommandName,
-        requester: Requester,
-        digest: CommandDigest,
-    ) {
+    pub(crate) fn attach(&mut self, id: CommandId, requester: Requester, digest: CommandDigest) {
         self.attached
-            .entry(name)
+            .entry(id)
             .or_default()
             .push((requester, digest));
         self.attached_count += 1;
@@ -124,11 +119,11 @@ impl Waiters {
     }
 
     /// Takes the duplicates that wait for this command.
-    pub(crate) fn take_attached(&mut self, name: CommandName) -> Vec<(Requester, CommandDigest)> {
+    pub(crate) fn take_attached(&mut self, id: CommandId) -> Vec<(Requester, CommandDigest)> {
         if self.attached.is_empty() {
             return Vec::new();
         }
-        let taken = self.attached.remove(&name).unwrap_or_default();
+        let taken = self.attached.remove(&id).unwrap_or_default();
         self.attached_count -= taken.len();
         taken
     }
@@ -215,11 +210,11 @@ mod tests {
     #[test]
     fn whoever_waits_for_a_session_is_taken_and_nobody_else() {
         let mut waiters = Waiters::default();
-        let name = |session, sequence| (SessionId::new(session), SequenceNumber::new(sequence));
-        waiters.attach(name(8, 3), requester(1), CommandDigest::UNKNOWN);
-        waiters.attach(name(9, 3), requester(2), CommandDigest::UNKNOWN);
-        waiters.attach(name(9, 7), requester(3), CommandDigest::UNKNOWN);
-        waiters.attach(name(10, 1), requester(4), CommandDigest::UNKNOWN);
+        let id = |session, sequence| (SessionId::new(session), SequenceNumber::new(sequence));
+        waiters.attach(id(8, 3), requester(1), CommandDigest::UNKNOWN);
+        waiters.attach(id(9, 3), requester(2), CommandDigest::UNKNOWN);
+        waiters.attach(id(9, 7), requester(3), CommandDigest::UNKNOWN);
+        waiters.attach(id(10, 1), requester(4), CommandDigest::UNKNOWN);
         let taken = waiters.take_attached_of(SessionId::new(9));
         assert_eq!(taken, [requester(2), requester(3)]);
         assert_eq!(waiters.count(), 2);
@@ -228,11 +223,11 @@ mod tests {
     #[test]
     fn everybody_attached_to_a_command_is_answered_with_it() {
         let mut waiters = Waiters::default();
-        let name = (SessionId::new(9), SequenceNumber::new(3));
-        waiters.attach(name, requester(1), CommandDigest::UNKNOWN);
-        waiters.attach(name, requester(2), CommandDigest::UNKNOWN);
+        let id = (SessionId::new(9), SequenceNumber::new(3));
+        waiters.attach(id, requester(1), CommandDigest::UNKNOWN);
+        waiters.attach(id, requester(2), CommandDigest::UNKNOWN);
         assert_eq!(
-            waiters.take_attached(name),
+            waiters.take_attached(id),
             [requester(1), requester(2)].map(|to| (to, CommandDigest::UNKNOWN))
         );
         assert_eq!(waiters.count(), 0);

@@ -14,7 +14,7 @@
 use super::survivors::survivor_of_damaged;
 use super::take_over::stand_aside;
 use crate::codes::Code;
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::Replicas;
 use crate::shard::replica::{Groups, ShardContext};
@@ -72,7 +72,7 @@ impl OtherHistories {
     }
 
     /// A peer has the same group as this shard, and says to which history its replica belongs.
-    pub(crate) fn compare<S: Seams>(
+    pub(crate) fn compare<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
         node: NodeId,
@@ -109,7 +109,7 @@ impl OtherHistories {
             outcome,
         };
         if let Some(news) = meeting.news(id, &own) {
-            replicas.context.news.tell(news);
+            replicas.context.news.push(news);
         }
         self.meetings.insert(id, meeting);
     }
@@ -121,7 +121,7 @@ impl OtherHistories {
     }
 
     /// Does the replica here only keep entries that another history lacks?
-    pub(crate) fn is_kept_for_its_entries<S: Seams>(
+    pub(crate) fn is_kept_for_its_entries<S: Environment>(
         &self,
         groups: &Groups,
         context: &ShardContext<S>,
@@ -133,7 +133,7 @@ impl OtherHistories {
             || self.removed.contains(&id)
     }
 
-    fn rival_of<S: Seams>(&self, context: &ShardContext<S>, id: GroupId) -> Option<NodeId> {
+    fn rival_of<S: Environment>(&self, context: &ShardContext<S>, id: GroupId) -> Option<NodeId> {
         let (node, until_ns) = self.rivals.get(&id)?;
         (context.now_ns < *until_ns).then_some(*node)
     }
@@ -145,7 +145,7 @@ impl OtherHistories {
     }
 
     /// How the history of an invited replica stands to that of the replica here.
-    pub(crate) fn succession_of<S: Seams>(
+    pub(crate) fn succession_of<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &mut ShardContext<S>,
@@ -182,7 +182,7 @@ impl OtherHistories {
 
     /// Under older rules there are only counts. Returns whether a node with this count was recovered beside the replica
     /// here. Then neither may end the other.
-    fn note_rival<S: Seams>(
+    fn note_rival<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &mut ShardContext<S>,
@@ -206,7 +206,7 @@ impl OtherHistories {
         if is_stranger && replica.configuration().is_voter(replica.number()) {
             let rival = (node, context.now_ns + RIVAL_NS);
             if self.rivals.insert(id, rival).is_none() {
-                context.news.tell(news_of_rival(id, node));
+                context.news.push(news_of_rival(id, node));
             }
             return true;
         }
@@ -214,19 +214,19 @@ impl OtherHistories {
     }
 
     /// The replicas that are kept beside another history, for `health`.
-    pub(crate) fn problems<S: Seams>(
+    pub(crate) fn problems<S: Environment>(
         &self,
         groups: &Groups,
         context: &ShardContext<S>,
         repairs: &Repairs,
-    ) -> impl Iterator<Item = News> {
+    ) -> impl Iterator<Item = Notice> {
         let met = self.meetings.keys().filter_map(|id| {
             self.meeting_of(groups, *id)?
                 .news(*id, &own_of(groups, context, repairs, *id)?)
         });
         let rivals = self.rivals.keys();
         let rivals = rivals.filter_map(|id| Some(news_of_rival(*id, self.rival_of(context, *id)?)));
-        let removed = self.removed.iter().map(|id| News {
+        let removed = self.removed.iter().map(|id| Notice {
             code: Code::EntriesSetAside,
             group: Some(*id),
             text: "the group has removed this replica, which has entries that it may lack"
@@ -290,7 +290,7 @@ impl Own {
     }
 }
 
-fn own_of<S: Seams>(
+fn own_of<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     repairs: &Repairs,
@@ -317,7 +317,7 @@ fn own_of<S: Seams>(
 
 /// Does the replica here contradict its group, which goes on without it? Nobody has asked to give up its entries
 /// then. One that an operator has replaced still hears its leader.
-fn is_split_and_left<S: Seams>(
+fn is_split_and_left<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     id: GroupId,
@@ -347,8 +347,8 @@ pub(crate) enum Succession {
     Barred,
 }
 
-fn news_of_rival(group: GroupId, node: NodeId) -> News {
-    News {
+fn news_of_rival(group: GroupId, node: NodeId) -> Notice {
+    Notice {
         code: Code::GroupForked,
         group: Some(group),
         text: format!("the group was recovered twice: node {node} leads another history of it"),
@@ -356,7 +356,7 @@ fn news_of_rival(group: GroupId, node: NodeId) -> News {
 }
 
 impl Meeting {
-    fn news(&self, group: GroupId, own: &Own) -> Option<News> {
+    fn news(&self, group: GroupId, own: &Own) -> Option<Notice> {
         let Self { node, history, .. } = self;
         let (code, text) = match self.outcome {
             Outcome::Replaceable => return None,
@@ -377,6 +377,6 @@ impl Meeting {
             ),
         };
         let group = Some(group);
-        Some(News { code, group, text })
+        Some(Notice { code, group, text })
     }
 }

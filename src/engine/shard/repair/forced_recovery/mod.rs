@@ -13,7 +13,7 @@ pub(crate) mod histories;
 pub(crate) mod survivors;
 mod take_over;
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Groups, ShardContext};
 
@@ -22,13 +22,13 @@ pub(crate) use survivors::survivor_of_damaged;
 pub(crate) use take_over::{StepOutcome, TakeOvers};
 
 /// Borrows a shard's context and its replicas, both intact and damaged. A recovery may concern either kind.
-pub(crate) struct Replicas<'a, S: Seams> {
+pub(crate) struct Replicas<'a, S: Environment> {
     groups: &'a mut Groups,
     context: &'a mut ShardContext<S>,
     repairs: &'a mut Repairs,
 }
 
-impl<'a, S: Seams> Replicas<'a, S> {
+impl<'a, S: Environment> Replicas<'a, S> {
     pub(crate) fn of(
         groups: &'a mut Groups,
         context: &'a mut ShardContext<S>,

@@ -1,6 +1,6 @@
 //! What a node has of a group, for an operator who must choose the log with which it continues.
 
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{OtherHistories, Replicas, TakeOvers};
 use crate::shard::replica::history::whole_history;
@@ -10,7 +10,7 @@ use margay_types::{GroupId, History, NodeId, ReplicaNumber};
 use margay_wire::admin::{LogEnd, Remains, RemainsState, Survivor};
 
 /// What this node has of a group. `None` if it has no replica.
-pub(super) fn survivor_of<S: Seams>(
+pub(super) fn survivor_of<S: Environment>(
     replicas: &mut Replicas<'_, S>,
     take_overs: &TakeOvers,
     histories: &OtherHistories,
@@ -29,7 +29,7 @@ pub(super) fn survivor_of<S: Seams>(
 }
 
 /// What is left of a damaged replica.
-pub(crate) fn survivor_of_damaged<S: Seams>(
+pub(crate) fn survivor_of_damaged<S: Environment>(
     context: &ShardContext<S>,
     repairs: &Repairs,
     group: GroupId,
@@ -88,7 +88,7 @@ fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
         voters: pairs(&configuration.voters),
         outgoing: pairs(&configuration.outgoing_voters),
         greatest: greatest(configuration, replica.number()),
-        reason: News::of_standing(group.id(), replica, None).map(|news| news.text),
+        reason: Notice::of_standing(group.id(), replica, None).map(|news| news.text),
     });
     if replica.lacks_first_state()
         && group

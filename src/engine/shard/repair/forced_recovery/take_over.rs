@@ -7,7 +7,7 @@
 
 use super::survivors::survivor_of;
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{OtherHistories, Replicas};
 use crate::shard::replica::{Group, Groups, ShardContext};
@@ -91,7 +91,7 @@ impl TakeOvers {
     ///
     /// # Errors
     /// If the replica is being read, or what it did is not durable yet. Ask again.
-    pub(crate) fn on_step<S: Seams>(
+    pub(crate) fn on_step<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
         histories: &OtherHistories,
@@ -136,7 +136,7 @@ impl TakeOvers {
     ///
     /// # Errors
     /// As for [`Self::on_step`].
-    pub(crate) fn on_step_without_ballot<S: Seams>(
+    pub(crate) fn on_step_without_ballot<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
         histories: &OtherHistories,
@@ -164,7 +164,7 @@ impl TakeOvers {
 
     /// The answer to a take-over that was accepted already. It is done when the new configuration is committed. Only
     /// then are lost entries given up.
-    fn answer_again<S: Seams>(
+    fn answer_again<S: Environment>(
         &self,
         replicas: &mut Replicas<'_, S>,
         id: GroupId,
@@ -198,7 +198,7 @@ impl TakeOvers {
         })
     }
 
-    fn take_recover_step<S: Seams>(
+    fn take_recover_step<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
         id: GroupId,
@@ -262,7 +262,7 @@ impl TakeOvers {
     }
 
     /// The kept replica takes over after this answer. No crash may bring the vote back then.
-    fn stand_aside_durably<S: Seams>(
+    fn stand_aside_durably<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
         id: GroupId,
@@ -281,7 +281,7 @@ impl TakeOvers {
 
     /// Continues the group alone, with new replicas in the places of all others. Its sessions end: others may have had
     /// commands of theirs that were answered.
-    pub(crate) fn take_over<S: Seams>(
+    pub(crate) fn take_over<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
@@ -320,7 +320,7 @@ impl TakeOvers {
         }
         group.send_away(context, &Refusal::UnknownAttachment, |_| true);
         context.attachments.on_replica_ended(id);
-        context.news.tell(News::of_taking_over(id));
+        context.news.push(Notice::of_taking_over(id));
         let learners = successors(group, context.node, asked.greatest);
         group.step(context, |core, effects| {
             core.take_over(learners, history, effects)
@@ -329,7 +329,7 @@ impl TakeOvers {
         Err(NOT_READY)
     }
 
-    fn take_over_damaged<S: Seams>(
+    fn take_over_damaged<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         repairs: &mut Repairs,
@@ -375,7 +375,7 @@ impl TakeOvers {
 }
 
 /// May a leader that the operator takes for lost still have a lease that rests on the replica here?
-fn may_back_lease<S: Seams>(groups: &Groups, context: &ShardContext<S>, id: GroupId) -> bool {
+fn may_back_lease<S: Environment>(groups: &Groups, context: &ShardContext<S>, id: GroupId) -> bool {
     match groups.get(&id).filter(|group| !group.is_set_aside()) {
         // Ticks that it has not counted yet only make the wait longer.
         Some(group) => group.replica.may_back_lease(),
@@ -386,7 +386,7 @@ fn may_back_lease<S: Seams>(groups: &Groups, context: &ShardContext<S>, id: Grou
 
 /// Makes sure that a replica does not vote again, even if it is damaged and others repair it. Returns whether that
 /// could be written now.
-pub(crate) fn stand_aside<S: Seams>(
+pub(crate) fn stand_aside<S: Environment>(
     replicas: &mut Replicas<'_, S>,
     id: GroupId,
     kept: ReplicaNumber,

@@ -1,6 +1,6 @@
 //! Sends entries to one follower that is far behind, in small pieces and in order.
 
-use crate::limits::FEED_PIECES_MAX;
+use crate::limits::CATCH_UP_PIECES_MAX;
 use crate::shard::replica::catch_up::pacer::{Growth, Turn};
 use margay_raft::{AppendEntries, Position};
 use margay_types::{Index, ReplicaNumber};
@@ -80,7 +80,7 @@ impl CatchUp {
     /// The next piece to send, if one may be sent now.
     pub(crate) fn next(&self) -> Option<AppendEntries> {
         let has_more = self.rest.previous.index < self.rest.last;
-        let may_send = !self.is_waiting && self.ahead.len() < FEED_PIECES_MAX;
+        let may_send = !self.is_waiting && self.ahead.len() < CATCH_UP_PIECES_MAX;
         (has_more && may_send).then_some(self.rest)
     }
 

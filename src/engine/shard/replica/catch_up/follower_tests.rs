@@ -111,7 +111,7 @@ fn what_the_core_counts_is_sent_in_however_many_pieces() {
 #[test]
 fn a_catch_up_waits_when_enough_is_under_way() {
     let mut catch_up = feed_of(request(0, 1_000));
-    let pieces = FEED_PIECES_MAX as u64;
+    let pieces = CATCH_UP_PIECES_MAX as u64;
     (1..=pieces).for_each(|last| catch_up.on_sent(position(last)));
     assert_eq!(next_of(&catch_up), None);
     catch_up.ask(request(2, 1_000));

@@ -17,8 +17,8 @@ mod follower;
 mod pacer;
 mod rate;
 
-use crate::limits::{FEED_ENTRIES_LEFT, FEED_ENTRIES_MIN, FEED_PIECE_BYTES};
-use crate::shard::parts::Seams;
+use crate::limits::{CATCH_UP_END_ENTRIES, CATCH_UP_PIECE_BYTES, CATCH_UP_START_ENTRIES};
+use crate::shard::parts::Environment;
 use crate::shard::replica::cold::LoadFor;
 use crate::shard::replica::{ColdDone, Group, Groups, Leader, ShardContext};
 use crate::storage::{Disk, EntryLookup, LoadedEntries, SpaceLevel};
@@ -51,13 +51,13 @@ impl Group {
             .into_iter()
             .flat_map(|state| &state.catch_ups.0);
         match catch_ups.find(|catch_up| catch_up.to == to) {
-            Some(catch_up) => lacking > FEED_ENTRIES_LEFT || catch_up.concerns(append),
-            None => lacking > FEED_ENTRIES_MIN,
+            Some(catch_up) => lacking > CATCH_UP_END_ENTRIES || catch_up.concerns(append),
+            None => lacking > CATCH_UP_START_ENTRIES,
         }
     }
 
     /// Leaves a request of the core to the catch-up of a follower. It is dropped if this replica no longer leads.
-    pub(crate) fn catch_up<S: Seams>(
+    pub(crate) fn catch_up<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -70,7 +70,7 @@ impl Group {
 
     /// The log holds entries that a follower needs, but cannot read them. Only another leader can send them, so this
     /// one hands over leadership if possible.
-    pub(crate) fn on_piece_unreadable<S: Seams>(
+    pub(crate) fn on_piece_unreadable<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -90,7 +90,7 @@ impl Group {
 
 impl Leader<'_> {
     /// Adds a request to the catch-up of a follower, which sends the entries when its turn comes.
-    fn add_request<S: Seams>(
+    fn add_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -120,7 +120,11 @@ impl Leader<'_> {
 
     /// Sends the entries that are in memory, and reads the first piece that is not. If nothing can be sent to the
     /// follower now, the catch-up pauses until the core makes another request.
-    fn continue_catch_up<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
+    fn continue_catch_up<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+    ) {
         while let Some(append) = self.catch_up_of(to).and_then(|catch_up| catch_up.next()) {
             let first = append.previous.index.next();
             if first <= self.replica.log_floor().index {
@@ -135,7 +139,7 @@ impl Leader<'_> {
             }
             let lent = context
                 .log
-                .entries(self.id(), first, append.last, FEED_PIECE_BYTES);
+                .entries(self.id(), first, append.last, CATCH_UP_PIECE_BYTES);
             match lent {
                 EntryLookup::Memory(lent) => {
                     context
@@ -155,7 +159,11 @@ impl Leader<'_> {
     }
 
     /// Takes a turn for the next piece, or queues the catch-up for one. Returns whether the piece may be sent now.
-    fn take_turn<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) -> bool {
+    fn take_turn<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+    ) -> bool {
         let (id, now_ns) = (self.catch_up_id(to), context.now_ns);
         let reason = self.look_at_growth(now_ns, to);
         let catch_up = self.catch_up_of(to).expect("it has more to send");
@@ -191,7 +199,7 @@ impl Leader<'_> {
         if is_newer { Some(Turn::Free) } else { reason }
     }
 
-    fn on_piece_sent<S: Seams>(
+    fn on_piece_sent<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -215,7 +223,7 @@ impl Leader<'_> {
         }
     }
 
-    fn load_piece<S: Seams>(
+    fn load_piece<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -234,7 +242,7 @@ impl Leader<'_> {
         let first = append.previous.index.next();
         let load = context
             .log
-            .load(group, first, append.last, FEED_PIECE_BYTES);
+            .load(group, first, append.last, CATCH_UP_PIECE_BYTES);
         let inbox = context.cold.clone();
         context.log.disk().spawn(Box::pin(async move {
             let result = load.await;
@@ -256,7 +264,7 @@ impl Leader<'_> {
     }
 
     /// A catch-up has got what it waited for: a turn, or a place to read.
-    fn on_turn<S: Seams>(&mut self, context: &mut ShardContext<S>, id: CatchUpId) {
+    fn on_turn<S: Environment>(&mut self, context: &mut ShardContext<S>, id: CatchUpId) {
         if self.replica.term() != id.term {
             return;
         }
@@ -279,7 +287,7 @@ impl Leader<'_> {
 
     /// A piece was read from disk. It is sent if this replica still leads in the same term, because then its log still
     /// holds the piece, and if the catch-up has not started over in the meantime.
-    pub(crate) fn on_piece_loaded<S: Seams>(
+    pub(crate) fn on_piece_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -306,7 +314,7 @@ impl Leader<'_> {
     }
 }
 
-fn resume_catch_up<S: Seams>(
+fn resume_catch_up<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     catch_up: CatchUpId,
@@ -318,7 +326,7 @@ fn resume_catch_up<S: Seams>(
 }
 
 /// A read of entries ended: the followers that wait for a place get their turn.
-pub(crate) fn give_places_to_followers<S: Seams>(
+pub(crate) fn give_places_to_followers<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
 ) {
@@ -328,7 +336,7 @@ pub(crate) fn give_places_to_followers<S: Seams>(
 }
 
 /// The pause is over: catch-ups continue, as many as the pace allows.
-pub(crate) fn on_catch_ups_due<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+pub(crate) fn on_catch_ups_due<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let now_ns = context.now_ns;
     context.pacer.is_timed = false;
     while context.pacer.is_due(now_ns)

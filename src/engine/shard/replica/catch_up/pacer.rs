@@ -10,8 +10,8 @@
 //!
 //! The time of a piece is booked in the budget of the node, so shards that send at once take turns, too.
 
-use crate::limits::{FEED_LATE_NS, FEED_PATIENCE_NS, FEED_PIECE_BYTES};
-use crate::shard::parts::Seams;
+use crate::limits::{CATCH_UP_BURST_NS, CATCH_UP_IDLE_TIMEOUT_NS, CATCH_UP_PIECE_BYTES};
+use crate::shard::parts::Environment;
 use crate::shard::replica::catch_up::rate::Rate;
 use crate::shard::replica::{ColdDone, ShardContext};
 use crate::storage::{BackgroundIo, Disk, Sequence};
@@ -72,7 +72,7 @@ impl Growth {
             self.commit_index = commit_index;
             self.stands_since_ns = now_ns;
         }
-        if now_ns - self.stands_since_ns > FEED_PATIENCE_NS {
+        if now_ns - self.stands_since_ns > CATCH_UP_IDLE_TIMEOUT_NS {
             Some(Turn::Free)
         } else if self.spare_entries >= 0 {
             Some(Turn::Headway)
@@ -128,7 +128,7 @@ impl Pacer {
 
     /// Whether the log has written nothing for a while, so that there is no foreground work to protect.
     pub(crate) const fn is_idle(&self, now_ns: u64) -> bool {
-        now_ns - self.written_ns > FEED_PATIENCE_NS
+        now_ns - self.written_ns > CATCH_UP_IDLE_TIMEOUT_NS
     }
 
     pub(crate) const fn is_due(&self, now_ns: u64) -> bool {
@@ -139,8 +139,8 @@ impl Pacer {
     pub(crate) fn try_take(&mut self, now_ns: u64) -> bool {
         let is_due = self.is_due(now_ns);
         if is_due {
-            let begin_ns = self.due_ns.max(now_ns.saturating_sub(FEED_LATE_NS));
-            self.due_ns = begin_ns + self.rate.cost_ns(FEED_PIECE_BYTES);
+            let begin_ns = self.due_ns.max(now_ns.saturating_sub(CATCH_UP_BURST_NS));
+            self.due_ns = begin_ns + self.rate.cost_ns(CATCH_UP_PIECE_BYTES);
         }
         is_due
     }
@@ -148,14 +148,14 @@ impl Pacer {
     /// The piece of a turn had this many bytes. Corrects the charge.
     fn on_sent(&mut self, bytes: usize) {
         let due_ns = self.due_ns + self.rate.cost_ns(bytes);
-        self.due_ns = due_ns.saturating_sub(self.rate.cost_ns(FEED_PIECE_BYTES));
+        self.due_ns = due_ns.saturating_sub(self.rate.cost_ns(CATCH_UP_PIECE_BYTES));
     }
 
     /// The time of the last piece begins only after `wait_ns`, because other pieces of the node were booked first.
     fn on_booked(&mut self, bytes: usize, wait_ns: u64, now_ns: u64) {
         if wait_ns > 0 {
             let end_ns = now_ns + wait_ns + self.rate.cost_ns(bytes);
-            self.due_ns = self.due_ns.max(end_ns.saturating_sub(FEED_LATE_NS));
+            self.due_ns = self.due_ns.max(end_ns.saturating_sub(CATCH_UP_BURST_NS));
         }
     }
 
@@ -172,7 +172,7 @@ impl Pacer {
     }
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// The piece of a turn had this many bytes. Charges the shard and the node.
     pub(crate) fn on_paced_piece(&mut self, bytes: usize) {
         if self.log.disk().budget().is_some() {
@@ -217,7 +217,7 @@ impl<S: Seams> ShardContext<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::FEED_BYTES_PER_SECOND;
+    use crate::limits::CATCH_UP_BYTES_PER_SECOND_MIN;
     use crate::storage::BackgroundIoBudgets;
 
     /// Sends as much as possible for one second, in turns that are `turn_ns` apart. Returns the bytes that were sent.
@@ -234,11 +234,14 @@ mod tests {
 
     #[test]
     fn catch_ups_keep_to_the_pace_however_late_turns_come() {
-        let few = 5 * FEED_PIECE_BYTES as u64;
+        let few = 5 * CATCH_UP_PIECE_BYTES as u64;
         for turn_ns in [100_000, 3_000_000, 9_000_000] {
-            for piece_bytes in [FEED_PIECE_BYTES, FEED_PIECE_BYTES / 9] {
+            for piece_bytes in [CATCH_UP_PIECE_BYTES, CATCH_UP_PIECE_BYTES / 9] {
                 let bytes = fed_in_a_second(turn_ns, piece_bytes);
-                assert!(bytes.abs_diff(FEED_BYTES_PER_SECOND) < few, "{bytes}");
+                assert!(
+                    bytes.abs_diff(CATCH_UP_BYTES_PER_SECOND_MIN) < few,
+                    "{bytes}"
+                );
             }
         }
     }
@@ -251,14 +254,14 @@ mod tests {
             for now_ns in (1_000_000_000..11_000_000_000).step_by(3_000_000) {
                 for (pace, bytes) in &mut shards {
                     while pace.try_take(now_ns) {
-                        let cost_ns = pace.rate.cost_ns(FEED_PIECE_BYTES);
+                        let cost_ns = pace.rate.cost_ns(CATCH_UP_PIECE_BYTES);
                         let wait_ns = budgets.book(BackgroundIo::CatchUp, cost_ns, now_ns);
-                        pace.on_booked(FEED_PIECE_BYTES, wait_ns, now_ns);
-                        *bytes += FEED_PIECE_BYTES as u64;
+                        pace.on_booked(CATCH_UP_PIECE_BYTES, wait_ns, now_ns);
+                        *bytes += CATCH_UP_PIECE_BYTES as u64;
                     }
                 }
             }
-            let share = 10 * FEED_BYTES_PER_SECOND / count;
+            let share = 10 * CATCH_UP_BYTES_PER_SECOND_MIN / count;
             for (_, bytes) in shards {
                 assert!(bytes.abs_diff(share) < share / 10, "{bytes} of {share}");
             }
@@ -268,16 +271,16 @@ mod tests {
     #[test]
     fn one_pause_is_under_way_for_all_that_wait() {
         let mut pace = Pacer::default();
-        assert!(pace.try_take(FEED_LATE_NS));
-        pace.on_sent(10 * FEED_PIECE_BYTES);
+        assert!(pace.try_take(CATCH_UP_BURST_NS));
+        pace.on_sent(10 * CATCH_UP_PIECE_BYTES);
         let catch_up = CatchUpId {
             group: GroupId::new(1),
             to: ReplicaNumber::new(2),
             term: Term::new(1),
         };
-        let pause = pace.wait(FEED_LATE_NS, catch_up);
+        let pause = pace.wait(CATCH_UP_BURST_NS, catch_up);
         assert_eq!(pause, Some(Duration::from_nanos(22_768_000)));
-        assert_eq!(pace.wait(FEED_LATE_NS, catch_up), None);
+        assert_eq!(pace.wait(CATCH_UP_BURST_NS, catch_up), None);
     }
 
     /// Looks at a log whose entries are all committed.
@@ -300,8 +303,11 @@ mod tests {
         let (last, committed) = (Index::new(100), Index::new(90));
         let mut growth = Growth::new(last, 0);
         assert_eq!(growth.update(last, committed, 0), None);
-        assert_eq!(growth.update(last, committed, FEED_PATIENCE_NS), None);
-        let later_ns = FEED_PATIENCE_NS + 1;
+        assert_eq!(
+            growth.update(last, committed, CATCH_UP_IDLE_TIMEOUT_NS),
+            None
+        );
+        let later_ns = CATCH_UP_IDLE_TIMEOUT_NS + 1;
         let turn = growth.update(last, committed, later_ns);
         assert_eq!(turn, Some(Turn::Free));
         let turn = growth.update(last, committed.next(), later_ns);
@@ -315,7 +321,7 @@ mod tests {
         let mut growth = Growth::new(last, 0);
         assert_eq!(growth.update(last, last, 1), None);
         growth.on_sent(10);
-        let later_ns = 10 * FEED_PATIENCE_NS;
+        let later_ns = 10 * CATCH_UP_IDLE_TIMEOUT_NS;
         assert_eq!(growth.update(last.next(), last, later_ns), None);
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! The commands of all clients wait for durable writes, and durable writes share the disk and the core with catch-ups.
 
-use crate::limits::{FEED_BYTES_PER_SECOND, FEED_BYTES_PER_SECOND_MAX};
+use crate::limits::{CATCH_UP_BYTES_PER_SECOND_MAX, CATCH_UP_BYTES_PER_SECOND_MIN};
 use crate::storage::Sequence;
 
 /// Writes are judged together for at least this long, and at least [`WRITES_MIN`] of them: a single write may be slow
@@ -40,7 +40,7 @@ pub(super) struct Rate {
 impl Default for Rate {
     fn default() -> Self {
         Self {
-            bytes_per_second: FEED_BYTES_PER_SECOND,
+            bytes_per_second: CATCH_UP_BYTES_PER_SECOND_MIN,
             calm_ns: None,
             look: Look::default(),
             timed: None,
@@ -93,7 +93,8 @@ impl Rate {
             true => self.bytes_per_second / 4 * 3,
             false => self.bytes_per_second / 4 * 5,
         };
-        self.bytes_per_second = wanted.clamp(FEED_BYTES_PER_SECOND, FEED_BYTES_PER_SECOND_MAX);
+        self.bytes_per_second =
+            wanted.clamp(CATCH_UP_BYTES_PER_SECOND_MIN, CATCH_UP_BYTES_PER_SECOND_MAX);
     }
 }
 

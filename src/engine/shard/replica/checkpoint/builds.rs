@@ -11,7 +11,7 @@
 //! the small groups in time.
 
 use crate::limits::STREAM_REPEAT_NS;
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::checkpoint::decoding::{DecodedState, NotRead};
 use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
 use margay_machine::{Host, HostError, StopReason, Stopped};
@@ -49,7 +49,7 @@ impl Builds {
     }
 
     /// Reads the next checkpoint, and tells the leaders that these replicas need no state of theirs.
-    pub(crate) fn tend<S: Seams>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
+    pub(crate) fn tend<S: Environment>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
         self.starting.retain(|id| is_starting(groups, *id));
         let is_reading = &mut self.is_reading;
         self.waiting.retain(|(_, id), report_ns| {
@@ -79,7 +79,7 @@ impl Builds {
     }
 
     /// A checkpoint was read. Its replica may have gone meanwhile, or have got the state of its leader.
-    pub(crate) fn on_read<S: Seams>(
+    pub(crate) fn on_read<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
@@ -112,7 +112,7 @@ impl Group {
     }
 }
 
-fn finish<S: Seams>(
+fn finish<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
     result: Result<Box<DecodedState>, NotRead>,
@@ -144,7 +144,7 @@ fn finish<S: Seams>(
         Err(NotRead::Unfit(error)) => (refused(&error), None),
         Err(NotRead::NoMemory) => {
             group.unload(context);
-            return context.news.tell(News::of_misfit(group.id()));
+            return context.news.push(Notice::of_state_not_fitting(group.id()));
         }
         Err(NotRead::GivenUp) => return,
     };

@@ -4,7 +4,7 @@
 //!   log ── chunks ──> a thread: opening, state ──> Arrived ──> the shard makes the machine of it, which is quick
 //! ```
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{ColdDone, ShardContext};
 use crate::shard::stored::checkpoint_format::Opening;
 use crate::storage::{ChunkReader, Disk, memory_left_for_states};
@@ -150,7 +150,7 @@ fn decode(
     Ok(DecodedState { opening, host })
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Reads a checkpoint apart from the loop. The result comes back as what `done` makes of it.
     pub(crate) fn decode_checkpoint(
         &self,

@@ -16,7 +16,7 @@
 //! as a whole: the encoder waits until the log has taken its pieces.
 
 use crate::limits::CHECKPOINT_CHUNK_BYTES;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::encoders::CHUNK_PAUSE;
 use crate::shard::replica::cold::ColdInbox;
 use crate::shard::replica::{ColdDone, ShardContext};
@@ -249,7 +249,7 @@ impl Sink for Chunks<'_> {
 }
 
 /// Encodes a state on a separate thread and delivers the pieces to the shard, one at a time.
-pub(super) fn deliver<S: Seams>(
+pub(super) fn deliver<S: Environment>(
     context: &ShardContext<S>,
     group: GroupId,
     replica: ReplicaNumber,

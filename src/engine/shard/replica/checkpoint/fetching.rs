@@ -8,8 +8,8 @@
 //! The member asks only for what it does not have. So one that was merely behind gets little, and a stream goes on
 //! where it was after a restart of either side, even with a newer checkpoint.
 
-use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, STREAM_PATIENCE_NS, STREAM_REPEAT_NS};
-use crate::shard::parts::Seams;
+use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, STREAM_REPEAT_NS, STREAM_TIMEOUT_NS};
+use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::incoming::{Sender, Stage};
 use crate::shard::replica::cleaning::{Next, id_of};
 use crate::shard::replica::{Group, ShardContext};
@@ -126,7 +126,7 @@ impl Fetch {
 
 impl Group {
     /// Asks for the next entries of the state that comes in, or installs it when all are here.
-    pub(crate) fn step_fetch<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Next {
+    pub(crate) fn step_fetch<S: Environment>(&mut self, context: &mut ShardContext<S>) -> Next {
         let (group, now_ns) = (self.id(), context.now_ns);
         let incoming = self.checkpoints.incoming.as_mut();
         let Some(incoming) = incoming.filter(|it| it.sender != Sender::Operator) else {
@@ -135,16 +135,16 @@ impl Group {
         let (Stage::Read(arrived), Some(fetch)) = (&incoming.stage, &mut incoming.fetch) else {
             return Next::Never;
         };
-        if now_ns - fetch.advanced_ns > STREAM_PATIENCE_NS {
+        if now_ns - fetch.advanced_ns > STREAM_TIMEOUT_NS {
             // The sender offers another checkpoint when it has not heard of this one for as long.
-            self.checkpoints.refill_after_ns = now_ns + STREAM_PATIENCE_NS + 2 * STREAM_REPEAT_NS;
+            self.checkpoints.refill_after_ns = now_ns + STREAM_TIMEOUT_NS + 2 * STREAM_REPEAT_NS;
             self.drop_incoming(context);
             return Next::Never;
         }
         let is_late = now_ns - fetch.asked_ns > STREAM_REPEAT_NS;
         fetch.under_way = if is_late { 0 } else { fetch.under_way };
         // An older binary must not find copies.
-        if !context.format.demand(arrived.rules()) || fetch.under_way >= KEPT_READS_MAX {
+        if !context.format.request(arrived.rules()) || fetch.under_way >= KEPT_READS_MAX {
             return Next::Later;
         }
         match fetch.pass {
@@ -177,7 +177,7 @@ impl Group {
     }
 
     /// A member has answered. Without space its entries are dropped, and asked for again in the next pass.
-    pub(crate) fn on_fetched<S: Seams>(
+    pub(crate) fn on_fetched<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         mut entries: Vec<RecordView<'_>>,

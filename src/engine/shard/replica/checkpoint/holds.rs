@@ -16,7 +16,7 @@
 //! Commands that meet a hold are refused as not ready, as during a transfer, and their clients send them again.
 
 use crate::limits::{BACKUP_HOLD_NS, BACKUP_QUIET_NS, MEMORY_EXHAUSTED_PERCENT, PIN_BYTES};
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::checkpoint::pins::{Claim, PIN_GONE, PinKey};
 use crate::shard::replica::cold::ForBackup;
 use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
@@ -82,7 +82,7 @@ impl Hold {
 }
 
 /// A step of a backup of one moment. All its groups take it in the same turn.
-pub(crate) fn on_hold_step<S: Seams>(
+pub(crate) fn on_hold_step<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     to: Requester,
@@ -119,7 +119,12 @@ pub(crate) fn on_hold_step<S: Seams>(
 }
 
 /// Answers when the disk has told its free space.
-fn measure<S: Seams>(groups: &Groups, context: &ShardContext<S>, to: Requester, asked: &HoldStep) {
+fn measure<S: Environment>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    to: Requester,
+    asked: &HoldStep,
+) {
     let bytes_of =
         |group: &Group| group.checkpoints.bytes() + group.machine.triggers.appended_bytes;
     let sizes = asked
@@ -137,7 +142,7 @@ fn measure<S: Seams>(groups: &Groups, context: &ShardContext<S>, to: Requester, 
     }));
 }
 
-fn drop_run<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, asked: &HoldStep) {
+fn drop_run<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>, asked: &HoldStep) {
     for id in &asked.groups {
         context.unpin((*id, asked.run));
         if let Some(leader) = groups.get_mut(id).and_then(|it| it.as_leader()) {
@@ -148,18 +153,18 @@ fn drop_run<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, asked:
 
 impl Group {
     /// Does this replica lead, and hold?
-    pub(crate) fn is_holding<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    pub(crate) fn is_holding<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let state = self.leader_state();
         state.is_some_and(|it| it.hold.bars_entries(context.now_ns))
     }
 
     /// Must the next checkpoint wait for that of a backup? Among many busy groups, one would always be writing.
-    pub(super) fn is_quiet_for_backup<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    pub(super) fn is_quiet_for_backup<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let until_ns = self.leader_state().map(|it| it.hold.end_ns());
         until_ns > Some(context.now_ns) && context.log.space_level() == SpaceLevel::Free
     }
 
-    fn prepare_hold<S: Seams>(&mut self, context: &mut ShardContext<S>) -> HoldStage {
+    fn prepare_hold<S: Environment>(&mut self, context: &mut ShardContext<S>) -> HoldStage {
         if let Some(leader) = self.as_leader() {
             leader.state.hold.quiet_until_ns = context.now_ns + BACKUP_QUIET_NS;
             self.arrange_visit(context);
@@ -168,7 +173,7 @@ impl Group {
     }
 
     /// A replica skips a checkpoint while it writes another. So none may be under way, not even as an entry.
-    fn readiness<S: Seams>(&mut self, context: &ShardContext<S>) -> HoldStage {
+    fn readiness<S: Environment>(&mut self, context: &ShardContext<S>) -> HoldStage {
         if self.awaits_backup() {
             return HoldStage::BeingRestored;
         }
@@ -197,7 +202,7 @@ impl Group {
         }
     }
 
-    fn hold<S: Seams>(&mut self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
+    fn hold<S: Environment>(&mut self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
         let key = (self.id(), run);
         match context.pins.get(key).map(|it| it.claim) {
             Some(Claim::At(at, Moment::Held)) => return self.stage_of_hold(at),
@@ -244,7 +249,11 @@ impl Group {
         }
     }
 
-    fn release_hold<S: Seams>(&mut self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
+    fn release_hold<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        run: u64,
+    ) -> HoldStage {
         let key = (self.id(), run);
         if let Some(leader) = self.as_leader() {
             leader.state.hold.end(run);
@@ -269,7 +278,7 @@ impl Group {
     }
 
     /// Takes the proof one step further, or says why the hold is broken.
-    fn advance_moment<S: Seams>(
+    fn advance_moment<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
@@ -298,7 +307,7 @@ impl Group {
         }
     }
 
-    fn stage_of_pin<S: Seams>(&self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
+    fn stage_of_pin<S: Environment>(&self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
         let key: PinKey = (self.id(), run);
         let Some(pin) = context.pins.get_mut(key) else {
             return lost(PIN_GONE);
@@ -330,10 +339,10 @@ fn lost(reason: &str) -> HoldStage {
 }
 
 /// How many more pins the shard has a place and the memory for.
-fn pins_left<S: Seams>(context: &ShardContext<S>) -> u64 {
+fn pins_left<S: Environment>(context: &ShardContext<S>) -> u64 {
     let room_bytes = context
         .memory
         .usage()
-        .map_or(u64::MAX, |it| it.room_bytes(MEMORY_EXHAUSTED_PERCENT));
+        .map_or(u64::MAX, |it| it.bytes_below(MEMORY_EXHAUSTED_PERCENT));
     (context.pins.left() as u64).min(room_bytes / PIN_BYTES)
 }

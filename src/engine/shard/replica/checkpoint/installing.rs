@@ -1,6 +1,6 @@
 //! Switches a replica to a state that arrived: core, log and machine together, in one turn.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::payload::{CheckpointPointer, TailAction};
@@ -10,7 +10,7 @@ use margay_types::{Index, Rules};
 impl Group {
     /// Installs the state that was read. During an election, and while entries for the old machine are being read, it
     /// waits for the next visit.
-    pub(super) fn try_install<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn try_install<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.replica.is_leader() {
             // It would keep the place of the leader's own checkpoints.
             return self.drop_incoming(context);
@@ -20,7 +20,7 @@ impl Group {
         }
         // An older binary must not find members or a state that it cannot read.
         let stage = self.checkpoints.incoming.as_ref().map(|it| &it.stage);
-        if matches!(stage, Some(Stage::Read(it)) if !context.format.demand(it.rules())) {
+        if matches!(stage, Some(Stage::Read(it)) if !context.format.request(it.rules())) {
             return;
         }
         let Some((mut incoming, arrived)) = self.take_arrived(context) else {
@@ -50,7 +50,7 @@ impl Group {
     }
 
     /// Switches the core and the log.
-    fn switch<S: Seams>(
+    fn switch<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         incoming: &Incoming,

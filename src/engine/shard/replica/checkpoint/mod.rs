@@ -37,9 +37,9 @@ mod writing;
 
 use crate::limits::{
     CHECKPOINT_TRIGGER_BYTES, CHECKPOINT_TRIGGER_BYTES_PER_SESSION, CHECKPOINT_TRIGGER_FACTOR,
-    STREAM_USELESS_NS,
+    STREAM_UNREADABLE_RETRY_NS,
 };
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext, Task};
 use encoders::Encoders;
 use incoming::Incoming;
@@ -147,7 +147,7 @@ pub(crate) struct Workers {
 
 /// Streams go on, covered entries are released, and the next checkpoint is continued, taken, proposed or asked for.
 impl Task for Checkpoints {
-    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+    fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         group.is_writing_checkpoint()
             || group.holds_covered_entries()
             || group.replica.wants_checkpoint()
@@ -158,7 +158,7 @@ impl Task for Checkpoints {
             || (group.is_leading() && group.wants_checkpoint(false))
     }
 
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+    fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         if let Some(mut leader) = group.as_leader() {
             leader.state.hold.forget_if_over(context.now_ns);
             leader.run_streams(context);
@@ -246,7 +246,7 @@ impl Group {
     }
 
     /// The next visit proposes a checkpoint, or asks the leader for one.
-    pub(crate) fn want_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn want_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.checkpoints.holds_space = true;
         context.upkeep.add(self.id());
     }
@@ -267,8 +267,8 @@ impl Group {
     }
 
     /// The state of another replica would be of no use for a while.
-    pub(crate) fn delay_refill<S: Seams>(&mut self, context: &ShardContext<S>) {
-        self.checkpoints.refill_after_ns = context.now_ns + STREAM_USELESS_NS;
+    pub(crate) fn delay_refill<S: Environment>(&mut self, context: &ShardContext<S>) {
+        self.checkpoints.refill_after_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS;
     }
 
     /// The live sets of the checkpoints that are kept for members and backups, each with its index.
@@ -286,7 +286,7 @@ impl Group {
     }
 
     /// The replica is set aside. It forgets the checkpoints that it was receiving and writing.
-    pub(crate) fn drop_checkpoint_work<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn drop_checkpoint_work<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.drop_incoming(context);
         self.checkpoints.writing = None;
     }

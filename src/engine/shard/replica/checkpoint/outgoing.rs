@@ -1,8 +1,8 @@
 //! A checkpoint on its way to one member, as its sender sees it.
 
 use crate::limits::{
-    GROUND_LOOK_NS, LATECOMER_PAUSE_MAX_NS, LATECOMER_PAUSE_MIN_NS, STREAM_PATIENCE_NS,
-    STREAM_REPEAT_NS, STREAM_WITHOUT_ROOM_NS,
+    LAG_SAMPLE_NS, STREAM_BACKOFF_NS_MAX, STREAM_BACKOFF_NS_MIN, STREAM_NO_SPACE_TIMEOUT_NS,
+    STREAM_REPEAT_NS, STREAM_TIMEOUT_NS,
 };
 use crate::storage::PinnedCheckpoint;
 use margay_machine::LiveSet;
@@ -59,7 +59,7 @@ struct Ground {
 impl Ground {
     /// The member has proven more. It was silent before, or went on all the time.
     fn compare(&mut self, missing: u64, was_silent: bool, now_ns: u64) {
-        let is_time = now_ns - self.compared_ns >= GROUND_LOOK_NS;
+        let is_time = now_ns - self.compared_ns >= LAG_SAMPLE_NS;
         if was_silent || is_time {
             *self = Self {
                 compared_ns: now_ns,
@@ -121,7 +121,7 @@ impl Outgoing {
     /// May a newer checkpoint take the place of this one? Not while the member receives it. One that has broken off
     /// loses none of the kept entries that it has got, and a newer state may need less space.
     pub(super) fn may_change(&self, now_ns: u64) -> bool {
-        let has_broken_off = now_ns - self.asked_ns >= STREAM_WITHOUT_ROOM_NS;
+        let has_broken_off = now_ns - self.asked_ns >= STREAM_NO_SPACE_TIMEOUT_NS;
         !self.is_taken || (has_broken_off && self.live.count() > 0)
     }
 
@@ -163,7 +163,7 @@ impl Outgoing {
     pub(crate) fn note_progress(&mut self, proven: Index, committed: Index, now_ns: u64) -> bool {
         if proven > self.proven {
             let missing = committed.number().saturating_sub(proven.number());
-            let was_silent = now_ns - self.proven_ns >= GROUND_LOOK_NS / 2;
+            let was_silent = now_ns - self.proven_ns >= LAG_SAMPLE_NS / 2;
             self.ground.compare(missing, was_silent, now_ns);
             self.proven = proven;
             self.proven_ns = now_ns;
@@ -174,7 +174,7 @@ impl Outgoing {
 
     /// Does the member begin again and again, as on a disk without space for the state?
     pub(super) fn is_stuck(&self, now_ns: u64) -> bool {
-        self.checkpoint.is_some() && now_ns - self.advanced_ns > STREAM_PATIENCE_NS
+        self.checkpoint.is_some() && now_ns - self.advanced_ns > STREAM_TIMEOUT_NS
     }
 
     /// Has the member the state, and falls behind all the same? It does not if it only was away.
@@ -188,7 +188,7 @@ impl Outgoing {
             Some(_) => self.asked_ns,
             None => self.asked_ns.max(self.proven_ns),
         };
-        now_ns.saturating_sub(since_ns) > STREAM_PATIENCE_NS
+        now_ns.saturating_sub(since_ns) > STREAM_TIMEOUT_NS
     }
 
     /// The log behind this index must stay for the member.
@@ -217,8 +217,8 @@ impl Latecomers {
     pub(crate) fn add(&mut self, member: ReplicaNumber, now_ns: u64) {
         let at = self.0.iter().position(|known| known.member == member);
         let before_ns = at.map(|at| self.0.swap_remove(at).pause_ns);
-        let pause_ns = before_ns.map_or(LATECOMER_PAUSE_MIN_NS, |it| 2 * it);
-        let pause_ns = pause_ns.min(LATECOMER_PAUSE_MAX_NS);
+        let pause_ns = before_ns.map_or(STREAM_BACKOFF_NS_MIN, |it| 2 * it);
+        let pause_ns = pause_ns.min(STREAM_BACKOFF_NS_MAX);
         self.0.push(Latecomer {
             member,
             pause_ns,
@@ -242,13 +242,13 @@ mod tests {
         let (slow, other) = (ReplicaNumber::new(3), ReplicaNumber::new(2));
         let mut latecomers = Latecomers::default();
         latecomers.add(slow, 0);
-        assert!(latecomers.waits(slow, LATECOMER_PAUSE_MIN_NS - 1));
-        assert!(!latecomers.waits(slow, LATECOMER_PAUSE_MIN_NS));
+        assert!(latecomers.waits(slow, STREAM_BACKOFF_NS_MIN - 1));
+        assert!(!latecomers.waits(slow, STREAM_BACKOFF_NS_MIN));
         latecomers.add(slow, 0);
-        assert!(latecomers.waits(slow, 2 * LATECOMER_PAUSE_MIN_NS - 1));
+        assert!(latecomers.waits(slow, 2 * STREAM_BACKOFF_NS_MIN - 1));
         for _ in 0..99 {
             latecomers.add(slow, 0);
         }
-        assert!(!latecomers.waits(slow, LATECOMER_PAUSE_MAX_NS) && !latecomers.waits(other, 0));
+        assert!(!latecomers.waits(slow, STREAM_BACKOFF_NS_MAX) && !latecomers.waits(other, 0));
     }
 }

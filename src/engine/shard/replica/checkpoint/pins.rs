@@ -10,8 +10,8 @@
 //!
 //! A pin outlasts the leadership. It ends when its operator is silent, or when it holds space that the log needs.
 
-use crate::limits::{BACKUP_PATIENCE_NS, BACKUP_PINS_MAX, NOT_READY_RETRY_MS};
-use crate::shard::parts::{Requester, Seams};
+use crate::limits::{BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX, NOT_READY_RETRY_MS};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::checkpoint::digest::Digest;
 use crate::shard::replica::checkpoint::holds::Moment;
 use crate::shard::replica::checkpoint::reading::{Reader, Wanted};
@@ -140,7 +140,7 @@ impl Pins {
 }
 
 /// Periodic: gives back what no backup needs any more, or may keep.
-pub(crate) fn end_pins<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(crate) fn end_pins<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let is_short = context.log.space_level() > SpaceLevel::Free;
     let over = context.pins.0.iter().filter(|((id, _), pin)| {
         let group = groups.get(id).filter(|it| !it.is_set_aside());
@@ -149,7 +149,7 @@ pub(crate) fn end_pins<S: Seams>(groups: &Groups, context: &mut ShardContext<S>)
         };
         let is_old = |it: &Kept| it.state.index < group.checkpoints.newest;
         let is_costly = is_short && pin.kept.as_ref().is_some_and(is_old);
-        is_costly || context.now_ns - pin.asked_ns > BACKUP_PATIENCE_NS
+        is_costly || context.now_ns - pin.asked_ns > BACKUP_PIN_TIMEOUT_NS
     });
     for key in over.map(|(key, _)| *key).collect::<Vec<_>>() {
         context.unpin(key);
@@ -158,7 +158,7 @@ pub(crate) fn end_pins<S: Seams>(groups: &Groups, context: &mut ShardContext<S>)
 
 impl Group {
     /// A step of a backup. A piece is sent when it was read.
-    pub(crate) fn on_backup_step<S: Seams>(
+    pub(crate) fn on_backup_step<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -182,7 +182,7 @@ impl Group {
         answer.map_or(Ok(()), |it| context.send_answer::<BackupStep>(to, &it))
     }
 
-    fn pin<S: Seams>(
+    fn pin<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         run: u64,
@@ -215,7 +215,7 @@ impl Group {
     }
 
     /// Reserves a pin for the next checkpoint of this leader, unless the run has one of this term.
-    fn reserve_behind_log<S: Seams>(
+    fn reserve_behind_log<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         key: PinKey,
@@ -248,7 +248,7 @@ impl Group {
     }
 
     /// The pointer of a checkpoint was just written. The pins that wait for it take it.
-    pub(super) fn fill_pins<S: Seams>(&self, context: &mut ShardContext<S>, digest: Digest) {
+    pub(super) fn fill_pins<S: Environment>(&self, context: &mut ShardContext<S>, digest: Digest) {
         let state = digest.finish(self.kept.live_at_checkpoint().bytes());
         let at = Position {
             term: state.term,
@@ -262,7 +262,12 @@ impl Group {
         }
     }
 
-    fn fill_pin<S: Seams>(&self, context: &mut ShardContext<S>, key: PinKey, state: PinnedState) {
+    fn fill_pin<S: Environment>(
+        &self,
+        context: &mut ShardContext<S>,
+        key: PinKey,
+        state: PinnedState,
+    ) {
         // A log that has failed has not taken the pointer.
         let is_there = context
             .log
@@ -289,7 +294,7 @@ fn pinned(kept: &Kept) -> BackupAnswer {
     }
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     pub(super) fn unpin(&mut self, key: PinKey) {
         if let Some(kept) = self.pins.0.remove(&key).and_then(|pin| pin.kept) {
             self.log.unpin_checkpoint(kept.checkpoint);

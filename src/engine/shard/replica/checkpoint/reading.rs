@@ -3,8 +3,8 @@
 //! A kept entry that cannot be read is fetched from a member, and the operator is told to ask again. A chunk that
 //! cannot be read ends the run: the next one writes a new checkpoint.
 
-use crate::limits::{BACKUP_MENDING_NS, KEPT_IDS_MAX};
-use crate::shard::parts::{Requester, Seams};
+use crate::limits::{BACKUP_REPAIR_TIMEOUT_NS, KEPT_IDS_MAX};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::checkpoint::pins::{NOT_READY, PIN_GONE, PinKey};
 use crate::shard::replica::cleaning::id_of;
 use crate::shard::replica::cold::ForBackup;
@@ -49,7 +49,7 @@ impl Reader {
 
 impl Group {
     /// Begins to read a piece. Returns the answer if there is nothing to read.
-    pub(super) fn read_pinned<S: Seams>(
+    pub(super) fn read_pinned<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         run: u64,
@@ -67,7 +67,7 @@ impl Group {
         if let (Wanted::Entries(..), Some((id, since_ns))) = (wanted, pin.reader.awaited) {
             let unreadable = std::mem::take(&mut pin.reader.unreadable);
             let is_lacking = !unreadable.is_empty() || self.lacks_kept(id);
-            if is_lacking && now_ns - since_ns > BACKUP_MENDING_NS {
+            if is_lacking && now_ns - since_ns > BACKUP_REPAIR_TIMEOUT_NS {
                 context.unpin(key);
                 let reason = format!(
                     "the kept entry {} cannot be read, and no member has sent it",
@@ -91,7 +91,7 @@ impl Group {
     }
 }
 
-fn begin_read<S: Seams>(
+fn begin_read<S: Environment>(
     context: &mut ShardContext<S>,
     key: PinKey,
     to: Requester,
@@ -130,7 +130,7 @@ fn begin_read<S: Seams>(
 }
 
 /// A cold task of a backup has ended. Damage is repaired like any that a read finds.
-pub(crate) fn on_read_for_backup<S: Seams>(
+pub(crate) fn on_read_for_backup<S: Environment>(
     context: &mut ShardContext<S>,
     key: PinKey,
     to: Requester,

@@ -1,7 +1,9 @@
 //! A member receives a checkpoint: it asks for the chunks, and writes them into its log beside its present state.
 
-use crate::limits::{CHECKPOINT_CHUNK_BYTES, STREAM_WITHOUT_ROOM_NS, UNLOADED_FOR_REFILL_BYTES};
-use crate::shard::parts::{News, Seams};
+use crate::limits::{
+    CHECKPOINT_CHUNK_BYTES, STREAM_NO_SPACE_TIMEOUT_NS, UNLOADED_FOR_REFILL_BYTES,
+};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::checkpoint::decoding::{DecodedState, NotRead};
 use crate::shard::replica::checkpoint::fetching::Fetch;
 use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage, StreamNumber};
@@ -15,7 +17,7 @@ use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 
 impl Group {
     /// A word about a stream arrived.
-    pub(crate) fn on_stream<S: Seams>(
+    pub(crate) fn on_stream<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         word: &StreamWord<'_>,
@@ -63,7 +65,7 @@ impl Group {
         self.machine.host.applied_index() == Index::ZERO && !has_all
     }
 
-    fn on_offer<S: Seams>(
+    fn on_offer<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         from: ReplicaNumber,
@@ -71,7 +73,7 @@ impl Group {
         offer: StreamOffer,
     ) {
         // An older binary must not open a log with the state of another replica.
-        if !context.format.demand(Rules::HEALING) {
+        if !context.format.request(Rules::HEALING) {
             return;
         }
         let is_time = context.now_ns >= self.checkpoints.refill_after_ns;
@@ -127,7 +129,7 @@ impl Group {
     }
 
     /// Returns whether a state of this size may fit. The present one goes first, so the node never needs both.
-    fn make_memory_for<S: Seams>(
+    fn make_memory_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
@@ -154,9 +156,9 @@ impl Group {
         }
         let may_fit = self.may_offered_state_fit(context, bytes);
         if must_unload {
-            context.news.tell(match may_fit {
-                true => News::of_refill(self.id()),
-                false => News::of_misfit(self.id()),
+            context.news.push(match may_fit {
+                true => Notice::of_refill(self.id()),
+                false => Notice::of_state_not_fitting(self.id()),
             });
         }
         if !may_fit && !self.unloading.has_begun() {
@@ -169,7 +171,11 @@ impl Group {
     /// May a state of this size use the reserve of a full log? Such a log takes no entries, so only a state can tell it
     /// that its kept entries were released. Nor can a replica release entries that it cannot apply: it has no machine,
     /// or has not heard that they are committed.
-    pub(super) fn may_shrink_by<S: Seams>(&self, context: &ShardContext<S>, bytes: u64) -> bool {
+    pub(super) fn may_shrink_by<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        bytes: u64,
+    ) -> bool {
         let segment_bytes = context.log.segment_bytes();
         let kept_bytes = self.kept.live_at_checkpoint().bytes();
         let cannot_apply =
@@ -180,13 +186,13 @@ impl Group {
     }
 
     /// Discards what has arrived of a stream.
-    pub(super) fn drop_incoming<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn drop_incoming<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.checkpoints.incoming.take().is_some() {
             context.log.drop_chunks(self.id());
         }
     }
 
-    fn ask_for_chunks<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn ask_for_chunks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(leader) = self.replica.leader() else {
             return;
         };
@@ -200,7 +206,7 @@ impl Group {
     }
 
     /// A chunk arrived. Without space it is dropped, and asked for again later: the reserve is for what frees space.
-    pub(super) fn on_chunk<S: Seams>(
+    pub(super) fn on_chunk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
@@ -243,7 +249,7 @@ impl Group {
     }
 
     /// Goes on with a stream: asks again for what was lost, reads the whole back, installs it.
-    pub(super) fn run_incoming<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn run_incoming<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (group, now_ns) = (self.id(), context.now_ns);
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
@@ -254,9 +260,9 @@ impl Group {
         }
         let at = incoming.at;
         let without_space_ns = incoming.without_space_ns;
-        if without_space_ns.is_some_and(|since| now_ns - since > STREAM_WITHOUT_ROOM_NS) {
+        if without_space_ns.is_some_and(|since| now_ns - since > STREAM_NO_SPACE_TIMEOUT_NS) {
             // A checkpoint of the present state may free space. It needs the place of the stream in the log.
-            self.checkpoints.refill_after_ns = now_ns + STREAM_WITHOUT_ROOM_NS;
+            self.checkpoints.refill_after_ns = now_ns + STREAM_NO_SPACE_TIMEOUT_NS;
             return self.drop_incoming(context);
         }
         if !matches!(incoming.stage, Stage::Receiving) && incoming.is_late(now_ns) {
@@ -303,7 +309,7 @@ impl Group {
     }
 
     /// The state of a stream was read back. That stream may have been dropped since, and another may have its place.
-    pub(crate) fn on_arrived<S: Seams>(
+    pub(crate) fn on_arrived<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         stream: StreamNumber,
@@ -335,7 +341,7 @@ impl Group {
     }
 
     /// The memory has run out while the state was read.
-    fn on_state_too_large<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn on_state_too_large<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(incoming) = &self.checkpoints.incoming else {
             return;
         };
@@ -349,18 +355,20 @@ impl Group {
             if self.machine.state.is_running() {
                 self.unload(context);
             }
-            context.news.tell(News::of_misfit(self.id()));
+            context.news.push(Notice::of_state_not_fitting(self.id()));
         }
         self.drop_incoming(context);
     }
 
     /// This binary cannot run the state that has arrived.
-    pub(super) fn on_useless_state<S: Seams>(
+    pub(super) fn on_useless_state<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         reason: &str,
     ) {
-        context.news.tell(News::of_useless_state(self.id(), reason));
+        context
+            .news
+            .push(Notice::of_unusable_state(self.id(), reason));
         self.checkpoints.useless = Some(reason.into());
         // The bytes of an operator may have been damaged. They say nothing about what a leader will send.
         let incoming = self.checkpoints.incoming.as_ref();
@@ -370,7 +378,7 @@ impl Group {
     }
 
     /// Takes the state if it can be installed now. Drops it if it is of no use any more.
-    pub(super) fn take_arrived<S: Seams>(
+    pub(super) fn take_arrived<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
     ) -> Option<(Incoming, DecodedState)> {

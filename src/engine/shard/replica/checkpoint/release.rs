@@ -4,7 +4,7 @@
 //! that lack them get the state as a stream.
 
 use crate::limits::{LAG_CHECKPOINT_FACTOR, LAG_KEPT_SHARE, LAG_SEGMENTS_MIN, LAG_STREAMED_FACTOR};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::Checkpoints;
 use crate::shard::replica::cleaning::{self, KeptEntries};
 use crate::shard::replica::pressure::headroom::Headroom;
@@ -32,7 +32,7 @@ impl Group {
     }
 
     /// Releases the entries that a checkpoint covers and that no member needs any more.
-    pub(super) fn release_entries<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn release_entries<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         let covered = context.log.checkpoint_covered(group);
         let (stable, floor) = (self.replica.stable_index(), self.replica.log_floor());
@@ -61,7 +61,7 @@ impl Group {
 
     /// Does this replica no longer wait for members that lack old entries? The entries would take more space than the
     /// state that such a member gets instead, or there is no space left.
-    fn stops_waiting<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    fn stops_waiting<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if context.versions.rules() < Rules::HEALING {
             return false;
         }
@@ -74,7 +74,7 @@ impl Group {
 }
 
 /// Tells the groups that keep the log from freeing a segment, and returns them. Their next visit acts on it.
-pub(crate) fn mark_holders<S: Seams>(
+pub(crate) fn mark_holders<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     (space, headroom): (&Space, &Headroom),
@@ -94,7 +94,7 @@ pub(crate) fn mark_holders<S: Seams>(
 /// The groups that prevent segments from being freed and should take a checkpoint, ordered by id. While the log has
 /// space, a checkpoint must not be larger than the entries in the log. Otherwise it must fit into the space that is
 /// left.
-fn holders<S: Seams>(
+fn holders<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     space: &Space,
@@ -121,7 +121,7 @@ fn holders<S: Seams>(
 
 impl Leader<'_> {
     /// How much of the log is there only for members that lack it.
-    pub(super) fn lag<S: Seams>(&self, context: &ShardContext<S>) -> Lag {
+    pub(super) fn lag<S: Environment>(&self, context: &ShardContext<S>) -> Lag {
         self.checkpoints.lag_of(
             context,
             self.kept,
@@ -131,7 +131,12 @@ impl Leader<'_> {
 }
 
 impl Checkpoints {
-    fn lag_of<S: Seams>(&self, context: &ShardContext<S>, kept: &KeptEntries, held: usize) -> Lag {
+    fn lag_of<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        kept: &KeptEntries,
+        held: usize,
+    ) -> Lag {
         let segment_bytes = context.log.segment_bytes();
         // A member has most kept entries already, but it would have to reinstate them all.
         let kept_bytes = kept.live_at_checkpoint().bytes() / LAG_KEPT_SHARE;

@@ -2,7 +2,7 @@
 //! that entry.
 
 use crate::limits::{CHECKPOINT_DELAY_BYTES_MAX, CHECKPOINT_DELAY_NS_MAX};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::SpaceLevel;
 use margay_raft::{EntryKind, MemberProgress, Position, Round};
@@ -48,7 +48,7 @@ impl Group {
     /// Takes a checkpoint without an entry that requests it. This is needed if the log accepts no more entries and this
     /// group prevents it from freeing space: the request could not be stored either. The log has a reserve for this
     /// case.
-    pub(super) fn checkpoint_by_itself<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn checkpoint_by_itself<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let applied = self.machine.host.applied_index();
         let waits = self
             .as_leader()
@@ -74,7 +74,7 @@ impl Group {
     }
 
     /// The entry of a checkpoint was applied. It serves all requests so far: a member that needs more asks again.
-    pub(crate) fn on_checkpoint_entry<S: Seams>(
+    pub(crate) fn on_checkpoint_entry<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
@@ -89,7 +89,7 @@ impl Group {
 
     /// Lets a checkpoint that would only free space wait for a backlog of timers, and returns whether it does. It would
     /// write what is about to go, and make each timer copy its part of the state, when the core is busiest.
-    pub(super) fn delay_checkpoint<S: Seams>(&mut self, context: &ShardContext<S>) -> bool {
+    pub(super) fn delay_checkpoint<S: Environment>(&mut self, context: &ShardContext<S>) -> bool {
         let now = self.machine.host.log_time();
         let has_backlog = self.machine.host.tick_due().is_some_and(|due| due <= now);
         let log = &context.log;
@@ -109,7 +109,7 @@ impl Group {
 
 impl Leader<'_> {
     /// Proposes a checkpoint, unless another entry of the leader's upkeep is under way.
-    pub(super) fn propose_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn propose_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.is_housekeeping() && self.has_applied_own_term() && self.machine.state.is_running()
         {
             self.append_housekeeping(context, EntryKind::Checkpoint, &[]);
@@ -119,7 +119,7 @@ impl Leader<'_> {
     /// A member asks for a checkpoint. One with a running machine may lack even the entry of the newest checkpoint. It
     /// cannot know that, and another one would not reach it either. One without a machine asks until it is offered
     /// the newest, which may first wait for vouchers.
-    pub(crate) fn on_checkpoint_wanted<S: Seams>(
+    pub(crate) fn on_checkpoint_wanted<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         member: ReplicaNumber,

@@ -11,7 +11,7 @@
 
 use crate::codes::Code;
 use crate::limits::{NO_SPACE_RETRY_MS, NOT_READY_RETRY_MS};
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage};
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::checkpoint_format;
@@ -29,7 +29,7 @@ const NOT_READY: Refusal = Refusal::NotReady {
 
 impl Group {
     /// A step of a restore. One that does not fit the stage of the replica changes nothing.
-    pub(crate) fn restore_step<S: Seams>(
+    pub(crate) fn restore_step<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         asked: RestoreStep,
@@ -103,13 +103,13 @@ impl Group {
     }
 
     /// Says that the group serves nobody. A member that merely waits for its leader's state does not.
-    pub(crate) fn news_of_restore(&self) -> Option<News> {
+    pub(crate) fn news_of_restore(&self) -> Option<Notice> {
         let description = self.identity.description();
         let is_meant = match self.replica.lacks_first_state() {
             true => self.awaits_backup(),
             false => self.machine.host.is_closed() && self.machine.state.is_running(),
         };
-        (is_meant && !self.is_set_aside()).then(|| News {
+        (is_meant && !self.is_set_aside()).then(|| Notice {
             code: Code::BeingRestored,
             group: Some(self.id()),
             text: format!(
@@ -150,7 +150,7 @@ impl Group {
     }
 
     /// The preamble names this group and its members, so it is made here.
-    fn begin_restore<S: Seams>(
+    fn begin_restore<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
@@ -168,7 +168,7 @@ impl Group {
             description,
             &members,
         );
-        if !context.format.demand(Rules::RESTORING) {
+        if !context.format.request(Rules::RESTORING) {
             return Err(NOT_READY);
         }
         self.drop_incoming(context);
@@ -192,7 +192,7 @@ impl Group {
             .inspect_err(|_| self.drop_incoming(context))
     }
 
-    fn store_restored_chunk<S: Seams>(
+    fn store_restored_chunk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         chunk: &[u8],
@@ -212,7 +212,7 @@ impl Group {
             .ok_or(NOT_READY)
     }
 
-    fn store_restored_entries<S: Seams>(
+    fn store_restored_entries<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         records: &[u8],
@@ -246,7 +246,7 @@ impl Group {
     }
 
     /// From here on it is like any stream: it is installed when the log has all entries that live at it.
-    fn end_restore<S: Seams>(&mut self, context: &mut ShardContext<S>, hash: u128) {
+    fn end_restore<S: Environment>(&mut self, context: &mut ShardContext<S>, hash: u128) {
         if let Some(incoming) = &mut self.checkpoints.incoming {
             if !incoming.was_sent_with(hash) {
                 // An earlier sender has left a chunk that it had read wrongly.
@@ -262,7 +262,7 @@ impl Group {
 
     /// A restore must not take the space that lets the other groups free some. If none comes, what has arrived is
     /// dropped, so that they can write again.
-    fn demand_space<S: Seams>(&mut self, context: &ShardContext<S>) -> Result<(), Refusal> {
+    fn demand_space<S: Environment>(&mut self, context: &ShardContext<S>) -> Result<(), Refusal> {
         let has_space = context.log.space_level() == SpaceLevel::Free && !context.memory.is_full();
         if let Some(incoming) = &mut self.checkpoints.incoming {
             incoming.without_space_ns =
@@ -273,9 +273,9 @@ impl Group {
         })
     }
 
-    fn open<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Result<(), Refusal> {
+    fn open<S: Environment>(&mut self, context: &mut ShardContext<S>) -> Result<(), Refusal> {
         // Other settings may be under way, which these would undo.
-        if self.may_maintain() && context.format.demand(Rules::RESTORING) {
+        if self.may_maintain() && context.format.request(Rules::RESTORING) {
             let settings = self
                 .machine
                 .host

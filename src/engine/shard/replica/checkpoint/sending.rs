@@ -3,8 +3,8 @@
 //!
 //! Chunks take turns with the entries for followers that are far behind, so that both leave the disk to others.
 
-use crate::limits::VOUCHERS_NS;
-use crate::shard::parts::Seams;
+use crate::limits::STATE_CONFIRMATION_TIMEOUT_NS;
+use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::outgoing::Outgoing;
 use crate::shard::replica::checkpoint::release::Lag;
 use crate::shard::replica::cold::LoadFor;
@@ -28,7 +28,7 @@ impl Group {
     }
 
     /// A chunk was read from disk for a member. If that failed, only another replica can send it.
-    pub(crate) fn on_chunk_loaded<S: Seams>(
+    pub(crate) fn on_chunk_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -55,7 +55,7 @@ impl Group {
 
 impl Leader<'_> {
     /// Has the group visited if this member needs the state, as far as this leader knows.
-    pub(crate) fn check_need_of_state<S: Seams>(
+    pub(crate) fn check_need_of_state<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         member: ReplicaNumber,
@@ -70,7 +70,7 @@ impl Leader<'_> {
     }
 
     /// Offers the state to the members that need it, and lets go of what nobody takes any more.
-    pub(super) fn run_streams<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn run_streams<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.versions.rules() < Rules::HEALING {
             return;
         }
@@ -115,12 +115,12 @@ impl Leader<'_> {
     }
 
     /// Ends all streams, and gives back what was kept for them.
-    pub(crate) fn end_all_streams<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn end_all_streams<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.end_streams(context, |_, _| true);
     }
 
     /// Ends the streams for which `is_over` holds, and gives back what was kept for them.
-    fn end_streams<S: Seams>(
+    fn end_streams<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         mut is_over: impl FnMut(&mut Outgoing, &mut ShardContext<S>) -> bool,
@@ -135,7 +135,7 @@ impl Leader<'_> {
     }
 
     /// Offers the checkpoint that is kept for a member, or the newest one.
-    fn offer<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
+    fn offer<S: Environment>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
         let (group, now_ns) = (self.id(), context.now_ns);
         let newest = self.checkpoints.newest;
         let mut begun_ns = now_ns;
@@ -173,7 +173,12 @@ impl Leader<'_> {
         let Some((at, since_ns)) = stream.map(|stream| (stream.at.index, stream.begun_ns)) else {
             return;
         };
-        if !self.seek_vouchers(context, to, at, now_ns - since_ns > VOUCHERS_NS) {
+        if !self.seek_vouchers(
+            context,
+            to,
+            at,
+            now_ns - since_ns > STATE_CONFIRMATION_TIMEOUT_NS,
+        ) {
             return;
         }
         let Some(stream) = self.stream_to(to) else {
@@ -197,7 +202,7 @@ impl Leader<'_> {
     }
 
     /// A member asks for chunks of a checkpoint. If another one is kept for it, it is told of that.
-    pub(super) fn on_chunks_wanted<S: Seams>(
+    pub(super) fn on_chunks_wanted<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         from: ReplicaNumber,
@@ -230,7 +235,7 @@ impl Leader<'_> {
     }
 
     /// A stream has got what it waited for: a turn, or a place to read.
-    pub(crate) fn on_stream_place<S: Seams>(
+    pub(crate) fn on_stream_place<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -242,7 +247,11 @@ impl Leader<'_> {
     }
 
     /// Reads the next chunk that a member wants, when its turn has come.
-    fn continue_stream<S: Seams>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
+    fn continue_stream<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+    ) {
         let id = self.catch_up_id(to);
         // A member that cannot be reached, or has much on its way already, asks again.
         let is_reached = self.routing().route_for_append(context, to).is_some();
@@ -286,7 +295,7 @@ impl Leader<'_> {
     }
 
     /// Sends a chunk that was read from disk, if the member still wants it, and goes on with the next one.
-    fn send_chunk<S: Seams>(
+    fn send_chunk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -335,7 +344,7 @@ fn needs_state(member: &MemberProgress) -> bool {
 }
 
 /// Does a stream end here? Behind the checkpoint, the log is kept until the member has nearly all of it.
-fn is_over<S: Seams>(
+fn is_over<S: Environment>(
     stream: &mut Outgoing,
     member: &MemberProgress,
     commit: Index,
@@ -357,7 +366,7 @@ fn is_over<S: Seams>(
 
 impl Routing<'_> {
     /// Sends a member a word about a stream.
-    pub(super) fn send_stream<S: Seams>(
+    pub(super) fn send_stream<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,

@@ -15,7 +15,7 @@
 //! appends. So it is complete before the next checkpoint is due.
 
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_TRIGGER_BYTES};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::digest::Digest;
 use crate::shard::replica::checkpoint::encoding::{Encoding, Flow, Piece, deliver};
 use crate::shard::replica::{Group, ShardContext};
@@ -110,7 +110,7 @@ impl Group {
     }
 
     /// Starts a checkpoint of the current state, unless one is being written.
-    pub(super) fn begin_checkpoint<S: Seams>(
+    pub(super) fn begin_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
@@ -182,7 +182,11 @@ impl Group {
 
     /// The machine's state cannot be written to a checkpoint. Its entries stay, so no answered command is lost. The
     /// machine stops, so that an operator acts before there are too many entries.
-    fn on_checkpoint_failed<S: Seams>(&mut self, context: &mut ShardContext<S>, message: String) {
+    fn on_checkpoint_failed<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        message: String,
+    ) {
         self.drop_checkpoint(context);
         if self.machine.state.is_running() {
             let stopped = self.machine.host.stop_by(StopReason::Unkept, message);
@@ -192,7 +196,7 @@ impl Group {
     }
 
     /// The encoder has delivered the next piece.
-    pub(crate) fn on_piece<S: Seams>(&mut self, context: &mut ShardContext<S>, piece: Piece) {
+    pub(crate) fn on_piece<S: Environment>(&mut self, context: &mut ShardContext<S>, piece: Piece) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
@@ -207,13 +211,13 @@ impl Group {
     }
 
     /// Discards the checkpoint that is being written, with its chunks.
-    fn drop_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn drop_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.checkpoints.writing = None;
         context.log.drop_chunks(self.id());
     }
 
     /// Tries again to write the next piece of a checkpoint, if one is waiting.
-    pub(super) fn continue_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn continue_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let writing = self.checkpoints.writing.as_ref();
         if writing.is_some_and(|writing| !writing.pieces.is_empty()) {
             self.will_apply(context);
@@ -222,7 +226,7 @@ impl Group {
 
     /// There is no space for the next piece. On a full disk, this may last until another group takes a checkpoint, and
     /// the chunks of this one may occupy all the space there is. So it is given up after a while.
-    fn wait_for_space<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn wait_for_space<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
@@ -235,7 +239,7 @@ impl Group {
 
     /// Is the checkpoint that is being written large, and far from its end, while only the last segments are left? It
     /// would use them up in vain, and no group of the shard could renew a session meanwhile.
-    fn would_waste_reserve<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    fn would_waste_reserve<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let (left_bytes, known) = (context.log.bytes_left_with_reserve(), &self.checkpoints);
         // Only an earlier large checkpoint shows what the size of the machine means in bytes.
         let told_before = known
@@ -251,7 +255,7 @@ impl Group {
             && expected_bytes > u128::from(writing.stream_bytes + left_bytes)
     }
 
-    fn give_up_for_space<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn give_up_for_space<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(writing) = &self.checkpoints.writing {
             self.checkpoints.outgrew_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
             if writing.stream_bytes > writing.state_bytes {
@@ -262,7 +266,7 @@ impl Group {
     }
 
     /// The checkpoint that is being written is not needed. It ends when its encoder has ended.
-    pub(crate) fn give_up_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn give_up_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
@@ -275,7 +279,7 @@ impl Group {
     }
 
     /// Writes the next piece of the current checkpoint, if there is one and the log has space for it.
-    pub(crate) fn write_checkpoint<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn write_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         if self.would_waste_reserve(context) {
             return self.give_up_for_space(context);
@@ -335,7 +339,7 @@ impl Group {
     }
 
     /// Completes a checkpoint whose chunks are all in the log.
-    fn write_pointer<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn write_pointer<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         let Some(writing) = self.checkpoints.writing.take() else {
             return;

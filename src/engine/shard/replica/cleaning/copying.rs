@@ -1,10 +1,10 @@
 //! Empties one segment at a time of its kept entries: search, read, check, write at the tail. The log says which one.
 
 use crate::limits::{
-    COPY_CHECKPOINT_PAUSE_NS, COPY_CHECKPOINT_WAIT_NS, COPY_PAUSE_NS, COPY_RETRY_NS,
-    SOURCE_LOOKS_PER_STEP,
+    RELOCATION_CHECKPOINT_PAUSE_NS, RELOCATION_CHECKPOINT_WAIT_NS, RELOCATION_PAUSE_NS,
+    RELOCATION_RETRY_NS, RELOCATION_SLOTS_PER_STEP,
 };
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::cleaning::Next;
 use crate::shard::replica::cold::Cleaned;
 use crate::shard::replica::{Groups, ShardContext};
@@ -64,7 +64,7 @@ impl Copier {
 }
 
 /// Begins with the next segment, if the log has one to clean. Hurries the present one if that has become urgent.
-pub(super) fn choose_source<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let (log, now_ns) = (&context.log, context.now_ns);
     let copier = &mut context.cleaner.copier;
     if let Some(source) = &mut copier.source {
@@ -76,7 +76,7 @@ pub(super) fn choose_source<S: Seams>(groups: &Groups, context: &mut ShardContex
         return;
     }
     let since_ns = copier.asked_ns.map_or(u64::MAX, |at_ns| now_ns - at_ns);
-    if since_ns < COPY_CHECKPOINT_WAIT_NS {
+    if since_ns < RELOCATION_CHECKPOINT_WAIT_NS {
         return;
     }
     copier.asked.clear();
@@ -92,7 +92,7 @@ pub(super) fn choose_source<S: Seams>(groups: &Groups, context: &mut ShardContex
     if !source.is_urgent && log.kept_bytes_by_group(source.name).any(is_being_swept) {
         return;
     }
-    if since_ns >= COPY_CHECKPOINT_PAUSE_NS {
+    if since_ns >= RELOCATION_CHECKPOINT_PAUSE_NS {
         let may_save = |(id, bytes): &(GroupId, u64)| {
             let group = groups.get(id);
             group.is_some_and(|it| it.unswept_bytes().min(*bytes) > it.checkpoints.bytes())
@@ -107,7 +107,7 @@ pub(super) fn choose_source<S: Seams>(groups: &Groups, context: &mut ShardContex
 }
 
 /// Searches the next entries of the source, and reads them when they are enough.
-pub(super) fn step_copying<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) -> Next {
+pub(super) fn step_copying<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) -> Next {
     if context.cleaner.copier.goes_on {
         if context.log.has_uncovered_relocations() {
             return Next::Soon;
@@ -128,7 +128,7 @@ pub(super) fn step_copying<S: Seams>(groups: &Groups, context: &mut ShardContext
         return Next::Soon;
     }
     let piece_bytes = log.kept_piece_bytes();
-    log.search_source(source, SOURCE_LOOKS_PER_STEP, |group, id, bytes| {
+    log.search_source(source, RELOCATION_SLOTS_PER_STEP, |group, id, bytes| {
         copier.found.entry(group).or_default().push(id);
         copier.found_bytes += bytes;
         copier.found_bytes < piece_bytes
@@ -153,7 +153,7 @@ pub(super) fn step_copying<S: Seams>(groups: &Groups, context: &mut ShardContext
 }
 
 /// Writes the intact entries. Damaged ones stay where they are, until a member has sent them.
-pub(super) fn on_source_read<S: Seams>(
+pub(super) fn on_source_read<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     loaded: Vec<(GroupId, LoadedKeptEntries)>,
@@ -183,12 +183,14 @@ pub(super) fn on_source_read<S: Seams>(
     }
     let pause_ns = match source.is_urgent {
         true => 0,
-        false => context.pace_ns(BackgroundIo::Relocation, moved_bytes, COPY_PAUSE_NS),
+        false => context.pace_ns(BackgroundIo::Relocation, moved_bytes, RELOCATION_PAUSE_NS),
     };
     let (copier, now_ns) = (&mut context.cleaner.copier, context.now_ns);
     copier.next_ns = now_ns + pause_ns;
     if source.is_exhausted() || !has_room {
         (copier.source, copier.goes_on) = (None, has_room);
-        copier.resting.insert(source.name, now_ns + COPY_RETRY_NS);
+        copier
+            .resting
+            .insert(source.name, now_ns + RELOCATION_RETRY_NS);
     }
 }

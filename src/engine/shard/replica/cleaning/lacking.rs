@@ -7,10 +7,10 @@
 //! No leader is needed. An entry that nobody has stays lacking until the machine releases it.
 
 use crate::limits::{
-    HOUSE_TICKS, KEPT_IDS_MAX, MENDING_PATIENCE_NS, SOURCE_LOOKS_PER_STEP, STREAM_REPEAT_NS,
-    TICK_NS,
+    HOUSEKEEPING_TICKS, KEPT_IDS_MAX, KEPT_REPAIR_TIMEOUT_NS, RELOCATION_SLOTS_PER_STEP,
+    STREAM_REPEAT_NS, TICK_NS,
 };
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::cleaning::{Next, id_of};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record::{self, RecordKind, RecordView};
@@ -44,7 +44,7 @@ impl Lacking {
 
 impl Group {
     /// Some kept entries were read, or could not be.
-    pub(super) fn on_kept_read<S: Seams>(
+    pub(super) fn on_kept_read<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         loaded: &LoadedKeptEntries,
@@ -64,7 +64,7 @@ impl Group {
     }
 
     /// A backup could not read these entries. The members are asked for them.
-    pub(crate) fn fetch_unreadable<S: Seams>(
+    pub(crate) fn fetch_unreadable<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         ids: Vec<EntryId>,
@@ -84,14 +84,14 @@ impl Group {
     /// The first of the entries that no member has sent, although all were asked for a while.
     pub(crate) fn lost_entries(&self, now_ns: u64) -> Vec<Index> {
         let lacking = &self.kept.lacking;
-        let is_late = now_ns - lacking.since_ns >= MENDING_PATIENCE_NS;
+        let is_late = now_ns - lacking.since_ns >= KEPT_REPAIR_TIMEOUT_NS;
         let is_known = is_late && !self.has_to_search();
         let lost = lacking.ids.iter().filter(|_| is_known);
         lost.take(KEPT_IDS_MAX).map(|id| id.index).collect()
     }
 
     /// Has the log this entry, or a machine that has not stopped its effect?
-    pub(crate) fn holds<S: Seams>(&self, context: &ShardContext<S>, index: Index) -> bool {
+    pub(crate) fn holds<S: Environment>(&self, context: &ShardContext<S>, index: Index) -> bool {
         let live = self.kept.live_at_checkpoint().get(index).map(id_of);
         let is_readable = |id: EntryId| {
             context.log.kept_bytes(self.id(), id).is_some() && !self.kept.lacking.ids.contains(&id)
@@ -110,10 +110,10 @@ impl Group {
 
     /// A rebuild does not read past an entry that it lacks. Members must be asked for later ones, too, before an
     /// operator gives any up.
-    fn search_lacking<S: Seams>(&mut self, context: &ShardContext<S>) {
+    fn search_lacking<S: Environment>(&mut self, context: &ShardContext<S>) {
         let (group, mut lacking) = (self.id(), std::mem::take(&mut self.kept.lacking));
         let rest = self.kept.live_at_checkpoint().from(lacking.searched.next());
-        for id in rest.take(SOURCE_LOOKS_PER_STEP / 8).map(id_of) {
+        for id in rest.take(RELOCATION_SLOTS_PER_STEP / 8).map(id_of) {
             if context.log.kept_bytes(group, id).is_none() && lacking.ids.insert(id) {
                 (lacking.since_ns, lacking.rounds) = (context.now_ns, 0);
             }
@@ -123,12 +123,16 @@ impl Group {
     }
 
     /// Says that the machine runs on entries that a restart would not find.
-    pub(crate) fn news_of_lost_entries(&self, now_ns: u64) -> Option<News> {
+    pub(crate) fn news_of_lost_entries(&self, now_ns: u64) -> Option<Notice> {
         let lost = self.lost_entries(now_ns);
-        (!lost.is_empty() && !self.is_rebuilding()).then(|| News::of_lost_entries(self.id(), &lost))
+        (!lost.is_empty() && !self.is_rebuilding())
+            .then(|| Notice::of_lost_entries(self.id(), &lost))
     }
 
-    pub(super) fn ask_for_lacking<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Next {
+    pub(super) fn ask_for_lacking<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+    ) -> Next {
         if self.kept.lacking.ids.is_empty() {
             return Next::Never;
         }
@@ -152,7 +156,9 @@ impl Group {
                 lacking.rounds = lacking.rounds.saturating_add(1);
             }
         }
-        lacking.ask_ns = lacking.ask_ns.max(now_ns + HOUSE_TICKS * TICK_NS / 2);
+        lacking.ask_ns = lacking
+            .ask_ns
+            .max(now_ns + HOUSEKEEPING_TICKS * TICK_NS / 2);
         let is_needed = |id: EntryId| sweeps.has(id) || context.log.kept_bytes(group, id).is_some();
         for id in ids.extract_if(.., |id| !is_needed(*id)) {
             lacking.ids.remove(&id);
@@ -162,7 +168,7 @@ impl Group {
     }
 
     /// Asks one member for entries, or else all.
-    pub(crate) fn ask_for_kept<S: Seams>(
+    pub(crate) fn ask_for_kept<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         member: Option<ReplicaNumber>,
@@ -181,7 +187,7 @@ impl Group {
         }
     }
 
-    pub(super) fn on_kept_entries<S: Seams>(
+    pub(super) fn on_kept_entries<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         records: &[u8],

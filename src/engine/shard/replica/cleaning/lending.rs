@@ -1,7 +1,7 @@
 //! Members send each other kept entries: for a state that comes in, and in the place of damaged ones.
 
-use crate::limits::{KEPT_IDS_MAX, KEPT_LENDINGS_MAX, KEPT_READS_MAX, LAG_SEGMENTS_MIN};
-use crate::shard::parts::{PeerId, Seams};
+use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, KEPT_REQUESTS_WAITING_MAX, LAG_SEGMENTS_MIN};
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::checkpoint::waits_for_stream;
 use crate::shard::replica::cleaning::Next;
 use crate::shard::replica::cold::Cleaned;
@@ -24,7 +24,7 @@ impl Lendings {
     pub(super) fn check_invariants(&self) {
         let (waiting, reads) = (self.waiting.len(), self.reads);
         assert!(
-            waiting <= KEPT_LENDINGS_MAX,
+            waiting <= KEPT_REQUESTS_WAITING_MAX,
             "{waiting} requests for kept entries wait"
         );
         assert!(
@@ -35,7 +35,7 @@ impl Lendings {
 }
 
 impl Group {
-    pub(crate) fn send_kept<S: Seams>(
+    pub(crate) fn send_kept<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -50,7 +50,7 @@ impl Group {
 }
 
 /// A member wants kept entries, or sends some. Returns a word that is for `repacking`.
-pub(crate) fn on_kept_word<S: Seams>(
+pub(crate) fn on_kept_word<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
@@ -67,7 +67,9 @@ pub(crate) fn on_kept_word<S: Seams>(
                 .kept
                 .on_rebuilding(envelope.from, bytes, context.now_ns);
         }
-        KeptSays::Wants(ids) if context.cleaner.lendings.waiting.len() < KEPT_LENDINGS_MAX => {
+        KeptSays::Wants(ids)
+            if context.cleaner.lendings.waiting.len() < KEPT_REQUESTS_WAITING_MAX =>
+        {
             let ids = ids.into_iter().take(KEPT_IDS_MAX);
             let ids = ids.map(|(index, checksum)| EntryId { index, checksum });
             let to = (peer, group.routing().envelope(envelope.from));
@@ -85,7 +87,7 @@ pub(crate) fn on_kept_word<S: Seams>(
 }
 
 /// Reads what members have asked for, at the pace of other catch-ups.
-pub(super) fn step_lending<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) -> Next {
+pub(super) fn step_lending<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) -> Next {
     while context.cleaner.lendings.reads < KEPT_READS_MAX
         && let Some((to, ids)) = context.cleaner.lendings.waiting.pop_front()
     {
@@ -125,7 +127,7 @@ pub(super) fn step_lending<S: Seams>(groups: &Groups, context: &mut ShardContext
     Next::Never
 }
 
-pub(super) fn on_read_for_member<S: Seams>(
+pub(super) fn on_read_for_member<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     to: (PeerId, Envelope),

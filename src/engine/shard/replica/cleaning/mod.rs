@@ -17,8 +17,8 @@ mod progress;
 mod rebuilding;
 mod sweeping;
 
-use crate::limits::{REBUILDS_MAX, REMAINS_PER_STEP};
-use crate::shard::parts::Seams;
+use crate::limits::{DROPPED_VALUES_PER_STEP, REBUILDS_MAX};
+use crate::shard::parts::Environment;
 use crate::shard::replica::cold::Cleaned;
 use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
 use crate::storage::{Disk, EntryId};
@@ -90,7 +90,7 @@ pub(crate) fn id_of(entry: LiveEntry) -> EntryId {
     }
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// A group has work on its kept entries.
     pub(crate) fn clean(&mut self, group: GroupId) {
         self.cleaner.busy.insert(group);
@@ -132,7 +132,10 @@ impl<S: Seams> ShardContext<S> {
 }
 
 /// Periodic: looks for work that nothing else announces.
-pub(crate) fn look_at_kept_entries<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+pub(crate) fn look_at_kept_entries<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+) {
     let keeping: Vec<GroupId> = context.log.keeping_groups().collect();
     for id in keeping {
         if let Some(group) = groups.get_mut(&id) {
@@ -150,7 +153,7 @@ pub(crate) fn look_at_kept_entries<S: Seams>(groups: &mut Groups, context: &mut 
 }
 
 /// A cold task has ended.
-pub(crate) fn on_cleaned<S: Seams>(
+pub(crate) fn on_cleaned<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     done: Cleaned,
@@ -174,7 +177,7 @@ pub(crate) fn on_cleaned<S: Seams>(
 }
 
 /// Takes one step of each kind of work.
-fn step_cleaning<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+fn step_cleaning<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let mut next =
         copying::step_copying(groups, context).max(lending::step_lending(groups, context));
     let (mut rebuilds_left, mut may_sweep) = (REBUILDS_MAX, true);
@@ -189,7 +192,7 @@ fn step_cleaning<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
         next = next.max(wanted);
     }
     let remains = &mut context.cleaner.remains;
-    remains.pop_if(|last| !last.drop_some(REMAINS_PER_STEP));
+    remains.pop_if(|last| !last.drop_some(DROPPED_VALUES_PER_STEP));
     if !remains.is_empty() {
         next = next.max(Next::Soon);
     }
@@ -197,7 +200,7 @@ fn step_cleaning<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
 }
 
 impl Group {
-    fn step_kept<S: Seams>(
+    fn step_kept<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         rebuilds_left: &mut usize,
@@ -213,7 +216,7 @@ impl Group {
     }
 
     /// Work on kept entries is scheduled, and fits the checkpoint and the machine.
-    pub(crate) fn check_cleaning<S: Seams>(&self, context: &ShardContext<S>) {
+    pub(crate) fn check_cleaning<S: Environment>(&self, context: &ShardContext<S>) {
         let (group, checkpoint) = (self.id(), self.checkpoints.index());
         let beyond = self
             .kept

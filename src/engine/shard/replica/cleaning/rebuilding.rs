@@ -9,8 +9,8 @@
 //! if nobody else can.
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, REBUILD_RETRY_NS, STREAM_REPEAT_NS};
-use crate::shard::parts::news::lost_in_words;
-use crate::shard::parts::{Clock, Seams};
+use crate::shard::parts::notice::describe_lost;
+use crate::shard::parts::{Clock, Environment};
 use crate::shard::replica::cleaning::lacking::Lacking;
 use crate::shard::replica::cleaning::{Next, id_of};
 use crate::shard::replica::cold::{Cleaned, PieceId};
@@ -90,7 +90,7 @@ impl Group {
     }
 
     /// The replica has a machine that was just made. Begins a rebuild if that lacks its kept entries.
-    pub(crate) fn on_new_machine<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn on_new_machine<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.kept.sweeps.on_new_machine();
         self.kept.lacking = Lacking::default();
         context.cleaner.rebuilds += 1;
@@ -115,7 +115,7 @@ impl Group {
     }
 
     /// An operator accepts that entries are lost. The machine is rebuilt without them, and takes a checkpoint then.
-    pub(crate) fn give_up_lost_entries<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn give_up_lost_entries<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(rebuild) = &mut self.kept.rebuild {
             (rebuild.gives_up, rebuild.again_ns) = (true, None);
             self.machine.triggers.on_skip();
@@ -124,7 +124,7 @@ impl Group {
     }
 
     /// Tells the leader now and then that this replica needs no state, although it does not apply.
-    pub(super) fn report_rebuild<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn report_rebuild<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let rebuild = self.kept.rebuild.as_mut();
         let rebuild = rebuild.filter(|it| !it.is_stopped && it.report_ns <= context.now_ns);
         if let (Some(rebuild), Some(leader)) = (rebuild, self.replica.leader()) {
@@ -135,7 +135,7 @@ impl Group {
     }
 
     /// A member has sent entries that were lacking.
-    pub(super) fn retry_rebuild<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn retry_rebuild<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(rebuild) = &mut self.kept.rebuild {
             (rebuild.after, rebuild.again_ns) = (context.log.newest(), None);
         }
@@ -154,7 +154,7 @@ impl Group {
     }
 
     /// Reinstates what was read, and reads on. Only `rebuilds_left` more groups of the shard may do so.
-    pub(super) fn step_rebuild<S: Seams>(
+    pub(super) fn step_rebuild<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         rebuilds_left: &mut usize,
@@ -188,7 +188,7 @@ impl Group {
         Next::Now
     }
 
-    fn go_on_rebuilding<S: Seams>(
+    fn go_on_rebuilding<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         rebuild: &mut Rebuild,
@@ -216,7 +216,7 @@ impl Group {
         Next::Later
     }
 
-    fn reinstate_some<S: Seams>(
+    fn reinstate_some<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         rebuild: &mut Rebuild,
@@ -258,7 +258,7 @@ impl Group {
         Pause::Reading
     }
 
-    fn read_ahead<S: Seams>(&self, context: &ShardContext<S>, rebuild: &mut Rebuild) {
+    fn read_ahead<S: Environment>(&self, context: &ShardContext<S>, rebuild: &mut Rebuild) {
         let Some(live) = self.machine.host.live() else {
             return;
         };
@@ -298,7 +298,7 @@ impl Group {
 
     /// The next entry is lacking. It is read again when a member has sent it, and now and then, in case the disk has
     /// recovered.
-    fn wait_for_members<S: Seams>(
+    fn wait_for_members<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         rebuild: &mut Rebuild,
@@ -319,7 +319,7 @@ impl Group {
                 index: self.machine.host.applied_index().next(),
                 operation: None,
                 reason: StopReason::Unreadable,
-                message: lost_in_words(&lost),
+                message: describe_lost(&lost),
             };
             self.enter_state(context, MachineState::EntriesLost(Box::new(stopped)));
         }

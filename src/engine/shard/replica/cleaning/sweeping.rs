@@ -4,7 +4,7 @@
 //! above the newest one stay, and nothing is swept while a state comes in.
 
 use crate::limits::{CHECKPOINT_TRIGGER_FACTOR, STREAM_RESUME_NS, SWEEP_PAGES_PER_STEP};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::cleaning::{KeptEntries, Next, id_of};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::{EntryId, Sequence, SpaceLevel};
@@ -68,7 +68,7 @@ impl Group {
     }
 
     /// The replica starts from a checkpoint with this live set, if this binary can read it.
-    pub(crate) fn on_live_set_found<S: Seams>(
+    pub(crate) fn on_live_set_found<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         live: Option<LiveSet>,
@@ -81,7 +81,7 @@ impl Group {
     }
 
     /// The pointer of a checkpoint with this live set was written. The machine had released so many bytes then.
-    pub(crate) fn on_live_set_written<S: Seams>(
+    pub(crate) fn on_live_set_written<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         live: LiveSet,
@@ -96,7 +96,7 @@ impl Group {
     }
 
     /// Asks for a sweep, once the checkpoint and the copies that are written now are covered.
-    pub(crate) fn sweep_again<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn sweep_again<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let has_any = context.log.last_kept(self.id()).is_some();
         if has_any || self.is_being_refilled() {
             self.kept.sweeps.after = Some(context.log.newest_for_kept(self.id()));
@@ -106,7 +106,7 @@ impl Group {
     }
 
     /// What only a pinned checkpoint needed can go when its pin has ended.
-    pub(super) fn look_at_pins<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn look_at_pins<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let newest = self.checkpoints.index();
         let pinned = self.pinned_live_sets(&context.pins).map(|(at, _)| at);
         let pinned: Vec<Index> = pinned.filter(|at| *at < newest).collect();
@@ -120,7 +120,7 @@ impl Group {
     }
 
     /// Sweeps some pages, unless another group has done so in this step.
-    pub(super) fn step_sweep<S: Seams>(
+    pub(super) fn step_sweep<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         may_sweep: &mut bool,
@@ -154,7 +154,7 @@ impl Group {
         Next::Soon
     }
 
-    fn sweep_from<S: Seams>(
+    fn sweep_from<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         first: EntryId,
@@ -191,7 +191,7 @@ impl Group {
     }
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Drops a live set, on another thread if it is large.
     pub(crate) fn drop_live_set(&self, live: LiveSet) {
         let bytes = live.count() * SET_BYTES_PER_ENTRY;
@@ -201,7 +201,7 @@ impl<S: Seams> ShardContext<S> {
 
 /// The groups that should take a checkpoint, because they have released much, or the last entry of a version. One
 /// small command can release gigabytes, so the bytes that were appended do not tell.
-pub(crate) fn releasers<S: Seams>(
+pub(crate) fn releasers<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
 ) -> impl Iterator<Item = GroupId> {
@@ -222,7 +222,7 @@ pub(crate) fn releasers<S: Seams>(
 }
 
 /// The entries that live at the newest checkpoint of a group, and are not in the log. For simulators.
-pub(crate) fn absent_entries<S: Seams>(
+pub(crate) fn absent_entries<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     group: GroupId,

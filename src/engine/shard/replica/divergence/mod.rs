@@ -18,7 +18,7 @@ mod chains;
 mod witnesses;
 
 use crate::shard::parts::error::ShardError;
-use crate::shard::parts::{PeerId, Seams};
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::group::members::Routing;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext, Task};
 use chains::{Chain, Difference, Verdict};
@@ -56,7 +56,7 @@ impl OwnChain {
 
 /// A follower reports its chain, and a leader decides about the differences that it has heard of.
 impl Task for OwnChain {
-    fn is_due<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
+    fn is_due<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
         group.owes_chain()
             || group.must_save_witnesses()
             || group.reaches_witness(context)
@@ -64,7 +64,7 @@ impl Task for OwnChain {
             || group.must_split(context)
     }
 
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+    fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         group.ask_witnesses(context);
         group.report_chain(context);
         group.settle_divergence(context);
@@ -85,7 +85,7 @@ impl Group {
     /// Reports the chain to the leader: at the newest multiple in the history, and at the very last entry once the
     /// group is idle. Entries in between are not reported, because the leader moves on and would not remember its
     /// own chain there.
-    fn report_chain<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn report_chain<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.owes_chain() {
             return;
         }
@@ -154,7 +154,7 @@ impl Group {
     }
 
     /// Is there a witness to ask, or one to forget?
-    fn reaches_witness<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    fn reaches_witness<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let is_reached = |voter: &ReplicaNumber| {
             let node = self.routing().node_of(*voter);
             node.is_none_or(|node| context.peers.is_up(node, self.id()))
@@ -163,7 +163,7 @@ impl Group {
     }
 
     /// Asks the awaited voters for their chains, since they report to a leader only.
-    fn ask_witnesses<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn ask_witnesses<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_running = self.machine.state.is_running();
         if is_running {
             self.recall_witnesses();
@@ -193,7 +193,7 @@ impl Group {
     }
 
     /// The connection to a node is new. If the leader is there, the last report may be lost, so it is sent again.
-    pub(crate) fn report_chain_again<S: Seams>(
+    pub(crate) fn report_chain_again<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         node: NodeId,
@@ -207,7 +207,7 @@ impl Group {
     }
 
     /// Another member sent a message about its chain, or about this replica's.
-    fn on_chain<S: Seams>(&mut self, context: &mut ShardContext<S>, word: &ChainWord) {
+    fn on_chain<S: Environment>(&mut self, context: &mut ShardContext<S>, word: &ChainWord) {
         let from = word.envelope.from;
         let own = chain_at(context, self.id(), &self.machine.host, word.index);
         self.recall_witnesses();
@@ -262,7 +262,7 @@ impl Group {
     }
 
     /// Decides which replicas must stop, once enough is known.
-    fn settle_divergence<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn settle_divergence<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.has_divergence() {
             return;
         }
@@ -277,21 +277,21 @@ impl Group {
         self.hand_over_if_stopped(context);
     }
 
-    fn stop_outvoted<S: Seams>(&mut self, context: &mut ShardContext<S>, index: Index) {
+    fn stop_outvoted<S: Environment>(&mut self, context: &mut ShardContext<S>, index: Index) {
         self.machine.chain.is_outvoted = true;
         let message = format!("its results up to entry {index} differ from those of most replicas");
         self.stop_diverged(context, message);
     }
 
     /// One of the replicas may be right, but it is not known which.
-    fn stop_with_others<S: Seams>(&mut self, context: &mut ShardContext<S>, index: Index) {
+    fn stop_with_others<S: Environment>(&mut self, context: &mut ShardContext<S>, index: Index) {
         let message = format!(
             "the results up to entry {index} differ between the replicas, and none has a majority"
         );
         self.stop_diverged(context, message);
     }
 
-    fn stop_diverged<S: Seams>(&mut self, context: &mut ShardContext<S>, message: String) {
+    fn stop_diverged<S: Environment>(&mut self, context: &mut ShardContext<S>, message: String) {
         if !self.machine.state.is_running() {
             return;
         }
@@ -302,7 +302,7 @@ impl Group {
 }
 
 /// Compares the chains that a peer sent with those of the replicas here.
-pub(crate) fn on_chains<S: Seams>(
+pub(crate) fn on_chains<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
@@ -323,7 +323,7 @@ pub(crate) fn on_chains<S: Seams>(
 
 /// What this node knows about the cluster comes from its replica of group 0. If that replica diverged from the
 /// majority, nothing here can be relied on.
-pub(crate) fn end_if_outvoted<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(crate) fn end_if_outvoted<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let system = groups.get(&GroupId::SYSTEM);
     if system.is_some_and(|system| system.machine.chain.is_outvoted) {
         context.fail(ShardError::Diverged);
@@ -344,7 +344,10 @@ impl Leader<'_> {
 
     /// Decides about a difference, and tells the members that must stop. If too few chains are known, it asks for the
     /// others and returns `None`.
-    fn judge<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Option<(Verdict, Difference)> {
+    fn judge<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+    ) -> Option<(Verdict, Difference)> {
         self.compare_early(context);
         let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
         let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
@@ -378,7 +381,7 @@ impl Leader<'_> {
     }
 
     /// Compares the chains that arrived before their entry was applied here.
-    fn compare_early<S: Seams>(&mut self, context: &ShardContext<S>) {
+    fn compare_early<S: Environment>(&mut self, context: &ShardContext<S>) {
         let applied = self.machine.host.applied_index();
         let early = &mut self.state.chains.early;
         let due: Vec<_> = early
@@ -396,7 +399,7 @@ impl Leader<'_> {
     /// Returns whether the checkpoint `at` may be sent to a member. Most voters must have the results that led to it:
     /// if this machine is wrong, it would soon have a majority. If they are overdue, the state goes without their word,
     /// and this replica gives up its vote until they have spoken.
-    pub(crate) fn seek_vouchers<S: Seams>(
+    pub(crate) fn seek_vouchers<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -433,7 +436,7 @@ impl Leader<'_> {
 
 impl Routing<'_> {
     /// Sends a message about a chain to another member. Returns whether that was possible.
-    fn send_chain<S: Seams>(
+    fn send_chain<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -461,7 +464,7 @@ pub(crate) fn applied_chain(host: &Host) -> Option<Chain> {
 }
 
 /// The chain of a replica at an index, if it is still remembered.
-fn chain_at<S: Seams>(
+fn chain_at<S: Environment>(
     context: &ShardContext<S>,
     group: GroupId,
     host: &Host,

@@ -12,7 +12,7 @@
 
 use crate::limits::{NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_MS_MAX, PROPOSALS_MAX};
 use crate::shard::capacity::disk;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::parts::requests::waiters::Waiters;
 use crate::shard::replica::{Leader, ShardContext};
 use crate::storage::{SpaceLevel, record};
@@ -39,7 +39,7 @@ const SMALL_CACHE_SHARE: u64 = 64;
 impl Leader<'_> {
     /// Is there room for one more command from a client?
     #[inline(always)]
-    pub(crate) fn admit<S: Seams>(
+    pub(crate) fn admit<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         command: &CommandView<'_>,
@@ -77,7 +77,7 @@ impl Leader<'_> {
     /// The refusal of a leader that is not busy, but waits for space: in its own log, or in those of members that have
     /// stored nothing for a while.
     #[cold]
-    fn lack_of_space<S: Seams>(&self, context: &ShardContext<S>) -> Option<Refusal> {
+    fn lack_of_space<S: Environment>(&self, context: &ShardContext<S>) -> Option<Refusal> {
         let is_old =
             |at_ns: u64| context.now_ns.saturating_sub(at_ns) > PROPOSAL_MS_MAX * 1_000_000;
         // Such members store an entry now and then, which may not be applied yet.
@@ -95,7 +95,7 @@ impl Leader<'_> {
     /// Commands that do not grow the state are accepted up to the hard mark. Without them nobody could give up a lock,
     /// or delete what fills the disk or the memory.
     #[cold]
-    fn may_pass_soft_mark<S: Seams>(
+    fn may_pass_soft_mark<S: Environment>(
         &self,
         context: &ShardContext<S>,
         command: &CommandView<'_>,
@@ -120,7 +120,7 @@ impl Leader<'_> {
 
     /// Is there room for one more entry about sessions, or of the leader's own upkeep? Ordinary commands are refused
     /// earlier, so that these entries have room.
-    pub(crate) fn admit_upkeep<S: Seams>(
+    pub(crate) fn admit_upkeep<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         payload_bytes: usize,
@@ -130,7 +130,7 @@ impl Leader<'_> {
     }
 
     /// Is there room for one more entry that will free space? It may use the reserve of the log.
-    pub(crate) fn admit_with_reserve<S: Seams>(
+    pub(crate) fn admit_with_reserve<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         payload_bytes: usize,
@@ -140,7 +140,11 @@ impl Leader<'_> {
         self.admit_if(context, has_room)
     }
 
-    fn admit_if<S: Seams>(&self, context: &ShardContext<S>, has_room: bool) -> Result<(), Refusal> {
+    fn admit_if<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        has_room: bool,
+    ) -> Result<(), Refusal> {
         let unapplied = self.tail.last.since(self.machine.host.applied_index());
         if has_room && unapplied < PROPOSALS_MAX as u64 {
             return Ok(());
@@ -173,7 +177,7 @@ impl Leader<'_> {
                     .kept_bytes(session, command.acknowledged_below)
         };
         let fits = |bytes: u64, bytes_max| bytes <= bytes_max || bytes - freed() <= bytes_max;
-        let promised = self.state.sequencing.promised_bytes(session, view.applied);
+        let promised = self.state.sequencing.reserved_bytes(session, view.applied);
         let held_bytes = view.cached_bytes + promised;
         let session_bytes = held_bytes.saturating_add(command.cached_bytes_max);
         if !fits(session_bytes, limits.session_cache_bytes_max) {
@@ -182,7 +186,7 @@ impl Leader<'_> {
         let promised = self
             .state
             .sequencing
-            .promised_bytes_of_all(self.machine.host.applied_index(), self.tail.last);
+            .reserved_bytes_of_all(self.machine.host.applied_index(), self.tail.last);
         let group_bytes = self.machine.host.cached_bytes() + promised + command.cached_bytes_max;
         // Outputs that are kept for clients that are gone must not block sessions that use hardly any cache.
         let is_small = fits(

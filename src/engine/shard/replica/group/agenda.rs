@@ -13,7 +13,7 @@
 //! group reads cold memory, so no group is visited without need: a single command of a group costs two visits at its
 //! leader and one at each follower. `prefetching.rs` makes the visits that remain cheaper.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::Effect;
 use margay_types::GroupId;
@@ -102,18 +102,18 @@ impl Group {
     }
 
     /// Puts the group on the agenda for both sending and applying.
-    pub(crate) fn touch<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn touch<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.will_send(context);
         self.will_apply(context);
     }
 
     /// Puts the group on the agenda for sending, because its core may have messages to send.
-    pub(crate) fn will_send<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn will_send<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.on_agenda.will_send(self.id, &mut context.agenda);
     }
 
     /// Puts the group on the agenda for applying. This includes answering queries and continuing a checkpoint.
-    pub(crate) fn will_apply<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn will_apply<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.on_agenda.applies {
             self.on_agenda.applies = true;
             context.agenda.to_apply.push(self.id());
@@ -131,7 +131,7 @@ impl Group {
     }
 
     /// Puts the group on the agenda that the effects of an input require. Returns whether they require sending.
-    pub(super) fn enter_agenda<S: Seams>(
+    pub(super) fn enter_agenda<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         effects: &[Effect],

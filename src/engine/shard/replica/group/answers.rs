@@ -3,8 +3,8 @@
 use crate::limits::OVERLOADED_RETRY_MS;
 use crate::shard::parts::requests::attachments::Attachment;
 use crate::shard::parts::requests::requester::Purpose;
-use crate::shard::parts::stages::Stages;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::stage_sampler::StageSampler;
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::{Leader, ShardContext};
 use margay_machine::{Answers, Code, Host, HostAnswer, Recipient};
 use margay_types::{ClientId, Index, SequenceNumber, SessionId};
@@ -31,7 +31,7 @@ fn leaves_number_free(code: Code) -> bool {
 }
 
 /// Sends one answer of the machine's host.
-pub(super) fn respond<S: Seams>(
+pub(super) fn respond<S: Environment>(
     context: &mut ShardContext<S>,
     to: Requester,
     head: ResponseHead,
@@ -86,7 +86,7 @@ fn opened(host: &Host, session: SessionId, incarnation: u32) -> Attached {
 
 impl Leader<'_> {
     /// Sends the answers of the entry at `index` to the requests that wait for them here.
-    pub(super) fn route_answers<S: Seams>(
+    pub(super) fn route_answers<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         index: Index,
@@ -102,7 +102,7 @@ impl Leader<'_> {
         {
             context.meters.on_command(context.now_ns - appended_ns);
         }
-        if Stages::is_sampled(self.id(), index) {
+        if StageSampler::is_sampled(self.id(), index) {
             context.on_sample_applied((self.id(), index));
         }
         for answer in answers.iter() {
@@ -164,7 +164,7 @@ impl Leader<'_> {
         }
     }
 
-    fn attach_opened<S: Seams>(
+    fn attach_opened<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -185,7 +185,7 @@ impl Leader<'_> {
     /// either, and some may be in no log.
     #[cold]
     #[inline(never)]
-    fn forget_numbers<S: Seams>(
+    fn forget_numbers<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,

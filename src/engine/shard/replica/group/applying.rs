@@ -7,7 +7,7 @@
 //! is. A machine may also pause inside an entry, which ends its turn.
 
 use crate::limits::APPLY_BYTES_PER_TURN;
-use crate::shard::parts::{Clock, Seams};
+use crate::shard::parts::{Clock, Environment};
 use crate::shard::replica::cold::LoadFor;
 use crate::shard::replica::group::backlog::Backlog;
 use crate::shard::replica::slow_machine::BUDGET_NS;
@@ -35,7 +35,7 @@ pub(super) enum Loading {
     Rebuilding,
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Reads some of these entries from disk. The caller has taken a place among the loads.
     pub(crate) fn load(
         &mut self,
@@ -67,7 +67,7 @@ impl Group {
     }
 
     /// Applies committed entries, as far as this turn allows, and answers the queries that waited for them.
-    pub(crate) fn apply_committed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn apply_committed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let memory = &context.memory;
         if ((memory.is_exhausted() && self.must_wait_for_memory(memory))
             || (memory.slows(self.id) && !self.is_leading()))
@@ -97,7 +97,7 @@ impl Group {
         }
     }
 
-    fn apply_some<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn apply_some<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(loaded) = self.machine.loaded.take() {
             return self.apply_loaded(context, loaded);
         }
@@ -121,7 +121,7 @@ impl Group {
         }
     }
 
-    fn load_committed<S: Seams>(
+    fn load_committed<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         first: Index,
@@ -141,20 +141,20 @@ impl Group {
     }
 
     /// A place for a read may be free now, so the machine tries again.
-    pub(crate) fn on_load_place<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn on_load_place<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.loading = Loading::No;
         self.touch(context);
     }
 
     /// There is memory again.
-    pub(crate) fn resume_applying<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn resume_applying<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.loading == Loading::Paused {
             self.on_load_place(context);
         }
     }
 
     /// Something was read from the log for this replica.
-    pub(crate) fn on_loaded<S: Seams>(
+    pub(crate) fn on_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         purpose: LoadFor,
@@ -181,7 +181,11 @@ impl Group {
     }
 
     /// Committed entries have been read from disk.
-    fn on_committed_loaded<S: Seams>(&mut self, context: &mut ShardContext<S>, records: Vec<u8>) {
+    fn on_committed_loaded<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        records: Vec<u8>,
+    ) {
         self.loading = Loading::No;
         self.apply_loaded(context, (records, 0));
         self.touch(context);
@@ -189,7 +193,7 @@ impl Group {
 
     /// Applies entries that were read from disk, starting at the offset `from`. If the turn has no time for all of
     /// them, the rest is kept for the next turn.
-    fn apply_loaded<S: Seams>(
+    fn apply_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         (records, from): (Vec<u8>, usize),
@@ -202,7 +206,11 @@ impl Group {
 
     /// Applies whole records up to the commit index, while the turn has time. The records may begin at or before the
     /// applied index; applied ones are skipped. Returns the bytes of the records that are done.
-    fn apply_records<S: Seams>(&mut self, context: &mut ShardContext<S>, bytes: &[u8]) -> usize {
+    fn apply_records<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        bytes: &[u8],
+    ) -> usize {
         let mut answers = context.answers.take().unwrap_or_default();
         let (mut applied_bytes, mut since_ns) = (0, context.budget.begin_timing(&context.clock));
         let mut shown_bytes = 0;
@@ -243,7 +251,7 @@ impl Group {
         applied_bytes
     }
 
-    fn apply_one<S: Seams>(
+    fn apply_one<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         entry: &RecordView<'_>,
@@ -291,7 +299,7 @@ impl Group {
 
     /// Log time stands still while an entry or a backlog takes several turns, so that no lease or session ends for it.
     #[cold]
-    pub(super) fn time_pause<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn time_pause<S: Environment>(&mut self, context: &ShardContext<S>) {
         let is_paused = self.machine.host.is_paused() && self.machine.state.is_running();
         let is_paused = is_paused || self.applies_backlog();
         self.machine.are_sessions_dirty = true;
@@ -303,7 +311,7 @@ impl Group {
     /// Does what an entry requires of the replica, besides its machine.
     #[cold]
     #[inline(never)]
-    fn after_apply<S: Seams>(
+    fn after_apply<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
@@ -347,7 +355,11 @@ impl Group {
 
     /// Detaches ended sessions from the connections of this node, whether or not it leads: a client may have attached
     /// its session here before it went to another leader.
-    fn end_attachments<S: Seams>(&mut self, context: &mut ShardContext<S>, answers: &Answers) {
+    fn end_attachments<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        answers: &Answers,
+    ) {
         for answer in answers.iter() {
             if let Recipient::Ended { session } = answer.recipient {
                 context.attachments.on_ended(self.id(), session);

@@ -4,7 +4,7 @@
 //! for memory, because only timers may be able to free the room.
 
 use crate::codes::Code;
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::group::applying::Loading;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::MemberProgress;
@@ -53,7 +53,7 @@ impl Group {
 
     /// Called after the machine has had its turn. A follower must also work off what has come meanwhile.
     #[cold]
-    pub(super) fn follow_backlog<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn follow_backlog<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Backlog::Replay(end) | Backlog::Term(end) = self.machine.backlog
             && self.machine.host.applied_index() >= end.min(self.tail.last)
             && (self.is_leading() || !self.is_far_behind(self.replica.commit_index()))
@@ -64,7 +64,7 @@ impl Group {
     }
 
     /// Periodic: keeps leadership away from a replica that replays, or writes a lost segment again.
-    pub(super) fn avoid_leading<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn avoid_leading<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_rewriting = context.log.has_damaged_segments() && self.machine.state.is_running();
         if !(self.is_replaying() || is_rewriting) || context.versions.rules() < Rules::KEEPING {
             return;
@@ -88,8 +88,8 @@ impl Group {
         member.applies && state.is_some_and(|it| !it.kept.is_rebuilding(member.number, now_ns))
     }
 
-    pub(crate) fn news_of_replay(&self) -> Option<News> {
-        self.is_replaying().then(|| News {
+    pub(crate) fn news_of_replay(&self) -> Option<Notice> {
+        self.is_replaying().then(|| Notice {
             code: Code::MemberBehind,
             group: Some(self.id()),
             text: "its machine replays the log".to_owned(),

@@ -1,6 +1,6 @@
 //! What a replica does when there is a new connection to one of its members.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::parts::links::peers::Peers;
 use crate::shard::replica::{Group, ShardContext};
 use margay_types::mutant::{self, Mutant};
@@ -8,7 +8,7 @@ use margay_types::{NodeId, ProcessLife, ReplicaNumber};
 
 impl Group {
     /// There is a new connection to the shard that has this group on another node.
-    pub(crate) fn on_peer_up<S: Seams>(
+    pub(crate) fn on_peer_up<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         node: NodeId,
@@ -49,7 +49,11 @@ impl Group {
     }
 
     /// The process of that member's node was restarted.
-    fn on_new_life<S: Seams>(&mut self, context: &mut ShardContext<S>, member: ReplicaNumber) {
+    fn on_new_life<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        member: ReplicaNumber,
+    ) {
         self.advance_ticks(context);
         self.replica.on_member_restart(member);
         if self.preferred_leader(context) == Some(member) {
@@ -59,7 +63,7 @@ impl Group {
     }
 
     /// There is a new connection to the node of that member.
-    pub(crate) fn on_connected<S: Seams>(
+    pub(crate) fn on_connected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         member: ReplicaNumber,

@@ -5,8 +5,8 @@
 //! own disk (thesis 10.2.1).
 
 use crate::limits::{APPEND_BYTES_MAX, GROUP_WINDOW_BYTES};
-use crate::shard::parts::Seams;
-use crate::shard::parts::stages::Stages;
+use crate::shard::parts::Environment;
+use crate::shard::parts::stage_sampler::StageSampler;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::record::{self, RecordView};
 use crate::storage::{CachedEntries, EntryLookup, NewEntry};
@@ -30,7 +30,7 @@ struct LentEntries {
 
 impl Group {
     /// Gives an input to the core, after the ticks that passed before it, and executes the effects.
-    pub(crate) fn step<S: Seams, T>(
+    pub(crate) fn step<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
@@ -39,7 +39,7 @@ impl Group {
     }
 
     /// Like [`Group::step`], for an input with entries. Their `records` are written if the core accepts them.
-    fn step_with<S: Seams, T>(
+    fn step_with<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
         records: &[RecordView<'_>],
@@ -54,7 +54,7 @@ impl Group {
 
     /// Calls the core for something other than a message. The group is always put on the agenda, so the end of the turn
     /// sends and applies what follows.
-    pub(crate) fn ask_core<S: Seams, T>(
+    pub(crate) fn ask_core<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
         question: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
@@ -68,18 +68,18 @@ impl Group {
     }
 
     /// An alarm of this group rings.
-    pub(crate) fn on_alarm<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn on_alarm<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.alarm_tick != context.alarms.tick() {
             // The alarm was set to a different tick in the meantime.
             return;
         }
         self.alarm_tick = u64::MAX;
-        if context.alarms.is_beat() && self.try_quiesce(context) {
+        if context.alarms.is_heartbeat_tick() && self.try_quiesce(context) {
             return;
         }
         self.prepare_lease(context);
         self.advance_ticks(context);
-        if context.alarms.is_beat() {
+        if context.alarms.is_heartbeat_tick() {
             self.step(context, Replica::heartbeat_early);
         }
         self.set_alarm(context);
@@ -87,7 +87,7 @@ impl Group {
 
     /// Makes sure that the alarm rings when the core is due. If the core becomes due later, the alarm is not moved: it
     /// then rings early, which is harmless.
-    pub(crate) fn set_alarm<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn set_alarm<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let due = self.due_tick(context);
         if due < self.alarm_tick {
             self.alarm_tick = context.alarms.set(self.id(), due);
@@ -95,13 +95,13 @@ impl Group {
     }
 
     /// The next tick at which the core must do more than count, or at which all leaders send heartbeats.
-    fn due_tick<S: Seams>(&self, context: &ShardContext<S>) -> u64 {
+    fn due_tick<S: Environment>(&self, context: &ShardContext<S>) -> u64 {
         if self.quiescence.is_quiescent() || self.is_set_aside() {
             return u64::MAX;
         }
         let due = self.counted_tick + u64::from(self.replica.ticks_until_due());
         if self.replica.is_leader() {
-            due.min(context.alarms.next_beat())
+            due.min(context.alarms.next_heartbeat_tick())
         } else {
             due
         }
@@ -121,7 +121,7 @@ impl Group {
     }
 
     /// All nodes know how to find out who forgot something. They do from now on.
-    pub(crate) fn begin_healing<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn begin_healing<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.versions.rules() >= Rules::MEMBERS {
             self.step(context, Replica::enable_lineages);
         } else if context.versions.rules() >= Rules::HEALING {
@@ -130,7 +130,7 @@ impl Group {
     }
 
     /// A message from another member arrived.
-    pub(crate) fn on_message<S: Seams>(
+    pub(crate) fn on_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         from: ReplicaNumber,
@@ -158,7 +158,7 @@ impl Group {
 
     /// Entries from the leader arrived. Each of the `records` has been checked. If the log has no room for them, the
     /// core takes none, and this replica counts as lagging until there is room.
-    pub(crate) fn on_append<S: Seams>(
+    pub(crate) fn on_append<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         from: ReplicaNumber,
@@ -184,7 +184,7 @@ impl Group {
     }
 
     /// The disk has completed no write of any group for `silent`.
-    pub(crate) fn on_silent_disk<S: Seams>(
+    pub(crate) fn on_silent_disk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         silent: Ticks,
@@ -195,13 +195,17 @@ impl Group {
     }
 
     /// All writes of this group up to `write` are durable.
-    pub(crate) fn on_written<S: Seams>(&mut self, context: &mut ShardContext<S>, write: WriteId) {
+    pub(crate) fn on_written<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        write: WriteId,
+    ) {
         self.step(context, |core, effects| core.on_written(write, effects));
     }
 
     /// Sends what the events of this turn made possible. Called at the end of the turn. Entries that wait for the same
     /// write share one append, because a follower's write would not begin sooner than the one here.
-    pub(crate) fn flush<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn flush<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         let is_small = |bytes| bytes < DEFERRED_BYTES_MAX;
         let is_in_interval = context.write_pacer.is_in_interval(context.now_ns);
@@ -216,7 +220,7 @@ impl Group {
     }
 
     /// Executes the effects of an input. Puts the group on the agenda if the end of the turn has work for it.
-    pub(super) fn execute_and_see<S: Seams>(
+    pub(super) fn execute_and_see<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         effects: Vec<Effect>,
@@ -243,7 +247,7 @@ impl Group {
 
     /// Executes effects in order. `received` holds the records of the append that is being stepped. Callers must touch
     /// the group, because `flush` sets the alarm at the end of the turn.
-    fn execute<S: Seams>(
+    fn execute<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         mut effects: Vec<Effect>,
@@ -275,7 +279,7 @@ impl Group {
 
     // Inlined, all arms would be prepared before the loop, which mostly has one effect.
     #[inline(never)]
-    fn execute_one<S: Seams>(
+    fn execute_one<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         effect: &Effect,
@@ -291,7 +295,7 @@ impl Group {
             }
             Effect::SaveMemory { ref memory } => {
                 let is_new = self.replica.compares_lineages();
-                let waits = is_new && !context.format.demand(Rules::MEMBERS);
+                let waits = is_new && !context.format.request(Rules::MEMBERS);
                 if waits || !context.save_recollections(group, memory) {
                     self.replica.on_memory_dropped();
                 }
@@ -327,7 +331,7 @@ impl Group {
             Effect::ReadRefused { read, .. } => self.on_read_refused(context, read),
             Effect::StandingChanged { .. } => {
                 if let Some(news) = self.news_of_standing() {
-                    context.news.tell(news);
+                    context.news.push(news);
                 }
             }
             Effect::Commit { index } => {
@@ -341,7 +345,7 @@ impl Group {
     }
 
     #[inline(never)]
-    fn store_received<S: Seams>(
+    fn store_received<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         write: WriteId,
@@ -376,7 +380,7 @@ impl Group {
 
     /// Sends entries from the batches in memory. A follower that is far behind gets a catch-up instead.
     #[inline(never)]
-    fn send_append<S: Seams>(
+    fn send_append<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -428,7 +432,7 @@ impl Group {
 impl Leader<'_> {
     /// Appends an entry of this leader to the log.
     #[inline(always)]
-    pub(crate) fn store<S: Seams>(
+    pub(crate) fn store<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         proposed: ProposedEntry,
@@ -452,7 +456,7 @@ impl Leader<'_> {
         };
         let written = context.log.append_entry(&entry, write);
         context.fail_on_error(written);
-        if Stages::is_sampled(entry.group, position.index) {
+        if StageSampler::is_sampled(entry.group, position.index) {
             let (entry, batch) = ((entry.group, position.index), context.log.newest());
             context
                 .meters

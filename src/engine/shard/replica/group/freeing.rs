@@ -7,13 +7,16 @@
 //!
 //! Machines finish a large deletion in timers. But timers could also go on for ever, so their ticks are counted.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
 use crate::storage::SpaceLevel;
 use margay_raft::EntryKind;
 
 /// Periodic: lets the machines free room where there is none.
-pub(crate) fn clean_up_full_groups<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+pub(crate) fn clean_up_full_groups<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+) {
     let may_lack_room = context.log.space_level() > SpaceLevel::Free
         || context.memory.holds_up_a_group()
         || context.peers.is_any_full();
@@ -24,7 +27,7 @@ pub(crate) fn clean_up_full_groups<S: Seams>(groups: &mut Groups, context: &mut 
     }
 }
 
-fn clean_up<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+fn clean_up<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     let may_append = group.may_maintain() && context.log.space_level() < SpaceLevel::Hard;
     let Some(mut leader) = group
         .as_leader()
@@ -53,7 +56,10 @@ fn clean_up<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
 
 impl Leader<'_> {
     /// Returns whether a timer that is due gets its tick.
-    pub(super) fn take_tick_for_timer<S: Seams>(&mut self, context: &ShardContext<S>) -> bool {
+    pub(super) fn take_tick_for_timer<S: Environment>(
+        &mut self,
+        context: &ShardContext<S>,
+    ) -> bool {
         let has_space = self.has_space_for_commands(context);
         context.log.space_level() < SpaceLevel::Hard && self.state.freeing.take_tick(has_space)
     }

@@ -1,12 +1,12 @@
 //! Invariants of a replica that hold between two turns.
 
 use crate::limits::{WAITERS_MAX, WAITING_READS_MAX};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::group::applying::Loading;
 use crate::shard::replica::{Group, ShardContext};
 
 impl Group {
-    pub(crate) fn check<S: Seams>(&self, context: &ShardContext<S>) {
+    pub(crate) fn check<S: Environment>(&self, context: &ShardContext<S>) {
         self.replica.check();
         self.machine.host.check();
         self.check_indexes();
@@ -98,7 +98,7 @@ impl Group {
     }
 
     /// Work that can continue is on the agenda.
-    fn check_agenda<S: Seams>(&self, context: &ShardContext<S>) {
+    fn check_agenda<S: Environment>(&self, context: &ShardContext<S>) {
         let group = self.id();
         assert!(
             !self.can_apply() || self.on_agenda.applies(),
@@ -116,7 +116,7 @@ impl Group {
     }
 
     /// The alarm rings no later than the core is due.
-    fn check_alarm<S: Seams>(&self, context: &ShardContext<S>) {
+    fn check_alarm<S: Environment>(&self, context: &ShardContext<S>) {
         if self.on_agenda.sends() || self.is_set_aside() {
             return;
         }
@@ -143,7 +143,7 @@ impl Group {
     }
 
     /// Upkeep that is due is scheduled.
-    fn check_upkeep<S: Seams>(&self, context: &ShardContext<S>) {
+    fn check_upkeep<S: Environment>(&self, context: &ShardContext<S>) {
         if self.on_agenda.applies() || self.machine.host.applied_index() < self.tail.last {
             return;
         }

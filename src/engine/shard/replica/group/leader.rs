@@ -10,12 +10,12 @@
 //! cannot lose its leadership while one exists. After a step, ask again.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::capacity::freeing::Freeing;
-use crate::shard::parts::log_clock::{LogClock, Observed};
-use crate::shard::parts::requests::door::Door;
+use crate::shard::capacity::cleanup_budget::CleanupBudget;
+use crate::shard::parts::log_clock::{LogClock, ObservedTime};
+use crate::shard::parts::requests::backoff::RetryBackoff;
 use crate::shard::parts::requests::sequencing::Sequencing;
 use crate::shard::parts::requests::waiters::Waiters;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::catch_up::CatchUps;
 use crate::shard::replica::checkpoint::{Checkpoints, Hold, Streams};
 use crate::shard::replica::cleaning::{KeptEntries, KeptProgress};
@@ -96,7 +96,7 @@ pub(crate) struct LeaderState {
     /// Requests that wait for outputs.
     pub(super) waiters: Waiters,
     /// Counts accepted and refused commands, and decides when refused clients should retry.
-    pub(super) door: Door,
+    pub(super) door: RetryBackoff,
     /// The next sequence number of every session.
     pub(super) sequencing: Sequencing,
     /// Keep-alives of idle sessions since the last refresh entry.
@@ -124,7 +124,7 @@ pub(crate) struct LeaderState {
     pub(crate) skips: AppendedSkips,
     pub(crate) reconfiguration: Reconfiguration,
     pub(super) round_starts: RoundStarts,
-    pub(super) freeing: Freeing,
+    pub(super) freeing: CleanupBudget,
 }
 
 impl Group {
@@ -163,7 +163,7 @@ impl Group {
     }
 
     /// The time of a rebuild is no log time, just as the time without a leader: no client could be heard meanwhile.
-    pub(crate) fn resume_log_time<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(crate) fn resume_log_time<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(state) = &mut self.leader {
             state.clock = LogClock::new(self.tail.time_max, context.observed);
         }
@@ -205,7 +205,7 @@ impl Group {
 
     /// Makes the leader's state match the role. It must exist before the first effect of the term is executed, because
     /// it stamps entries. It ends as soon as this replica no longer leads.
-    pub(super) fn follow_role<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn follow_role<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let led = self.replica.is_leader().then(|| self.replica.term());
         if self.leader_state().map(|state| state.term) == led {
             return;
@@ -214,7 +214,7 @@ impl Group {
         if let Some(term) = led {
             context.meters.on_elected();
             self.tenure
-                .begin(context.alarms.tick(), context.facts.homing_ticks);
+                .begin(context.alarms.tick(), context.facts.rebalance_delay_ticks);
             let sequencing = self.sequencing_of_tail(context);
             let commit = self.replica.commit_index();
             self.leader = Some(LeaderState::new(
@@ -231,7 +231,7 @@ impl Group {
     }
 
     /// Drops the leader's state, if there is one. Everybody who waits here is sent to `successor`.
-    pub(super) fn end_leadership<S: Seams>(
+    pub(super) fn end_leadership<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         successor: Option<NodeId>,
@@ -250,7 +250,7 @@ impl Group {
     }
 
     /// Counts the commands in the unapplied part of the log.
-    fn sequencing_of_tail<S: Seams>(&self, context: &ShardContext<S>) -> Sequencing {
+    fn sequencing_of_tail<S: Environment>(&self, context: &ShardContext<S>) -> Sequencing {
         let (applied, last) = (self.machine.host.applied_index(), self.tail.last);
         let applied = if mutant::is(Mutant::NextFromTableAlone) {
             last
@@ -289,7 +289,7 @@ impl Group {
 
     /// If this replica leads, transfers leadership to another voter. Candidates are voters that answered recently and
     /// satisfy `is_fit`; the one with the longest matching log is chosen.
-    pub(crate) fn hand_over<S: Seams>(
+    pub(crate) fn hand_over<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         is_fit: impl Fn(&MemberProgress) -> bool,
@@ -356,7 +356,7 @@ impl Leader<'_> {
     }
 
     /// The log time for the entries of this turn.
-    pub(super) fn stamp(&mut self, observed: Observed) -> LogTime {
+    pub(super) fn stamp(&mut self, observed: ObservedTime) -> LogTime {
         let stamped = self.state.clock.now(observed);
         assert!(
             stamped >= self.tail.time_max,
@@ -382,7 +382,11 @@ impl Leader<'_> {
     }
 
     /// Refuses a request that cannot be answered yet.
-    pub(super) fn refuse_not_ready<S: Seams>(&self, context: &mut ShardContext<S>, to: Requester) {
+    pub(super) fn refuse_not_ready<S: Environment>(
+        &self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+    ) {
         let refusal = Refusal::NotReady {
             retry_after_ms: NOT_READY_RETRY_MS,
         };
@@ -390,7 +394,7 @@ impl Leader<'_> {
     }
 
     /// Refuses the requests that wait for their entries. Those that wait for receipts are sent to the next leader.
-    pub(super) fn refuse_all<S: Seams>(
+    pub(super) fn refuse_all<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         refusal: &Refusal,
@@ -410,7 +414,7 @@ impl LeaderState {
     fn new(
         term: Term,
         inherited: LogTime,
-        observed: Observed,
+        observed: ObservedTime,
         sequencing: Sequencing,
         commit: Index,
     ) -> Self {
@@ -421,11 +425,11 @@ impl LeaderState {
             clock: LogClock::new(inherited, observed),
             sequencing,
             waiters: Waiters::default(),
-            door: Door::default(),
+            door: RetryBackoff::default(),
             keep_alives: KeepAlives::new(),
             housekeeping: Index::ZERO,
             tick: Index::ZERO,
-            freeing: Freeing::default(),
+            freeing: CleanupBudget::default(),
             refresh: Index::ZERO,
             hears_since: None,
             expires_from: inherited,

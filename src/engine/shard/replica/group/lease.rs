@@ -11,7 +11,7 @@
 //! Starts are noted from the first read of a term that could use them. Other groups pay nothing.
 
 use crate::limits::{LEASE_PERCENT, TICK_NS};
-use crate::shard::parts::{Clock, Seams};
+use crate::shard::parts::{Clock, Environment};
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::Round;
 use margay_types::mutant::{self, Mutant};
@@ -58,7 +58,10 @@ impl RoundStarts {
 
 impl Group {
     /// The index that a linearizable read must see, if a lease proves it. Call it after the request was taken.
-    pub(super) fn index_by_lease<S: Seams>(&mut self, context: &ShardContext<S>) -> Option<Index> {
+    pub(super) fn index_by_lease<S: Environment>(
+        &mut self,
+        context: &ShardContext<S>,
+    ) -> Option<Index> {
         if !context.timing.has_leases() {
             return None;
         }
@@ -75,14 +78,14 @@ impl Group {
     }
 
     /// A round may be about to begin. It renews the lease, if anybody has asked for one.
-    pub(super) fn prepare_lease<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn prepare_lease<S: Environment>(&mut self, context: &ShardContext<S>) {
         let leader = self.leader.as_ref().filter(|_| context.timing.has_leases());
         if leader.is_some_and(|it| !it.round_starts.starts.is_empty()) {
             self.note_round_start(context);
         }
     }
 
-    fn note_round_start<S: Seams>(&mut self, context: &ShardContext<S>) {
+    fn note_round_start<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let (Some(leader), Some(next)) = (&mut self.leader, self.replica.next_round()) {
             let spacing_ns = context.timing.election_ticks() * TICK_NS / LEASE_STARTS_MAX as u64;
             leader.round_starts.note(next, context.now_ns, spacing_ns);
@@ -102,7 +105,7 @@ impl Group {
     }
 
     /// No start of a round is noted too late, or the lease would outlast the promises that it rests on.
-    pub(super) fn check_lease<S: Seams>(&self, context: &ShardContext<S>) {
+    pub(super) fn check_lease<S: Environment>(&self, context: &ShardContext<S>) {
         let Some(leader) = &self.leader else { return };
         let (group, starts) = (self.id(), &leader.round_starts.starts);
         assert!(

@@ -3,8 +3,8 @@
 //! A replica gets another instance when it installs the state of a member, or goes back to its own checkpoint. What
 //! must not outlive the old one belongs in [`MachineInstance`], so that nobody has to remember to reset it.
 
-use crate::limits::DROPPED_AT_ONCE_BYTES_MAX;
-use crate::shard::parts::Seams;
+use crate::limits::INLINE_DROP_BYTES_MAX;
+use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::Triggers;
 use crate::shard::replica::divergence::OwnChain;
 use crate::shard::replica::group::answers::refusal_of;
@@ -95,11 +95,11 @@ impl MachineInstance {
 
 /// A leader whose machine has stopped, or replays, hands over leadership as soon as another member can take it.
 impl Task for MachineInstance {
-    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+    fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         (group.is_leading() && !group.machine.state.is_running()) || group.is_replaying()
     }
 
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+    fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         group.hand_over_if_stopped(context);
         group.avoid_leading(context);
     }
@@ -112,7 +112,7 @@ impl Group {
     }
 
     /// Goes on with another host, which has not stopped.
-    pub(crate) fn replace_host<S: Seams>(
+    pub(crate) fn replace_host<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         host: Host,
@@ -136,24 +136,28 @@ impl Group {
 
     /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
     /// on other replicas; the next leader of the group knows the outcome.
-    pub(crate) fn on_stopped<S: Seams>(&mut self, context: &mut ShardContext<S>, stopped: Stopped) {
+    pub(crate) fn on_stopped<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        stopped: Stopped,
+    ) {
         self.enter_state(context, MachineState::of(stopped));
     }
 
     /// The same, for a caller that knows the state.
-    pub(crate) fn enter_state<S: Seams>(
+    pub(crate) fn enter_state<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         state: MachineState,
     ) {
         if let Some(news) = state.news(self.id()).filter(|_| state.needs_help()) {
-            context.news.tell(news);
+            context.news.push(news);
         }
         self.stop_serving(context, state);
     }
 
     /// The same, without a line in the log.
-    pub(crate) fn stop_serving<S: Seams>(
+    pub(crate) fn stop_serving<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         state: MachineState,
@@ -179,7 +183,7 @@ impl Group {
 
     /// Committed entries cannot be read from disk. The machine stops, and `status` names the group. If the read was
     /// only given up because the node is shutting down, nothing happens.
-    pub(super) fn on_unreadable<S: Seams>(
+    pub(super) fn on_unreadable<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         error: &StorageError,
@@ -200,18 +204,18 @@ impl Group {
 
     /// Transfers leadership to a replica whose machine still applies, if this one has stopped: otherwise the group
     /// could make no progress. If there is no such replica, this one keeps leading.
-    pub(crate) fn hand_over_if_stopped<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn hand_over_if_stopped<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.machine.state.is_running() {
             self.hand_over(context, |member| member.applies);
         }
     }
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Drops a state. A frozen copy shares its data, so a large state can be freed on another thread.
     pub(crate) fn drop_apart(&mut self, mut host: Host, bytes: u64) {
         let frozen =
-            (bytes >= DROPPED_AT_ONCE_BYTES_MAX).then(|| (host.freeze(), host.live().cloned()));
+            (bytes >= INLINE_DROP_BYTES_MAX).then(|| (host.freeze(), host.live().cloned()));
         self.dismantle(&mut host);
         drop(host);
         self.drop_aside(frozen, bytes);
@@ -219,7 +223,7 @@ impl<S: Seams> ShardContext<S> {
 
     /// Drops a value of about this size, on another thread if it is large.
     pub(crate) fn drop_aside(&self, value: impl Send + 'static, bytes: u64) {
-        if bytes >= DROPPED_AT_ONCE_BYTES_MAX {
+        if bytes >= INLINE_DROP_BYTES_MAX {
             let disk = self.log.disk().clone();
             self.log.disk().spawn(Box::pin(async move {
                 // Without a thread it is dropped here.

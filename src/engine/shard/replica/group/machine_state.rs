@@ -11,7 +11,7 @@
 
 use crate::codes::Code;
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::parts::News;
+use crate::shard::parts::Notice;
 use margay_machine::{StopReason, Stopped};
 use margay_types::GroupId;
 use margay_wire::refusal::Refusal;
@@ -87,20 +87,20 @@ impl MachineState {
     }
 
     /// What operators are told.
-    pub(crate) fn news(&self, group: GroupId) -> Option<News> {
+    pub(crate) fn news(&self, group: GroupId) -> Option<Notice> {
         let (code, text) = match self {
             Self::Running => return None,
             Self::AwaitingState(it) | Self::BeingBuilt(it) => {
                 (Code::MemberBehind, it.message.clone())
             }
-            Self::Unloaded(_) => return Some(News::of_misfit(group)),
+            Self::Unloaded(_) => return Some(Notice::of_state_not_fitting(group)),
             Self::EntriesLost(it) => {
                 let remedy = format!("the machine has stopped: see `margay recover plan {group}`");
                 (Code::KeptEntriesLost, format!("{}; {remedy}", it.message))
             }
-            Self::Failed(it) => return Some(News::of_stopped(group, it)),
+            Self::Failed(it) => return Some(Notice::of_stopped(group, it)),
         };
         let group = Some(group);
-        Some(News { code, group, text })
+        Some(Notice { code, group, text })
     }
 }

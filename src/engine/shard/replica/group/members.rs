@@ -3,7 +3,7 @@
 //! This repeats the configuration in force, but lies in the replica's own memory instead of behind three pointers. With
 //! a thousand groups, that difference is most of the cost of a heartbeat.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::parts::links::peers::Route;
 use crate::shard::replica::members::stamps::PeerStamps;
 use crate::shard::replica::{Group, ShardContext};
@@ -125,7 +125,7 @@ impl Routing<'_> {
     }
 
     /// The route for an append to a member, if one can leave now.
-    pub(crate) fn route_for_append<S: Seams>(
+    pub(crate) fn route_for_append<S: Environment>(
         &self,
         context: &ShardContext<S>,
         to: ReplicaNumber,

@@ -39,7 +39,7 @@ mod table;
 mod ticks;
 pub(crate) mod timers;
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
 use crate::shard::replica::checkpoint::Checkpoints;
 use crate::shard::replica::cleaning::KeptEntries;
@@ -158,14 +158,14 @@ impl Group {
     }
 
     /// Another replica takes the place of this one, or its group is deleted.
-    pub(crate) fn end<S: Seams>(mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn end<S: Environment>(mut self, context: &mut ShardContext<S>) {
         self.leave(context);
         let bytes = self.state_bytes();
         context.drop_apart(self.machine.host, bytes);
     }
 
     /// Takes part in nothing any more. Everybody who waits here is told.
-    fn leave<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn leave<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         self.end_leadership(context, None);
         self.end_reads(context);
@@ -180,7 +180,7 @@ impl Group {
     }
 
     /// Group 0 knows no such group. From now on the replica only keeps what it has.
-    pub(crate) fn set_aside<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn set_aside<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.replica.leader().is_some() {
             self.step(context, Replica::resign);
         }

@@ -3,7 +3,7 @@
 //! A visit to a cold group waits for memory about ten times, one wait after the other. Asked for together, the lines
 //! arrive in the time of one or two. Where the next groups are known, they are fetched while the present one is served.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_machine::Host;
 use margay_machine::shared::{prefetch, prefetch_ends};
@@ -32,7 +32,11 @@ impl Groups {
 
     /// Before entries from the leader.
     #[inline]
-    pub(crate) fn prefetch_for_append<S: Seams>(&self, context: &ShardContext<S>, id: GroupId) {
+    pub(crate) fn prefetch_for_append<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        id: GroupId,
+    ) {
         if let Some(group) = self.cold_group(id) {
             group.prefetch_replica();
             prefetch_log(context, id, group);
@@ -41,7 +45,11 @@ impl Groups {
 
     /// Before a command of a client.
     #[inline]
-    pub(crate) fn prefetch_for_command<S: Seams>(&self, context: &ShardContext<S>, id: GroupId) {
+    pub(crate) fn prefetch_for_command<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        id: GroupId,
+    ) {
         if let Some(group) = self.cold_group(id) {
             group.prefetch_replica();
             group.machine.host.prefetch(0);
@@ -52,7 +60,11 @@ impl Groups {
 
     /// Before these groups apply.
     #[inline]
-    pub(crate) fn prefetch_for_apply<S: Seams>(&self, context: &ShardContext<S>, ids: &[GroupId]) {
+    pub(crate) fn prefetch_for_apply<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        ids: &[GroupId],
+    ) {
         if self.len() < COLD_GROUPS_MIN {
             return;
         }
@@ -77,7 +89,7 @@ impl Groups {
 }
 
 /// Takes the id apart from the group, because reading it there would wait.
-fn prefetch_log<S: Seams>(context: &ShardContext<S>, id: GroupId, group: &Group) {
+fn prefetch_log<S: Environment>(context: &ShardContext<S>, id: GroupId, group: &Group) {
     prefetch_ends(&group.machine.triggers);
     if let Some(memory) = context.log.prefetch_target(id) {
         prefetch(memory);

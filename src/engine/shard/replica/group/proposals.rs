@@ -13,8 +13,8 @@ use crate::limits::{
     WAITERS_MAX,
 };
 use crate::shard::parts::requests::attachments::Attachment;
-use crate::shard::parts::requests::sequencing::Place;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::requests::sequencing::SequencePosition;
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::{Group, Leader, ShardContext};
 use crate::storage::record;
 use margay_machine::{CommandDigest, CommandView, Outcome, SKIP};
@@ -25,7 +25,7 @@ use margay_wire::refusal::Refusal;
 
 impl Group {
     /// A command of an attached session.
-    pub(crate) fn on_command<S: Seams>(
+    pub(crate) fn on_command<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -38,7 +38,7 @@ impl Group {
         }
     }
 
-    fn try_command<S: Seams>(
+    fn try_command<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -52,22 +52,22 @@ impl Group {
         }
         let (session, sequence) = (attachment.session, header.sequence);
         match leader.place_of(session, sequence)? {
-            Place::Earlier if mutant::is(Mutant::DuplicateExecuted) => {
+            SequencePosition::Earlier if mutant::is(Mutant::DuplicateExecuted) => {
                 leader.append_command(context, to, session, &header, payload)
             }
-            Place::Next => leader.append_command(context, to, session, &header, payload),
-            Place::Earlier => {
+            SequencePosition::Next => leader.append_command(context, to, session, &header, payload),
+            SequencePosition::Earlier => {
                 self.on_heard(context, session);
                 self.serving()?.on_duplicate(context, to, session, &header)
             }
-            Place::Gap { next } => Err(Refusal::NextIs { sequence: next }),
+            SequencePosition::Gap { next } => Err(Refusal::NextIs { sequence: next }),
         }
     }
 }
 
 impl Leader<'_> {
     /// A command of level `None`. It is appended as often as it arrives.
-    pub(crate) fn try_loose_command<S: Seams>(
+    pub(crate) fn try_loose_command<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -83,13 +83,17 @@ impl Leader<'_> {
             .filter(|_| self.machine.host.takes_loose_commands())
             .ok_or(Refusal::BadOperation)?;
         self.append_growing(context, to, self.kind_of(&header)?, (payload, growth_bytes))?;
-        self.state.door.on_taken();
+        self.state.door.on_accepted();
 
         Ok(())
     }
 
     #[inline(always)]
-    fn place_of(&mut self, session: SessionId, sequence: SequenceNumber) -> Result<Place, Refusal> {
+    fn place_of(
+        &mut self,
+        session: SessionId,
+        sequence: SequenceNumber,
+    ) -> Result<SequencePosition, Refusal> {
         let has_applied_own_term = self.has_applied_own_term();
         let applied = self.machine.host.applied_index();
         let host = &self.machine.host;
@@ -100,7 +104,7 @@ impl Leader<'_> {
         if !self.state.sequencing.is_ready(applied) {
             return Err(not_ready);
         }
-        let place = self.state.sequencing.place(session, sequence, || {
+        let place = self.state.sequencing.position(session, sequence, || {
             host.session(session).map(|view| view.applied)
         });
         match place {
@@ -110,7 +114,7 @@ impl Leader<'_> {
         }
     }
 
-    fn append_command<S: Seams>(
+    fn append_command<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -140,7 +144,7 @@ impl Leader<'_> {
         self.state
             .sequencing
             .count(session, command.sequence, output_bytes_max);
-        self.state.door.on_taken();
+        self.state.door.on_accepted();
 
         Ok(())
     }
@@ -157,7 +161,7 @@ impl Leader<'_> {
     }
 
     /// Appends an entry, and answers the request when it is applied.
-    pub(crate) fn append_for<S: Seams>(
+    pub(crate) fn append_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -169,7 +173,7 @@ impl Leader<'_> {
 
     /// The same for a command that counts as so much larger while it is under way.
     #[inline(always)]
-    fn append_growing<S: Seams>(
+    fn append_growing<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -195,7 +199,7 @@ impl Leader<'_> {
     }
 
     /// Appends an entry, in this turn. Every entry that a shard proposes passes here, so a hold needs no other check.
-    pub(crate) fn append<S: Seams>(
+    pub(crate) fn append<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         kind: EntryKind,
@@ -226,7 +230,7 @@ impl Leader<'_> {
     /// A command whose sequence number was used before. The client gets the output, or waits together with the first
     /// request. Nothing is logged twice.
     #[cold]
-    fn on_duplicate<S: Seams>(
+    fn on_duplicate<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,

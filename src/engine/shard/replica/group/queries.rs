@@ -20,7 +20,7 @@ use crate::limits::{
     WAITING_READ_MS,
 };
 use crate::shard::parts::requests::requester::Purpose;
-use crate::shard::parts::{Clock, Requester, Seams};
+use crate::shard::parts::{Clock, Environment, Requester};
 use crate::shard::replica::group::reads::Question;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::{ReadId, Standing};
@@ -44,7 +44,7 @@ pub(crate) enum Wish {
 
 impl Group {
     /// A query. If it has a session, that was checked when the session was attached.
-    pub(crate) fn on_query<S: Seams>(
+    pub(crate) fn on_query<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -116,7 +116,7 @@ impl Group {
     }
 
     /// Answers without a quorum, if the bound on staleness allows that.
-    fn answer_locally<S: Seams>(
+    fn answer_locally<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         mut question: Question,
@@ -142,13 +142,13 @@ impl Group {
     }
 
     /// Asks the leader what is committed. It tells that by itself only to replicas at which sessions listen.
-    pub(super) fn fetch_commit<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn fetch_commit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let read = self.reads.next_id();
         self.ask_core(context, |core, effects| core.read(read, effects));
     }
 
     /// A client asks to which history this replica belongs, and whether that has reached an index.
-    pub(crate) fn on_identify<S: Seams>(
+    pub(crate) fn on_identify<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -182,7 +182,11 @@ impl Group {
 
     /// A client wants the map. This replica of group 0 first catches up with the group. If the group has no leader, or
     /// the leader does not answer, the map is answered from the state here.
-    pub(crate) fn confirm_map<S: Seams>(&mut self, context: &mut ShardContext<S>, to: Requester) {
+    pub(crate) fn confirm_map<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: Requester,
+    ) {
         if !self.reads.has_room(0) {
             context.deferred.maps.push(to);
             return;
@@ -193,7 +197,7 @@ impl Group {
     }
 
     /// Asks the core for the index that the answer must reflect.
-    fn ask_index<S: Seams>(&mut self, context: &mut ShardContext<S>, question: Question) {
+    fn ask_index<S: Environment>(&mut self, context: &mut ShardContext<S>, question: Question) {
         let read = self.reads.next_id();
         self.reads.unconfirmed.insert(read, question);
         self.ask_core(context, |core, effects| core.read(read, effects));
@@ -201,7 +205,7 @@ impl Group {
 
     /// Asks again for the maps that found no leader. A node that has just started knows no leader yet, and its map may
     /// be old.
-    pub(super) fn ask_for_maps<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn ask_for_maps<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let waiting = std::mem::take(&mut self.reads.leaderless);
         if waiting.is_empty() {
             return;
@@ -217,12 +221,12 @@ impl Group {
     }
 
     /// Refuses all queries that wait, because the replica or its machine ends.
-    pub(crate) fn end_reads<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn end_reads<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.reads.end(self.head(), context);
     }
 
     /// The core cannot confirm a read now.
-    pub(super) fn on_read_refused<S: Seams>(
+    pub(super) fn on_read_refused<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         read: ReadId,

@@ -9,7 +9,7 @@
 //! readers as soon as it knows, and they go on at another replica.
 
 use crate::limits::{NOT_READY_RETRY_MS, READER_LAG_ENTRIES_MAX};
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::group::events::listeners::Way;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::Standing;
@@ -19,7 +19,7 @@ use margay_wire::refusal::Refusal;
 
 impl Group {
     /// A client attaches a session for queries and events.
-    pub(crate) fn on_reader_attach<S: Seams>(
+    pub(crate) fn on_reader_attach<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -77,7 +77,7 @@ impl Group {
     }
 
     /// The leader says how far it has committed. This log may not reach that far.
-    pub(super) fn on_leader_commit<S: Seams>(
+    pub(super) fn on_leader_commit<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         commit: Index,
@@ -90,7 +90,7 @@ impl Group {
 
     /// Sends the readers away if this replica cannot serve them. A leader tells the replicas that have readers what is
     /// committed.
-    pub(super) fn tend_readers<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn tend_readers<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Err(refusal) = self.check_readers() {
             self.send_away(context, &refusal, |way| way == Way::Reader);
         }

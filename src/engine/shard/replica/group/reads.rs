@@ -4,7 +4,7 @@ use crate::limits::{
     NOT_READY_RETRY_MS, WAITING_READ_BYTES_MAX, WAITING_READ_MS, WAITING_READS_MAX,
 };
 use crate::shard::parts::requests::requester::{Freshness, Purpose};
-use crate::shard::parts::{Clock, News, Outbox, Requester, Seams};
+use crate::shard::parts::{Clock, Environment, Notice, Outbox, Requester};
 use crate::shard::replica::group::answers;
 use crate::shard::replica::{Group, ShardContext, Task};
 use margay_machine::{Host, Outcome, QueryError};
@@ -135,7 +135,7 @@ impl Reads {
     }
 
     /// Answers the queries whose index is applied, while the turn has time. Returns false if the time ran out.
-    pub(super) fn answer_ready<S: Seams>(
+    pub(super) fn answer_ready<S: Environment>(
         &mut self,
         host: &Host,
         term: Term,
@@ -156,7 +156,7 @@ impl Reads {
             // computed again. So the query waits instead.
             if !context
                 .outbox
-                .has_room(question.to.connection, OUTPUT_BYTES_MAX)
+                .has_capacity(question.to.connection, OUTPUT_BYTES_MAX)
             {
                 context.deferred.is_blocked = true;
                 continue;
@@ -195,12 +195,16 @@ impl Reads {
     }
 
     /// Refuses the queries that have waited too long.
-    fn expire<S: Seams>(&mut self, head: ResponseHead, context: &mut ShardContext<S>) {
+    fn expire<S: Environment>(&mut self, head: ResponseHead, context: &mut ShardContext<S>) {
         self.refuse_until(context.now_ns, head, context);
     }
 
     /// Refuses all queries, because the replica ends.
-    pub(crate) fn end<S: Seams>(&mut self, head: ResponseHead, context: &mut ShardContext<S>) {
+    pub(crate) fn end<S: Environment>(
+        &mut self,
+        head: ResponseHead,
+        context: &mut ShardContext<S>,
+    ) {
         let maps = std::mem::take(&mut self.leaderless);
         context
             .deferred
@@ -209,7 +213,7 @@ impl Reads {
         self.refuse_until(u64::MAX, head, context);
     }
 
-    fn refuse_until<S: Seams>(
+    fn refuse_until<S: Environment>(
         &mut self,
         until_ns: u64,
         head: ResponseHead,
@@ -238,7 +242,10 @@ impl Reads {
 
 impl Group {
     /// Asks the core for a round that starts after this call.
-    pub(crate) fn ask_for_round<S: Seams>(&mut self, context: &mut ShardContext<S>) -> ReadId {
+    pub(crate) fn ask_for_round<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+    ) -> ReadId {
         let read = self.reads.next_id();
         self.ask_core(context, |core, effects| core.read(read, effects));
         read
@@ -252,11 +259,11 @@ impl Group {
 
 /// Queries that wait too long are refused, and requests for the map look for a leader again.
 impl Task for Reads {
-    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+    fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         !group.reads.is_empty()
     }
 
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+    fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         let wait_ns = context.timing.wait_ms(WAITING_READ_MS) * 1_000_000;
         if group
             .reads
@@ -302,7 +309,7 @@ impl Deferred {
 }
 
 /// Refuses a request. Requests for the map are not refused: they get the map as it is known here.
-fn refuse<S: Seams>(
+fn refuse<S: Environment>(
     context: &mut ShardContext<S>,
     to: Requester,
     head: ResponseHead,
@@ -316,7 +323,12 @@ fn refuse<S: Seams>(
     }
 }
 
-fn answer<S: Seams>(host: &Host, term: Term, context: &mut ShardContext<S>, question: &Question) {
+fn answer<S: Environment>(
+    host: &Host,
+    term: Term,
+    context: &mut ShardContext<S>,
+    question: &Question,
+) {
     if let Purpose::Map(fields, _) = question.to.purpose {
         let (purpose, to) = (Purpose::Map(fields, Freshness::Confirmed), question.to);
         context.deferred.maps.push(Requester { purpose, ..to });
@@ -363,8 +375,8 @@ fn answer<S: Seams>(host: &Host, term: Term, context: &mut ShardContext<S>, ques
         Ok(()) => context.answer(question.to, head, &output),
         Err(error) => {
             if let QueryError::Panicked { message } = &error {
-                let news = News::of_query_panic(host.machine().0, question.operation, message);
-                context.news.tell_passing(news, context.now_ns);
+                let news = Notice::of_query_panic(host.machine().0, question.operation, message);
+                context.news.push_transient(news, context.now_ns);
             }
             context.refuse(question.to, head, &refusal_of(&error));
         }

@@ -6,7 +6,7 @@
 //! clock has counted one timeout since the client *sent* the request. The client allows for a different clock rate.
 
 use crate::limits::WAITING_RENEWALS_MAX;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_types::{LogTime, SessionId};
 use margay_wire::client::{Renew, ResponseHead};
@@ -49,7 +49,7 @@ impl Renewals {
 
 impl Group {
     /// A client wants to know that its session lives.
-    pub(crate) fn on_renew<S: Seams>(
+    pub(crate) fn on_renew<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -78,7 +78,7 @@ impl Group {
 
 impl Leader<'_> {
     /// Answers the renewals that applied entries have confirmed, and those of sessions that have ended.
-    pub(super) fn answer_renewals<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn answer_renewals<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (head, machine) = (self.head(), &*self.machine);
         self.state.renewals.waiting.retain(|session, requests| {
             let Some(view) = machine.host.session(*session) else {

@@ -2,7 +2,7 @@
 
 use crate::limits::{NOT_READY_RETRY_MS, SESSIONS_PER_PAGE_MAX};
 use crate::shard::parts::requests::requester::Purpose;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::{Leader, ShardContext};
 use margay_machine::{ListedSession, SessionNumber};
 use margay_raft::EntryKind;
@@ -15,7 +15,7 @@ const NS_PER_MS: u64 = 1_000_000;
 
 impl Leader<'_> {
     /// One page of the open sessions.
-    pub(crate) fn list_sessions<S: Seams>(
+    pub(crate) fn list_sessions<S: Environment>(
         &self,
         context: &ShardContext<S>,
         asked: &SessionListRequest,
@@ -30,7 +30,7 @@ impl Leader<'_> {
     }
 
     /// Appends the revocation of a session. The operator is answered when it is applied.
-    pub(crate) fn expire_session<S: Seams>(
+    pub(crate) fn expire_session<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -61,7 +61,11 @@ impl Leader<'_> {
             .ok_or(Refusal::NotReady { retry_after_ms })
     }
 
-    fn row_of<S: Seams>(&self, context: &ShardContext<S>, listed: &ListedSession) -> SessionRow {
+    fn row_of<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        listed: &ListedSession,
+    ) -> SessionRow {
         let (view, now) = (listed.view, self.state.clock.now(context.observed));
         let unlogged = self.state.keep_alives.heard_at(listed.id);
         let heard = unlogged.map_or(listed.heard, |it| it.max(listed.heard));

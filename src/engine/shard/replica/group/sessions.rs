@@ -5,7 +5,7 @@
 //! entry is applied.
 
 use crate::shard::parts::requests::attachments::Attachment;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::group::leader::LeaderState;
 use crate::shard::replica::{Group, Leader, ShardContext, upkeep};
 use crate::storage::record;
@@ -34,7 +34,7 @@ const TERM_GRACE_NS: u64 = 500_000_000;
 
 impl Group {
     /// A client opens a session.
-    pub(crate) fn on_open<S: Seams>(
+    pub(crate) fn on_open<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -46,7 +46,7 @@ impl Group {
         }
     }
 
-    fn try_open<S: Seams>(
+    fn try_open<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -78,7 +78,7 @@ impl Group {
     }
 
     /// A client attaches a session that it has opened before to another connection.
-    pub(crate) fn on_attach<S: Seams>(
+    pub(crate) fn on_attach<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -93,7 +93,7 @@ impl Group {
         }
     }
 
-    fn try_attach<S: Seams>(
+    fn try_attach<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -153,7 +153,7 @@ impl Group {
     }
 
     /// Handles one session of a connection's keep-alive. Returns the code of the refusal if it was not accepted.
-    pub(crate) fn on_keep_alive<S: Seams>(
+    pub(crate) fn on_keep_alive<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         attachment: &Attachment,
@@ -167,7 +167,11 @@ impl Group {
     }
 
     /// The client of a session sent something that leaves no entry in the log. It keeps the session alive.
-    pub(crate) fn on_heard<S: Seams>(&mut self, context: &mut ShardContext<S>, session: SessionId) {
+    pub(crate) fn on_heard<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        session: SessionId,
+    ) {
         let Some(state) = &mut self.leader else {
             return;
         };
@@ -179,7 +183,7 @@ impl Group {
     }
 
     /// A client closes a session.
-    pub(crate) fn on_close<S: Seams>(
+    pub(crate) fn on_close<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -200,7 +204,7 @@ impl Group {
     }
 
     /// Schedules the next upkeep of the group.
-    pub(crate) fn arrange_upkeep<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn arrange_upkeep<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if std::mem::take(&mut self.machine.are_sessions_dirty) {
             let at = self.sessions_due(context.observed.ns());
             if at < self.upkeep_ns {
@@ -241,7 +245,7 @@ impl Group {
 
     /// Writes the refreshes that are due, and proposes to expire sessions whose clients were silent for too long.
     /// Called after all input of the turn was handled, so that no session expires whose keep-alive has already arrived.
-    pub(crate) fn maintain_sessions<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn maintain_sessions<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.upkeep_ns = upkeep::NEVER;
         if self.may_maintain() && !self.is_holding(context) {
             self.advance_ticks(context);
@@ -302,7 +306,7 @@ impl Leader<'_> {
     }
 
     /// Appends the entry that opens or closes a session. It is admitted like upkeep.
-    pub(super) fn append_for_session<S: Seams>(
+    pub(super) fn append_for_session<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -330,7 +334,7 @@ impl Leader<'_> {
     }
 
     /// Keeps a keep-alive for the next refresh entry.
-    fn note_keep_alive<S: Seams>(
+    fn note_keep_alive<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
         session: SessionId,
@@ -354,7 +358,7 @@ impl Leader<'_> {
 
     /// The first entry of a term is applied, and has extended all sessions as of its own time. If its leader had a
     /// long log to apply before it, no client could attach meanwhile.
-    pub(super) fn on_term_applied<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn on_term_applied<S: Environment>(&mut self, context: &ShardContext<S>) {
         let now = self.state.clock.now(context.observed);
         let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
         self.state.hears_since = is_late.then_some(now);
@@ -364,7 +368,7 @@ impl Leader<'_> {
         }
     }
 
-    fn keep_sessions<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn keep_sessions<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(callback) = self.state.skips.take_repeat() {
             return self.append_housekeeping(context, EntryKind::Skip, callback.as_bytes());
         }
@@ -398,7 +402,7 @@ impl Leader<'_> {
     }
 
     /// Writes the refresh entry that is due. Returns `false` if the log cannot take it; then the keep-alives stay.
-    pub(super) fn try_refresh<S: Seams>(
+    pub(super) fn try_refresh<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         now: LogTime,
@@ -427,7 +431,7 @@ impl Leader<'_> {
         true
     }
 
-    fn can_refresh<S: Seams>(&self, context: &mut ShardContext<S>) -> bool {
+    fn can_refresh<S: Environment>(&self, context: &mut ShardContext<S>) -> bool {
         let bytes_max = REFRESHES_PER_ENTRY_MAX * size_of::<Refresh>();
         !self.replica.is_transferring()
             && !self.state.hold.bars_entries(context.now_ns)
@@ -435,7 +439,7 @@ impl Leader<'_> {
     }
 
     /// Appends an entry for the leader's own upkeep. If that fails, the entry is due again at the next tick.
-    pub(crate) fn append_housekeeping<S: Seams>(
+    pub(crate) fn append_housekeeping<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         kind: EntryKind,

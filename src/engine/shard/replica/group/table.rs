@@ -1,6 +1,6 @@
 //! The groups of a shard, and the two ways in which an input finds its group.
 
-use crate::shard::parts::{PeerId, Seams};
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::GroupTable;
 use margay_types::GroupId;
@@ -14,7 +14,7 @@ impl Groups {
     /// The group of a request, with the context. The group first catches up with the time, which may already send
     /// messages.
     #[inline(always)]
-    pub(crate) fn enter<'a, S: Seams>(
+    pub(crate) fn enter<'a, S: Environment>(
         &'a mut self,
         context: &'a mut ShardContext<S>,
         id: GroupId,
@@ -31,7 +31,7 @@ impl Groups {
 
     /// The group that an envelope is for, if it came on the connection of that group and the replica accepts it.
     #[inline]
-    pub(crate) fn receiver_of<S: Seams>(
+    pub(crate) fn receiver_of<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
         peer: PeerId,

@@ -1,20 +1,20 @@
 //! A group gets the shard's ticks only when it is visited, so idle groups cost nothing.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 
 impl Group {
     /// Lets the core count the ticks since its last input. This must come before every other input, so that the core
     /// behaves as if it had received each tick in time.
     #[inline]
-    pub(crate) fn advance_ticks<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn advance_ticks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.counted_tick != context.alarms.tick() || self.quiescence.is_quiescent() {
             self.catch_up_ticks(context);
         }
     }
 
     #[inline(never)]
-    fn catch_up_ticks<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn catch_up_ticks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let tick = context.alarms.tick();
         if self.is_set_aside() {
             self.counted_tick = tick;

@@ -4,7 +4,7 @@
 //! the time down: one second after its election, then at doubling intervals, and before it hands over. A leader that
 //! fails later than that loses at most half of its term, so changes of leader cannot put a deadline off for ever.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_raft::EntryKind;
 use margay_types::mutant::{self, Mutant};
@@ -32,7 +32,10 @@ impl Group {
     }
 
     /// The log time that an entry would get now. Only a leader knows it.
-    pub(crate) fn log_time_now<S: Seams>(&self, context: &ShardContext<S>) -> Option<LogTime> {
+    pub(crate) fn log_time_now<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+    ) -> Option<LogTime> {
         self.leader_state().map(|it| it.clock.now(context.observed))
     }
 
@@ -47,7 +50,7 @@ impl Group {
 
     /// Appends a tick if one is due. Without room, timers wait like commands, unless they free some: see `freeing`. The
     /// few ticks that write the time down do not.
-    pub(super) fn append_due_tick<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn append_due_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now = self.log_time_now(context);
         if self.tick_due().is_none_or(|due| Some(due) > now) {
             return;
@@ -64,7 +67,7 @@ impl Group {
     }
 
     /// Writes the time down for the next leader. Not if space is short: the successor would have to take the entry.
-    pub(crate) fn tick_before_hand_over<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn tick_before_hand_over<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         if self.tick_due().is_some()
             && !context.peers.is_any_full()
@@ -77,7 +80,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    fn append_tick<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn append_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.admit_upkeep(context, 0).is_ok()
             && let Ok(index) = self.append(context, EntryKind::Tick, &[])
         {

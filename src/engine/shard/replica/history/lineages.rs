@@ -1,7 +1,7 @@
 //! Carries the messages by which replicas find out whether their logs have one history, and sets a replica aside whose
 //! machine finds two.
 
-use crate::shard::parts::{News, PeerId, Seams};
+use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_machine::StopReason;
 use margay_raft::{LineageMessage, Replica, Standing};
@@ -9,7 +9,7 @@ use margay_types::{ReplicaNumber, Rules};
 use margay_wire::peer::{lineage, write_lineage};
 
 /// A peer sent a message about a lineage.
-pub(crate) fn on_lineage<S: Seams>(
+pub(crate) fn on_lineage<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
@@ -27,13 +27,13 @@ pub(crate) fn on_lineage<S: Seams>(
     });
     let deleted = group.replica.possible_losses().tail_deleted;
     if let Some(from) = deleted.filter(|_| deleted != before) {
-        context.news.tell(News::of_deleted_tail(group.id(), from));
+        context.news.push(Notice::of_deleted_tail(group.id(), from));
     }
 }
 
 impl Group {
     /// Sends a member a message about a lineage, ahead of the small messages of this turn.
-    pub(crate) fn send_lineage<S: Seams>(
+    pub(crate) fn send_lineage<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -55,14 +55,14 @@ impl Group {
     }
 
     /// Has the machine found two histories, and does the replica still take part?
-    pub(crate) fn must_split<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    pub(crate) fn must_split<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         self.has_mixed_histories()
             && self.replica.standing() != Standing::Split
             && context.versions.rules() >= Rules::HEALING
     }
 
-    pub(crate) fn split_if_mixed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        if self.must_split(context) && context.format.demand(Rules::HEALING) {
+    pub(crate) fn split_if_mixed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        if self.must_split(context) && context.format.request(Rules::HEALING) {
             self.step(context, Replica::on_mixed_histories);
         }
     }

@@ -8,7 +8,7 @@
 //! The machine then differs from every other one, so this is a forced recovery. The group usually has a leader all the
 //! same, because a stopped replica leads if no other can. Such a leader answers nothing, so no lease is in the way.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::MemberProgress;
 use margay_types::Index;
@@ -17,7 +17,7 @@ use margay_wire::admin::RecoverStep;
 impl Group {
     /// May this replica take a step by which the entry is given up? Not if it has the entry or its effect, or leads a
     /// member that may have them. The replica whose log is kept must have asked all members for the entry in vain.
-    pub(crate) fn may_lose<S: Seams>(
+    pub(crate) fn may_lose<S: Environment>(
         &self,
         context: &ShardContext<S>,
         entry: Index,
@@ -36,7 +36,7 @@ impl Group {
 
     /// Goes on without the entry and all others that are lost. Returns whether there is nothing left to wait for: a
     /// restart would not need it, or the machine has stopped for another reason.
-    pub(crate) fn go_on_without<S: Seams>(
+    pub(crate) fn go_on_without<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         entry: Index,

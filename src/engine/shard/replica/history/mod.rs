@@ -10,7 +10,7 @@ pub(crate) mod lineages;
 mod losses;
 mod lost_entries;
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record;
 use margay_types::{Ballot, History, Index};
@@ -34,7 +34,7 @@ impl Group {
     }
 
     /// A configuration is in force. If its history is a descendant, this replica has taken over.
-    pub(crate) fn follow_history<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn follow_history<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         // The configuration says the same at the next start, so this record may be lost.
         if self.adopt_history()
             && context

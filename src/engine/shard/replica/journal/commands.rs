@@ -5,10 +5,10 @@
 
 use crate::codes::Code;
 use crate::limits::{
-    JOURNAL_COMMANDS_MAX, JOURNAL_LINES_MAX, JOURNAL_PATIENCE_NS, JOURNAL_WINDOW_NS,
+    JOURNAL_COMMANDS_MAX, JOURNAL_LINES_MAX, JOURNAL_OUTCOME_TIMEOUT_NS, JOURNAL_WINDOW_NS,
 };
-use crate::shard::parts::links::taps::Tapped;
-use crate::shard::parts::{Clock, Requester, Seams};
+use crate::shard::parts::links::taps::TappedRequest;
+use crate::shard::parts::{Clock, Environment, Requester};
 use crate::shard::replica::ShardContext;
 use crate::shard::replica::journal::Moment;
 use crate::shard::replica::journal::wording::{Wording, wording_of};
@@ -19,7 +19,7 @@ use margay_wire::refusal::Refusal;
 /// A command that has no line yet.
 #[derive(Debug)]
 struct Waiting {
-    request: Tapped,
+    request: TappedRequest,
     from: String,
     principal: Option<String>,
     date_ms: Option<u64>,
@@ -48,7 +48,7 @@ pub(super) struct Commands {
 }
 
 /// An operator's request has reached the shard that it is for.
-pub(crate) fn note_command<S: Seams>(
+pub(crate) fn note_command<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
     to: Requester,
@@ -84,7 +84,7 @@ pub(crate) fn note_command<S: Seams>(
 }
 
 /// The command that came last has been handled. Nothing of it is left to wait for if it has its answer.
-pub(crate) fn note_handled<S: Seams>(context: &mut ShardContext<S>, to: Requester) {
+pub(crate) fn note_handled<S: Environment>(context: &mut ShardContext<S>, to: Requester) {
     let request = (to.connection, to.request);
     let is_limited = context
         .origins
@@ -98,7 +98,7 @@ pub(crate) fn note_handled<S: Seams>(context: &mut ShardContext<S>, to: Requeste
 }
 
 /// The command that came last is in the log, although its operator is told to ask again.
-pub(crate) fn note_proposed<S: Seams>(context: &mut ShardContext<S>) {
+pub(crate) fn note_proposed<S: Environment>(context: &mut ShardContext<S>) {
     let commands = &mut context.journal.commands;
     if let Some(command) = commands.waiting.pop() {
         context.outbox.taps.remove(command.request);
@@ -110,10 +110,10 @@ pub(crate) fn note_proposed<S: Seams>(context: &mut ShardContext<S>) {
 }
 
 /// A request comes with the number of a command that waits. Its answer must not pass for that of the command.
-pub(crate) fn note_number<S: Seams>(
+pub(crate) fn note_number<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
-    request: Tapped,
+    request: TappedRequest,
 ) {
     let waiting = &mut context.journal.commands.waiting;
     if let Some(at) = waiting.iter().position(|it| it.request == request) {
@@ -123,27 +123,28 @@ pub(crate) fn note_number<S: Seams>(
 }
 
 /// Is there a command with its answer, and without its record?
-pub(crate) fn has_commands_to_tell<S: Seams>(context: &ShardContext<S>) -> bool {
+pub(crate) fn has_commands_to_tell<S: Environment>(context: &ShardContext<S>) -> bool {
     let mut waiting = context.journal.commands.waiting.iter();
     waiting.any(|it| it.date_ms.is_some() && context.outbox.taps.is_answered(it.request))
 }
 
 /// Have commands taken half of the lines that the journal has for them at present?
-pub(crate) fn has_many_commands<S: Seams>(context: &ShardContext<S>) -> bool {
+pub(crate) fn has_many_commands<S: Environment>(context: &ShardContext<S>) -> bool {
     let journal = &context.journal;
     let told = journal.lines.told(Code::OperatorCommand);
     told + journal.commands.waiting.len() >= JOURNAL_LINES_MAX as usize / 2
 }
 
 /// Writes down the commands that are answered, or have waited long enough.
-pub(super) fn tell_commands<S: Seams>(
+pub(super) fn tell_commands<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
     moment: Moment,
 ) {
     let (taps, now_ns) = (&context.outbox.taps, context.now_ns);
-    let is_late =
-        |it: &mut Waiting| now_ns - it.since_ns >= JOURNAL_PATIENCE_NS || moment == Moment::Last;
+    let is_late = |it: &mut Waiting| {
+        now_ns - it.since_ns >= JOURNAL_OUTCOME_TIMEOUT_NS || moment == Moment::Last
+    };
     let is_over = |it: &mut Waiting| taps.is_answered(it.request) || is_late(it);
     let waiting = &mut context.journal.commands.waiting;
     let over: Vec<Waiting> = waiting.extract_if(.., is_over).collect();
@@ -161,7 +162,7 @@ pub(super) fn tell_commands<S: Seams>(
     }
 }
 
-fn tell_command<S: Seams>(
+fn tell_command<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
     command: &Waiting,
@@ -189,7 +190,7 @@ fn tell_command<S: Seams>(
     write_down(context, records, command, outcome);
 }
 
-fn write_down<S: Seams>(
+fn write_down<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
     command: &Waiting,

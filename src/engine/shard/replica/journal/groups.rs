@@ -5,8 +5,8 @@
 //! tells them again.
 
 use crate::codes::Code;
-use crate::limits::JOURNAL_SUMS_MAX;
-use crate::shard::parts::Seams;
+use crate::limits::JOURNAL_SUMMARIES_MAX;
+use crate::shard::parts::Environment;
 use crate::shard::replica::journal::wording::listed;
 use crate::shard::replica::journal::{Journal, Moment};
 use crate::shard::replica::{Group, Groups, ShardContext};
@@ -71,7 +71,7 @@ impl Journal {
         let mut later = open.iter_mut().skip(behind.map_or(0, |it| it + 1));
         if let Some(sum) = later.find(|it| it.code == code && it.text == text) {
             sum.groups.insert(id, term);
-        } else if open.len() < JOURNAL_SUMS_MAX {
+        } else if open.len() < JOURNAL_SUMMARIES_MAX {
             let groups = BTreeMap::from([(id, term)]);
             open.push(Sum { code, text, groups });
         } else {
@@ -83,7 +83,7 @@ impl Journal {
 impl Group {
     /// The role, the term or the known leader may have changed.
     #[cold]
-    pub(crate) fn note_leader<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn note_leader<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (id, journal) = (self.id(), &mut context.journal);
         let leaderless = &mut journal.leaderless;
         if self.replica.leader().is_none() {
@@ -117,7 +117,7 @@ impl Group {
     }
 
     /// The entry at `index` has other members, and is being applied.
-    pub(crate) fn note_members<S: Seams>(
+    pub(crate) fn note_members<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         index: Index,
@@ -142,7 +142,11 @@ impl Group {
     }
 
     /// The entry at `index` has put settings in force. New options have the line of the operator who asked for them.
-    pub(crate) fn note_versions<S: Seams>(&self, context: &mut ShardContext<S>, index: Index) {
+    pub(crate) fn note_versions<S: Environment>(
+        &self,
+        context: &mut ShardContext<S>,
+        index: Index,
+    ) {
         if self.is_to_tell(index) && self.machine.host.was_raised_at(index) {
             let (rules, (machine, version)) =
                 (self.machine.host.rules(), self.machine.host.machine());
@@ -158,7 +162,7 @@ impl Group {
 }
 
 /// Finds the groups that have been without a leader for a while, and forgets those that are gone.
-pub(super) fn look_at_leaderless<S: Seams>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(super) fn look_at_leaderless<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let (journal, now_ns) = (&mut context.journal, context.now_ns);
     let Leaderless { since_ns, untold } = &mut journal.leaderless;
     let here = |id: &GroupId| groups.get(id).filter(|it| !it.is_set_aside());
@@ -181,7 +185,7 @@ pub(super) fn look_at_leaderless<S: Seams>(groups: &Groups, context: &mut ShardC
     }
 }
 
-pub(super) fn tell_sums<S: Seams>(context: &mut ShardContext<S>, moment: Moment) {
+pub(super) fn tell_sums<S: Environment>(context: &mut ShardContext<S>, moment: Moment) {
     let Journal { sums, lines, .. } = &mut context.journal;
     if sums.open.is_empty() || (context.now_ns < sums.due_ns && moment == Moment::Running) {
         return;

@@ -2,8 +2,8 @@
 
 use crate::codes::Code;
 use crate::limits::{JOURNAL_LINES_MAX, JOURNAL_WINDOW_NS};
-use crate::shard::parts::News;
-use crate::shard::parts::news::Notices;
+use crate::shard::parts::Notice;
+use crate::shard::parts::notice::Notices;
 use crate::shard::replica::journal::Moment;
 use margay_types::GroupId;
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ impl Lines {
             .take(LINE_CHARACTERS_MAX)
             .map(printable)
             .collect();
-        news.tell(News { code, group, text });
+        news.push(Notice { code, group, text });
     }
 
     pub(super) fn told(&self, code: Code) -> usize {
@@ -74,7 +74,7 @@ impl Lines {
                 let noun = if left_out == 1 { "line" } else { "lines" };
                 let text = format!("left out {left_out} {noun} with code {of}");
                 let (code, group) = (Code::LinesLeftOut, None);
-                news.tell(News { code, group, text });
+                news.push(Notice { code, group, text });
             }
         }
     }

@@ -14,7 +14,7 @@ mod lines;
 mod wording;
 
 use crate::codes::Code;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Groups, ShardContext};
 use commands::Commands;
 use groups::{Leaderless, Sums};
@@ -45,7 +45,7 @@ pub(crate) enum Moment {
 }
 
 /// Periodic: writes the lines that are due.
-pub(crate) fn write<S: Seams>(
+pub(crate) fn write<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
@@ -60,7 +60,7 @@ pub(crate) fn write<S: Seams>(
         .end_window(context.now_ns, moment, &mut context.news);
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Writes a line, unless there were too many of its code.
     pub(crate) fn record(&mut self, code: Code, text: &str) {
         self.journal.lines.tell(code, None, text, &mut self.news);

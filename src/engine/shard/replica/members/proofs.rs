@@ -1,6 +1,6 @@
 //! What shows a member that it was removed from its group.
 
-use crate::shard::parts::{PeerId, Seams};
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_raft::Lineage;
 use margay_types::{GroupId, NodeId};
@@ -27,7 +27,7 @@ impl Leader<'_> {
     }
 
     /// Tells a node if it has no member any more. If that is lost, the node asks.
-    pub(super) fn send_proof<S: Seams>(&self, context: &mut ShardContext<S>, node: NodeId) {
+    pub(super) fn send_proof<S: Environment>(&self, context: &mut ShardContext<S>, node: NodeId) {
         if let Some(proof) = self.proof_for(node) {
             let peer = context.peers.peer_of(node, self.id());
             send(context, peer, &RemovalWord::Proofs(vec![proof]));
@@ -47,7 +47,11 @@ impl Group {
     }
 }
 
-pub(crate) fn send<S: Seams>(context: &mut ShardContext<S>, peer: PeerId, word: &RemovalWord) {
+pub(crate) fn send<S: Environment>(
+    context: &mut ShardContext<S>,
+    peer: PeerId,
+    word: &RemovalWord,
+) {
     let mut frame = Vec::new();
     if write_removal_word(&mut frame, word).is_ok() {
         context.peers.send_frame(peer, &frame, &mut context.outbox);

@@ -9,7 +9,7 @@
 //! are refused for good.
 
 use crate::limits::{INVITATION_PAUSE_NS, TICK_NS};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::members::next_step::{Fitness, Next, Situation, are_valid};
 use crate::shard::replica::{Group, Leader, ShardContext, Task};
 use margay_raft::{ChangeError, LearnerIntent, Member, MemberProgress, TargetMembers};
@@ -60,13 +60,13 @@ impl Task for Reconfiguration {
     // Each visit wakes the group anyway.
     const PREVENTS_QUIESCENCE: bool = false;
 
-    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+    fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         group
             .leader_state()
             .is_some_and(|it| it.reconfiguration.0.is_some())
     }
 
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+    fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         if Self::is_due(group, context) {
             group.advance_change(context, None);
         }
@@ -75,7 +75,7 @@ impl Task for Reconfiguration {
 
 impl Group {
     /// This replica has another role or another configuration.
-    pub(crate) fn on_members_changed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn on_members_changed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(mut leader) = self.as_leader() else {
             return;
         };
@@ -97,7 +97,7 @@ impl Group {
     }
 
     /// A node with these members is connected again. A passive one may have to be created there.
-    pub(crate) fn on_members_back<S: Seams>(
+    pub(crate) fn on_members_back<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         members: &[ReplicaNumber],
@@ -112,7 +112,7 @@ impl Group {
     }
 
     /// A step of group 0 has reached this leader. Before it has committed in its term, it cannot tell what is actual.
-    pub(crate) fn on_step<S: Seams>(
+    pub(crate) fn on_step<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         from: NodeId,
@@ -144,7 +144,7 @@ impl Group {
 
     /// Called in each tick for a short time, so that a small group moves in a few round trips. Returns whether it is
     /// still needed.
-    pub(crate) fn hurry_change<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+    pub(crate) fn hurry_change<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         let state = self.leader_state();
         let Some(change) = state.and_then(|it| it.reconfiguration.0.as_deref()) else {
             return false;
@@ -165,7 +165,11 @@ impl Group {
     }
 
     /// Takes the next step if the last one is committed. Reports if somebody has asked, or there is news.
-    fn advance_change<S: Seams>(&mut self, context: &mut ShardContext<S>, asker: Option<NodeId>) {
+    fn advance_change<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        asker: Option<NodeId>,
+    ) {
         let Some(mut leader) = self.as_leader() else {
             return;
         };
@@ -196,7 +200,7 @@ impl Group {
     }
 
     /// Lets one of these lead. If the machine here has stopped, any of them leads as well as this replica does.
-    pub(super) fn make_way<S: Seams>(
+    pub(super) fn make_way<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         is_fit: impl Fn(ReplicaNumber) -> bool,
@@ -206,7 +210,7 @@ impl Group {
         self.hand_over(context, |it| is_stopped && is_fit(it.number));
     }
 
-    pub(super) fn change_to<S: Seams>(
+    pub(super) fn change_to<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         target: TargetMembers,
@@ -229,7 +233,7 @@ impl Group {
 
 impl Leader<'_> {
     /// The state of the change, which has the group visited from now on.
-    fn change<S: Seams>(&mut self, context: &mut ShardContext<S>) -> &mut Change {
+    fn change<S: Environment>(&mut self, context: &mut ShardContext<S>) -> &mut Change {
         context.upkeep.add(self.id());
         self.state.reconfiguration.0.get_or_insert_default()
     }
@@ -250,7 +254,7 @@ impl Leader<'_> {
             && !self.replica.configuration().is_joint()
     }
 
-    fn take_wishes<S: Seams>(
+    fn take_wishes<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         from: NodeId,
@@ -297,9 +301,9 @@ impl Leader<'_> {
     }
 
     /// `None` while the last step is under way.
-    fn next_step<S: Seams>(&mut self, context: &mut ShardContext<S>) -> Option<Next> {
+    fn next_step<S: Environment>(&mut self, context: &mut ShardContext<S>) -> Option<Next> {
         let mut wishes = self.wishes().cloned();
-        let is_allowed = wishes.is_none() || context.format.demand(Rules::MEMBERS);
+        let is_allowed = wishes.is_none() || context.format.request(Rules::MEMBERS);
         if !self.is_between_steps() || !is_allowed {
             return None;
         }
@@ -356,7 +360,7 @@ impl Leader<'_> {
     }
 
     /// Asks nodes to create the learners that do not answer.
-    fn invite_if_due<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn invite_if_due<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now_ns = context.now_ns;
         let invited_ns = self.change(context).invited_ns;
         if invited_ns.is_none_or(|it| now_ns >= it + INVITATION_PAUSE_NS)
@@ -366,7 +370,7 @@ impl Leader<'_> {
         }
     }
 
-    fn has_change_left<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    fn has_change_left<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let configuration = self.replica.configuration();
         let is_awaited = |learner: &Member| match configuration.intent_of(learner.number) {
             None | Some(LearnerIntent::Vote) => true,
@@ -385,7 +389,7 @@ impl Leader<'_> {
             || configuration.learners.iter().any(is_awaited)
     }
 
-    fn is_report_due<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    fn is_report_due<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let is_recent = |(index, tick): (Index, u64)| {
             index == self.replica.configuration_index()
                 && context.alarms.tick() < tick + REPORT_PAUSE_TICKS
@@ -395,7 +399,7 @@ impl Leader<'_> {
     }
 
     /// Reports to the node that has asked, or else to the leader of group 0.
-    fn report<S: Seams>(
+    fn report<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Option<NodeId>,

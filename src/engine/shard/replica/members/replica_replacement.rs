@@ -14,7 +14,7 @@
 //! is committed. A learner is replaced at once, and its successor has its intent.
 
 use crate::limits::NOT_READY_RETRY_MS;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::members::next_step::number_after;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_raft::{
@@ -83,7 +83,7 @@ enum Plan {
 
 impl Group {
     /// An operator wants the replica on a node replaced, or asks how far that is.
-    pub(crate) fn replace<S: Seams>(
+    pub(crate) fn replace<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         asked: &ReplicaReplace,
@@ -96,7 +96,7 @@ impl Group {
 
     /// A node says that its replica of this group is damaged. If this replica leads and does not hear from that one, it
     /// begins to replace it. Refusals do not matter: the node asks again.
-    pub(crate) fn replace_damaged<S: Seams>(
+    pub(crate) fn replace_damaged<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         node: NodeId,
@@ -119,7 +119,7 @@ impl Group {
         }
     }
 
-    fn begin_replacing<S: Seams>(
+    fn begin_replacing<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         exchange: Exchange,
@@ -149,7 +149,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    fn plan_replacement<S: Seams>(
+    fn plan_replacement<S: Environment>(
         &self,
         context: &ShardContext<S>,
         asked: &ReplicaReplace,
@@ -215,7 +215,7 @@ impl Leader<'_> {
     }
 
     /// Checks that the group can do without the voter on this node until a new one has its place.
-    fn check_replaceable<S: Seams>(
+    fn check_replaceable<S: Environment>(
         &self,
         context: &ShardContext<S>,
         node: NodeId,
@@ -352,7 +352,7 @@ impl Leader<'_> {
     }
 
     /// Asks nodes to create the learners that do not answer. Returns whether there are any.
-    pub(super) fn invite_all<S: Seams>(&self, context: &mut ShardContext<S>) -> bool {
+    pub(super) fn invite_all<S: Environment>(&self, context: &mut ShardContext<S>) -> bool {
         let configuration = self.replica.configuration();
         let is_missing = |new: &&Member| {
             let exchange = Exchange {
@@ -371,7 +371,7 @@ impl Leader<'_> {
     }
 
     /// Asks the node to create the new replica. If that ends a voter, the others must be a quorum.
-    fn invite<S: Seams>(&self, context: &mut ShardContext<S>, new: Member) {
+    fn invite<S: Environment>(&self, context: &mut ShardContext<S>, new: Member) {
         let node = new.node;
         // The old one may have helped to commit the change, just after another voter died.
         let (others, needed) = self.voters_without(node, self.replica.configuration_index());

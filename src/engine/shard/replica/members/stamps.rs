@@ -9,7 +9,7 @@
 //! ```
 
 use crate::limits::STAMPS_PER_FRAME_MAX;
-use crate::shard::parts::{News, Outbox, PeerId, Seams};
+use crate::shard::parts::{Environment, Notice, Outbox, PeerId};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::shard::stored::identity::Identity;
 use crate::shard::stored::recovery::DamagedGroup;
@@ -160,7 +160,7 @@ impl Group {
 }
 
 /// A peer is connected: tells it the stamps of the groups that this shard shares with it.
-pub(crate) fn send_stamps_to<S: Seams>(
+pub(crate) fn send_stamps_to<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
     damaged: &[DamagedGroup],
@@ -180,7 +180,7 @@ pub(crate) fn send_stamps_to<S: Seams>(
 }
 
 /// The rules by which stamps are compared are in force.
-pub(crate) fn send_all_stamps<S: Seams>(
+pub(crate) fn send_all_stamps<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
     damaged: &[DamagedGroup],
@@ -193,7 +193,7 @@ pub(crate) fn send_all_stamps<S: Seams>(
 }
 
 /// Replicas were created: tells the peers of their groups the stamps, and asks for theirs.
-pub(crate) fn ask_for_stamps<S: Seams>(
+pub(crate) fn ask_for_stamps<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
     damaged: &[DamagedGroup],
@@ -218,7 +218,7 @@ pub(crate) fn ask_for_stamps<S: Seams>(
 }
 
 /// Asks one peer. A new replica knows only the first members, and its leader may be none of them.
-pub(crate) fn ask_for_stamp<S: Seams>(
+pub(crate) fn ask_for_stamp<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
     damaged: &[DamagedGroup],
@@ -228,7 +228,7 @@ pub(crate) fn ask_for_stamp<S: Seams>(
     send_stamps(groups, context, damaged, peer, &[group], true);
 }
 
-fn send_stamps<S: Seams>(
+fn send_stamps<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
     damaged: &[DamagedGroup],
@@ -268,7 +268,7 @@ fn send_stamps<S: Seams>(
 }
 
 /// A peer told the stamps of groups that it has, and that were never recovered.
-pub(crate) fn on_peer_stamps<S: Seams>(
+pub(crate) fn on_peer_stamps<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     damaged: &[DamagedGroup],
@@ -283,7 +283,7 @@ pub(crate) fn on_peer_stamps<S: Seams>(
 
 /// A peer told the stamp and the history of a group that was recovered. Returns its word if it means the same
 /// group as this shard, so that the histories can be compared.
-pub(crate) fn on_peer_history<S: Seams>(
+pub(crate) fn on_peer_history<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     damaged: &[DamagedGroup],
@@ -313,7 +313,7 @@ pub(crate) fn on_peer_history<S: Seams>(
 }
 
 /// Returns whether the peer gets an answer.
-fn on_stamp<S: Seams>(
+fn on_stamp<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
@@ -327,8 +327,8 @@ fn on_stamp<S: Seams>(
     let is_news = group.stamps.on_told(peer.node, told.stamp, history);
     let own = group.stamps.stamp();
     if is_news && own != told.stamp {
-        let news = News::of_other_group(told.group, own, (peer.node, told.stamp));
-        context.news.tell(news);
+        let news = Notice::of_other_group(told.group, own, (peer.node, told.stamp));
+        context.news.push(news);
     }
     told.asks || is_news
 }

@@ -9,9 +9,9 @@
 //! ```
 
 use crate::codes::Code;
-use crate::limits::HEADROOM_LOOK_TICKS;
+use crate::limits::HEADROOM_POLL_TICKS;
 use crate::shard::capacity::disk;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::parts::reason::reason;
 use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
 use crate::storage::{Disk, Log, SpaceLevel};
@@ -31,11 +31,11 @@ pub(crate) struct Headroom {
 
 impl Headroom {
     /// Periodic: weighs the states again, when the log has grown or some time has passed.
-    pub(crate) fn look<S: Seams>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
+    pub(crate) fn look<S: Environment>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
         let (log, tick) = (&mut context.log, context.alarms.tick());
         let grown_bytes = log.written_bytes() - self.looked.1;
         let has_grown = grown_bytes >= log.segment_bytes() / 2;
-        if !has_grown && tick - self.looked.0 < HEADROOM_LOOK_TICKS {
+        if !has_grown && tick - self.looked.0 < HEADROOM_POLL_TICKS {
             return;
         }
         self.looked = (tick, log.written_bytes());
@@ -58,7 +58,7 @@ impl Headroom {
     /// they need.
     fn room_below<D: Disk>(&self, log: &Log<D>, percent: u64) -> Option<u64> {
         let room_bytes =
-            disk::room_bytes(self.free_bytes? + log.spare_bytes(), log.segment_bytes());
+            disk::usable_bytes(self.free_bytes? + log.spare_bytes(), log.segment_bytes());
         let is_large = self.needed_bytes > log.segment_bytes();
         (is_large
             && log.space_level() == SpaceLevel::Free
@@ -78,7 +78,7 @@ impl Headroom {
         };
         let is_worth = |group: &Group| {
             let bytes = group.next_checkpoint_bytes();
-            disk::is_worth_early(bytes, group.bytes_since_checkpoint(), room_bytes)
+            disk::is_early_checkpoint_useful(bytes, group.bytes_since_checkpoint(), room_bytes)
                 && !group.is_writing_checkpoint()
                 && group.can_take_checkpoint(u64::MAX)
         };
@@ -89,7 +89,7 @@ impl Headroom {
     }
 
     /// That the states have nearly outgrown the disk.
-    pub(crate) fn reason<S: Seams>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
+    pub(crate) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
         let room_bytes = self.room_below(&context.log, 125)?;
         let text = format!(
             "the next checkpoints need about {} MiB, and there is room for {} MiB",
@@ -106,7 +106,7 @@ impl Headroom {
 }
 
 /// The answer comes to [`Headroom::on_free_bytes`].
-pub(crate) fn ask_for_free_bytes<S: Seams>(context: &ShardContext<S>) {
+pub(crate) fn ask_for_free_bytes<S: Environment>(context: &ShardContext<S>) {
     let (free, inbox) = (context.log.free_bytes(), context.cold.clone());
     context.log.disk().spawn(Box::pin(async move {
         if let Ok(bytes) = free.await {

@@ -8,9 +8,9 @@
 //! Before rules 2, nodes do not exchange these reports, and a leader considers only its own log.
 
 use crate::codes::Code;
-use crate::limits::{FULL_MEMORY_HAND_OVER_NS, LATELY_FULL_NS};
-use crate::shard::parts::reason::{HOLDERS_NAMED_MAX, entries, reason};
-use crate::shard::parts::{News, PeerId, Seams};
+use crate::limits::{FULL_MEMORY_HAND_OVER_NS, RECENTLY_FULL_NS};
+use crate::shard::parts::reason::{HOLDERS_NAMED_MAX, format_entry_count, reason};
+use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
 use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::record::{RecordKind, RecordView};
@@ -52,7 +52,7 @@ impl Space {
 
     /// Checks whether the log has become full, or has space again. Informs peers and operators of a change. While the
     /// log is full, leaders here hand over to nodes with space.
-    pub(crate) fn check<S: Seams>(
+    pub(crate) fn check<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
@@ -66,7 +66,7 @@ impl Space {
             self.send(context, None);
         }
         if has_space != before.0 {
-            context.news.tell(News {
+            context.news.push(Notice {
                 code: Code::LittleSpace,
                 group: None,
                 text: match little_space(groups, context, damaged) {
@@ -89,18 +89,18 @@ impl Space {
     }
 
     /// Is the log full, or was it a moment ago? On a full disk it has room whenever it reuses a segment.
-    pub(crate) fn was_lately_full<S: Seams>(&self, context: &ShardContext<S>) -> bool {
-        let is_recent = |at_ns: u64| context.now_ns - at_ns < LATELY_FULL_NS;
+    pub(crate) fn was_lately_full<S: Environment>(&self, context: &ShardContext<S>) -> bool {
+        let is_recent = |at_ns: u64| context.now_ns - at_ns < RECENTLY_FULL_NS;
         let is_full = !self.takes_commands() || !takes_commands(&context.log);
         is_full || self.changed_ns.is_some_and(is_recent)
     }
 
     /// Tells one peer, or all, whether the log here accepts commands.
-    pub(crate) fn send<S: Seams>(&self, context: &mut ShardContext<S>, to: Option<PeerId>) {
+    pub(crate) fn send<S: Environment>(&self, context: &mut ShardContext<S>, to: Option<PeerId>) {
         if context.versions.rules() > Rules::FIRST {
             context
                 .peers
-                .tell_room(to, self.takes_commands(), &mut context.outbox);
+                .send_space_report(to, self.takes_commands(), &mut context.outbox);
         }
     }
 }
@@ -112,12 +112,12 @@ fn takes_commands<D: Disk>(log: &Log<D>) -> bool {
 
 impl Group {
     /// Has the node reported that its log accepts commands of this group?
-    fn has_reported_space<S: Seams>(&self, context: &ShardContext<S>, node: NodeId) -> bool {
-        context.peers.has_room(node, self.id()) == Some(true)
+    fn has_reported_space<S: Environment>(&self, context: &ShardContext<S>, node: NodeId) -> bool {
+        context.peers.has_space(node, self.id()) == Some(true)
     }
 
     /// Hands over leadership because this log is full, if the group can continue without it.
-    fn hand_over_if_full<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn hand_over_if_full<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let lacks_state = |number| {
             self.leader_state()
                 .is_some_and(|it| it.holders.lack(&self.replica, number))
@@ -142,13 +142,17 @@ impl Group {
 }
 
 /// A peer reported whether its log accepts commands.
-pub(crate) fn on_peer_space<S: Seams>(context: &mut ShardContext<S>, peer: PeerId, body: &[u8]) {
+pub(crate) fn on_peer_space<S: Environment>(
+    context: &mut ShardContext<S>,
+    peer: PeerId,
+    body: &[u8],
+) {
     if let Ok(has_space) = room(body) {
-        context.peers.on_room(peer, has_space);
+        context.peers.on_space_report(peer, has_space);
     }
 }
 
-impl<S: Seams> ShardContext<S> {
+impl<S: Environment> ShardContext<S> {
     /// Makes space for entries from a leader. Returns whether they may be accepted. At the hard mark, the rest of the
     /// log is reserved for the writes that free space. Entries of group 0 count as such: they can delete keyspaces.
     pub(crate) fn make_space_for_append(
@@ -171,7 +175,7 @@ impl Leader<'_> {
     /// Is there space for a command in this log and in the logs of a quorum? Full members do not matter while the
     /// others are a quorum.
     #[inline(always)]
-    pub(crate) fn has_space_for_commands<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    pub(crate) fn has_space_for_commands<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if !takes_commands(&context.log)
             || context.memory.is_full()
             || self.state.holders.are_too_few()
@@ -186,11 +190,15 @@ impl Leader<'_> {
     }
 
     /// Is the member reachable, and has it not reported a full log?
-    fn may_have_space<S: Seams>(&self, context: &ShardContext<S>, number: ReplicaNumber) -> bool {
+    fn may_have_space<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        number: ReplicaNumber,
+    ) -> bool {
         self.routing().node_of(number).is_some_and(|node| {
             let is_up = context.peers.is_up(node, self.id());
             is_up
-                && context.peers.has_room(node, self.id()) != Some(false)
+                && context.peers.has_space(node, self.id()) != Some(false)
                 && !self.state.holders.lack(&self.replica, number)
         })
     }
@@ -198,7 +206,7 @@ impl Leader<'_> {
 
 /// Why the log has no space: the groups that hold its oldest segment, and the member that each of them waits for.
 /// While a group is damaged, no segment is freed, whatever the other groups need.
-pub(crate) fn little_space<S: Seams>(
+pub(crate) fn little_space<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     damaged: &[DamagedGroup],
@@ -255,5 +263,5 @@ fn laggard(group: &Group) -> Option<String> {
         .min_by_key(|member| member.match_index)?;
     let node = group.routing().node_of(least.number)?;
     let behind = group.replica.last_index().since(least.match_index);
-    (behind > 0).then(|| format!("node {node} is {} behind", entries(behind)))
+    (behind > 0).then(|| format!("node {node} is {} behind", format_entry_count(behind)))
 }

@@ -4,7 +4,7 @@
 
 use crate::codes::Code;
 use crate::limits::TICK_NS;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::parts::reason::reason;
 use crate::shard::replica::{Groups, ShardContext};
 use crate::storage::Sequence;
@@ -43,7 +43,7 @@ impl DiskWatch {
     }
 
     /// For how long the disk has finished no write, if that is too long.
-    pub(super) fn reason<S: Seams>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
+    pub(super) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
         let (log, watch) = (&context.log, self);
         let silent_ns = (context.alarms.tick() - watch.tick) * TICK_NS;
         let is_hung = log.is_writing() && log.durable() == watch.durable && silent_ns >= HUNG_NS;
@@ -58,7 +58,11 @@ impl DiskWatch {
 
     /// Checks whether the disk answers. Informs the leaders here when it has been silent for longer than an election
     /// takes.
-    pub(super) fn check<S: Seams>(&mut self, groups: &mut Groups, context: &mut ShardContext<S>) {
+    pub(super) fn check<S: Environment>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+    ) {
         let log = &context.log;
         let tick = context.alarms.tick();
         let before_ns = self.silent_ns;

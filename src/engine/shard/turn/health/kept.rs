@@ -1,7 +1,7 @@
 //! What operators see of kept entries: those of one replica, and the versions that all of a node still need.
 
 use crate::limits::KEPT_IDS_MAX;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::pressure::space::Space;
 use crate::shard::replica::{Groups, ShardContext};
 use margay_machine::LiveOperation;
@@ -10,22 +10,24 @@ use margay_wire::admin::{KeptReport, KeptRequest, LiveCommands, LogsReport};
 use margay_wire::refusal::Refusal;
 
 /// What the replica of a group keeps, even if it is set aside.
-pub(crate) fn report_kept<S: Seams>(
+pub(crate) fn report_kept<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
-    asked: KeptRequest,
+    request: KeptRequest,
 ) -> Result<KeptReport, Refusal> {
-    let group = groups.get(&asked.group);
-    let group = group.ok_or_else(|| context.inventory.refusal_of(asked.group))?;
+    let group = groups.get(&request.group);
+    let group = group.ok_or_else(|| context.inventory.refusal_of(request.group))?;
     let host = &group.machine.host;
     let mut report = KeptReport::default();
-    report.live = host.live().map(|it| it.operations().map(told).collect());
+    report.live = host
+        .live()
+        .map(|it| it.operations().map(live_commands).collect());
     report.rebuilding_at = host.next_to_reinstate().map(|it| it.index);
     report.is_stopped = !group.machine.state.is_running();
     report.applied = host.applied_index();
     report.lost = group.lost_entries(context.now_ns);
     report.may_lack_more = report.lost.len() >= KEPT_IDS_MAX;
-    report.held = asked.sought;
+    report.held = request.sought;
     report.held.retain(|index| group.holds(context, *index));
     report.written_bytes = context.log.written_bytes();
     report.copied_bytes = context.log.relocated_bytes();
@@ -33,7 +35,7 @@ pub(crate) fn report_kept<S: Seams>(
 }
 
 /// The state of this shard's log.
-pub(super) fn logs_part<S: Seams>(
+pub(super) fn logs_part<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     space: &Space,
@@ -52,7 +54,7 @@ pub(super) fn logs_part<S: Seams>(
 }
 
 /// Merges the states of the shards' logs into that of the node.
-pub(super) fn merge_logs<S: Seams>(
+pub(super) fn merge_logs<S: Environment>(
     context: &ShardContext<S>,
     parts: Vec<LogsReport>,
 ) -> LogsReport {
@@ -69,12 +71,12 @@ pub(super) fn merge_logs<S: Seams>(
     all
 }
 
-pub(crate) fn told(live: LiveOperation) -> LiveCommands {
-    let mut told = LiveCommands::default();
-    told.operation = live.operation.number();
-    (told.count, told.bytes) = (live.count, live.bytes);
-    (told.oldest, told.oldest_version) = (live.oldest, live.oldest_version);
-    told
+pub(crate) fn live_commands(live: LiveOperation) -> LiveCommands {
+    let mut commands = LiveCommands::default();
+    commands.operation = live.operation.number();
+    (commands.count, commands.bytes) = (live.count, live.bytes);
+    (commands.oldest, commands.oldest_version) = (live.oldest, live.oldest_version);
+    commands
 }
 
 fn note_version(report: &mut LogsReport, machine: &str, needed: (u32, GroupId)) {

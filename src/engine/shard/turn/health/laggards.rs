@@ -3,8 +3,8 @@
 //! how long.
 
 use crate::codes::Code;
-use crate::shard::parts::Seams;
-use crate::shard::parts::reason::{reason, seconds_at_pace, spoken};
+use crate::shard::parts::Environment;
+use crate::shard::parts::reason::{format_duration, reason, seconds_at_pace};
 use crate::shard::replica::{Groups, ShardContext};
 use crate::shard::turn::health::Health;
 use margay_types::NodeId;
@@ -17,7 +17,7 @@ pub(super) const PAUSE_NS: u64 = 1_000_000_000;
 
 /// The entries that one node lacks, over all groups that are led here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Lacking {
+pub(super) struct NodeLag {
     entries: u64,
     pub(super) groups: usize,
 }
@@ -25,36 +25,36 @@ pub(super) struct Lacking {
 /// The result of the last check.
 #[derive(Debug, Default)]
 pub(super) struct Laggards {
-    pub(super) looked_ns: Option<u64>,
-    lacking: BTreeMap<NodeId, Lacking>,
+    pub(super) sampled_ns: Option<u64>,
+    lags: BTreeMap<NodeId, NodeLag>,
 }
 
 impl Laggards {
     /// How many seconds a node needs to catch up at its pace since the last check. `None` if it does not gain on the
     /// log.
-    pub(super) fn seconds_left(&self, now_ns: u64, node: NodeId, lacking: Lacking) -> Option<u64> {
-        let watched_ns = now_ns.saturating_sub(self.looked_ns?);
-        let before = self.lacking.get(&node)?.entries;
-        let gained = before.checked_sub(lacking.entries)?;
-        seconds_at_pace(lacking.entries, gained, watched_ns)
+    pub(super) fn seconds_left(&self, now_ns: u64, node: NodeId, lag: NodeLag) -> Option<u64> {
+        let watched_ns = now_ns.saturating_sub(self.sampled_ns?);
+        let before = self.lags.get(&node)?.entries;
+        let gained = before.checked_sub(lag.entries)?;
+        seconds_at_pace(lag.entries, gained, watched_ns)
     }
 
     /// The nodes that are behind, each with an estimate of how long it will take.
-    pub(super) fn reasons<S: Seams>(
+    pub(super) fn reasons<S: Environment>(
         &self,
         groups: &Groups,
         context: &ShardContext<S>,
     ) -> Vec<HealthReason> {
-        let lacking = lacking(groups, context).into_iter();
-        let reasons = lacking.map(|(node, lacks)| {
-            let Lacking { entries, groups } = lacks;
+        let lags = measure_lags(groups, context).into_iter();
+        let reasons = lags.map(|(node, lag)| {
+            let NodeLag { entries, groups } = lag;
             let left = self
-                .seconds_left(context.now_ns, node, lacks)
+                .seconds_left(context.now_ns, node, lag)
                 .map_or_else(String::new, |seconds| {
-                    format!("; it will catch up in about {}", spoken(seconds))
+                    format!("; it will catch up in about {}", format_duration(seconds))
                 });
             let noun = if groups == 1 { "group" } else { "groups" };
-            let entries = crate::shard::parts::reason::entries(entries);
+            let entries = crate::shard::parts::reason::format_entry_count(entries);
             let text = format!("node {node} is {entries} behind in {groups} {noun}{left}");
             reason(context.facts.shard, Code::MemberBehind, None, text)
         });
@@ -68,19 +68,19 @@ const SILENT_TICKS: u32 = 200;
 
 impl Health {
     /// Checks at intervals how far the members of the groups led here have come.
-    pub(super) fn check_laggards<S: Seams>(
+    pub(super) fn check_laggards<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
     ) {
         let now_ns = context.now_ns;
-        let looked_ns = self.laggards.looked_ns;
-        if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
+        let sampled_ns = self.laggards.sampled_ns;
+        if sampled_ns.is_some_and(|sampled_ns| now_ns.saturating_sub(sampled_ns) < PAUSE_NS) {
             return;
         }
         self.laggards = Laggards {
-            looked_ns: Some(now_ns),
-            lacking: lacking(groups, context),
+            sampled_ns: Some(now_ns),
+            lags: measure_lags(groups, context),
         };
         for group in groups.values_mut() {
             if let Some(mut leader) = group.as_leader() {
@@ -90,16 +90,19 @@ impl Health {
         let mut lasting: Vec<HealthReason> = self.forecast.reason(context).into_iter().collect();
         lasting.extend(self.disk_watch.reason(context));
         lasting.extend(self.headroom.reason(context));
-        if !self.laggards.lacking.is_empty() {
+        if !self.laggards.lags.is_empty() {
             lasting.extend(self.laggards.reasons(groups, context));
         }
-        context.news.tell_lasting(&lasting);
+        context.news.push_lasting(&lasting);
     }
 }
 
 /// The connected nodes that lack old entries.
-fn lacking<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> BTreeMap<NodeId, Lacking> {
-    let mut lacking: BTreeMap<NodeId, Lacking> = BTreeMap::new();
+fn measure_lags<S: Environment>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+) -> BTreeMap<NodeId, NodeLag> {
+    let mut lags: BTreeMap<NodeId, NodeLag> = BTreeMap::new();
     for (id, group) in groups.iter() {
         let Some(state) = group.leader_state() else {
             continue;
@@ -112,13 +115,13 @@ fn lacking<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> BTreeMap<Nod
             let node = group.routing().node_of(member.number);
             if let Some(node) = node.filter(|node| context.peers.is_up(*node, id)) {
                 let commit = group.replica.commit_index();
-                let lacks = lacking.entry(node).or_default();
-                lacks.entries += commit.since(member.match_index);
-                lacks.groups += 1;
+                let lag = lags.entry(node).or_default();
+                lag.entries += commit.since(member.match_index);
+                lag.groups += 1;
             }
         }
     }
-    lacking
+    lags
 }
 
 #[cfg(test)]
@@ -128,16 +131,16 @@ mod tests {
     #[test]
     fn the_time_left_follows_from_what_was_gained() {
         let node = NodeId::new(3);
-        let lacking = |entries| Lacking { entries, groups: 1 };
+        let lags = |entries| NodeLag { entries, groups: 1 };
         let seen = Laggards {
-            looked_ns: Some(0),
-            lacking: BTreeMap::from([(node, lacking(1_000))]),
+            sampled_ns: Some(0),
+            lags: BTreeMap::from([(node, lags(1_000))]),
         };
-        let left = |entries| seen.seconds_left(2_000_000_000, node, lacking(entries));
+        let left = |entries| seen.seconds_left(2_000_000_000, node, lags(entries));
         assert_eq!(left(900), Some(18));
         assert_eq!(left(1_000), None, "it gains nothing");
         assert_eq!(left(1_100), None, "it falls behind");
         let other = NodeId::new(2);
-        assert_eq!(seen.seconds_left(1, other, lacking(9)), None);
+        assert_eq!(seen.seconds_left(1, other, lags(9)), None);
     }
 }

@@ -14,16 +14,16 @@ pub(crate) mod kept;
 mod laggards;
 mod quorums;
 mod samples;
+mod scatter_gather;
 mod space_forecast;
 mod status;
-mod surveys;
 mod usage;
 mod write_delays;
 
 use crate::codes::Code;
 use crate::limits::FULL_RATIO;
 use crate::shard::parts::reason::reason;
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::journal::{self, Moment};
 use crate::shard::replica::pressure::headroom::Headroom;
@@ -36,12 +36,12 @@ use laggards::Laggards;
 use margay_types::{GroupId, ReplicaNumber, ShardId};
 use margay_wire::admin::HealthReason;
 use quorums::LinkWatch;
+use scatter_gather::ScatterGathers;
 use space_forecast::SpaceForecast;
-use surveys::Surveys;
 use write_delays::WriteDelays;
 
 pub(crate) use kept::report_kept;
-pub use samples::{Inventory, KeyspaceInventory, Pulse};
+pub use samples::{Inventory, KeyspaceInventory, ShardSample};
 
 /// What a shard has observed about itself, and the questions to its siblings that are under way.
 #[derive(Debug, Default)]
@@ -53,10 +53,10 @@ pub(crate) struct Health {
     headroom: Headroom,
     laggards: Laggards,
     links: LinkWatch,
-    surveys: Surveys,
-    is_asking_disk: bool,
+    gathers: ScatterGathers,
+    is_disk_query_pending: bool,
     /// What the disk has answered last.
-    disk_room_bytes: Option<u64>,
+    disk_free_bytes: Option<u64>,
 }
 
 impl Health {
@@ -79,7 +79,7 @@ impl Health {
     }
 
     /// Periodic: takes the observations that are due.
-    pub(crate) fn watch<S: Seams>(
+    pub(crate) fn run_checks<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
@@ -101,7 +101,7 @@ impl Health {
     }
 }
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// All problems of this shard. Empty if there are none.
     fn health_reasons(&mut self) -> Vec<HealthReason> {
         let mut reasons: Vec<HealthReason> = Vec::new();
@@ -115,7 +115,7 @@ impl<S: Seams> Shard<S> {
         let now_ns = self.context.now_ns;
         let slow = self.groups.values();
         let slow = slow.filter_map(|group| group.machine.slow.reason(now_ns).cloned());
-        let damaged = self.repairs.damaged().iter().map(News::of_damaged);
+        let damaged = self.repairs.damaged().iter().map(Notice::of_damaged);
         let damaged = damaged.chain(self.history_problems());
         let forgot = self.groups.values();
         let forgot = forgot.filter_map(|group| group.news_of_standing());
@@ -126,16 +126,16 @@ impl<S: Seams> Shard<S> {
                 .or_else(|| it.news_of_rebuilding())
                 .or_else(|| it.news_of_replay())
         });
-        for news in damaged
+        for notice in damaged
             .chain(lost)
             .chain(stopped)
             .chain(slow)
             .chain(forgot)
             .chain(self.context.memory.news(own))
             .chain(self.repacking.advice(self.context.memory.usage()))
-            .chain(self.context.news.passing(now_ns))
+            .chain(self.context.news.transient(now_ns))
         {
-            reasons.push(reason(own, news.code, news.group, news.text));
+            reasons.push(reason(own, notice.code, notice.group, notice.text));
         }
         if self.is_stopping() {
             reasons.push(reason(own, Code::NodeStopping, None, String::new()));
@@ -156,8 +156,12 @@ impl<S: Seams> Shard<S> {
         reasons.extend(self.twins.reasons(&self.context));
         reasons.extend(self.changes.stuck());
         reasons.extend(self.changes.short_groups());
-        reasons.extend(self.groups.values().filter_map(|it| full(own, it)));
-        reasons.extend(self.groups.values().filter_map(|it| stalled(own, it)));
+        reasons.extend(self.groups.values().filter_map(|it| full_reason(own, it)));
+        reasons.extend(
+            self.groups
+                .values()
+                .filter_map(|it| stalled_reason(own, it)),
+        );
         let mut problems = self.access.problems(!self.context.cluster.is_zero());
         if own == ShardId::FIRST {
             // A child that uses the node's certificate repeats the node's problems, after its own name.
@@ -190,7 +194,7 @@ impl<S: Seams> Shard<S> {
 }
 
 /// That a machine is at its limit. Only the leader says so.
-fn full(shard: ShardId, group: &Group) -> Option<HealthReason> {
+fn full_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
     let is_known = group.is_leading() && !group.is_rebuilding();
     let ratio = is_known.then(|| group.machine.host.fullness()?.ratio)??;
     (ratio >= FULL_RATIO).then(|| {
@@ -203,7 +207,7 @@ fn full(shard: ShardId, group: &Group) -> Option<HealthReason> {
 }
 
 /// That a group commits nothing, whatever the cause. Only the leader says so.
-fn stalled(shard: ShardId, group: &Group) -> Option<HealthReason> {
+fn stalled_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
     let state = group.leader_state()?;
     state.is_stalled_at(group.replica.commit_index()).then(|| {
         let text = "its entries wait for a quorum to store them".to_owned();
@@ -211,9 +215,9 @@ fn stalled(shard: ShardId, group: &Group) -> Option<HealthReason> {
     })
 }
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// Takes the events since the last call, for the node's log.
-    pub fn take_news(&mut self) -> Vec<News> {
+    pub fn take_notices(&mut self) -> Vec<Notice> {
         if self.has_failed() || self.is_ready_to_stop() {
             self.audit.collect(&mut self.context, |context, records| {
                 journal::write(&self.groups, context, records, Moment::Last);

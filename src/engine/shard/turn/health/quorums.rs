@@ -1,7 +1,7 @@
 //! What a shard adds to its status, so that an operator's verb can say what a failure would do.
 
 use crate::limits::TICK_NS;
-use crate::shard::parts::{PeerId, Seams};
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::{Groups, ShardContext};
 use margay_raft::Member;
 use margay_types::{NodeId, Rules, ShardId};
@@ -19,7 +19,10 @@ pub(super) struct LinkWatch {
 
 impl LinkWatch {
     /// For how many milliseconds no link of each silent node has carried a beat.
-    pub(super) fn silences<S: Seams>(&self, context: &ShardContext<S>) -> BTreeMap<NodeId, u64> {
+    pub(super) fn silences<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+    ) -> BTreeMap<NodeId, u64> {
         let mut ticks = BTreeMap::new();
         for (peer, heard_tick) in self
             .heard_ticks
@@ -41,9 +44,9 @@ impl LinkWatch {
     }
 
     /// Periodic: looks at the links.
-    pub(super) fn check<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn check<S: Environment>(&mut self, context: &ShardContext<S>) {
         let tick = context.alarms.tick();
-        let heard = |peer: PeerId| match context.peers.heard_on(peer) {
+        let heard = |peer: PeerId| match context.peers.link_heard_tick(peer) {
             // The first rules have no beats.
             Some(_) if context.rules() == Rules::FIRST => tick,
             Some(heard_tick) => heard_tick,
@@ -55,7 +58,7 @@ impl LinkWatch {
 }
 
 /// The links and the joint configurations of this shard.
-pub(super) fn quorums_part<S: Seams>(
+pub(super) fn quorums_part<S: Environment>(
     watch: &mut LinkWatch,
     groups: &Groups,
     context: &ShardContext<S>,
@@ -65,7 +68,7 @@ pub(super) fn quorums_part<S: Seams>(
     for (peer, heard_tick) in &watch.heard_ticks {
         if context.alarms.tick() >= heard_tick + SILENT_TICKS + context.timing.extra_ticks() {
             report.silent.push((context.facts.shard, peer.node));
-        } else if context.peers.heard_on(*peer).is_some() {
+        } else if context.peers.link_heard_tick(*peer).is_some() {
             report.heard.push(peer.node);
         }
     }

@@ -1,11 +1,11 @@
 //! Copies of a shard's numbers, for the thread that serves metrics and probes.
 //!
-//! A [`Pulse`] costs the same however many groups there are. An [`Inventory`] visits them all.
+//! A [`ShardSample`] costs the same however many groups there are. An [`Inventory`] visits them all.
 
 use crate::limits::MemoryUse;
 use crate::limits::monitor::PEER_SILENT_TICKS;
 use crate::shard::control::{SystemGroup, keyspaces};
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::parts::meters::Counts;
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::turn::shard::Shard;
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The state of a shard, apart from its groups.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
-pub struct Pulse {
+pub struct ShardSample {
     pub formation: Formation,
     /// `None` while the cluster has no table of nodes.
     pub state: Option<NodeState>,
@@ -33,7 +33,7 @@ pub struct Pulse {
     pub counts: Counts,
     pub turns: u64,
     pub requests: u64,
-    pub hopped_requests: u64,
+    pub forwarded_requests: u64,
     pub connections: u64,
     pub log_bytes: u64,
     pub written_bytes: u64,
@@ -118,7 +118,7 @@ impl Inventory {
         self.backups.extend(other.backups);
     }
 
-    fn count<S: Seams>(&mut self, group: &Group, context: &ShardContext<S>) {
+    fn count<S: Environment>(&mut self, group: &Group, context: &ShardContext<S>) {
         let (replica, host) = (&group.replica, &group.machine.host);
         let mut sessions = 0;
         self.replicas += 1;
@@ -160,9 +160,9 @@ impl Inventory {
     }
 }
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     #[doc(hidden)]
-    pub fn pulse(&self) -> Pulse {
+    pub fn sample(&self) -> ShardSample {
         let context = &self.context;
         let peers = context.peers.addresses().iter();
         let peers = peers
@@ -170,10 +170,13 @@ impl<S: Seams> Shard<S> {
             .map(|it| {
                 (
                     it.peer.node,
-                    (it.address.clone(), hears(&self.context, it.peer.node)),
+                    (
+                        it.address.clone(),
+                        is_responsive(&self.context, it.peer.node),
+                    ),
                 )
             });
-        Pulse {
+        ShardSample {
             formation: self.manifest.formation(),
             driver: context.facts.driver.clone(),
             state: context.nodes.state_of(context.node),
@@ -185,7 +188,7 @@ impl<S: Seams> Shard<S> {
             counts: context.meters.counts().clone(),
             turns: self.turns,
             requests: self.requests,
-            hopped_requests: self.siblings.hopped_requests(),
+            forwarded_requests: self.siblings.forwarded_requests(),
             connections: context.attachments.connection_count() as u64,
             log_bytes: context.log.used_bytes(),
             written_bytes: context.log.written_bytes(),
@@ -230,9 +233,9 @@ impl<S: Seams> Shard<S> {
 }
 
 /// Is a node connected, and does it beat? Under the first rules nobody does.
-fn hears<S: Seams>(context: &ShardContext<S>, node: NodeId) -> bool {
+fn is_responsive<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
     let election = u64::from(context.timing.options().election_ticks_max.number());
-    context.peers.heard_tick(node).is_some_and(|tick| {
+    context.peers.node_heard_tick(node).is_some_and(|tick| {
         context.versions.rules() == Rules::FIRST
             || context.alarms.tick() <= tick + PEER_SILENT_TICKS.max(election)
     })

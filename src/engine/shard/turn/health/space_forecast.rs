@@ -3,8 +3,8 @@
 //! operator can help before all groups of the log have to wait.
 
 use crate::codes::Code;
-use crate::shard::parts::Seams;
-use crate::shard::parts::reason::{HOLDERS_NAMED_MAX, reason, seconds_at_pace, spoken};
+use crate::shard::parts::Environment;
+use crate::shard::parts::reason::{HOLDERS_NAMED_MAX, format_duration, reason, seconds_at_pace};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::pressure::headroom::ask_for_free_bytes;
 use crate::shard::replica::{Groups, ShardContext};
@@ -18,21 +18,21 @@ pub(super) const PAUSE_NS: u64 = 10_000_000_000;
 
 /// A log that has not grown for this long counts as no longer growing. The limit is long because a log grows by whole
 /// segments.
-const CALM_NS: u64 = 60_000_000_000;
+const NO_GROWTH_NS: u64 = 60_000_000_000;
 
 /// A log that has space for longer than a week is no reason yet.
 const HORIZON_SECONDS: u64 = 7 * 86_400;
 
 /// Why entries must be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Keeper {
+enum LogHolder {
     /// The group applies nothing, or takes no part.
     Group(GroupId),
     /// The node is away.
     Node(NodeId),
 }
 
-impl fmt::Display for Keeper {
+impl fmt::Display for LogHolder {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Group(group) => write!(formatter, "group {group}"),
@@ -43,7 +43,7 @@ impl fmt::Display for Keeper {
 
 /// The size of the log at one moment.
 #[derive(Clone, Copy, Debug)]
-struct Reading {
+struct LogSize {
     at_ns: u64,
     used_bytes: u64,
     written_bytes: u64,
@@ -52,24 +52,24 @@ struct Reading {
 /// The growth of the log while entries must be kept.
 #[derive(Debug, Default)]
 pub(super) struct SpaceForecast {
-    pub(super) looked_ns: Option<u64>,
-    keepers: BTreeSet<Keeper>,
+    pub(super) sampled_ns: Option<u64>,
+    holders: BTreeSet<LogHolder>,
     /// Where the measurement began.
-    since: Option<Reading>,
+    since: Option<LogSize>,
     /// When the log was last seen to have grown.
-    grown: Option<Reading>,
+    grown: Option<LogSize>,
     pub(super) free_bytes: Option<u64>,
 }
 
 impl SpaceForecast {
     /// Notes the size of the log. Growth after a calm period starts a new measurement, because earlier growth says
     /// nothing about the current pace.
-    fn see(&mut self, now: Reading) {
+    fn record_size(&mut self, now: LogSize) {
         let since = *self.since.get_or_insert(now);
         let grown = *self.grown.get_or_insert(since);
         if now.used_bytes > grown.used_bytes {
-            if now.at_ns - grown.at_ns > CALM_NS {
-                self.since = Some(Reading {
+            if now.at_ns - grown.at_ns > NO_GROWTH_NS {
+                self.since = Some(LogSize {
                     used_bytes: grown.used_bytes,
                     ..now
                 });
@@ -80,10 +80,10 @@ impl SpaceForecast {
 
     /// How many seconds the free space lasts at the current pace. `None` if the log does not grow, was not watched long
     /// enough, or has space beyond the horizon.
-    fn seconds_left(&self, now: Reading, free_bytes: u64) -> Option<u64> {
+    fn seconds_left(&self, now: LogSize, free_bytes: u64) -> Option<u64> {
         let since = self.since?;
         let watched_ns = now.at_ns.saturating_sub(since.at_ns);
-        if watched_ns < PAUSE_NS || now.at_ns.saturating_sub(self.grown?.at_ns) > CALM_NS {
+        if watched_ns < PAUSE_NS || now.at_ns.saturating_sub(self.grown?.at_ns) > NO_GROWTH_NS {
             return None;
         }
         // A few bytes may begin another segment, and a new log leaves its first one early.
@@ -95,15 +95,15 @@ impl SpaceForecast {
 
     /// Checks at intervals whether a group or a node keeps the log from shrinking, and how much free space the disk
     /// has.
-    pub(super) fn update<S: Seams>(
+    pub(super) fn update<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &ShardContext<S>,
         repairs: &Repairs,
     ) {
         let now_ns = context.now_ns;
-        let looked_ns = self.looked_ns;
-        if looked_ns.is_some_and(|looked_ns| now_ns.saturating_sub(looked_ns) < PAUSE_NS) {
+        let sampled_ns = self.sampled_ns;
+        if sampled_ns.is_some_and(|sampled_ns| now_ns.saturating_sub(sampled_ns) < PAUSE_NS) {
             return;
         }
         // A machine that waits for its state keeps no entries. The log grows by that state, and then no more.
@@ -111,36 +111,36 @@ impl SpaceForecast {
             .iter()
             .filter_map(|(id, group)| group.machine.state.needs_help().then_some(id));
         let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
-        let kept = damaged.chain(stopped).map(Keeper::Group);
-        self.keepers = kept
-            .chain(away(groups, context).map(Keeper::Node))
+        let kept = damaged.chain(stopped).map(LogHolder::Group);
+        self.holders = kept
+            .chain(disconnected_nodes(groups, context).map(LogHolder::Node))
             .collect();
-        self.looked_ns = Some(now_ns);
-        if self.keepers.is_empty() {
+        self.sampled_ns = Some(now_ns);
+        if self.holders.is_empty() {
             (self.since, self.grown) = (None, None);
             return;
         }
-        let now = log_reading(context);
-        self.see(now);
+        let now = log_size(context);
+        self.record_size(now);
         ask_for_free_bytes(context);
     }
 
     /// How long there is space, if the log grows because entries must be kept.
-    pub(super) fn reason<S: Seams>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
-        let seconds = self.seconds_left(log_reading(context), self.free_bytes?)?;
-        let named = self.keepers.iter().take(HOLDERS_NAMED_MAX);
-        let named: Vec<String> = named.map(Keeper::to_string).collect();
+    pub(super) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
+        let seconds = self.seconds_left(log_size(context), self.free_bytes?)?;
+        let named = self.holders.iter().take(HOLDERS_NAMED_MAX);
+        let named: Vec<String> = named.map(LogHolder::to_string).collect();
         let text = format!(
             "the log keeps growing, because it cannot free what {} still needs; at this rate it is full in {}",
             named.join(", "),
-            spoken(seconds)
+            format_duration(seconds)
         );
         Some(reason(context.facts.shard, Code::LittleSpace, None, text))
     }
 }
 
-fn log_reading<S: Seams>(context: &ShardContext<S>) -> Reading {
-    Reading {
+fn log_size<S: Environment>(context: &ShardContext<S>) -> LogSize {
+    LogSize {
         at_ns: context.now_ns,
         used_bytes: context.log.used_bytes(),
         written_bytes: context.log.written_bytes(),
@@ -148,7 +148,10 @@ fn log_reading<S: Seams>(context: &ShardContext<S>) -> Reading {
 }
 
 /// Nodes that have a member of a group led here, but no connection.
-fn away<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> impl Iterator<Item = NodeId> {
+fn disconnected_nodes<S: Environment>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+) -> impl Iterator<Item = NodeId> {
     let led = groups.iter().filter(|(_, it)| it.is_leading());
     led.flat_map(move |(id, group)| {
         let configuration = group.replica.configuration();
@@ -165,8 +168,8 @@ fn away<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> impl Iterator<I
 mod tests {
     use super::*;
 
-    fn reading(at_ns: u64, used_bytes: u64) -> Reading {
-        Reading {
+    fn reading(at_ns: u64, used_bytes: u64) -> LogSize {
+        LogSize {
             at_ns,
             used_bytes,
             written_bytes: used_bytes + at_ns,
@@ -178,27 +181,27 @@ mod tests {
         let mut log = SpaceForecast::default();
         let left =
             |log: &SpaceForecast, at_ns, bytes| log.seconds_left(reading(at_ns, bytes), 5_000);
-        log.see(reading(0, 100));
+        log.record_size(reading(0, 100));
         assert_eq!(left(&log, PAUSE_NS - 1, 200), None, "too early");
         assert_eq!(left(&log, PAUSE_NS, 100), None, "it does not grow");
-        log.see(reading(PAUSE_NS, 200));
+        log.record_size(reading(PAUSE_NS, 200));
         assert_eq!(left(&log, PAUSE_NS, 200), Some(500));
-        let later_ns = 2 * PAUSE_NS + CALM_NS;
+        let later_ns = 2 * PAUSE_NS + NO_GROWTH_NS;
         assert_eq!(left(&log, later_ns, 200), None, "it grows no more");
-        log.see(reading(later_ns, 300));
+        log.record_size(reading(later_ns, 300));
         assert_eq!(left(&log, later_ns + PAUSE_NS, 300), Some(500));
     }
 
     #[test]
     fn an_idle_log_that_begins_another_segment_does_not_grow_by_all_of_it() {
         let mut log = SpaceForecast::default();
-        let [before, after] = [(0, 8, 400), (PAUSE_NS, 16, 600)].map(|(at_ns, mib, kib)| Reading {
+        let [before, after] = [(0, 8, 400), (PAUSE_NS, 16, 600)].map(|(at_ns, mib, kib)| LogSize {
             at_ns,
             used_bytes: mib << 20,
             written_bytes: kib << 10,
         });
-        log.see(before);
-        log.see(after);
+        log.record_size(before);
+        log.record_size(after);
         assert_eq!(log.seconds_left(after, 70 << 30), None);
     }
 }

@@ -5,8 +5,8 @@
 
 use crate::limits::{GROUPS_PER_STATUS_MAX, TICK_NS};
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::links::question::StatusPart;
-use crate::shard::parts::{Clock, Seams};
+use crate::shard::parts::links::gather_query::StatusPart;
+use crate::shard::parts::{Clock, Environment};
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::turn::shard::Shard;
 use crate::storage::SpaceLevel;
@@ -17,11 +17,11 @@ use margay_wire::admin::{
     Status, StatusRequest,
 };
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// The state of this shard, with one page of its replicas.
-    pub(super) fn status_part(&mut self, asked: &StatusRequest) -> StatusPart {
-        let count_max = page_size(asked);
-        let mut page = self.groups.from(asked.from_group);
+    pub(super) fn status_part(&mut self, request: &StatusRequest) -> StatusPart {
+        let count_max = page_size(request);
+        let mut page = self.groups.from(request.from_group);
         let groups: Vec<GroupStatus> = page
             .by_ref()
             .take(count_max)
@@ -41,7 +41,7 @@ impl<S: Seams> Shard<S> {
     /// Merges the states of the shards into the state of the node.
     pub(super) fn merge_status(
         &mut self,
-        asked: &StatusRequest,
+        request: &StatusRequest,
         parts: Vec<StatusPart>,
         silent: Vec<HealthReason>,
     ) -> Status {
@@ -63,9 +63,9 @@ impl<S: Seams> Shard<S> {
         health.extend(lost);
         groups.sort_by_key(|status| status.group);
         groups.retain(|status| more_from.is_none_or(|next| status.group < next));
-        if let Some(next) = groups.get(page_size(asked)) {
+        if let Some(next) = groups.get(page_size(request)) {
             more_from = Some(next.group);
-            groups.truncate(page_size(asked));
+            groups.truncate(page_size(request));
         }
         let up_ns = self
             .context
@@ -75,7 +75,7 @@ impl<S: Seams> Shard<S> {
         Status {
             version: self.context.facts.version.clone(),
             incarnation: self.context.facts.incarnation,
-            life: self.context.facts.life,
+            life: self.context.facts.boot_id,
             formation: self.manifest.formation(),
             address: self.context.facts.address.clone(),
             up_ms: up_ns / 1_000_000,
@@ -103,7 +103,7 @@ impl<S: Seams> Shard<S> {
             sessions: u32::try_from(sessions).unwrap_or(u32::MAX),
             connections: u32::try_from(self.context.attachments.connection_count())
                 .unwrap_or(u32::MAX),
-            hopped_requests: self.siblings.hopped_requests(),
+            hopped_requests: self.siblings.forwarded_requests(),
             requests: self.requests,
             turns: self.turns,
             space: match self.context.log.space_level() {
@@ -117,7 +117,7 @@ impl<S: Seams> Shard<S> {
     }
 }
 
-fn group_status<S: Seams>(context: &ShardContext<S>, group: &Group) -> GroupStatus {
+fn group_status<S: Environment>(context: &ShardContext<S>, group: &Group) -> GroupStatus {
     let replica = &group.replica;
     let configuration = replica.configuration();
     let is_voter = configuration.is_voter(replica.number());
@@ -168,8 +168,8 @@ fn group_status<S: Seams>(context: &ShardContext<S>, group: &Group) -> GroupStat
 }
 
 /// The number of groups on one page.
-fn page_size(asked: &StatusRequest) -> usize {
-    let wanted = usize::try_from(asked.groups_max).unwrap_or(usize::MAX);
+fn page_size(request: &StatusRequest) -> usize {
+    let wanted = usize::try_from(request.groups_max).unwrap_or(usize::MAX);
     wanted.min(GROUPS_PER_STATUS_MAX)
 }
 
@@ -194,11 +194,11 @@ mod tests {
 
     #[test]
     fn a_page_has_so_many_groups_whatever_is_asked() {
-        let asked = |groups_max| StatusRequest {
+        let request = |groups_max| StatusRequest {
             from_group: GroupId::SYSTEM,
             groups_max,
         };
-        assert_eq!(page_size(&asked(3)), 3);
-        assert_eq!(page_size(&asked(u32::MAX)), GROUPS_PER_STATUS_MAX);
+        assert_eq!(page_size(&request(3)), 3);
+        assert_eq!(page_size(&request(u32::MAX)), GROUPS_PER_STATUS_MAX);
     }
 }

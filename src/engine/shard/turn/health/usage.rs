@@ -1,8 +1,8 @@
 //! What a node uses of its memory and its disk, and how full its groups are.
 
 use super::Health;
-use crate::shard::parts::links::question::Question;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::links::gather_query::GatherQuery;
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
 use crate::storage::Disk;
 use margay_types::GroupId;
@@ -11,32 +11,35 @@ use margay_wire::admin::{GroupUsage, UsageReport};
 impl Health {
     /// Asks the disk for its room; the shards are asked after its answer. A disk that hangs is asked only once: then
     /// the question for the shards is returned now.
-    pub(crate) fn ask_disk<S: Seams>(
+    pub(crate) fn query_disk_space<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
         to: Requester,
-    ) -> Option<Question> {
-        if std::mem::replace(&mut self.is_asking_disk, true) {
-            return Some(Question::Usage(self.disk_room_bytes));
+    ) -> Option<GatherQuery> {
+        if std::mem::replace(&mut self.is_disk_query_pending, true) {
+            return Some(GatherQuery::Usage(self.disk_free_bytes));
         }
-        let (room, inbox) = (context.log.bytes_before_soft_mark(), context.cold.clone());
+        let (space, inbox) = (context.log.bytes_before_soft_mark(), context.cold.clone());
         context.log.disk().spawn(Box::pin(async move {
-            let (in_log, on_disk) = room.await;
+            let (in_log, on_disk) = space.await;
             inbox.push(ColdDone::DiskRoom(to, in_log.saturating_add(on_disk)));
         }));
         None
     }
 
     /// Returns the question for the shards.
-    pub(crate) fn on_disk_room(&mut self, bytes: u64) -> Question {
-        (self.is_asking_disk, self.disk_room_bytes) = (false, Some(bytes));
-        Question::Usage(Some(bytes))
+    pub(crate) fn on_disk_space(&mut self, bytes: u64) -> GatherQuery {
+        (self.is_disk_query_pending, self.disk_free_bytes) = (false, Some(bytes));
+        GatherQuery::Usage(Some(bytes))
     }
 }
 
 /// What this shard uses.
-pub(super) fn usage_part<S: Seams>(groups: &Groups, context: &ShardContext<S>) -> UsageReport {
-    let is_whole = |it: &&Group| {
+pub(super) fn usage_part<S: Environment>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+) -> UsageReport {
+    let is_complete = |it: &&Group| {
         it.id() != GroupId::SYSTEM && it.machine.state.is_running() && !it.is_rebuilding()
     };
     let mut part = UsageReport::default();
@@ -50,7 +53,7 @@ pub(super) fn usage_part<S: Seams>(groups: &Groups, context: &ShardContext<S>) -
     part.groups = groups
         .values()
         .map(|it| &**it)
-        .filter(is_whole)
+        .filter(is_complete)
         .map(usage_of)
         .collect();
     part
@@ -58,10 +61,10 @@ pub(super) fn usage_part<S: Seams>(groups: &Groups, context: &ShardContext<S>) -
 
 pub(super) fn merge_usage(
     parts: impl Iterator<Item = UsageReport>,
-    disk_room_bytes: Option<u64>,
+    disk_free_bytes: Option<u64>,
 ) -> UsageReport {
     let mut all = UsageReport::default();
-    all.disk_room_bytes = disk_room_bytes;
+    all.disk_room_bytes = disk_free_bytes;
     for part in parts {
         all.memory_bytes = all.memory_bytes.or(part.memory_bytes);
         all.log_bytes += part.log_bytes;

@@ -10,7 +10,7 @@ const DEVICE: &str = "the device, within its budget: disk.iops or disk.bandwidth
 pub(super) struct WriteDelays {
     since_ns: u64,
     /// The cause that was told last, and when.
-    told: Option<(&'static str, u64)>,
+    reported: Option<(&'static str, u64)>,
 }
 
 impl WriteDelays {
@@ -24,10 +24,10 @@ impl WriteDelays {
         let (budget_ns, device_ns) = meters.take_delays_ns();
         let (delayed_ns, cause) = (budget_ns, BUDGET).max((device_ns, DEVICE));
         let is_known = self
-            .told
+            .reported
             .is_some_and(|it| it.0 == cause && now_ns - it.1 < WRITE_DELAYS_REPEAT_NS);
         (delayed_ns >= window_ns / 5 && !is_known).then(|| {
-            self.told = Some((cause, now_ns));
+            self.reported = Some((cause, now_ns));
             let percent = (delayed_ns * 100 / window_ns).min(100);
             format!("for {percent} % of the last seconds, the log waited for {cause}")
         })

@@ -1,10 +1,10 @@
 //! Frames from clients. Each is for one session or one group. A bad frame is refused at once.
 
 use crate::shard::parts::links::principal::{Origin, Principal};
-use crate::shard::parts::requests::askers::Asked;
 use crate::shard::parts::requests::attachments::Attachment;
 use crate::shard::parts::requests::requester::Purpose;
-use crate::shard::parts::{ConnectionId, Requester, Seams};
+use crate::shard::parts::requests::requester_kind::DecodedRequest;
+use crate::shard::parts::{ConnectionId, Environment, Requester};
 use crate::shard::replica::group::events::listeners::Way;
 use crate::shard::replica::group::queries::Wish;
 use crate::shard::replica::{Group, ShardContext, journal};
@@ -19,7 +19,7 @@ use margay_wire::code::Code;
 use margay_wire::frame::{AnyFrame, AnyKind, Frame};
 use margay_wire::refusal::Refusal;
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// A client connected.
     pub fn on_client_open(&mut self, connection: ConnectionId) {
         self.context.attachments.on_open(connection);
@@ -52,7 +52,7 @@ impl<S: Seams> Shard<S> {
         self.operators.on_closed(connection);
         self.context.origins.on_closed(connection);
         self.context.attachments.on_closed(connection);
-        self.on_hopper_gone(connection);
+        self.report_closed_to_siblings(connection);
     }
 
     /// A frame from a client or an operator arrived. It may belong to any shard of this node.
@@ -80,20 +80,20 @@ impl<S: Seams> Shard<S> {
         connection: ConnectionId,
         frame: &AnyFrame<'_>,
     ) -> Result<(), Refusal> {
-        if !self.operators.asker(connection).may_send(frame.kind) {
+        if !self.operators.kind_of(connection).may_send(frame.kind) {
             return Err(Refusal::BadRequest);
         }
-        let asked = Asked::decode(frame);
-        if !self.hop(connection, frame, &asked)? {
-            self.take_client_frame(connection, frame, asked);
-            self.go_on_if_many();
+        let decoded = DecodedRequest::decode(frame);
+        if !self.forward(connection, frame, &decoded)? {
+            self.dispatch_client_frame(connection, frame, decoded);
+            self.serve_if_many();
         }
         Ok(())
     }
 
     /// Returns a group that clients may use. Group 0 belongs to the cluster: operators use it through frames of their
     /// own, whose contents are checked first.
-    fn group_of_clients(
+    fn client_group(
         &mut self,
         group: GroupId,
     ) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
@@ -108,11 +108,11 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Handles a frame that belongs to this shard, wherever its socket is. No request gets past this.
-    pub(crate) fn take_client_frame(
+    pub(crate) fn dispatch_client_frame(
         &mut self,
         connection: ConnectionId,
         frame: &AnyFrame<'_>,
-        asked: Asked<'_>,
+        decoded: DecodedRequest<'_>,
     ) {
         self.requests += 1;
         let purpose = if frame.kind == AnyKind::Open {
@@ -133,19 +133,19 @@ impl<S: Seams> Shard<S> {
             });
             if let Err(refusal) =
                 self.access
-                    .check(&self.groups, &mut self.context, connection, &asked)
+                    .check(&self.groups, &mut self.context, connection, &decoded)
             {
                 return self.context.refuse(to, ResponseHead::default(), &refusal);
             }
         }
-        let taken = match asked {
-            Asked::Client(request) => match request {
+        let taken = match decoded {
+            DecodedRequest::Client(request) => match request {
                 ClientRequest::Command(command) => self.on_command(to, command),
                 ClientRequest::Listen(listen) => self.on_listen(to, Way::Leader, listen),
                 ClientRequest::LooseCommand(command) => {
                     let group = command.group;
                     let taken = self.on_loose_command(to, command);
-                    taken.map_err(|refusal| self.tombstones.send_on(group, refusal))
+                    taken.map_err(|refusal| self.tombstones.redirect_refusal(group, refusal))
                 }
                 ClientRequest::Query(query) => self.on_query(to, query, Wish::Nothing),
                 ClientRequest::Open(open, overflow) => self.on_open(to, open, overflow),
@@ -164,11 +164,11 @@ impl<S: Seams> Shard<S> {
                 // Clippy names a request that has no arm.
                 _ => Err(Refusal::BadRequest),
             },
-            Asked::Operator(request) => {
+            DecodedRequest::Operator(request) => {
                 let taken = self.on_operator_frame(to, *request);
                 taken.inspect(|()| journal::note_handled(&mut self.context, to))
             }
-            Asked::Malformed => Err(Refusal::BadRequest),
+            DecodedRequest::Malformed => Err(Refusal::BadRequest),
         };
         if let Err(refusal) = taken {
             self.context.refuse(to, ResponseHead::default(), &refusal);
@@ -195,16 +195,16 @@ impl<S: Seams> Shard<S> {
         to: Requester,
         command: LooseCommand<'_>,
     ) -> Result<(), Refusal> {
-        let (group, context) = self.group_of_clients(command.group)?;
+        let (group, context) = self.client_group(command.group)?;
         group
             .serving()?
             .try_loose_command(context, to, command.payload)
     }
 
-    fn on_listen(&mut self, to: Requester, way: Way, listen: Listen) -> Result<(), Refusal> {
+    fn on_listen(&mut self, to: Requester, route: Way, listen: Listen) -> Result<(), Refusal> {
         let attachment = self.attached(to, listen.attachment)?;
         let (group, context) = self.enter(attachment.group)?;
-        group.on_listen(context, to, way, attachment.session, &listen)
+        group.on_listen(context, to, route, attachment.session, &listen)
     }
 
     fn on_receipt(&mut self, to: Requester, receipt: Receipt) -> Result<(), Refusal> {
@@ -220,21 +220,21 @@ impl<S: Seams> Shard<S> {
     }
 
     fn on_reader_attach(&mut self, to: Requester, attach: Attach) -> Result<(), Refusal> {
-        let (group, context) = self.group_of_clients(attach.group)?;
+        let (group, context) = self.client_group(attach.group)?;
         group.on_reader_attach(context, to, &attach)
     }
 
     fn on_identify(&mut self, to: Requester, identify: Identify) -> Result<(), Refusal> {
-        let (group, context) = self.group_of_clients(identify.group)?;
+        let (group, context) = self.client_group(identify.group)?;
         group.on_identify(context, to, identify.index)
     }
 
-    fn on_query(&mut self, to: Requester, query: Query<'_>, wish: Wish) -> Result<(), Refusal> {
-        let taken = self.try_query(to, query, wish);
-        taken.map_err(|refusal| self.tombstones.send_on(query.group, refusal))
+    fn on_query(&mut self, to: Requester, query: Query<'_>, option: Wish) -> Result<(), Refusal> {
+        let taken = self.try_query(to, query, option);
+        taken.map_err(|refusal| self.tombstones.redirect_refusal(query.group, refusal))
     }
 
-    fn try_query(&mut self, to: Requester, query: Query<'_>, wish: Wish) -> Result<(), Refusal> {
+    fn try_query(&mut self, to: Requester, query: Query<'_>, option: Wish) -> Result<(), Refusal> {
         let session = if query.attachment == AttachmentNumber::NONE {
             None
         } else {
@@ -243,9 +243,9 @@ impl<S: Seams> Shard<S> {
                 .then_some(Some(attachment.session))
                 .ok_or(Refusal::BadRequest)?
         };
-        let (group, context) = self.group_of_clients(query.group)?;
+        let (group, context) = self.client_group(query.group)?;
         context.meters.on_query();
-        group.on_query(context, to, session, &query, wish);
+        group.on_query(context, to, session, &query, option);
         if let Some(session) = session {
             group.on_heard(context, session);
         }
@@ -253,13 +253,13 @@ impl<S: Seams> Shard<S> {
     }
 
     fn on_open(&mut self, to: Requester, open: Open, overflow: Overflow) -> Result<(), Refusal> {
-        let (group, context) = self.group_of_clients(open.group)?;
+        let (group, context) = self.client_group(open.group)?;
         group.on_open(context, to, &open, overflow);
         Ok(())
     }
 
     fn on_attach(&mut self, to: Requester, attach: Attach) -> Result<(), Refusal> {
-        let (group, context) = self.group_of_clients(attach.group)?;
+        let (group, context) = self.client_group(attach.group)?;
         group.on_attach(context, to, &attach);
         Ok(())
     }

@@ -1,32 +1,32 @@
 //! Requests from operators, and requests from clients about the cluster. Each goes to its subject.
 
-use crate::shard::control::nodes::{self, Joining};
+use crate::shard::control::nodes::{self, JoinOutcome};
 use crate::shard::control::recovery::lost_groups;
 use crate::shard::control::{
     NOT_READY, SystemGroup, access, audit, cluster_map, keyspaces, options, upgrade,
 };
-use crate::shard::parts::links::question::Question;
-use crate::shard::parts::{Requester, Seams, SiblingMessage, Word};
+use crate::shard::parts::links::gather_query::GatherQuery;
+use crate::shard::parts::{Environment, Requester, SiblingMessage, SiblingPayload};
 use crate::shard::repair::forced_recovery::{Replicas, StepOutcome};
 use crate::shard::replica::{Group, ShardContext, checkpoint, divergence, journal, shapes};
 use crate::shard::turn::health;
 use crate::shard::turn::shard::Shard;
 use margay_types::{ClusterId, ShardId};
 use margay_wire::admin::{
-    Chain, ChainLink, MapFields, NodeInfo, NodeReplace, NodeReplaced, OperatorRequest as Asked,
+    Chain, ChainLink, MapFields, NodeInfo, NodeReplace, NodeReplaced, OperatorRequest as Operation,
     RecoveryAnswer, RecoveryRestart, RecoveryStep, ReplicaRecovered, Request, ServiceState,
     UpgradeRequest, write_answer,
 };
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// A frame from an operator, or a client's request for the map.
     #[expect(clippy::too_many_lines, reason = "a table: one arm for each request")]
     pub(crate) fn on_operator_frame(
         &mut self,
         to: Requester,
-        request: Asked,
+        request: Operation,
     ) -> Result<(), Refusal> {
         self.audit.collect(&mut self.context, |context, records| {
             journal::note_command(context, records, to, &request);
@@ -39,137 +39,161 @@ impl<S: Seams> Shard<S> {
             nodes,
             changes,
             repairs,
-            promise,
+            recovery_ballot,
             ..
         } = self;
         let system = &mut SystemGroup::of(groups, context);
         // An arm that returns sends its answer itself, now or later.
         let frame = match request {
             // This node
-            Asked::NodeInfo(asked) => answer(to, asked, |_| Ok(self.node_info())),
-            Asked::Status(asked) => return self.survey(to, Question::Status(asked)),
-            Asked::Logs(_) => return self.survey(to, Question::Logs),
-            Asked::Quorums(_) => return self.survey(to, Question::Quorums),
-            Asked::Tuning(_) => return self.survey(to, Question::Times),
-            Asked::Usage(_) => {
+            Operation::NodeInfo(request) => answer(to, request, |_| Ok(self.node_info())),
+            Operation::Status(request) => return self.gather(to, GatherQuery::Status(request)),
+            Operation::Logs(_) => return self.gather(to, GatherQuery::Logs),
+            Operation::Quorums(_) => return self.gather(to, GatherQuery::Quorums),
+            Operation::Tuning(_) => return self.gather(to, GatherQuery::Times),
+            Operation::Usage(_) => {
                 return {
-                    let question = self.health.ask_disk(&self.context, to);
-                    question.map_or(Ok(()), |it| self.survey(to, it))
+                    let query = self.health.query_disk_space(&self.context, to);
+                    query.map_or(Ok(()), |it| self.gather(to, it))
                 };
             }
-            Asked::Timing(asked) => answer(to, asked, |_| Ok(self.context.timing.report())),
-            Asked::Io(asked) => answer(to, asked, |_| Ok(self.context.facts.driver.clone())),
-            Asked::Security(asked) => answer(to, asked, |_| Ok(self.access.report().clone())),
-            Asked::Diagnosis(asked) => answer(to, asked, |_| Ok(S::diagnosis())),
-            Asked::Services(asked) => {
-                answer(to, asked, |_| Ok(service_state(context, None).services))
+            Operation::Timing(request) => answer(to, request, |_| Ok(self.context.timing.report())),
+            Operation::Io(request) => {
+                answer(to, request, |_| Ok(self.context.facts.driver.clone()))
             }
-            Asked::ServiceState(asked) => {
-                answer(to, asked, |it| Ok(service_state(context, it.member_of())))
+            Operation::Security(request) => {
+                answer(to, request, |_| Ok(self.access.report().clone()))
             }
-            Asked::Map(fields) => return self.route_map(to, fields),
+            Operation::Diagnosis(request) => answer(to, request, |_| Ok(S::diagnosis())),
+            Operation::Services(request) => {
+                answer(to, request, |_| Ok(service_state(context, None).services))
+            }
+            Operation::ServiceState(request) => {
+                answer(to, request, |it| Ok(service_state(context, it.member_of())))
+            }
+            Operation::Map(fields) => return self.route_map(to, fields),
             // The nodes of the cluster
-            Asked::Claim(asked) => {
-                answer(to, asked, |it| Ok(founding.claim(context, manifest, &it)))
+            Operation::Claim(request) => {
+                answer(to, request, |it| Ok(founding.claim(context, manifest, &it)))
             }
-            Asked::Bootstrap(asked) => {
-                if founding.on_bootstrap(context, manifest, to, &asked)? {
+            Operation::Bootstrap(request) => {
+                if founding.on_bootstrap(context, manifest, to, &request)? {
                     self.continue_bootstrap();
                 }
                 return Ok(());
             }
-            Asked::KnownNodes(asked) => answer(to, asked, |_| {
+            Operation::KnownNodes(request) => answer(to, request, |_| {
                 Ok(nodes.known_nodes(system, manifest, repairs, &self.leaving))
             }),
-            Asked::NodeChange(asked) => answer(to, asked, |it| {
+            Operation::NodeChange(request) => answer(to, request, |it| {
                 nodes::change_nodes(system, changes, manifest, it)
             }),
-            Asked::AddressesSet(asked) => answer(to, asked, |it| {
+            Operation::AddressesSet(request) => answer(to, request, |it| {
                 nodes.set_addresses(system, manifest, repairs, it)
             }),
-            Asked::MovesConfirm(asked) => answer(to, asked, |it| {
+            Operation::MovesConfirm(request) => answer(to, request, |it| {
                 nodes.confirm_moves(system, manifest, repairs, it)
             }),
-            Asked::NodeReplace(asked) => answer(to, asked, |it| self.replace_node(it)),
-            Asked::Types(asked) => answer(to, asked, |_| Ok(shapes::offers(system.context))),
-            Asked::Upgrade(asked) => return self.on_upgrade(to, &asked),
+            Operation::NodeReplace(request) => answer(to, request, |it| self.replace_node(it)),
+            Operation::Types(request) => {
+                answer(to, request, |_| Ok(shapes::offers(system.context)))
+            }
+            Operation::Upgrade(request) => return self.on_upgrade(to, &request),
             // Keyspaces, and where their groups are
-            Asked::KeyspaceCreate(asked) => return keyspaces::create(system, changes, to, asked),
-            Asked::KeyspaceCreateSpread(asked) => {
-                return keyspaces::create_spread(system, changes, to, asked);
+            Operation::KeyspaceCreate(request) => {
+                return keyspaces::create(system, changes, to, request);
             }
-            Asked::KeyspaceRestore(asked) => return keyspaces::restore(system, changes, to, asked),
-            Asked::KeyspaceDelete(asked) => return keyspaces::delete(system, to, asked),
-            Asked::KeyspaceDetails(asked) => {
-                answer(to, asked, |it| keyspaces::details(system, &it))
+            Operation::KeyspaceCreateSpread(request) => {
+                return keyspaces::create_spread(system, changes, to, request);
             }
-            Asked::KeyspaceList(asked) => answer(to, asked, |it| keyspaces::list(system, it)),
-            Asked::BackupFinished(asked) => return keyspaces::note_backup(system, to, asked),
-            Asked::BackupTimes(asked) => answer(to, asked, |_| Ok(keyspaces::last_backups(groups))),
-            Asked::ChangeOrder(asked) => answer(to, asked, |it| changes.order(system, it)),
-            Asked::ChangeList(asked) => answer(to, asked, |it| changes.list(system, it)),
-            Asked::Settings(asked) => answer(to, asked, |it| changes.settings(system, it)),
+            Operation::KeyspaceRestore(request) => {
+                return keyspaces::restore(system, changes, to, request);
+            }
+            Operation::KeyspaceDelete(request) => return keyspaces::delete(system, to, request),
+            Operation::KeyspaceDetails(request) => {
+                answer(to, request, |it| keyspaces::details(system, &it))
+            }
+            Operation::KeyspaceList(request) => {
+                answer(to, request, |it| keyspaces::list(system, it))
+            }
+            Operation::BackupFinished(request) => {
+                return keyspaces::note_backup(system, to, request);
+            }
+            Operation::BackupTimes(request) => {
+                answer(to, request, |_| Ok(keyspaces::last_backups(groups)))
+            }
+            Operation::ChangeOrder(request) => answer(to, request, |it| changes.order(system, it)),
+            Operation::ChangeList(request) => answer(to, request, |it| changes.list(system, it)),
+            Operation::Settings(request) => answer(to, request, |it| changes.settings(system, it)),
             // Principals
-            Asked::AccessChange(asked) => return access::change(system, to, &asked),
-            Asked::AccessList(asked) => answer(to, asked, |_| self.access.table()),
-            Asked::Callers(asked) => {
-                answer(to, asked, |it| self.access.callers(&self.context, to, it))
+            Operation::AccessChange(request) => return access::change(system, to, &request),
+            Operation::AccessList(request) => answer(to, request, |_| self.access.table()),
+            Operation::Callers(request) => {
+                answer(to, request, |it| self.access.callers(&self.context, to, it))
             }
-            Asked::Audit(asked) => answer(to, asked, |it| audit::page(system, it)),
+            Operation::Audit(request) => answer(to, request, |it| audit::page(system, it)),
             // One group
-            Asked::Kept(asked) => answer(to, asked, |it| health::report_kept(groups, context, it)),
-            Asked::Chain(asked) => answer(to, asked, |it| chain_of(self.enter(it.group)?.0)),
-            Asked::BackupStep(asked) => {
-                checkpoint::end_pins(groups, context);
-                let (group, context) = self.enter(asked.group)?;
-                return group.on_backup_step(context, to, asked);
+            Operation::Kept(request) => {
+                answer(to, request, |it| health::report_kept(groups, context, it))
             }
-            Asked::HoldStep(asked) => return checkpoint::on_hold_step(groups, context, to, asked),
-            Asked::RestoreStep(asked) => answer(to, asked, |it| {
+            Operation::Chain(request) => {
+                answer(to, request, |it| chain_of(self.enter(it.group)?.0))
+            }
+            Operation::BackupStep(request) => {
+                checkpoint::end_pins(groups, context);
+                let (group, context) = self.enter(request.group)?;
+                return group.on_backup_step(context, to, request);
+            }
+            Operation::HoldStep(request) => {
+                return checkpoint::on_hold_step(groups, context, to, request);
+            }
+            Operation::RestoreStep(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
                 group.restore_step(context, it)
             }),
-            Asked::ReplicaReplace(asked) => answer(to, asked, |it| {
+            Operation::ReplicaReplace(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
                 group.replace(context, &it)
             }),
-            Asked::GroupTransfer(asked) => answer(to, asked, |it| {
+            Operation::GroupTransfer(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
                 group.transfer(context, it)
             }),
-            Asked::Options(asked) => answer(to, asked, |it| {
+            Operation::Options(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
                 options::answer(group, context, it)
             }),
-            Asked::GroupAcknowledge(asked) => answer(to, asked, |it| {
+            Operation::GroupAcknowledge(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
                 Ok(group.acknowledge_losses(context))
             }),
-            Asked::GroupSkip(asked) => answer(to, asked, |it| {
+            Operation::GroupSkip(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
                 group.leading()?.skip(context, &it)
             }),
-            Asked::SessionList(asked) => answer(to, asked, |it| {
+            Operation::SessionList(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
                 group.serving()?.list_sessions(context, &it)
             }),
-            Asked::SessionExpire(asked) => {
-                let (group, context) = self.enter(asked.group)?;
-                return group.serving()?.expire_session(context, to, &asked);
+            Operation::SessionExpire(request) => {
+                let (group, context) = self.enter(request.group)?;
+                return group.serving()?.expire_session(context, to, &request);
             }
             // Forced recovery
-            Asked::RecoveryPromise(asked) => {
-                answer(to, asked, |it| promise.give(system, manifest, it))
-            }
-            Asked::RecoveryStep(asked) => answer(to, asked, |it| self.on_recovery_step(it)),
-            Asked::ReplicaRecover(asked) => answer(to, asked, |it| {
+            Operation::RecoveryPromise(request) => answer(to, request, |it| {
+                recovery_ballot.promise(system, manifest, it)
+            }),
+            Operation::RecoveryStep(request) => answer(to, request, |it| self.on_recovery_step(it)),
+            Operation::ReplicaRecover(request) => answer(to, request, |it| {
                 let replicas = &mut Replicas::of(groups, context, repairs);
                 self.take_overs
                     .on_step_without_ballot(replicas, &self.histories, it)
             }),
-            Asked::RecoveryRestart(asked) => answer(to, asked, |it| self.restart_lost_group(it)),
-            Asked::GroupsCountOn(asked) => {
-                return lost_groups::skip_group_numbers(system, to, asked);
+            Operation::RecoveryRestart(request) => {
+                answer(to, request, |it| self.restart_lost_group(it))
+            }
+            Operation::GroupsCountOn(request) => {
+                return lost_groups::skip_group_numbers(system, to, request);
             }
             // Clippy names a request that has no arm.
             _ => Err(Refusal::BadRequest),
@@ -183,16 +207,22 @@ impl<S: Seams> Shard<S> {
         if self.context.facts.shard == ShardId::FIRST {
             return cluster_map::confirm(&mut self.system(), to, fields);
         }
-        self.stand_in.on_map(to, fields);
+        self.map_fallback.on_map(to, fields);
         Ok(())
     }
 
     /// An operator puts a blank node in the place of a lost one: it asks the leader of group 0, and then that node.
-    fn replace_node(&mut self, asked: NodeReplace) -> Result<NodeReplaced, Refusal> {
+    fn replace_node(&mut self, request: NodeReplace) -> Result<NodeReplaced, Refusal> {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
-        let welcome = match asked {
+        let welcome = match request {
             NodeReplace::Replace { lost, new } => {
-                return nodes::change_place(system, &mut self.changes, &self.manifest, lost, new);
+                return nodes::replace_directory(
+                    system,
+                    &mut self.changes,
+                    &self.manifest,
+                    lost,
+                    new,
+                );
             }
             NodeReplace::Join(welcome) => welcome,
         };
@@ -200,24 +230,26 @@ impl<S: Seams> Shard<S> {
             .nodes
             .join(system, &mut self.manifest, &mut self.founding, welcome)
         {
-            Joining::Answered(answer) => return Ok(answer),
+            JoinOutcome::Answered(answer) => return Ok(answer),
             // Peers may find the node before the request is repeated.
-            Joining::Begun(since) => self.membership.begin_after(since),
-            Joining::Waiting => {}
+            JoinOutcome::Begun(since) => self.membership.begin_after(since),
+            JoinOutcome::Waiting => {}
         }
         Err(NOT_READY)
     }
 
-    fn on_recovery_step(&mut self, asked: RecoveryStep) -> Result<RecoveryAnswer, Refusal> {
-        let id = asked.group;
-        let greater = self.promise.greater_ballot(&self.context, asked.run)?;
+    fn on_recovery_step(&mut self, request: RecoveryStep) -> Result<RecoveryAnswer, Refusal> {
+        let id = request.group;
+        let greater = self
+            .recovery_ballot
+            .greater_ballot(&self.context, request.run)?;
         if self.membership.is_in_flux(&self.context, id) {
             return Err(NOT_READY);
         }
         let replicas = &mut Replicas::of(&mut self.groups, &mut self.context, &mut self.repairs);
         match self
             .take_overs
-            .on_step(replicas, &self.histories, asked, greater)?
+            .on_step(replicas, &self.histories, request, greater)?
         {
             StepOutcome::Answer(answer) => Ok(answer),
             StepOutcome::Discard => {
@@ -230,18 +262,18 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Shard 0 has the first replica of a lost group created, on the shard that the group belongs to.
-    fn restart_lost_group(&mut self, asked: RecoveryRestart) -> Result<RecoveryAnswer, Refusal> {
-        let home = self.context.home_of(asked.1);
+    fn restart_lost_group(&mut self, request: RecoveryRestart) -> Result<RecoveryAnswer, Refusal> {
+        let owner = self.context.home_of(request.1);
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
-        let planned = lost_groups::plan_restart(system, &mut self.promise, asked);
+        let planned = lost_groups::plan_restart(system, &mut self.recovery_ballot, request);
         // The same run may just have had the replica of group 0 here replaced, which then knows no group yet.
         let is_early = |it: &Refusal| *it == Refusal::UnknownGroup && !system.is_current();
         match planned.map_err(|it| if is_early(&it) { NOT_READY } else { it })? {
             Err(answer) => return Ok(answer),
-            Ok(new_replica) if home == self.context.facts.shard => self.create_empty(new_replica),
+            Ok(new_replica) if owner == self.context.facts.shard => self.create_empty(new_replica),
             Ok(new_replica) => {
-                let word = Word::CreateEmpty(Box::new(new_replica));
-                self.context.send_sibling(home, SiblingMessage(word));
+                let message = SiblingPayload::CreateEmpty(Box::new(new_replica));
+                self.context.send_sibling(owner, SiblingMessage(message));
             }
         }
         Ok(RecoveryAnswer::Step(ReplicaRecovered::Done))
@@ -251,7 +283,7 @@ impl<S: Seams> Shard<S> {
         NodeInfo {
             version: self.context.facts.version.clone(),
             incarnation: self.context.facts.incarnation,
-            life: self.context.facts.life,
+            life: self.context.facts.boot_id,
             formation: self.manifest.formation(),
             address: self.context.facts.address.clone(),
             shards: self.context.facts.shard_count,
@@ -261,13 +293,13 @@ impl<S: Seams> Shard<S> {
 
     /// An operator asks for the versions, or wants them raised. The number of replicas that are behind comes from all
     /// shards.
-    fn on_upgrade(&mut self, to: Requester, asked: &UpgradeRequest) -> Result<(), Refusal> {
-        let lacking = match &asked.raise {
+    fn on_upgrade(&mut self, to: Requester, request: &UpgradeRequest) -> Result<(), Refusal> {
+        let lacking = match &request.raise {
             Some(raise) => upgrade::raise(&mut self.system(), raise)?,
             None => Vec::new(),
         };
         if lacking.is_empty() {
-            return self.survey(to, Question::Behind);
+            return self.gather(to, GatherQuery::Behind);
         }
         upgrade::answer(&mut self.context, to, 0, lacking)
     }
@@ -276,10 +308,10 @@ impl<S: Seams> Shard<S> {
 /// The frame with the answer to a request.
 fn answer<R: Request>(
     to: Requester,
-    asked: R,
+    request: R,
     handle: impl FnOnce(R) -> Result<R::Answer, Refusal>,
 ) -> Result<Vec<u8>, Refusal> {
-    let (answer, mut frame) = (handle(asked)?, Vec::new());
+    let (answer, mut frame) = (handle(request)?, Vec::new());
     write_answer::<R>(&mut frame, to.request, ResponseHead::default(), &answer)
         .map_err(|_| Refusal::BadRequest)?;
     Ok(frame)
@@ -296,7 +328,7 @@ fn chain_of(group: &Group) -> Result<Chain, Refusal> {
 }
 
 /// Returns the state of the node's services. `announced` is the cluster of the member that asks, if it has named one.
-fn service_state<S: Seams>(
+fn service_state<S: Environment>(
     context: &ShardContext<S>,
     announced: Option<ClusterId>,
 ) -> ServiceState {

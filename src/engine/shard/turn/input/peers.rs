@@ -2,8 +2,8 @@
 
 use crate::shard::control::twins::Caller;
 use crate::shard::control::{SystemGroup, audit, nodes};
-use crate::shard::parts::links::address::Places;
-use crate::shard::parts::{PeerId, Seams};
+use crate::shard::parts::links::address::NodeLocations;
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair;
 use crate::shard::repair::forced_recovery::Replicas;
 use crate::shard::replica::history::lineages;
@@ -21,7 +21,7 @@ use margay_wire::hello::Counts;
 use margay_wire::peer::{Envelope, NodeWord, PeerFrame, StreamWord};
 use smallvec::SmallVec;
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// Decides whether this process may connect as a peer.
     ///
     /// # Errors
@@ -29,14 +29,14 @@ impl<S: Seams> Shard<S> {
     pub fn admit_peer(
         &mut self,
         peer: PeerId,
-        life: ProcessLife,
+        boot_id: ProcessLife,
         counts: Counts,
     ) -> Result<(), AnyCode> {
-        let is_doubtful = nodes::is_doubtful(&self.context, peer.node, counts);
-        self.twins.judge(
+        let is_suspect = nodes::is_suspect(&self.context, peer.node, counts);
+        self.twins.admit(
             &mut self.context,
             peer,
-            Caller::new(life, counts.moves, is_doubtful),
+            Caller::new(boot_id, counts.moves, is_suspect),
         )?;
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         self.nodes.learn_move(
@@ -50,42 +50,42 @@ impl<S: Seams> Shard<S> {
     }
 
     /// What the driver must know to keep two processes of one node apart. It asks now and then.
-    pub fn places(&self) -> Places {
-        nodes::places(&self.context, &self.twins)
+    pub fn node_locations(&self) -> NodeLocations {
+        nodes::node_locations(&self.context, &self.twins)
     }
 
     /// This process answers at the address of a node that is contested, or was given up.
-    pub fn on_probed(&mut self, incarnation: Incarnation, life: ProcessLife) {
+    pub fn on_probed(&mut self, incarnation: Incarnation, boot_id: ProcessLife) {
         if let Some(row) = self.context.nodes.given_up_row(incarnation) {
             self.twins
                 .on_given_up_answered(row, self.context.alarms.tick());
         }
         if let Some(row) = self.context.nodes.row_of(incarnation) {
-            self.twins.on_probed(&self.context, row.node, life);
+            self.twins.on_probed(&self.context, row.node, boot_id);
         }
     }
 
     /// A connection to a peer is established. It concerns the groups that live on exactly that shard of the other node.
-    pub fn on_peer_up(&mut self, peer: PeerId, life: ProcessLife) {
+    pub fn on_peer_up(&mut self, peer: PeerId, boot_id: ProcessLife) {
         let (groups, context) = (&mut self.groups, &mut self.context);
         quiescence::wake_groups_with(groups, context, peer);
         context.peers.on_up(peer, context.alarms.tick());
         // Nothing about a group may leave before its stamp.
         stamps::send_stamps_to(groups, context, self.repairs.damaged(), peer);
         self.space.send(context, Some(peer));
-        self.nodes.send_places(context, peer);
+        self.nodes.send_replacements(context, peer);
         self.nodes.send_table(context, peer);
-        self.tombstones.doubt_leaders();
+        self.tombstones.restart_leader_queries();
         for (id, group) in groups.iter_mut() {
             if context.peers.peer_of(peer.node, id) == peer && !group.is_set_aside() {
-                group.remind(&mut context.peers, peer.node, life);
+                group.remind(&mut context.peers, peer.node, boot_id);
             }
         }
         // Any other message could teach a member the term that it has forgotten, and so hide the proof.
         context.flush_peers();
         for (id, group) in groups.iter_mut() {
             if context.peers.peer_of(peer.node, id) == peer {
-                group.on_peer_up(context, peer.node, life);
+                group.on_peer_up(context, peer.node, boot_id);
             }
         }
     }
@@ -129,7 +129,7 @@ impl<S: Seams> Shard<S> {
                         let from = envelope.from;
                         let from = group.counted_as(from);
                         group.on_message(&mut self.context, from, message);
-                        self.go_on_if_many();
+                        self.serve_if_many();
                     } else if group.must_ask(&envelope, peer.node) {
                         stamps::ask_for_stamp(
                             &self.groups,
@@ -153,20 +153,21 @@ impl<S: Seams> Shard<S> {
                 stamps::on_peer_stamps(groups, context, repairs.damaged(), peer, body)
             }
             PeerFrame::History(body) => self.on_peer_history(peer, body),
-            PeerFrame::Stream(word) => on_peer_stream(groups, context, peer, &word),
+            PeerFrame::Stream(message) => on_peer_stream(groups, context, peer, &message),
             PeerFrame::Pleas(body) => repair::on_replacement_requests(groups, context, peer, body),
-            PeerFrame::Nodes(body) => self.on_node_word(peer, body),
+            PeerFrame::Nodes(body) => self.on_node_message(peer, body),
             PeerFrame::Places(body) => {
                 let system = &mut SystemGroup::of(groups, context);
-                self.nodes.on_places(system, &self.manifest, repairs, body);
+                self.nodes
+                    .on_peer_replacements(system, &self.manifest, repairs, body);
             }
-            PeerFrame::Steps(body) => self.on_peer_step_word(peer.node, body),
-            PeerFrame::Removals(body) => self.on_removal_word(peer, body),
+            PeerFrame::Steps(body) => self.on_peer_step_message(peer.node, body),
+            PeerFrame::Removals(body) => self.on_removal_message(peer, body),
             PeerFrame::Lineage(body) => lineages::on_lineage(groups, context, peer, body),
             PeerFrame::Missing(body) => repairs.on_missing(groups, context, peer, body),
             PeerFrame::Kept(body) => {
-                if let Some(word) = cleaning::on_kept_word(groups, context, peer, body) {
-                    self.repacking.on_word(groups, context, word);
+                if let Some(message) = cleaning::on_kept_word(groups, context, peer, body) {
+                    self.repacking.on_word(groups, context, message);
                 }
             }
             PeerFrame::Audit(body) => {
@@ -179,10 +180,11 @@ impl<S: Seams> Shard<S> {
 
     fn on_peer_history(&mut self, peer: PeerId, body: &[u8]) {
         let (groups, context, repairs) = (&mut self.groups, &mut self.context, &mut self.repairs);
-        if let Some(told) = stamps::on_peer_history(groups, context, repairs.damaged(), peer, body)
+        if let Some(reported) =
+            stamps::on_peer_history(groups, context, repairs.damaged(), peer, body)
         {
             let replicas = &mut Replicas::of(groups, context, repairs);
-            self.histories.compare(replicas, peer.node, &told);
+            self.histories.compare(replicas, peer.node, &reported);
         }
     }
 
@@ -210,12 +212,12 @@ impl<S: Seams> Shard<S> {
             .all(|record| record.group() == envelope.group)
         {
             group.on_append(context, envelope.from, append, &records);
-            self.go_on_if_many();
+            self.serve_if_many();
         }
     }
 
     /// A peer says something about the nodes.
-    fn on_node_word(&mut self, from: PeerId, body: &[u8]) {
+    fn on_node_message(&mut self, from: PeerId, body: &[u8]) {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         match NodeWord::decode(body) {
             Ok(NodeWord::Table(table)) => self.on_table(table),
@@ -229,7 +231,7 @@ impl<S: Seams> Shard<S> {
 
     fn on_table(&mut self, table: NodeTable) {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
-        let promised = self.promise.ballot();
+        let promised = self.recovery_ballot.ballot();
         self.nodes
             .on_table(system, &self.manifest, &self.repairs, promised, table);
     }
@@ -265,18 +267,18 @@ impl<S: Seams> Shard<S> {
     }
 }
 
-fn on_peer_stream<S: Seams>(
+fn on_peer_stream<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
-    word: &StreamWord<'_>,
+    message: &StreamWord<'_>,
 ) {
-    let id = word.envelope.group;
+    let id = message.envelope.group;
     if let Some(group) = groups.get_mut(&id)
-        && group.accepts(&word.envelope, peer.node)
+        && group.accepts(&message.envelope, peer.node)
         && context.peers.peer_of(peer.node, id) == peer
     {
-        group.on_stream(context, word);
+        group.on_stream(context, message);
     }
 }
 

@@ -1,11 +1,11 @@
 //! What a shard does as time passes: alarms ring, sessions are refreshed or expire, and groups get their upkeep.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::schedule;
 use crate::shard::turn::membership;
 use crate::shard::turn::shard::Shard;
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// A tick of 10 ms has passed. It takes effect when all input of the turn was handled, so that no client or member
     /// counts as silent if its message has already arrived.
     pub fn on_tick(&mut self) {
@@ -23,7 +23,7 @@ impl<S: Seams> Shard<S> {
     fn run_tick(&mut self) {
         schedule::tick(&mut self.groups, &mut self.context, &self.space);
         membership::hurry_changes(&mut self.groups, &mut self.context);
-        self.run_upkeep();
+        self.run_housekeeping();
         if !self.is_stopping() {
             self.balancer.balance(&mut self.groups, &mut self.context);
         }

@@ -9,7 +9,7 @@
 
 use crate::codes::Code;
 use crate::shard::control::Manifest;
-use crate::shard::parts::{News, Seams, Word};
+use crate::shard::parts::{Environment, Notice, SiblingPayload};
 use crate::shard::replica::ShardContext;
 use crate::shard::replica::members::stamps::ask_for_stamps;
 use crate::shard::turn::membership::Membership;
@@ -20,7 +20,7 @@ use margay_types::{GroupId, Rules};
 use margay_wire::admin::{Census, CensusRequest, LastGroup, Standing};
 use std::sync::Arc;
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// Group 0 applied an entry, which may have created or deleted groups. After a restart, group 0 first goes through
     /// states that the replicas here are already past. These say nothing.
     pub(super) fn learn_census(&mut self) {
@@ -43,21 +43,21 @@ impl<S: Seams> Shard<S> {
             .compare_history(&mut self.context, &self.manifest, &census);
         let census = Arc::new(census);
         self.context
-            .tell_siblings(|| Word::Census(Arc::clone(&census), last_group));
+            .tell_siblings(|| SiblingPayload::Census(Arc::clone(&census), last_group));
         self.follow_census(census, last_group);
     }
 
     /// Compares all replicas of this shard with a newer census.
     pub(crate) fn follow_census(&mut self, census: Arc<Census>, last_group: GroupId) {
         self.context.inventory.set_census(census, last_group);
-        self.compare_all();
+        self.reconcile_all();
     }
 
     /// Compares all replicas of this shard with the census.
-    pub(super) fn compare_all(&mut self) {
-        self.membership.is_behind = false;
+    pub(super) fn reconcile_all(&mut self) {
+        self.membership.has_pending_removals = false;
         for group in self.groups.keys().collect::<Vec<_>>() {
-            self.compare(group);
+            self.reconcile_replica(group);
         }
         let damaged = self.repairs.damaged().iter();
         let damaged = damaged.filter_map(|damaged| Some((damaged.group, damaged.origin?)));
@@ -83,7 +83,8 @@ impl<S: Seams> Shard<S> {
         for group in nameless.collect::<Vec<_>>() {
             self.remove_replica(group);
         }
-        self.membership.is_behind |= !self.tombstones.drop_those_of_deleted(&mut self.context);
+        self.membership.has_pending_removals |=
+            !self.tombstones.drop_those_of_deleted(&mut self.context);
         self.membership.report_deleted(&mut self.context);
     }
 
@@ -95,7 +96,7 @@ impl<S: Seams> Shard<S> {
         }
         let started = std::mem::take(&mut self.membership.started);
         for group in &started {
-            self.compare(*group);
+            self.reconcile_replica(*group);
         }
         self.membership.report_deleted(&mut self.context);
         ask_for_stamps(
@@ -106,7 +107,7 @@ impl<S: Seams> Shard<S> {
         );
     }
 
-    fn compare(&mut self, id: GroupId) {
+    fn reconcile_replica(&mut self, id: GroupId) {
         let Some(group) = self.groups.get_mut(&id) else {
             return;
         };
@@ -117,7 +118,7 @@ impl<S: Seams> Shard<S> {
             Some(Standing::Unknown) if group.is_set_aside() => {}
             Some(Standing::Unknown) => {
                 group.set_aside(&mut self.context);
-                self.context.news.tell(News::of_aside(id));
+                self.context.news.push(Notice::of_set_aside(id));
             }
         }
     }
@@ -129,7 +130,7 @@ impl<S: Seams> Shard<S> {
             .log
             .make_space_using_reserve(record::record_bytes(0))
         {
-            self.membership.is_behind = true;
+            self.membership.has_pending_removals = true;
             return;
         }
         if mutant::is(Mutant::DeletionUnrecorded) {
@@ -171,12 +172,16 @@ impl<S: Seams> Shard<S> {
 
 impl Membership {
     /// Is a replica of this group being created, or its removal not durable yet?
-    pub(crate) fn is_in_flux<S: Seams>(&self, context: &ShardContext<S>, group: GroupId) -> bool {
+    pub(crate) fn is_in_flux<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        group: GroupId,
+    ) -> bool {
         context.inventory.is_removing(group) || self.pending.has(group)
     }
 
     /// Checks that group 0, up to the manifest's `created_up_to`, still has the groups that this node created.
-    fn compare_history<S: Seams>(
+    fn compare_history<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         manifest: &Manifest<S::Disk>,
@@ -187,20 +192,20 @@ impl Membership {
             manifest.current().created_stamp,
         );
         if census.fits(created, stamp) {
-            self.barred = None;
+            self.history_conflict = None;
             return;
         }
         let text = format!("entry {created} is another one than when this node carried it out");
-        if self.barred.is_none() {
-            context.news.tell(News::of_other_history(text.clone()));
+        if self.history_conflict.is_none() {
+            context.news.push(Notice::of_other_history(text.clone()));
         }
-        self.barred = Some(text);
+        self.history_conflict = Some(text);
     }
 
-    fn report_deleted<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn report_deleted<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let deleted = std::mem::take(&mut self.deleted);
         if deleted > 0 {
-            context.news.tell(News {
+            context.news.push(Notice {
                 code: Code::GroupsDeleted,
                 group: None,
                 text: format!("replicas of deleted keyspaces that were removed here: {deleted}"),

@@ -8,7 +8,7 @@
 //! No number is created twice. The log keeps a replica of the group or its tombstone, and only a greater number takes
 //! its place. So an invitation that is repeated, late, or from a leader that was deposed long ago changes nothing.
 
-use crate::shard::parts::{PeerId, Seams};
+use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::forced_recovery::Succession;
 use crate::shard::replica::ShardContext;
 use crate::shard::replica::members::replica_replacement::is_overtaken;
@@ -20,15 +20,15 @@ use margay_types::{GroupId, History, Index, ReplicaNumber, Rules, Stamp};
 use margay_wire::admin::Standing;
 use margay_wire::peer::{StepWord, invitation};
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// A leader asks for a replica on this node. If that is not possible now, it asks again.
     pub(crate) fn on_invitation(&mut self, peer: PeerId, body: &[u8]) {
         let Ok(invitation) = invitation(body) else {
             return;
         };
         let group = invitation.envelope.group;
-        let is_its_way = self.context.peers.peer_of(peer.node, group) == peer;
-        if !is_its_way || (self.context.is_leaving() && group != GroupId::SYSTEM) {
+        let is_expected_peer = self.context.peers.peer_of(peer.node, group) == peer;
+        if !is_expected_peer || (self.context.is_leaving() && group != GroupId::SYSTEM) {
             return;
         }
         // Leaders invite under later rules only. A node that has just joined does not know them yet.
@@ -41,7 +41,7 @@ impl<S: Seams> Shard<S> {
         if !self
             .context
             .format
-            .demand(rules.max(first.unwrap_or(rules)))
+            .request(rules.max(first.unwrap_or(rules)))
         {
             return;
         }
@@ -127,9 +127,9 @@ impl<S: Seams> Shard<S> {
             {
                 return false;
             }
-            (None, None) if self.tombstones.bars(new_replica) => return false,
+            (None, None) if self.tombstones.forbids(new_replica) => return false,
             // An old leader may ask for a replica of a deleted group.
-            (None, None) if !is_living(&self.context, id, origin) => return false,
+            (None, None) if !is_existing_group(&self.context, id, origin) => return false,
             (None, None) => ReplicaNumber::default(),
         };
         if mutant::is(Mutant::BornTwice) {
@@ -162,7 +162,7 @@ impl<S: Seams> Shard<S> {
         if is_here || pending.has(id) || pending.is_interrupted(id) {
             return;
         }
-        if self.context.format.demand(Rules::MEMBERS) && self.make_space_for(&new_replica) {
+        if self.context.format.request(Rules::MEMBERS) && self.make_space_for(&new_replica) {
             match self.tombstones.log_replica(&mut self.context, &new_replica) {
                 Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
                 Err(error) => self.context.fail(error.into()),
@@ -171,7 +171,11 @@ impl<S: Seams> Shard<S> {
     }
 }
 
-fn is_living<S: Seams>(context: &ShardContext<S>, group: GroupId, origin: (Index, Stamp)) -> bool {
+fn is_existing_group<S: Environment>(
+    context: &ShardContext<S>,
+    group: GroupId,
+    origin: (Index, Stamp),
+) -> bool {
     group == GroupId::SYSTEM
         || context.inventory.standing_of(group, origin) == Some(Standing::Living)
 }

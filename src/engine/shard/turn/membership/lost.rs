@@ -2,7 +2,7 @@
 
 use crate::codes::Code;
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::parts::reason::reason;
 use crate::shard::turn::membership::Membership;
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules, ShardId};
@@ -16,7 +16,7 @@ use std::rc::Rc;
 impl Membership {
     /// Groups that live on this node according to group 0, but are unknown to their shard. Only the shards in
     /// `answered` are checked.
-    pub(crate) fn lost_replicas<S: Seams>(
+    pub(crate) fn lost_replicas<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         known: &BTreeMap<GroupId, Option<ReplicaNumber>>,
@@ -27,16 +27,16 @@ impl Membership {
         let here = self.created_here(system);
         let mut reasons = Vec::new();
         for (group, created) in here.iter().copied() {
-            let home = system.context.home_of(group);
+            let owner = system.context.home_of(group);
             let is_lost = created <= taken_up_to
-                && answered.contains(&home)
+                && answered.contains(&owner)
                 && !self.pending.has(group)
                 && known.get(&group).is_none_or(|tombstone| {
-                    tombstone.is_some_and(|greatest| votes_above(system, group, greatest))
+                    tombstone.is_some_and(|greatest| has_later_voter(system, group, greatest))
                 });
             if is_lost {
                 let text = "its records are lost; keep the other members running".to_owned();
-                reasons.push(reason(home, Code::LostReplica, Some(group), text));
+                reasons.push(reason(owner, Code::LostReplica, Some(group), text));
             }
         }
         reasons
@@ -45,7 +45,7 @@ impl Membership {
     /// The groups that live on this node according to group 0, each with the entry that created it. The result is
     /// cached, because every page of a status needs it and the list of all creations is long. It is read again after
     /// group 0 has applied an entry.
-    fn created_here<S: Seams>(
+    fn created_here<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
     ) -> Rc<[(GroupId, Index)]> {
@@ -63,7 +63,7 @@ impl Membership {
 }
 
 /// Does group 0 know a voter on this node with a greater number? Then the group has come back since it left.
-fn votes_above<S: Seams>(
+fn has_later_voter<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     group: GroupId,
     greatest: ReplicaNumber,
@@ -75,7 +75,7 @@ fn votes_above<S: Seams>(
 }
 
 /// Under older rules, groups keep their first nodes.
-fn groups_on<S: Seams>(
+fn groups_on<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     node: NodeId,
 ) -> Result<Vec<(GroupId, Index)>, Refusal> {

@@ -23,7 +23,7 @@ pub(crate) mod tombstones;
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::recovery::system_history::SystemHistory;
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::Groups;
 use crate::shard::stored::recovery::RecoveredReplica;
@@ -33,7 +33,7 @@ use margay_types::{GroupId, Index};
 use pending::PendingReplicas;
 use std::rc::Rc;
 
-pub use restart::trial_of;
+pub use restart::trial_restore;
 pub(crate) use step_routing::hurry_changes;
 pub(crate) use tombstones::Tombstones;
 
@@ -45,11 +45,11 @@ pub(crate) struct Membership {
     /// Replicas that were created or found on the disk, and that no peer was told about.
     started: Vec<GroupId>,
     /// The log had no space to remove a replica, so all are compared again later.
-    is_behind: bool,
+    has_pending_removals: bool,
     /// Replicas that were deleted since the log of the process last said so.
     deleted: usize,
     /// Why this node creates no groups: an entry of group 0 that it has carried out is another one now.
-    barred: Option<String>,
+    history_conflict: Option<String>,
 }
 
 impl Membership {
@@ -59,9 +59,9 @@ impl Membership {
             pending: PendingReplicas::after(created_up_to),
             created_here: Default::default(),
             started: Vec::new(),
-            is_behind: false,
+            has_pending_removals: false,
             deleted: 0,
-            barred: None,
+            history_conflict: None,
         }
     }
 
@@ -108,7 +108,7 @@ impl Membership {
     }
 }
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// Starts the replicas that recovery found, and says so if that of group 0 is not among them.
     pub(crate) fn restart_replicas(&mut self, found: Vec<RecoveredReplica>) {
         for replica in found {
@@ -117,7 +117,7 @@ impl<S: Seams> Shard<S> {
         let has_system =
             self.groups.contains_key(&GroupId::SYSTEM) || self.repairs.is_damaged(GroupId::SYSTEM);
         if self.manifest.can_write() && self.membership().is_some() && !has_system {
-            self.context.news.tell(News::of_lost_system());
+            self.context.news.push(Notice::of_lost_system());
         }
     }
 
@@ -128,10 +128,13 @@ impl<S: Seams> Shard<S> {
             self.learn_census();
         }
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
-        let (manifest, repairs, promised) =
-            (&mut self.manifest, &self.repairs, self.promise.ballot());
+        let (manifest, repairs, promised) = (
+            &mut self.manifest,
+            &self.repairs,
+            self.recovery_ballot.ballot(),
+        );
         self.nodes.learn_table(system, manifest, repairs, promised);
-        self.nodes.learn_places(system, manifest, repairs);
+        self.nodes.learn_replacements(system, manifest, repairs);
         if is_followed {
             self.carry_out_creations();
         }
@@ -147,7 +150,7 @@ impl<S: Seams> Shard<S> {
             SystemHistory::GoingBack(index) => {
                 self.membership.pending.go_back_to(index);
                 self.context.inventory.forget_census();
-                self.membership.barred = None;
+                self.membership.history_conflict = None;
             }
         }
         false
@@ -162,8 +165,8 @@ impl<S: Seams> Shard<S> {
 
     /// Periodic: removes the deleted replicas for whose removal the log had no space.
     pub(crate) fn retry_removals(&mut self) {
-        if self.membership.is_behind {
-            self.compare_all();
+        if self.membership.has_pending_removals {
+            self.reconcile_all();
         }
     }
 
@@ -180,23 +183,23 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Where the history of this node differs from that of group 0 or of its peers, for `health`.
-    pub(crate) fn history_problems(&self) -> impl Iterator<Item = News> {
-        let barred = self.membership.barred.clone();
+    pub(crate) fn history_problems(&self) -> impl Iterator<Item = Notice> {
+        let history_conflict = self.membership.history_conflict.clone();
         let others = self.groups.iter().flat_map(|(id, group)| {
             let stamps = &group.stamps;
-            let aside = stamps.is_aside().then(|| News::of_aside(id));
+            let aside = stamps.is_aside().then(|| Notice::of_set_aside(id));
             let others = stamps.others();
             aside
                 .into_iter()
-                .chain(others.map(move |other| News::of_other_group(id, stamps.stamp(), *other)))
+                .chain(others.map(move |other| Notice::of_other_group(id, stamps.stamp(), *other)))
         });
-        let barred = barred.map(News::of_other_history).into_iter();
-        barred
+        let history_conflict = history_conflict.map(Notice::of_other_history).into_iter();
+        history_conflict
             .chain(others)
             .chain(
                 self.histories
                     .problems(&self.groups, &self.context, &self.repairs),
             )
-            .chain(self.nodes.news_of_fork())
+            .chain(self.nodes.fork_notice())
     }
 }

@@ -13,7 +13,7 @@ use super::restart::seed_of;
 use crate::codes::Code;
 use crate::shard::control::SystemGroup;
 use crate::shard::parts::error::ShardError;
-use crate::shard::parts::{Seams, Word};
+use crate::shard::parts::{Environment, SiblingPayload};
 use crate::shard::replica::{Group, older_disk};
 use crate::shard::stored::NewReplica;
 use crate::shard::turn::shard::Shard;
@@ -28,7 +28,7 @@ use margay_wire::admin::system::{BirthSettings, Creations};
 use margay_wire::genesis::Genesis;
 use std::sync::Arc;
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// Appends the record of a creation to the log.
     pub(super) fn log_creation(&mut self, new_replica: NewReplica) {
         let written = match self.tombstones.has(new_replica.group) {
@@ -50,9 +50,9 @@ impl<S: Seams> Shard<S> {
         let bytes = record::record_bytes(new_replica.created.encode().len());
         let has_slot = self.has_slot_for(new_replica.group);
         // The end of a damaged replica frees segments, so it may use the reserve.
-        let frees_room = self.repairs.is_damaged(new_replica.group);
+        let frees_space = self.repairs.is_damaged(new_replica.group);
         let log = &mut self.context.log;
-        has_slot && (log.make_space(bytes) || (frees_room && log.make_space_using_reserve(bytes)))
+        has_slot && (log.make_space(bytes) || (frees_space && log.make_space_using_reserve(bytes)))
     }
 
     /// Can the log hold this group? A tombstone takes a slot, too.
@@ -70,7 +70,9 @@ impl<S: Seams> Shard<S> {
             return;
         };
         let applied = system.machine.host.applied_index();
-        if applied <= self.membership.pending.taken_up_to || self.membership.barred.is_some() {
+        if applied <= self.membership.pending.taken_up_to
+            || self.membership.history_conflict.is_some()
+        {
             return;
         }
         let above = self.membership.pending.taken_up_to;
@@ -94,17 +96,17 @@ impl<S: Seams> Shard<S> {
                 continue;
             };
             new_replica.stamp(self.context.inventory.stamp_of(new_replica.group));
-            if self.tombstones.bars(&new_replica) {
+            if self.tombstones.forbids(&new_replica) {
                 continue;
             }
             let keyspace = creation.keyspace;
             match &settings {
                 Some((known, settings)) if *known == keyspace => new_replica.put_in_force(settings),
                 Some(_) | None => {
-                    let asked = BirthSettings { keyspace };
-                    let found = self.system().ask(&asked).unwrap_or_default();
+                    let request = BirthSettings { keyspace };
+                    let found = self.system().ask(&request).unwrap_or_default();
                     new_replica.put_in_force(&found);
-                    settings = Some((asked.keyspace, found));
+                    settings = Some((request.keyspace, found));
                 }
             }
             if self.context.home_of(new_replica.group) != self.context.facts.shard {
@@ -192,7 +194,7 @@ impl<S: Seams> Shard<S> {
         let configuration = new_replica
             .description
             .configuration()
-            .ok_or(ShardError::Birth { group: id })?;
+            .ok_or(ShardError::UnreadableCreation { group: id })?;
         let host = new_replica
             .description
             .host_of(&self.context.registry, &new_replica.created);
@@ -275,7 +277,7 @@ impl<S: Seams> Shard<S> {
         let Some(genesis) = self.manifest.forming() else {
             return;
         };
-        if !self.context.format.demand(genesis.rules()) {
+        if !self.context.format.request(genesis.rules()) {
             return;
         }
         let incarnation = self.context.facts.incarnation;
@@ -293,7 +295,8 @@ impl<S: Seams> Shard<S> {
             return;
         };
         if self.context.format.on_written(written) {
-            self.context.tell_siblings(|| Word::FormatRaised(written));
+            self.context
+                .tell_siblings(|| SiblingPayload::FormatRaised(written));
             self.continue_bootstrap();
         }
     }

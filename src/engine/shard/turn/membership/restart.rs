@@ -1,6 +1,6 @@
 //! Replicas from an earlier life of the process. Each continues where it ended, or is refused by name.
 
-use crate::shard::parts::{News, Seams};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::cleaning::id_of;
 use crate::shard::replica::{Group, Groups, ShardContext, older_disk};
 use crate::shard::stored::NewReplica;
@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// Adds a replica that recovery found on the disk.
     pub(crate) fn add_recovered(&mut self, mut found: RecoveredReplica) {
         let id = found.group;
@@ -113,7 +113,7 @@ impl<S: Seams> Shard<S> {
         };
         self.repairs.forget(id);
         if take_over.is_none() {
-            self.context.news.tell(News::of_repaired(id));
+            self.context.news.push(Notice::of_repaired(id));
         }
         self.add_recovered(*found);
         if let Some(take_over) = take_over {
@@ -129,13 +129,13 @@ impl<S: Seams> Shard<S> {
 }
 
 /// A random seed that is different for each replica of a group.
-pub(super) fn seed_of<S: Seams>(context: &ShardContext<S>, group: GroupId) -> u64 {
+pub(super) fn seed_of<S: Environment>(context: &ShardContext<S>, group: GroupId) -> u64 {
     context.facts.seed ^ (u64::from(group.number()) << 32)
 }
 
 /// The host of a recovered replica, and its live set if that can be read. If this binary or the memory cannot run the
 /// group, only this group is refused. Its replica still stores entries and votes.
-fn recovered_host<S: Seams>(
+fn recovered_host<S: Environment>(
     context: &ShardContext<S>,
     found: &mut RecoveredReplica,
 ) -> (Host, Option<LiveSet>) {
@@ -147,11 +147,11 @@ fn recovered_host<S: Seams>(
     // How much a state needs shows only while it is read, so the reading ends at the mark.
     let (is_cut, disk) = (Rc::new(Cell::new(found.is_cut)), context.log.disk().clone());
     let was_cut = Rc::clone(&is_cut);
-    let has_room = move |_: &Vec<u8>| {
+    let has_memory = move |_: &Vec<u8>| {
         is_cut.set(is_cut.get() || memory_left_for_states(&disk, id) == 0);
         !is_cut.get()
     };
-    let state = pieces.map(|it| Stream::new(it.into_iter().take_while(has_room)));
+    let state = pieces.map(|it| Stream::new(it.into_iter().take_while(has_memory)));
     let (machine, commit) = (&found.created.machine, found.raft.commit_index);
     let made = (!found.is_built_later)
         .then(|| host_of(&context.registry, &found.created, &found.description, state));
@@ -189,7 +189,7 @@ fn host_of(
 
 /// Why this binary would refuse an undamaged group, if it would, and the entries that live at its checkpoint.
 #[must_use]
-pub fn trial_of(
+pub fn trial_restore(
     registry: &Registry,
     group: GroupId,
     created: Option<CreatedRecord>,
@@ -221,7 +221,11 @@ pub fn trial_of(
 }
 
 /// The members of a replica that starts late are connected already.
-fn connect_members<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, id: GroupId) {
+fn connect_members<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    id: GroupId,
+) {
     let Some(group) = groups.get_mut(&id) else {
         return;
     };

@@ -9,7 +9,7 @@
 //! the entry created is durable in some log of this node, and no replica acts before the manifest is durable. If the
 //! process ends in between, the next one starts again from group 0, and does not write existing records a second time.
 
-use crate::shard::parts::{Seams, SiblingMessage, Word};
+use crate::shard::parts::{Environment, SiblingMessage, SiblingPayload};
 use crate::shard::replica::ShardContext;
 use crate::shard::stored::NewReplica;
 use crate::shard::turn::membership::Membership;
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub(super) struct SiblingCreations {
     /// Sent to their shards, but their records are not durable yet. With the entries of group 0 that created them.
-    told: BTreeMap<GroupId, Index>,
+    sent: BTreeMap<GroupId, Index>,
     /// Durable in the log of their shard, but the manifest does not cover them yet.
     logged: BTreeMap<GroupId, Index>,
     /// The creations that the current write of the manifest covers.
@@ -32,14 +32,14 @@ pub(super) struct SiblingCreations {
 impl SiblingCreations {
     /// Whether a creation of this group is under way on another shard.
     pub(crate) fn has(&self, group: GroupId) -> bool {
-        self.told.contains_key(&group)
+        self.sent.contains_key(&group)
             || self.logged.contains_key(&group)
             || self.recording.contains(&group)
     }
 
     /// Whether all requested records are durable and no write of the manifest is under way.
     pub(crate) fn is_settled(&self) -> bool {
-        let is_durable = self.told.is_empty();
+        let is_durable = self.sent.is_empty();
         let is_durable = is_durable || mutant::is(Mutant::ManifestBeforeSiblings);
         is_durable && self.recording.is_empty()
     }
@@ -54,7 +54,7 @@ impl SiblingCreations {
     }
 
     pub(crate) fn on_logged(&mut self, group: GroupId) {
-        if let Some(created) = self.told.remove(&group) {
+        if let Some(created) = self.sent.remove(&group) {
             self.logged.insert(group, created);
         }
     }
@@ -62,7 +62,7 @@ impl SiblingCreations {
 
 impl Membership {
     /// Shard 0 sends creations to the shards that they belong to.
-    pub(super) fn send_creations<S: Seams>(
+    pub(super) fn send_creations<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         pending: Vec<NewReplica>,
@@ -72,7 +72,7 @@ impl Membership {
             let created = new_replica.description.created;
             self.pending
                 .siblings
-                .told
+                .sent
                 .insert(new_replica.group, created);
             by_shard
                 .entry(context.home_of(new_replica.group))
@@ -80,20 +80,23 @@ impl Membership {
                 .push(new_replica);
         }
         for (shard, pending) in by_shard {
-            context.send_sibling(shard, SiblingMessage(Word::Create(pending)));
+            context.send_sibling(shard, SiblingMessage(SiblingPayload::Create(pending)));
         }
     }
 
     /// Reports to shard 0 which records are durable.
-    pub(super) fn report_logged<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn report_logged<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let groups = self.pending.take_unreported();
         if !groups.is_empty() {
-            context.send_sibling(ShardId::FIRST, SiblingMessage(Word::Logged(groups)));
+            context.send_sibling(
+                ShardId::FIRST,
+                SiblingMessage(SiblingPayload::CreationsLogged(groups)),
+            );
         }
     }
 
     /// The manifest is durable. Shard 0 informs the shards that have new replicas.
-    pub(super) fn send_recorded<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn send_recorded<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let mut by_shard: BTreeMap<ShardId, Vec<GroupId>> = BTreeMap::new();
         for group in std::mem::take(&mut self.pending.siblings.recording) {
             by_shard
@@ -102,12 +105,15 @@ impl Membership {
                 .push(group);
         }
         for (shard, groups) in by_shard {
-            context.send_sibling(shard, SiblingMessage(Word::Recorded(groups)));
+            context.send_sibling(
+                shard,
+                SiblingMessage(SiblingPayload::CreationsRecorded(groups)),
+            );
         }
     }
 }
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// This shard receives creations from shard 0.
     pub(crate) fn on_create(&mut self, pending: Vec<NewReplica>) {
         self.membership.pending.waiting.extend(pending);
@@ -122,7 +128,7 @@ impl<S: Seams> Shard<S> {
                 continue;
             }
             let is_replaced = self.groups.contains_key(&new_replica.group)
-                || self.tombstones.bars(&new_replica)
+                || self.tombstones.forbids(&new_replica)
                 || self.membership.pending.has_invited_of(new_replica.group);
             if is_replaced || self.repairs.is_damaged(new_replica.group) {
                 self.membership.pending.on_damaged_here(new_replica.group);
@@ -169,7 +175,7 @@ mod tests {
     fn the_manifest_waits_for_the_records_on_all_shards() {
         let (one, other, created) = (GroupId::new(1), GroupId::new(2), Index::new(9));
         let mut pending = SiblingCreations::default();
-        pending.told.extend([(one, created), (other, created)]);
+        pending.sent.extend([(one, created), (other, created)]);
         pending.on_logged(one);
         assert!(!pending.is_settled(), "the other record may be lost");
         pending.on_logged(other);

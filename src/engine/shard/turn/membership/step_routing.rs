@@ -7,38 +7,41 @@
 //! Any word may be lost. The leader of group 0 repeats its steps, and a group its reports.
 
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Groups, ShardContext};
 use crate::shard::turn::shard::Shard;
 use margay_types::{GroupId, NodeId, ShardId};
 use margay_wire::peer::{Hint, Step, StepWord, step_word, write_step_word};
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// Sends the words of this turn. What the own node answers waits for the next one, so that each turn ends.
     #[inline]
     pub(crate) fn flush_steps(&mut self) {
         if let Some(outgoing) = self.context.steps.take_outgoing() {
-            for (to, word) in outgoing {
-                self.carry_step_word(to, word);
+            for (to, message) in outgoing {
+                self.route_step_message(to, message);
             }
         }
     }
 
-    fn carry_step_word(&mut self, to: Option<NodeId>, word: StepWord) {
+    fn route_step_message(&mut self, to: Option<NodeId>, message: StepWord) {
         if self.context.facts.shard != ShardId::FIRST {
-            return self
-                .siblings
-                .hop_step_word(&mut self.context, ShardId::FIRST, to, word);
+            return self.siblings.forward_step_message(
+                &mut self.context,
+                ShardId::FIRST,
+                to,
+                message,
+            );
         }
         let system = self.groups.get(&GroupId::SYSTEM);
         let Some(node) = to.or_else(|| system?.routing().leader_node()) else {
             return;
         };
         if node == self.context.node {
-            return self.on_step_word(node, word);
+            return self.on_step_message(node, message);
         }
         let mut frame = Vec::new();
-        if write_step_word(&mut frame, &word).is_ok() {
+        if write_step_word(&mut frame, &message).is_ok() {
             let context = &mut self.context;
             let peer = context.peers.peer_of(node, GroupId::SYSTEM);
             context.peers.send_frame(peer, &frame, &mut context.outbox);
@@ -46,30 +49,30 @@ impl<S: Seams> Shard<S> {
     }
 
     /// A word of another node has arrived.
-    pub(crate) fn on_peer_step_word(&mut self, from: NodeId, body: &[u8]) {
-        if let Ok(word) = step_word(body)
+    pub(crate) fn on_peer_step_message(&mut self, from: NodeId, body: &[u8]) {
+        if let Ok(message) = step_word(body)
             && self.context.facts.shard == ShardId::FIRST
         {
-            self.on_step_word(from, word);
+            self.on_step_message(from, message);
         }
     }
 
     /// A word of another shard has arrived: on its way out to `node` if this is shard 0, and otherwise from `node`.
-    pub(crate) fn on_sibling_step_word(&mut self, node: Option<NodeId>, word: StepWord) {
+    pub(crate) fn on_sibling_step_message(&mut self, node: Option<NodeId>, message: StepWord) {
         match node.filter(|_| self.context.facts.shard != ShardId::FIRST) {
-            Some(from) => self.on_step_word(from, word),
-            None => self.context.steps.send(node, word),
+            Some(from) => self.on_step_message(from, message),
+            None => self.context.steps.send(node, message),
         }
     }
 
-    fn on_step_word(&mut self, from: NodeId, word: StepWord) {
-        match word {
+    fn on_step_message(&mut self, from: NodeId, message: StepWord) {
+        match message {
             StepWord::Step(Step { group, .. }) | StepWord::Noted(group, _)
                 if self.context.home_of(group) != self.context.facts.shard =>
             {
-                let home = self.context.home_of(group);
+                let owner = self.context.home_of(group);
                 self.siblings
-                    .hop_step_word(&mut self.context, home, Some(from), word);
+                    .forward_step_message(&mut self.context, owner, Some(from), message);
             }
             StepWord::Step(step) => deliver_step(&mut self.groups, &mut self.context, from, step),
             StepWord::Noted(id, actual) => {
@@ -101,7 +104,7 @@ impl<S: Seams> Shard<S> {
 }
 
 /// A tick has passed.
-pub(crate) fn hurry_changes<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+pub(crate) fn hurry_changes<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     for (id, until_tick) in context.steps.take_hurried() {
         if let Some(group) = groups.get_mut(&id)
             && group.hurry_change(context)
@@ -112,7 +115,7 @@ pub(crate) fn hurry_changes<S: Seams>(groups: &mut Groups, context: &mut ShardCo
     }
 }
 
-fn deliver_step<S: Seams>(
+fn deliver_step<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     from: NodeId,

@@ -16,7 +16,7 @@
 //! The replica of group 0 does not end in this way. The node needs it until it has left.
 
 use crate::codes::Code;
-use crate::shard::parts::{News, PeerId, Seams};
+use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{self, OtherHistories};
 use crate::shard::replica::members::proofs::send;
@@ -33,23 +33,23 @@ use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 
 /// Ticks between two questions whether replicas without a leader are still members.
-const DOUBT_PAUSE_TICKS: u64 = 100;
+const REMOVAL_QUERY_PAUSE_TICKS: u64 = 100;
 /// Most replicas of a shard in one such question. The others have their turn after these. Their
 /// proofs fit in a frame, however long their histories are.
-const DOUBTS_MAX: usize = 128;
+const REMOVAL_QUERY_GROUPS_MAX: usize = 128;
 /// How often leaders ask about each group after a peer has connected. The true leader may be elected only then.
-const LEADER_DOUBT_ROUNDS: usize = 5;
+const LEADER_QUERY_ROUNDS: usize = 5;
 
 /// The groups whose replicas have left this shard.
 #[derive(Debug, Default)]
 pub(crate) struct Tombstones {
     records: BTreeMap<GroupId, NewReplica>,
     /// Replicas that have ended since the log of the process last said so.
-    untold_count: usize,
+    unreported_count: usize,
     /// Did the last client that knows no session get a hint?
     has_hinted: bool,
     /// Questions that groups with a leader have been part of since a peer last connected.
-    leader_doubts_count: usize,
+    leader_query_count: usize,
 }
 
 impl Tombstones {
@@ -62,7 +62,7 @@ impl Tombstones {
     }
 
     /// Has this replica ended here, or a later one, or one of a later history?
-    pub(super) fn bars(&self, new_replica: &NewReplica) -> bool {
+    pub(super) fn forbids(&self, new_replica: &NewReplica) -> bool {
         if mutant::is(Mutant::RemovedReturns) {
             return false;
         }
@@ -85,13 +85,13 @@ impl Tombstones {
     }
 
     /// A peer has connected, which may know that groups have left this node.
-    pub(crate) fn doubt_leaders(&mut self) {
-        self.leader_doubts_count = 0;
+    pub(crate) fn restart_leader_queries(&mut self) {
+        self.leader_query_count = 0;
     }
 
     /// The answer to a client without a session, instead of `refusal`. After `UnknownGroup`, released clients get a new
     /// map but ask the same node again. After `NotLeader` it is the other way round. So they get both in turns.
-    pub(crate) fn send_on(&mut self, group: GroupId, refusal: Refusal) -> Refusal {
+    pub(crate) fn redirect_refusal(&mut self, group: GroupId, refusal: Refusal) -> Refusal {
         if refusal != Refusal::UnknownGroup || !self.has(group) {
             return refusal;
         }
@@ -105,35 +105,35 @@ impl Tombstones {
 
     /// Periodic: asks whether the replicas that hear no leader are still members. All peers are asked, because all
     /// members that a replica knows may have moved, too.
-    pub(crate) fn ask_about_removals<S: Seams>(
+    pub(crate) fn ask_about_removals<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &mut ShardContext<S>,
         repairs: &Repairs,
     ) {
         let tick = context.alarms.tick();
-        if !tick.is_multiple_of(DOUBT_PAUSE_TICKS) || context.rules() < Rules::MEMBERS {
+        if !tick.is_multiple_of(REMOVAL_QUERY_PAUSE_TICKS) || context.rules() < Rules::MEMBERS {
             return;
         }
         self.report_removed(context);
-        let asked_count = &mut self.leader_doubts_count;
-        let do_leaders_ask =
-            *asked_count < LEADER_DOUBT_ROUNDS * groups.keys().count().div_ceil(DOUBTS_MAX);
-        *asked_count += usize::from(do_leaders_ask);
-        let doubted = groups.iter().filter(|(_, it)| {
+        let query_count = &mut self.leader_query_count;
+        let do_leaders_ask = *query_count
+            < LEADER_QUERY_ROUNDS * groups.keys().count().div_ceil(REMOVAL_QUERY_GROUPS_MAX);
+        *query_count += usize::from(do_leaders_ask);
+        let uncertain = groups.iter().filter(|(_, it)| {
             it.replica.leader().is_none() || do_leaders_ask && it.replica.is_leader()
         });
         let damaged = repairs.damaged().iter().map(|it| it.group);
-        let mut doubts: Vec<GroupId> = doubted.map(|(id, _)| id).chain(damaged).collect();
-        doubts.retain(|id| *id != GroupId::SYSTEM);
-        if doubts.is_empty() {
+        let mut queried: Vec<GroupId> = uncertain.map(|(id, _)| id).chain(damaged).collect();
+        queried.retain(|id| *id != GroupId::SYSTEM);
+        if queried.is_empty() {
             return;
         }
         // All have their turn, also if the first ones get no answer.
-        let turn = usize::try_from(tick / DOUBT_PAUSE_TICKS).unwrap_or(0);
-        let first = turn.wrapping_mul(DOUBTS_MAX) % doubts.len();
-        doubts.rotate_left(first);
-        doubts.truncate(DOUBTS_MAX);
+        let turn = usize::try_from(tick / REMOVAL_QUERY_PAUSE_TICKS).unwrap_or(0);
+        let first = turn.wrapping_mul(REMOVAL_QUERY_GROUPS_MAX) % queried.len();
+        queried.rotate_left(first);
+        queried.truncate(REMOVAL_QUERY_GROUPS_MAX);
         for peer in context.peers.connected() {
             let is_there = |id: &GroupId| {
                 let follows = groups.get(id).is_some_and(|it| {
@@ -142,17 +142,17 @@ impl Tombstones {
                 });
                 !follows && context.peers.peer_of(peer.node, *id) == peer
             };
-            let there: Vec<GroupId> = doubts.iter().copied().filter(is_there).collect();
+            let there: Vec<GroupId> = queried.iter().copied().filter(is_there).collect();
             if !there.is_empty() {
                 send(context, peer, &RemovalWord::Doubts(there));
             }
         }
     }
 
-    fn report_removed<S: Seams>(&mut self, context: &mut ShardContext<S>) {
-        let count = std::mem::take(&mut self.untold_count);
+    fn report_removed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        let count = std::mem::take(&mut self.unreported_count);
         if count > 0 {
-            context.news.tell(News {
+            context.news.push(Notice {
                 code: Code::ReplicasLeft,
                 group: None,
                 text: format!("replicas that left their groups and were removed here: {count}"),
@@ -161,24 +161,24 @@ impl Tombstones {
     }
 
     /// It frees more than it takes, so it may use the reserve.
-    fn try_write<S: Seams>(
+    fn try_write<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         tombstone: NewReplica,
     ) -> bool {
         let bytes = record::record_bytes(tombstone.created.encode().len());
         let log = &mut context.log;
-        let has_room = log.make_space_using_reserve(record::record_bytes(0) + bytes);
-        if has_room {
+        let has_space = log.make_space_using_reserve(record::record_bytes(0) + bytes);
+        if has_space {
             let written = log.replace_group(tombstone.group, &tombstone.created);
             context.fail_on_error(written);
             self.add(tombstone);
         }
-        has_room
+        has_space
     }
 
     /// Writes the record that creates a replica, in the place of whatever the log has of its group.
-    pub(crate) fn log_replica<S: Seams>(
+    pub(crate) fn log_replica<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         new_replica: &NewReplica,
@@ -189,48 +189,52 @@ impl Tombstones {
     }
 
     /// A tombstone keeps the log from freeing a segment, so it is written again.
-    pub(crate) fn rewrite<S: Seams>(&mut self, context: &mut ShardContext<S>, group: GroupId) {
+    pub(crate) fn rewrite<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        group: GroupId,
+    ) {
         if let Some(tombstone) = self.records.get(&group) {
             self.try_write(context, tombstone.clone());
         }
     }
 
     /// Nobody creates a replica of a deleted group. Returns whether the log had room for all removals.
-    pub(super) fn drop_those_of_deleted<S: Seams>(
+    pub(super) fn drop_those_of_deleted<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
     ) -> bool {
-        let mut had_room = true;
+        let mut had_space = true;
         self.records.retain(|id, it| {
             if context.inventory.standing_of(*id, it.description.origin())
                 != Some(GroupStanding::Deleted)
             {
                 return true;
             }
-            let has_room = context
+            let has_space = context
                 .log
                 .make_space_using_reserve(record::record_bytes(0));
-            had_room &= has_room;
-            if has_room {
+            had_space &= has_space;
+            if has_space {
                 let written = context.log.remove_group(*id);
                 context.fail_on_error(written);
             }
-            !has_room
+            !has_space
         });
-        had_room
+        had_space
     }
 }
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// A peer asks about its replicas, or answers.
-    pub(crate) fn on_removal_word(&mut self, peer: PeerId, body: &[u8]) {
+    pub(crate) fn on_removal_message(&mut self, peer: PeerId, body: &[u8]) {
         match removal_word(body) {
             Ok(RemovalWord::Doubts(groups)) => {
                 let proof_of = |id: &GroupId| {
                     let leader = self.groups.get_mut(id)?.as_leader()?;
                     leader.proof_for(peer.node)
                 };
-                let groups = groups.iter().take(DOUBTS_MAX);
+                let groups = groups.iter().take(REMOVAL_QUERY_GROUPS_MAX);
                 let proofs: Vec<Proof> = groups.filter_map(proof_of).collect();
                 if !proofs.is_empty() {
                     send(&mut self.context, peer, &RemovalWord::Proofs(proofs));
@@ -252,7 +256,7 @@ impl<S: Seams> Shard<S> {
         )
         .is_some_and(|it| it <= proof.greatest);
         let is_possible = id != GroupId::SYSTEM && !self.membership.pending.has(id);
-        if !is_proven || !is_possible || !self.context.format.demand(Rules::MEMBERS) {
+        if !is_proven || !is_possible || !self.context.format.request(Rules::MEMBERS) {
             return;
         }
         let is_covered = self
@@ -281,14 +285,14 @@ impl<S: Seams> Shard<S> {
             if let Some(ended) = self.groups.remove(&id) {
                 ended.end(&mut self.context);
             }
-            self.tombstones.untold_count += 1;
+            self.tombstones.unreported_count += 1;
         }
     }
 }
 
 /// The number of the replica here, if it is of the same group and history as the proof. 0 if it is unknown, or of
 /// an earlier history.
-fn number_to_end<S: Seams>(
+fn number_to_end<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     repairs: &Repairs,

@@ -3,7 +3,7 @@
 //! Nothing here is replicated: after a restart or a change of leader, clients say again what they have received, and
 //! repeat the commands that wait.
 
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::{Group, ShardContext, Task};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, LogTime, NodeId, SequenceNumber, SessionId};
@@ -185,11 +185,11 @@ impl Listeners {
 
 /// Events go on where a connection was full, and commands give up the receivers that take too long.
 impl Task for Listeners {
-    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+    fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         group.listeners.waiting_count() > 0 || !group.listeners.behind.is_empty()
     }
 
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+    fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         group.send_events_behind(context);
         if let Some(mut leader) = group.as_leader() {
             leader.end_late_waits(context);

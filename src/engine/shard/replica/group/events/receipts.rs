@@ -2,7 +2,7 @@
 //! for that, and lets the log know.
 
 use crate::limits::WAITERS_MAX;
-use crate::shard::parts::{Requester, Seams};
+use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::group::answers::refusal_of;
 use crate::shard::replica::group::events::listeners::Wait;
 use crate::shard::replica::{Group, Leader, ShardContext};
@@ -13,7 +13,7 @@ use margay_wire::refusal::Refusal;
 
 impl Group {
     /// A session has received its events up to this one.
-    pub(super) fn on_received<S: Seams>(
+    pub(super) fn on_received<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
@@ -33,7 +33,7 @@ impl Group {
 
 impl Leader<'_> {
     /// Keeps a receipt for the next refresh entry, which is written at once if the session is near its bound.
-    fn note_receipt<S: Seams>(
+    fn note_receipt<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
@@ -52,7 +52,7 @@ impl Leader<'_> {
     }
 
     /// Answers a command that is applied: at once, or when the events that it waits for are received.
-    pub(crate) fn answer_when_received<S: Seams>(
+    pub(crate) fn answer_when_received<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -70,7 +70,7 @@ impl Leader<'_> {
     }
 
     /// No command waits any more for the events of a session up to this one.
-    pub(crate) fn end_waits_for<S: Seams>(
+    pub(crate) fn end_waits_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
@@ -82,7 +82,7 @@ impl Leader<'_> {
     }
 
     /// Commands give up the receivers for which they have waited long enough.
-    pub(crate) fn end_late_waits<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn end_late_waits<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for wait in self
             .listeners
             .take_late_waits(self.state.clock.now(context.observed))
@@ -92,7 +92,7 @@ impl Leader<'_> {
     }
 
     /// This replica serves no more. The clients repeat their commands, which then wait at the next leader.
-    pub(crate) fn refuse_waits<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn refuse_waits<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let refusal = Refusal::LeadershipLost {
             leader: self.routing().leader_node(),
             term: self.replica.term(),
@@ -103,7 +103,7 @@ impl Leader<'_> {
     }
 
     /// Waits for the next receiver that lacks its events. Answers if there is none.
-    fn go_on_waiting<S: Seams>(&mut self, context: &mut ShardContext<S>, mut wait: Wait) {
+    fn go_on_waiting<S: Environment>(&mut self, context: &mut ShardContext<S>, mut wait: Wait) {
         let (session, sequence) = wait.command;
         let Some(awaited) = self.machine.host.awaited(session, sequence) else {
             return self.answer_from_table(context, wait);
@@ -131,7 +131,7 @@ impl Leader<'_> {
         self.answer_from_table(context, wait);
     }
 
-    fn wait_for<S: Seams>(
+    fn wait_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         event: (SessionId, u64),
@@ -146,7 +146,7 @@ impl Leader<'_> {
         context.upkeep.add(self.id());
     }
 
-    fn answer_from_table<S: Seams>(&self, context: &mut ShardContext<S>, wait: Wait) {
+    fn answer_from_table<S: Environment>(&self, context: &mut ShardContext<S>, wait: Wait) {
         let (to, (session, sequence)) = (wait.to, wait.command);
         let Outcome::Decided {
             index,

@@ -2,7 +2,7 @@
 //!
 //! Events leave right after their entry. If a connection is full they stay in the host, whose bounds then decide.
 
-use crate::shard::parts::{Outbox, Requester, Seams};
+use crate::shard::parts::{Environment, Outbox, Requester};
 use crate::shard::replica::group::events::listeners::Way;
 use crate::shard::replica::{Group, ShardContext};
 use margay_machine::Host;
@@ -32,7 +32,7 @@ fn ends_at_gap(host: &Host, session: SessionId) -> bool {
 
 impl Group {
     /// A client says where it listens, and what it has received.
-    pub(crate) fn on_listen<S: Seams>(
+    pub(crate) fn on_listen<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -51,7 +51,7 @@ impl Group {
     }
 
     /// A client says at which node it listens, and what it has received and lost.
-    pub(crate) fn on_receipt<S: Seams>(
+    pub(crate) fn on_receipt<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -79,7 +79,7 @@ impl Group {
     }
 
     /// Ends the bindings of some ways. Their clients are told, and listen elsewhere.
-    pub(crate) fn send_away<S: Seams>(
+    pub(crate) fn send_away<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         refusal: &Refusal,
@@ -92,7 +92,7 @@ impl Group {
         }
     }
 
-    fn end_binding<S: Seams>(
+    fn end_binding<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
@@ -107,7 +107,7 @@ impl Group {
     }
 
     /// Sends a session the events that it lacks, as far as its connection has room.
-    pub(crate) fn send_events<S: Seams>(
+    pub(crate) fn send_events<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
@@ -126,7 +126,7 @@ impl Group {
             && ends_at_gap(&self.machine.host, session)
     }
 
-    fn try_send_events<S: Seams>(
+    fn try_send_events<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
@@ -149,7 +149,7 @@ impl Group {
             }
             if !context
                 .outbox
-                .has_room(listener.to.connection, event.bytes.len() + SPARE_BYTES)
+                .has_capacity(listener.to.connection, event.bytes.len() + SPARE_BYTES)
             {
                 self.listeners.behind.insert(session);
                 context.upkeep.add(group);
@@ -184,14 +184,14 @@ impl Group {
     }
 
     /// Goes on with the sessions whose connections were full. Their own receipts usually do that sooner.
-    pub(crate) fn send_events_behind<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn send_events_behind<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for session in std::mem::take(&mut self.listeners.behind) {
             self.send_events(context, session);
         }
     }
 
     /// The host was replaced, and may hold events of entries that were never applied here.
-    pub(crate) fn look_at_listeners<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn look_at_listeners<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let sessions = self.listeners.sessions.keys().copied();
         let (open, gone): (BTreeSet<SessionId>, _) =
             sessions.partition(|session| self.machine.host.session(*session).is_some());

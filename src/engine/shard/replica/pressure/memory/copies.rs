@@ -1,7 +1,7 @@
 //! Keeps checkpoints within their allowances, so that one slows only its own group.
 
 use crate::limits::MemoryUse;
-use crate::shard::capacity::copies::{Allowance, Pace};
+use crate::shard::capacity::memory_allowance::{CheckpointPace, MemoryAllowance};
 use crate::shard::replica::Groups;
 use margay_types::GroupId;
 use std::collections::BTreeMap;
@@ -10,25 +10,27 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     is_any_slowed: bool,
-    writing: BTreeMap<GroupId, (Allowance, Pace)>,
+    writing: BTreeMap<GroupId, (MemoryAllowance, CheckpointPace)>,
 }
 
 impl Copies {
     pub(super) fn begin(&mut self, group: GroupId, usage: MemoryUse) {
-        let allowance = Allowance::new(usage);
+        let allowance = MemoryAllowance::new(usage);
         self.writing
             .entry(group)
-            .or_insert((allowance, Pace::Usual))
+            .or_insert((allowance, CheckpointPace::Usual))
             .0 = allowance;
     }
 
-    pub(super) fn pace(&self, group: GroupId) -> Pace {
-        self.writing.get(&group).map_or(Pace::Usual, |it| it.1)
+    pub(super) fn pace(&self, group: GroupId) -> CheckpointPace {
+        self.writing
+            .get(&group)
+            .map_or(CheckpointPace::Usual, |it| it.1)
     }
 
     #[inline]
     pub(super) fn slows(&self, group: GroupId) -> bool {
-        self.is_any_slowed && self.pace(group) == Pace::Slowed
+        self.is_any_slowed && self.pace(group) == CheckpointPace::Slowed
     }
 
     pub(super) fn take(&mut self, group: GroupId, payload_bytes: usize, now_ns: u64) -> bool {
@@ -42,17 +44,22 @@ impl Copies {
         let mut changed = Vec::new();
         self.writing.retain(|id, (allowance, pace)| {
             let group = groups.get(id).filter(|it| it.is_writing_checkpoint());
-            let now = group.map_or(Pace::Usual, |it| {
+            let now = group.map_or(CheckpointPace::Usual, |it| {
                 allowance.pace(used_bytes, it.memory_bytes())
             });
             // It stays slowed to the end, so that it does not waver at the bound.
             let now = if group.is_some() { now.max(*pace) } else { now };
-            if (std::mem::replace(pace, now) == Pace::Slowed) != (now == Pace::Slowed) {
+            if (std::mem::replace(pace, now) == CheckpointPace::Slowed)
+                != (now == CheckpointPace::Slowed)
+            {
                 changed.push(*id);
             }
             group.is_some()
         });
-        self.is_any_slowed = self.writing.values().any(|it| it.1 == Pace::Slowed);
+        self.is_any_slowed = self
+            .writing
+            .values()
+            .any(|it| it.1 == CheckpointPace::Slowed);
         changed
     }
 }

@@ -16,14 +16,14 @@ mod unloading;
 
 use crate::codes::Code;
 use crate::limits::{
-    GROWTH_REMEMBERED_TICKS, GROWTH_UNSEEN_TICKS, HOUSE_TICKS, MEMORY_CRITICAL_PERCENT,
+    GROWTH_REMEMBERED_TICKS, GROWTH_UNMEASURED_TICKS, HOUSEKEEPING_TICKS, MEMORY_CRITICAL_PERCENT,
     MEMORY_FULL_PERCENT, MEMORY_TIGHT_PERCENT, MemoryMark, MemoryUse, PROPOSAL_BYTES_MAX,
     SHRINK_TICKS, UNLOAD_TICKS,
 };
-use crate::shard::capacity::copies::Pace;
-use crate::shard::capacity::dropping::{Candidates, Largest, is_tiny};
-use crate::shard::capacity::{holes, marks};
-use crate::shard::parts::{News, Seams, Word};
+use crate::shard::capacity::dropping::{Candidates, LargestStates, is_tiny};
+use crate::shard::capacity::memory_allowance::CheckpointPace;
+use crate::shard::capacity::{fragmentation, marks};
+use crate::shard::parts::{Environment, Notice, SiblingPayload};
 use crate::shard::replica::group::leader::LeaderState;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::Disk;
@@ -89,7 +89,7 @@ impl Memory {
     pub(crate) fn is_tight(&self) -> bool {
         let heavy_bytes = self.heavy.map_or(0, |(bytes, _)| bytes);
         self.usage
-            .is_some_and(|it| it.room_bytes(MEMORY_TIGHT_PERCENT) <= heavy_bytes)
+            .is_some_and(|it| it.bytes_below(MEMORY_TIGHT_PERCENT) <= heavy_bytes)
     }
 
     /// Returns whether a command may take so much more than its own size now. Near the marks, a heavy one waits until
@@ -103,8 +103,8 @@ impl Memory {
             return true;
         };
         let must_wait = self.heavy.is_some_and(|(unseen_bytes, ticks)| {
-            ticks < GROWTH_UNSEEN_TICKS
-                && usage.room_bytes(MEMORY_FULL_PERCENT) < unseen_bytes + bytes
+            ticks < GROWTH_UNMEASURED_TICKS
+                && usage.bytes_below(MEMORY_FULL_PERCENT) < unseen_bytes + bytes
         });
         if !must_wait {
             self.heavy = Some((bytes, 0));
@@ -116,7 +116,7 @@ impl Memory {
     #[cold]
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
         self.usage
-            .is_none_or(|it| it.room_bytes(MEMORY_FULL_PERCENT) >= bytes)
+            .is_none_or(|it| it.bytes_below(MEMORY_FULL_PERCENT) >= bytes)
     }
 
     /// A group has started, or has replaced its machine.
@@ -138,7 +138,7 @@ impl Memory {
     }
 
     pub(crate) fn hurries(&self, group: GroupId) -> bool {
-        self.mark > MemoryMark::Free || self.copies.pace(group) > Pace::Usual
+        self.mark > MemoryMark::Free || self.copies.pace(group) > CheckpointPace::Usual
     }
 
     /// Has the checkpoint of this group taken all the memory that it may?
@@ -158,12 +158,12 @@ impl Memory {
         self.copies.take(group, payload_bytes, now_ns)
     }
 
-    pub(crate) fn on_largest_states(&mut self, sibling: ShardId, largest: Largest) {
+    pub(crate) fn on_largest_states(&mut self, sibling: ShardId, largest: LargestStates) {
         self.candidates.set(sibling, largest);
     }
 
     fn is_above(&self, percent: u64) -> bool {
-        self.usage.is_some_and(|it| it.room_bytes(percent) == 0)
+        self.usage.is_some_and(|it| it.bytes_below(percent) == 0)
     }
 
     /// The most bytes that the commands under way in one group may have.
@@ -182,7 +182,7 @@ impl Memory {
     }
 
     /// What operators should know. The memory is that of the whole node, so only its first shard tells.
-    pub(crate) fn news(&self, shard: ShardId) -> Option<News> {
+    pub(crate) fn news(&self, shard: ShardId) -> Option<Notice> {
         let (code, effect) = match self.mark {
             MemoryMark::Free => return None,
             MemoryMark::Low => (
@@ -199,7 +199,7 @@ impl Memory {
             MemoryMark::Exhausted => (Code::MemoryFull, "its followers apply nothing".to_owned()),
         };
         let text = format!("{}; {effect}", self.figures());
-        (shard == ShardId::FIRST).then_some(News {
+        (shard == ShardId::FIRST).then_some(Notice {
             code,
             group: None,
             text,
@@ -221,7 +221,7 @@ impl Memory {
                  and for its caches"
             ),
         };
-        let holes = self.usage.filter(|it| holes::are_many(*it));
+        let holes = self.usage.filter(|it| fragmentation::is_high(*it));
         let holes = holes.map_or_else(String::new, |it| {
             format!(", of which {} MiB are holes", it.hole_bytes >> 20)
         });
@@ -239,7 +239,7 @@ impl Memory {
             .heavy
             .map(|(bytes, ticks)| (bytes, ticks + 1))
             .filter(|(_, ticks)| *ticks < GROWTH_REMEMBERED_TICKS);
-        self.under_way_bytes_max = marks::under_way_bytes_max(usage, self.reserve.bytes());
+        self.under_way_bytes_max = marks::in_flight_bytes_max(usage, self.reserve.bytes());
         self.usage = Some(usage);
         std::mem::replace(&mut self.mark, mark) != mark
     }
@@ -286,7 +286,7 @@ fn has_no_machine(leader: &Replica, number: ReplicaNumber) -> bool {
 }
 
 /// Each tick: looks at the memory, and acts on its marks.
-pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>) {
+pub(crate) fn watch<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let Some(usage) = context.log.disk().memory() else {
         return;
     };
@@ -298,26 +298,26 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
         .on_tick(tick, groups, context.memory.mark, &mut context.log);
     if context.memory.measure(usage) {
         let text = format!("there is enough memory again: {}", context.memory.figures());
-        let relief = (shard == ShardId::FIRST).then_some(News {
+        let relief = (shard == ShardId::FIRST).then_some(Notice {
             code: Code::LittleMemory,
             group: None,
             text,
         });
         if let Some(news) = context.memory.news(shard).or(relief) {
-            context.news.tell(news);
+            context.news.push(news);
         }
     }
     let used_bytes = usage.used_bytes + context.memory.reserve.bytes();
     for id in context.memory.copies.on_tick(groups, used_bytes) {
         if context.memory.slows(id) {
-            context.news.tell(News::of_slowing(id));
+            context.news.push(Notice::of_slowing(id));
         } else if let Some(group) = groups.get_mut(&id) {
             group.resume_applying(context);
         }
     }
     let is_relieved = !context.memory.is_exhausted() && context.memory.unload_tick.take().is_some();
     if is_relieved {
-        tell_largest(context, Largest::default());
+        tell_largest(context, LargestStates::default());
     } else if context.memory.is_exhausted() {
         unload_largest(groups, context, usage);
     }
@@ -337,14 +337,18 @@ pub(crate) fn watch<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>
 
 /// Drops the largest state of this shard, when that has been the choice of the node for a while. So what another shard
 /// has just dropped shows first.
-fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, usage: MemoryUse) {
+fn unload_largest<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    usage: MemoryUse,
+) {
     let tick = context.alarms.tick();
     let is_due = *context
         .memory
         .unload_tick
         .get_or_insert(tick + UNLOAD_TICKS)
         <= tick;
-    if !is_due && !tick.is_multiple_of(HOUSE_TICKS) {
+    if !is_due && !tick.is_multiple_of(HOUSEKEEPING_TICKS) {
         return;
     }
     let states = groups.values().filter(|it| it.id() != GroupId::SYSTEM);
@@ -358,7 +362,7 @@ fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, 
     let largest = waiting.max_by_key(|it| it.memory_bytes());
     tell_largest(
         context,
-        Largest::new(
+        LargestStates::new(
             bytes,
             largest.as_ref().map_or(0, |it| it.memory_bytes()),
             is_writing,
@@ -369,20 +373,22 @@ fn unload_largest<S: Seams>(groups: &mut Groups, context: &mut ShardContext<S>, 
         if !is_due || !largest.unload(context) {
             return;
         }
-        context.news.tell(News::of_misfit(largest.id()));
+        context
+            .news
+            .push(Notice::of_state_not_fitting(largest.id()));
     }
     context.memory.unload_tick = Some(tick + UNLOAD_TICKS);
 }
 
-fn tell_largest<S: Seams>(context: &mut ShardContext<S>, largest: Largest) {
+fn tell_largest<S: Environment>(context: &mut ShardContext<S>, largest: LargestStates) {
     if context.memory.candidates.set(context.facts.shard, largest) {
-        context.tell_siblings(|| Word::LargestStates(largest));
+        context.tell_siblings(|| SiblingPayload::LargestStates(largest));
     }
 }
 
 /// The checkpoint of a state that has shrunk is renewed. Otherwise a restart would need the memory of the old state,
 /// and a member that has no room for that would never be offered the new one.
-fn note_size<S: Seams>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
+fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
     group.weigh_state(&context.memory);
     if let Some(leader) = group.as_leader() {
         let LeaderState { holders, kept, .. } = &mut *leader.state;
@@ -420,7 +426,10 @@ impl Group {
     }
 
     /// A new leader is held up only by the last mark.
-    pub(crate) fn review_memory_as_leader<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn review_memory_as_leader<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+    ) {
         self.weigh_state(&context.memory);
         self.resume_applying(context);
     }

@@ -11,8 +11,8 @@
 
 use crate::codes::Code;
 use crate::limits::RELOAD_PAUSE_NS;
-use crate::shard::capacity::attempt::Attempt;
-use crate::shard::parts::{News, Seams};
+use crate::shard::capacity::load_attempt::LoadAttempt;
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::checkpoint::{DecodedState, NotRead};
 use crate::shard::replica::group::machine_state::MachineState;
 use crate::shard::replica::{ColdDone, Group, ShardContext, Task};
@@ -37,8 +37,8 @@ impl Unloading {
     /// reason says nothing about the memory.
     pub(crate) fn on_offer_tried(&mut self, state_bytes: u64, room_bytes: u64, at_ns: u64) {
         if room_bytes < u64::MAX {
-            Attempt::new(state_bytes, room_bytes, at_ns)
-                .follow(&mut self.attempts.get_or_insert_default().offered);
+            LoadAttempt::new(state_bytes, room_bytes, at_ns)
+                .replace_previous(&mut self.attempts.get_or_insert_default().offered);
         }
     }
 }
@@ -47,9 +47,9 @@ impl Unloading {
 #[derive(Debug, Default)]
 struct Attempts {
     /// With its own checkpoint.
-    own: Option<Attempt>,
+    own: Option<LoadAttempt>,
     /// With a state of the leader.
-    offered: Option<Attempt>,
+    offered: Option<LoadAttempt>,
     again_ns: u64,
     is_reading: bool,
 }
@@ -58,11 +58,11 @@ struct Attempts {
 impl Task for Unloading {
     const PREVENTS_QUIESCENCE: bool = false;
 
-    fn is_due<S: Seams>(group: &Group, _: &ShardContext<S>) -> bool {
+    fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
         group.unloading.attempts.is_some()
     }
 
-    fn run<S: Seams>(group: &mut Group, context: &mut ShardContext<S>) {
+    fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         if group.unloading.attempts.is_none() || group.is_being_refilled() {
             return;
         }
@@ -89,7 +89,7 @@ impl Group {
     }
 
     /// Drops the machine, without a line in the log. Returns false while entries are read for it.
-    pub(crate) fn unload<S: Seams>(&mut self, context: &mut ShardContext<S>) -> bool {
+    pub(crate) fn unload<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         if self.is_loading() {
             return false;
         }
@@ -102,7 +102,7 @@ impl Group {
     }
 
     /// Drops the machine, to be built from the newest checkpoint as after a start.
-    pub(crate) fn drop_for_build<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn drop_for_build<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         assert!(
             !self.is_leading() && !self.is_writing_checkpoint(),
             "group {} needs its machine",
@@ -113,7 +113,7 @@ impl Group {
         self.touch(context);
     }
 
-    fn drop_machine<S: Seams>(&mut self, context: &mut ShardContext<S>, host: Host) {
+    fn drop_machine<S: Environment>(&mut self, context: &mut ShardContext<S>, host: Host) {
         let stopped = host.stopped().cloned().expect("it has no machine");
         // The checkpoint has a share in the state.
         self.give_up_checkpoint(context);
@@ -123,59 +123,60 @@ impl Group {
     }
 
     /// The replica has no machine for lack of memory.
-    pub(crate) fn on_unloaded<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn on_unloaded<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.unloading.attempts.get_or_insert_default().again_ns = context.now_ns + RELOAD_PAUSE_NS;
         self.arrange_visit(context);
     }
 
     /// Is a state of the leader worth its transfer?
-    pub(crate) fn may_offered_state_fit<S: Seams>(
+    pub(crate) fn may_offered_state_fit<S: Environment>(
         &self,
         context: &ShardContext<S>,
         state_bytes: u64,
     ) -> bool {
         self.attempt(context, state_bytes)
-            .is_promising(self.unloading.attempts.as_ref().and_then(|it| it.offered))
+            .is_worth_trying(self.unloading.attempts.as_ref().and_then(|it| it.offered))
     }
 
     /// Is the own checkpoint worth reading, or is it being read?
-    pub(crate) fn may_own_state_fit<S: Seams>(&self, context: &ShardContext<S>) -> bool {
+    pub(crate) fn may_own_state_fit<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let (attempt, before) = (
             self.attempt(context, self.state_bytes_at_checkpoint()),
             self.unloading.attempts.as_ref(),
         );
-        before.is_some_and(|it| it.is_reading) || attempt.is_promising(before.and_then(|it| it.own))
+        before.is_some_and(|it| it.is_reading)
+            || attempt.is_worth_trying(before.and_then(|it| it.own))
     }
 
     /// Puts off reading the own checkpoint, which would be in the way of a state that the replica cannot do without.
-    pub(crate) fn delay_reload<S: Seams>(&mut self, context: &ShardContext<S>) {
+    pub(crate) fn delay_reload<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(unloading) = &mut self.unloading.attempts {
             unloading.again_ns = context.now_ns + RELOAD_PAUSE_NS;
         }
     }
 
-    fn attempt<S: Seams>(&self, context: &ShardContext<S>, state_bytes: u64) -> Attempt {
-        Attempt::new(
+    fn attempt<S: Environment>(&self, context: &ShardContext<S>, state_bytes: u64) -> LoadAttempt {
+        LoadAttempt::new(
             state_bytes,
             memory_left_for_states(context.log.disk(), self.id()),
             context.now_ns,
         )
     }
 
-    fn reload<S: Seams>(&mut self, context: &mut ShardContext<S>) {
+    fn reload<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let attempt = self.attempt(context, self.state_bytes_at_checkpoint());
         let is_writing = self.is_writing_checkpoint();
         let unloading = self.unloading.attempts.get_or_insert_default();
         if is_writing
             || unloading.is_reading
             || context.now_ns < unloading.again_ns
-            || !attempt.is_promising(unloading.own)
+            || !attempt.is_worth_trying(unloading.own)
         {
             return;
         }
         let (group, replica) = (self.identity.group(), self.replica.number());
         if self.checkpoints.index() == Index::ZERO {
-            attempt.follow(&mut unloading.own);
+            attempt.replace_previous(&mut unloading.own);
             let description = self.identity.description();
             let host = description
                 .host_of(&context.registry, self.identity.created())
@@ -183,7 +184,7 @@ impl Group {
             let members = description.configuration().map(|it| (Index::ZERO, it));
             self.load_host(context, host.zip(members));
         } else if let Some(chunks) = context.log.read_newest_checkpoint(group) {
-            attempt.follow(&mut unloading.own);
+            attempt.replace_previous(&mut unloading.own);
             unloading.is_reading = true;
             context.decode_checkpoint(group, chunks, move |result| ColdDone::Reloaded {
                 group,
@@ -194,7 +195,7 @@ impl Group {
     }
 
     /// The own checkpoint was read. The state of the leader may have come first.
-    pub(crate) fn on_reloaded<S: Seams>(
+    pub(crate) fn on_reloaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         result: Result<Box<DecodedState>, NotRead>,
@@ -221,12 +222,12 @@ impl Group {
             Ok((host, _)) => context.drop_apart(host, self.state_bytes()),
             Err(reason) => context
                 .news
-                .tell(News::of_useless_state(self.id(), &reason)),
+                .push(Notice::of_unusable_state(self.id(), &reason)),
         }
     }
 
     /// Goes on with a machine that was made from the own checkpoint.
-    pub(crate) fn load_host<S: Seams>(
+    pub(crate) fn load_host<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         base: Option<(Host, (Index, Configuration))>,
@@ -245,7 +246,10 @@ impl Group {
     }
 
     /// What operators should know of an unloaded replica.
-    pub(crate) fn news_of_memory<S: Seams>(&self, context: &ShardContext<S>) -> Option<News> {
+    pub(crate) fn news_of_memory<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+    ) -> Option<Notice> {
         let (keyspace, figures) = (
             self.identity.description().keyspace(),
             context.memory.figures(),
@@ -266,7 +270,7 @@ impl Group {
         let is_meant = self.is_unloaded()
             || (self.unloading.attempts.is_some()
                 && matches!(self.machine.state, MachineState::AwaitingState(_)));
-        is_meant.then(|| News {
+        is_meant.then(|| Notice {
             code,
             group: Some(self.id()),
             text,

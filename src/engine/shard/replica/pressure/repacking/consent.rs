@@ -1,6 +1,6 @@
 //! Whether a leader lets a member go without its machine for a while.
 
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::MemberProgress;
 use margay_types::ReplicaNumber;
@@ -17,7 +17,7 @@ pub(super) enum Consent {
 
 /// Given where the member could be stopped, too. Full memory does not count against that: the member goes on storing,
 /// and the others have the same holes.
-pub(super) fn ask<S: Seams>(
+pub(super) fn ask<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
     member: ReplicaNumber,
@@ -63,7 +63,7 @@ pub(super) fn ask<S: Seams>(
 }
 
 /// Does the machine run, and is nothing known to be missing of what would build it again?
-pub(super) fn serves<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
+pub(super) fn serves<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
     group.machine.state.is_running()
         && !(group.is_set_aside()
             || group.is_rebuilding()
@@ -74,7 +74,7 @@ pub(super) fn serves<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool
 }
 
 /// What a member can see for itself, before it takes a checkpoint in vain.
-pub(super) fn is_possible<S: Seams>(group: &Group, context: &ShardContext<S>) -> bool {
+pub(super) fn is_possible<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
     group.replica.is_true_of_quorum(|number| {
         let node = group.routing().node_of(number);
         node.is_some_and(|it| it != context.node && context.peers.is_up(it, group.id()))

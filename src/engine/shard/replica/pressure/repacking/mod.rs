@@ -16,8 +16,8 @@ mod turn;
 use crate::codes::Code;
 use crate::limits::{MemoryMark, MemoryUse};
 use crate::shard::capacity::dropping::is_tiny;
-use crate::shard::capacity::holes::{self, Holes};
-use crate::shard::parts::{News, Seams};
+use crate::shard::capacity::fragmentation::{self, Fragmentation};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::checkpoint::Builds;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::Disk;
@@ -30,7 +30,7 @@ use turn::{Step, Turn};
 /// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Repacking {
-    holes: Holes,
+    holes: Fragmentation,
     pass: Option<Pass>,
     /// The states that the last pass had to leave out, and the checkpoints that they need.
     skipped: BTreeMap<GroupId, Index>,
@@ -50,7 +50,7 @@ struct Pass {
 
 impl Repacking {
     /// Periodic. `may_begin` is false while the node stops, or has no room on its disk for checkpoints.
-    pub(crate) fn tend<S: Seams>(
+    pub(crate) fn tend<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
@@ -60,11 +60,11 @@ impl Repacking {
         let Some(usage) = context.memory.usage() else {
             return;
         };
-        if !holes::are_many(usage) {
+        if !fragmentation::is_high(usage) {
             self.skipped.clear();
         }
         let Some(pass) = &mut self.pass else {
-            if self.holes.on_look(usage, context.now_ns) {
+            if self.holes.on_sample(usage, context.now_ns) {
                 self.begin(groups, usage);
             }
             return;
@@ -75,7 +75,7 @@ impl Repacking {
         if pass.dropped.is_some() {
             return;
         }
-        if (pass.turn.is_some() || !pass.waiting.is_empty()) && !holes::are_gone(usage) {
+        if (pass.turn.is_some() || !pass.waiting.is_empty()) && !fragmentation::is_low(usage) {
             // Reading takes a little, and only a state that shares no pages is sure to free that much.
             let has_room = !context.memory.is_tight() || pass.state_count == 1;
             let may_begin = may_begin && has_room && context.versions.rules() >= Rules::KEEPING;
@@ -93,7 +93,7 @@ impl Repacking {
             it.id() != GroupId::SYSTEM && !is_tiny(it.memory_bytes(), usage.limit_bytes)
         };
         let all = groups.values().filter(|it| is_meant(it));
-        let waiting = match self.skipped.is_empty() || self.holes.are_new(usage) {
+        let waiting = match self.skipped.is_empty() || self.holes.has_grown(usage) {
             true => all
                 .map(|it| (it.id(), it.machine.host.applied_index()))
                 .collect(),
@@ -107,7 +107,7 @@ impl Repacking {
     }
 
     /// A member asks this leader, or the leader answers.
-    pub(crate) fn on_word<S: Seams>(
+    pub(crate) fn on_word<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
@@ -143,9 +143,9 @@ impl Repacking {
     }
 
     /// What an operator can do about holes that stay.
-    pub(crate) fn advice(&self, usage: Option<MemoryUse>) -> Option<News> {
+    pub(crate) fn advice(&self, usage: Option<MemoryUse>) -> Option<Notice> {
         let usage = usage.filter(|it| it.mark() > MemoryMark::Free)?;
-        Some(News {
+        Some(Notice {
             code: Code::LittleMemory,
             group: Some(*self.skipped.keys().next()?),
             text: format!(
@@ -159,7 +159,7 @@ impl Repacking {
 }
 
 impl Pass {
-    fn take_turn<S: Seams>(
+    fn take_turn<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
@@ -190,7 +190,7 @@ impl Pass {
                 builds.add(id, group.memory_bytes());
                 group.drop_for_build(context);
                 self.dropped = Some(id);
-                context.news.tell(News::of_repacking(id));
+                context.news.push(Notice::of_repacking(id));
             }
         }
     }

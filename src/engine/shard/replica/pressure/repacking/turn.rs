@@ -1,7 +1,7 @@
 //! The way of one replica to where it may drop its machine.
 
-use crate::limits::{REPACK_PATIENCE_NS, STREAM_REPEAT_NS};
-use crate::shard::parts::Seams;
+use crate::limits::{REPACK_TIMEOUT_NS, STREAM_REPEAT_NS};
+use crate::shard::parts::Environment;
 use crate::shard::replica::pressure::repacking::consent::{self, Consent};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::{ChunkReader, Disk, StorageError};
@@ -68,13 +68,13 @@ impl Turn {
         }
     }
 
-    pub(super) fn step<S: Seams>(
+    pub(super) fn step<S: Environment>(
         &mut self,
         group: &mut Group,
         context: &mut ShardContext<S>,
     ) -> Step {
         let now_ns = context.now_ns;
-        if now_ns - self.progress_ns > REPACK_PATIENCE_NS
+        if now_ns - self.progress_ns > REPACK_TIMEOUT_NS
             || !consent::serves(group, context)
             || !consent::is_possible(group, context)
         {
@@ -106,7 +106,11 @@ impl Turn {
     }
 
     /// The checkpoint was decoded on trial when it was written, so its hash tells whether it can be read.
-    fn verify<S: Seams>(&mut self, group: &Group, context: &ShardContext<S>) -> Option<Verified> {
+    fn verify<S: Environment>(
+        &mut self,
+        group: &Group,
+        context: &ShardContext<S>,
+    ) -> Option<Verified> {
         let newest = group.checkpoints.index();
         if self.verified.as_ref().is_none_or(|it| it.0 != newest) {
             let (chunks, verified) = (
@@ -122,7 +126,7 @@ impl Turn {
         self.verified.as_ref().map(|it| Rc::clone(&it.1))
     }
 
-    fn ask<S: Seams>(&mut self, group: &mut Group, context: &mut ShardContext<S>) -> Step {
+    fn ask<S: Environment>(&mut self, group: &mut Group, context: &mut ShardContext<S>) -> Step {
         let (now_ns, own) = (context.now_ns, group.replica.number());
         match group.replica.leader() {
             Some(leader) if leader == own => match consent::ask(group, context, own) {

@@ -13,13 +13,14 @@
 //! because a refusal can neither be postponed nor dropped.
 
 use crate::limits::{
-    ANSWER_AT_ONCE_BYTES_MAX, HOP_ANSWER_BYTES_MAX, HOP_ANSWER_BYTES_RESERVED, NOT_READY_RETRY_MS,
+    ANSWER_AT_ONCE_BYTES_MAX, FORWARDED_ANSWER_BYTES_MAX, FORWARDED_ANSWER_BYTES_RESERVED,
+    NOT_READY_RETRY_MS,
 };
 use crate::shard::parts::links::address::{ConnectionId, PeerAddress, PeerId};
-use crate::shard::parts::links::crossing::Crossing;
-use crate::shard::parts::links::message::{SiblingMessage, Word};
+use crate::shard::parts::links::message::{SiblingMessage, SiblingPayload};
 use crate::shard::parts::links::outbox::Outbox;
-use crate::shard::parts::links::taps::Taps;
+use crate::shard::parts::links::sibling_window::SiblingWindow;
+use crate::shard::parts::links::taps::ResponseTaps;
 use crate::storage::Slice;
 use margay_types::ShardId;
 use margay_wire::client::{Answer, response, write_refusal};
@@ -29,75 +30,75 @@ use margay_wire::splitter::Splitter;
 
 /// The outbox of the driver, with the shard that it belongs to.
 #[derive(Debug)]
-pub(crate) struct Exit<O> {
+pub(crate) struct ShardOutbox<O> {
     outbox: O,
     own: ShardId,
     /// Bytes of answers that siblings have not taken yet.
-    answers: Crossing,
-    pub(crate) taps: Taps,
+    answers: SiblingWindow,
+    pub(crate) taps: ResponseTaps,
 }
 
-impl<O> Exit<O> {
+impl<O> ShardOutbox<O> {
     /// The outbox of shard `own`.
     pub(crate) fn new(outbox: O, own: ShardId) -> Self {
         Self {
             outbox,
             own,
-            answers: Crossing::new(HOP_ANSWER_BYTES_MAX),
-            taps: Taps::default(),
+            answers: SiblingWindow::new(FORWARDED_ANSWER_BYTES_MAX),
+            taps: ResponseTaps::default(),
         }
     }
 
     /// A sibling took this many bytes of answers.
-    pub(crate) fn on_answers_taken(&mut self, by: ShardId, bytes: usize) {
-        self.answers.on_taken(by, bytes);
+    pub(crate) fn on_answers_consumed(&mut self, by: ShardId, bytes: usize) {
+        self.answers.release(by, bytes);
     }
 }
 
-impl<O: Outbox> Exit<O> {
+impl<O: Outbox> ShardOutbox<O> {
     /// Sends a frame without postponing it. Closes the connection if another shard has no room for it.
     fn send_now(&mut self, connection: ConnectionId, frame: &[u8]) {
         if connection.shard == self.own {
             self.outbox.send_client(connection, frame);
             return;
         }
-        if !self.answers.try_cross(connection.shard, frame.len()) {
+        if !self.answers.try_reserve(connection.shard, frame.len()) {
             self.close(connection);
             return;
         }
         let bytes = frame.to_vec();
-        let word = Word::Answer { connection, bytes };
+        let message = SiblingPayload::Answer { connection, bytes };
         self.outbox
-            .send_sibling(connection.shard, SiblingMessage(word));
+            .send_sibling(connection.shard, SiblingMessage(message));
     }
 }
 
 /// The refusal that replaces an output for which there is no room. It tells the client to ask again. `None` if the
 /// frame is not an output.
-fn postponed(frame: &[u8]) -> Option<Vec<u8>> {
+fn retry_refusal(frame: &[u8]) -> Option<Vec<u8>> {
     let mut splitter = Splitter::default();
     let answer = splitter.split(frame).next()?.ok()?;
     if answer.kind != FrameKind::Response {
         return None;
     }
-    let given = response(answer.body).ok()?;
-    let Answer::Done(_) = given.answer else {
+    let decoded = response(answer.body).ok()?;
+    let Answer::Done(_) = decoded.answer else {
         return None;
     };
     let refusal = Refusal::NotReady {
         retry_after_ms: NOT_READY_RETRY_MS,
     };
     let mut instead = Vec::new();
-    write_refusal(&mut instead, answer.request, given.head, &refusal);
+    write_refusal(&mut instead, answer.request, decoded.head, &refusal);
     Some(instead)
 }
 
-impl<O: Outbox> Outbox for Exit<O> {
+impl<O: Outbox> Outbox for ShardOutbox<O> {
     fn send_client(&mut self, connection: ConnectionId, frame: &[u8]) {
-        self.taps.see(connection, frame);
+        self.taps.observe(connection, frame);
         if frame.len() > ANSWER_AT_ONCE_BYTES_MAX
-            && !self.has_room(connection, frame.len())
-            && let Some(instead) = postponed(frame)
+            && !self.has_capacity(connection, frame.len())
+            && let Some(instead) = retry_refusal(frame)
         {
             self.send_now(connection, &instead);
         } else {
@@ -105,12 +106,12 @@ impl<O: Outbox> Outbox for Exit<O> {
         }
     }
 
-    fn has_room(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
+    fn has_capacity(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
         if connection.shard == self.own {
-            self.outbox.has_room(connection, frame_bytes)
+            self.outbox.has_capacity(connection, frame_bytes)
         } else {
-            let bytes = frame_bytes + HOP_ANSWER_BYTES_RESERVED;
-            self.answers.has_room(connection.shard, bytes)
+            let bytes = frame_bytes + FORWARDED_ANSWER_BYTES_RESERVED;
+            self.answers.has_capacity(connection.shard, bytes)
         }
     }
 
@@ -130,8 +131,8 @@ impl<O: Outbox> Outbox for Exit<O> {
         if connection.shard == self.own {
             self.outbox.close(connection);
         } else {
-            let word = SiblingMessage(Word::Close(connection));
-            self.outbox.send_sibling(connection.shard, word);
+            let message = SiblingMessage(SiblingPayload::Close(connection));
+            self.outbox.send_sibling(connection.shard, message);
         }
     }
 
@@ -174,7 +175,7 @@ mod tests {
         fn send_client(&mut self, _: ConnectionId, frame: &[u8]) {
             self.take(frame);
         }
-        fn has_room(&self, _: ConnectionId, _: usize) -> bool {
+        fn has_capacity(&self, _: ConnectionId, _: usize) -> bool {
             !self.is_full
         }
         fn send_peer(&mut self, _: PeerId, _: &[u8]) {}
@@ -187,9 +188,9 @@ mod tests {
         }
         fn set_peers(&mut self, _: &[PeerAddress]) {}
         fn send_sibling(&mut self, _: ShardId, message: SiblingMessage) {
-            if let Word::Answer { bytes, .. } = &message.0 {
+            if let SiblingPayload::Answer { bytes, .. } = &message.0 {
                 self.take(bytes);
-            } else if let Word::Close(connection) = message.0 {
+            } else if let SiblingPayload::Close(connection) = message.0 {
                 self.closed.push(connection);
             } else {
                 panic!("only what is for clients leaves here: {message:?}");
@@ -217,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_large_answer_without_room_is_to_be_asked_for_again_and_a_small_one_leaves() {
-        let mut exit = Exit::new(Left::default(), ShardId::FIRST);
+        let mut exit = ShardOutbox::new(Left::default(), ShardId::FIRST);
         exit.send_client(at(0), &answer(1, OUTPUT_BYTES_MAX));
         exit.outbox.is_full = true;
         exit.send_client(at(0), &answer(2, OUTPUT_BYTES_MAX));
@@ -231,19 +232,19 @@ mod tests {
     /// connection is closed.
     #[test]
     fn a_sibling_that_takes_no_answers_is_given_so_many_and_no_more() {
-        let mut exit = Exit::new(Left::default(), ShardId::FIRST);
+        let mut exit = ShardOutbox::new(Left::default(), ShardId::FIRST);
         let frame = answer(1, OUTPUT_BYTES_MAX);
         while exit.outbox.closed.is_empty() {
             exit.send_client(at(1), &frame);
         }
         assert_eq!(exit.outbox.closed, [at(1)]);
-        let most = (HOP_ANSWER_BYTES_MAX - HOP_ANSWER_BYTES_RESERVED) / frame.len();
+        let most = (FORWARDED_ANSWER_BYTES_MAX - FORWARDED_ANSWER_BYTES_RESERVED) / frame.len();
         assert_eq!(exit.outbox.answered_bytes, most * OUTPUT_BYTES_MAX);
         assert!(exit.outbox.refused.iter().all(|(_, said)| *said == AGAIN));
         exit.send_client(at(0), &frame);
         exit.send_client(at(2), &frame);
         assert_eq!(exit.outbox.answered_bytes, (most + 2) * OUTPUT_BYTES_MAX);
-        exit.on_answers_taken(ShardId::new(1), most * frame.len());
+        exit.on_answers_consumed(ShardId::new(1), most * frame.len());
         exit.send_client(at(1), &frame);
         assert_eq!(exit.outbox.answered_bytes, (most + 3) * OUTPUT_BYTES_MAX);
         assert_eq!(exit.outbox.closed, [at(1)], "nobody else was closed");

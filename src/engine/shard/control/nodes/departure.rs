@@ -8,11 +8,11 @@
 //! Group 0 may be wrong about who holds what, for example after a recovery. So a node is gone only once it reports that
 //! it is empty. The report names the revision of the table of nodes, so it does not count for a later attempt to leave.
 
-use super::{applied_table, tell_first_shards};
+use super::{applied_table, send_to_first_shards};
 use crate::shard::control::SystemGroup;
 use crate::shard::control::changes::Changes;
-use crate::shard::control::nodes::NodeCopy;
-use crate::shard::parts::{Seams, SiblingMessage, Word};
+use crate::shard::control::nodes::NodeTableCopy;
+use crate::shard::parts::{Environment, SiblingMessage, SiblingPayload};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Groups, ShardContext};
 use margay_types::{GroupId, NodeId, Revision, ShardId};
@@ -26,7 +26,7 @@ const SHEDDING_PAUSE_TICKS_MAX: u64 = 3_000;
 
 /// What a shard knows of the departure of its node.
 #[derive(Debug, Default)]
-pub(crate) struct Leaving {
+pub(crate) struct Departure {
     /// On shard 0, what each shard has said last: by which table it leaves, and how many replicas it holds.
     held: BTreeMap<ShardId, (Revision, u32)>,
     /// Whether the replicas of this shard were last told to let others campaign first.
@@ -35,13 +35,13 @@ pub(crate) struct Leaving {
     handed_over: BTreeMap<GroupId, (u64, u64)>,
 }
 
-impl Leaving {
+impl Departure {
     /// Periodic: does what the table says about this node.
-    pub(crate) fn follow_own_row<S: Seams>(
+    pub(crate) fn follow_own_row<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
-        nodes: &NodeCopy<S::Disk>,
+        nodes: &NodeTableCopy<S::Disk>,
         repairs: &Repairs,
         has_invited: bool,
     ) {
@@ -62,24 +62,28 @@ impl Leaving {
 
     /// Hands over the groups that have a voter on a node that may lead. If no other can win, the lead returns, and each
     /// attempt interrupts the group. So the attempts become rarer.
-    fn shed_leaderships<S: Seams>(&mut self, groups: &mut Groups, context: &mut ShardContext<S>) {
+    fn shed_leaderships<S: Environment>(
+        &mut self,
+        groups: &mut Groups,
+        context: &mut ShardContext<S>,
+    ) {
         let tick = context.alarms.tick();
         self.handed_over
             .retain(|_, (next_tick, _)| tick < *next_tick + SHEDDING_PAUSE_TICKS_MAX);
         for group in groups.values_mut().filter(|group| group.is_leading()) {
             let voters = group.replica.configuration().voters.iter();
-            let heirs = voters.filter(|voter| !context.nodes.is_shedding(voter.node));
-            let heirs: Vec<_> = heirs.map(|voter| voter.number).collect();
+            let successors = voters.filter(|voter| !context.nodes.is_shedding(voter.node));
+            let successors: Vec<_> = successors.map(|voter| voter.number).collect();
             let (next_tick, pause_ticks) = self
                 .handed_over
                 .get(&group.id())
                 .copied()
                 .unwrap_or_default();
-            if heirs.is_empty() || tick < next_tick || group.replica.is_transferring() {
+            if successors.is_empty() || tick < next_tick || group.replica.is_transferring() {
                 continue;
             }
             group.hand_over(context, |member| {
-                member.applies && heirs.contains(&member.number)
+                member.applies && successors.contains(&member.number)
             });
             if group.replica.is_transferring() {
                 let pause_ticks =
@@ -90,11 +94,11 @@ impl Leaving {
         }
     }
 
-    fn report_held<S: Seams>(
+    fn report_held<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &mut ShardContext<S>,
-        nodes: &NodeCopy<S::Disk>,
+        nodes: &NodeTableCopy<S::Disk>,
         repairs: &Repairs,
         has_invited: bool,
     ) {
@@ -105,13 +109,13 @@ impl Leaving {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         let revision = context.nodes.revision.clone();
         if context.facts.shard != ShardId::FIRST {
-            let word = SiblingMessage(Word::Held { revision, count });
-            return context.send_sibling(ShardId::FIRST, word);
+            let message = SiblingMessage(SiblingPayload::ReplicasHeld { revision, count });
+            return context.send_sibling(ShardId::FIRST, message);
         }
         self.on_held(ShardId::FIRST, revision.clone(), count);
         // After a restart the node must refuse invitations, too.
         if self.held_count(context) == Some(0) && nodes.is_durable() {
-            tell_first_shards(context, &NodeWord::Empty(revision).frame());
+            send_to_first_shards(context, &NodeWord::Empty(revision).frame());
         }
     }
 
@@ -121,7 +125,7 @@ impl Leaving {
     }
 
     /// The replicas of all shards. `None` unless each has said that it leaves by the present table.
-    pub(super) fn held_count<S: Seams>(&self, context: &ShardContext<S>) -> Option<u32> {
+    pub(super) fn held_count<S: Environment>(&self, context: &ShardContext<S>) -> Option<u32> {
         let mut counts = (0..context.facts.shard_count).map(|shard| {
             let (revision, count) = self.held.get(&ShardId::new(shard))?;
             (*revision == context.nodes.revision).then_some(*count)
@@ -131,13 +135,13 @@ impl Leaving {
 }
 
 /// A leaving node holds nothing. The leader of group 0 lets it go, unless a group still counts on it.
-pub(crate) fn on_node_empty<S: Seams>(
+pub(crate) fn on_node_empty<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &Changes,
     node: NodeId,
     revision: &Revision,
 ) {
-    if system.demand_leader().is_err() {
+    if system.require_leader().is_err() {
         return;
     }
     let table = applied_table(system);

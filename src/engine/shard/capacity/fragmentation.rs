@@ -2,7 +2,8 @@
 //! can use.
 
 use crate::limits::{
-    HOLES_PERCENT, MEMORY_REPACK_PERCENT, MemoryUse, REPACK_PAUSE_NS_MAX, REPACK_PAUSE_NS_MIN,
+    FRAGMENTATION_PERCENT, MEMORY_REPACK_PERCENT, MemoryUse, REPACK_PAUSE_NS_MAX,
+    REPACK_PAUSE_NS_MIN,
 };
 
 /// The holes must keep their size for this long. By then a deletion has ended, and whole pages have been given back.
@@ -12,23 +13,23 @@ const STEADY_SHARE: u64 = 25;
 /// States that a pass had to leave out are tried at least this often.
 const RETRY_NS_MAX: u64 = 300_000_000_000;
 
-const fn worth_bytes(usage: MemoryUse) -> u64 {
-    usage.limit_bytes / 100 * HOLES_PERCENT
+const fn threshold_bytes(usage: MemoryUse) -> u64 {
+    usage.limit_bytes / 100 * FRAGMENTATION_PERCENT
 }
 
 /// Is the node short of memory, and would it gain much by repacking?
-pub(crate) const fn are_many(usage: MemoryUse) -> bool {
-    usage.room_bytes(MEMORY_REPACK_PERCENT) == 0 && usage.hole_bytes >= worth_bytes(usage)
+pub(crate) const fn is_high(usage: MemoryUse) -> bool {
+    usage.bytes_below(MEMORY_REPACK_PERCENT) == 0 && usage.hole_bytes >= threshold_bytes(usage)
 }
 
 /// Is the rest of a pass not worth its checkpoints?
-pub(crate) const fn are_gone(usage: MemoryUse) -> bool {
-    usage.hole_bytes < worth_bytes(usage) / 2
+pub(crate) const fn is_low(usage: MemoryUse) -> bool {
+    usage.hole_bytes < threshold_bytes(usage) / 2
 }
 
 /// What a shard remembers of the holes of its node.
 #[derive(Debug, Default)]
-pub(crate) struct Holes {
+pub(crate) struct Fragmentation {
     /// Since when they have had about this size.
     steady: Option<(u64, u64)>,
     /// The least that there were since the last pass. The allocator's rounding, or memory of other kinds, stays.
@@ -37,23 +38,23 @@ pub(crate) struct Holes {
     ended_ns: u64,
 }
 
-impl Holes {
+impl Fragmentation {
     /// Returns whether a pass through the states begins.
-    pub(crate) fn on_look(&mut self, usage: MemoryUse, now_ns: u64) -> bool {
+    pub(crate) fn on_sample(&mut self, usage: MemoryUse, now_ns: u64) -> bool {
         let bytes = usage.hole_bytes;
         self.left_bytes = self.left_bytes.min(bytes);
         let is_steady = |it: &(u64, u64)| it.1.abs_diff(bytes) <= usage.limit_bytes / STEADY_SHARE;
         let steady = self.steady.filter(is_steady).unwrap_or((now_ns, bytes));
-        self.steady = are_many(usage).then_some(steady);
-        if self.are_new(usage) {
+        self.steady = is_high(usage).then_some(steady);
+        if self.has_grown(usage) {
             self.pause_ns = self.pause_ns.min(REPACK_PAUSE_NS_MIN);
         }
-        are_many(usage) && now_ns - steady.0 >= STEADY_NS && now_ns - self.ended_ns >= self.pause_ns
+        is_high(usage) && now_ns - steady.0 >= STEADY_NS && now_ns - self.ended_ns >= self.pause_ns
     }
 
     /// Have many come since the last pass?
-    pub(crate) const fn are_new(&self, usage: MemoryUse) -> bool {
-        usage.hole_bytes >= self.left_bytes + worth_bytes(usage)
+    pub(crate) const fn has_grown(&self, usage: MemoryUse) -> bool {
+        usage.hole_bytes >= self.left_bytes + threshold_bytes(usage)
     }
 
     /// A pass has ended. The holes that it has left are tried less and less often.
@@ -76,11 +77,11 @@ mod tests {
     use super::*;
 
     fn passes(seconds: u64, usage_at: impl Fn(u64) -> (u64, u64)) -> Vec<u64> {
-        let mut holes = Holes::default();
+        let mut holes = Fragmentation::default();
         let is_begun = |second: &u64| {
             let ((used, hole_bytes), now_ns) = (usage_at(*second), second * 1_000_000_000);
             let usage = MemoryUse::new(used, 100).with_holes(hole_bytes);
-            let is_begun = holes.on_look(usage, now_ns);
+            let is_begun = holes.on_sample(usage, now_ns);
             if is_begun {
                 holes.on_pass(usage, true, now_ns);
             }

@@ -9,7 +9,7 @@ const SAMPLED_EVERY: u64 = 127;
 /// While so many are followed, no other is begun.
 const FOLLOWED_MAX: usize = 4;
 /// An entry whose leader has stepped down is never reported as applied.
-const FORGOTTEN_NS: u64 = 2_000_000_000;
+const SAMPLE_TIMEOUT_NS: u64 = 2_000_000_000;
 const NOT_YET: u64 = u64::MAX;
 
 #[derive(Debug)]
@@ -24,12 +24,12 @@ struct Sample {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Stages {
+pub(crate) struct StageSampler {
     followed: Vec<Sample>,
     times: CommandTimes,
 }
 
-impl Stages {
+impl StageSampler {
     #[inline]
     pub(crate) fn is_sampled(group: GroupId, index: Index) -> bool {
         (index.number() + u64::from(group.number())).is_multiple_of(SAMPLED_EVERY)
@@ -42,7 +42,7 @@ impl Stages {
     #[cold]
     pub(crate) fn on_appended(&mut self, entry: (GroupId, Index), batch: Sequence, now_ns: u64) {
         self.followed
-            .retain(|it| it.entry != entry && now_ns - it.appended_ns < FORGOTTEN_NS);
+            .retain(|it| it.entry != entry && now_ns - it.appended_ns < SAMPLE_TIMEOUT_NS);
         if self.followed.len() < FOLLOWED_MAX {
             self.followed.push(Sample {
                 entry,
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn the_stages_add_up_also_if_followers_commit_first() {
-        let (mut stages, entry) = (Stages::default(), (GroupId::new(1), Index::new(7)));
+        let (mut stages, entry) = (StageSampler::default(), (GroupId::new(1), Index::new(7)));
         let all = |it: CommandTimes| {
             [
                 it.batch_ns,

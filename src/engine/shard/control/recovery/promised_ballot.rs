@@ -7,7 +7,7 @@
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Ballot, Rules};
@@ -16,11 +16,11 @@ use margay_wire::refusal::Refusal;
 
 /// The greatest ballot of a recovery that this shard has learned of.
 #[derive(Debug)]
-pub(crate) struct Promise {
+pub(crate) struct PromisedBallot {
     ballot: Ballot,
 }
 
-impl Promise {
+impl PromisedBallot {
     /// Begins with the ballot in the manifest.
     pub(crate) fn new(ballot: Ballot) -> Self {
         Self { ballot }
@@ -34,13 +34,13 @@ impl Promise {
     ///
     /// # Errors
     /// If the run is for another cluster, or the promise is not durable yet. Ask again.
-    pub(crate) fn give<S: Seams>(
+    pub(crate) fn promise<S: Environment>(
         &mut self,
         system: &SystemGroup<'_, S>,
         manifest: &mut Manifest<S::Disk>,
-        asked: RecoveryPromise,
+        request: RecoveryPromise,
     ) -> Result<Ballot, Refusal> {
-        self.greater_ballot(system.context, asked.0)?;
+        self.greater_ballot(system.context, request.0)?;
         let promised = self.ballot;
         if manifest.current().promised_ballot == promised
             || !system.context.format.knows(Rules::MEMBERS)
@@ -56,7 +56,7 @@ impl Promise {
     ///
     /// # Errors
     /// If the run is for another cluster.
-    pub(crate) fn greater_ballot<S: Seams>(
+    pub(crate) fn greater_ballot<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
         run: Run,

@@ -8,27 +8,27 @@ use margay_wire::admin::Order;
 use margay_wire::refusal::Refusal;
 
 /// An operator who does not come back holds up the others this long.
-const TURN_NS: u64 = 1_000_000_000;
+const LOCK_TIMEOUT_NS: u64 = 1_000_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum OperatorChange {
     Order(Order),
     Setting(String, Option<u64>),
 }
 
 /// The wish that was written last and has no answer yet, and the end of its turn.
 #[derive(Debug, Default)]
-pub(super) struct Turn(Option<(Wish, u64)>);
+pub(super) struct OrderLock(Option<(OperatorChange, u64)>);
 
-impl Turn {
+impl OrderLock {
     /// Ends the turn, unless another operator has it.
-    pub(super) fn admit(&mut self, wish: &Wish, now_ns: u64) -> Result<(), Refusal> {
+    pub(super) fn admit(&mut self, change: &OperatorChange, now_ns: u64) -> Result<(), Refusal> {
         self.0
-            .take_if(|(own, end_ns)| own == wish || now_ns >= *end_ns);
+            .take_if(|(own, end_ns)| own == change || now_ns >= *end_ns);
         self.0.as_ref().map_or(Ok(()), |_| Err(NOT_READY))
     }
 
-    pub(super) fn begin(&mut self, wish: Wish, now_ns: u64) {
-        self.0 = Some((wish, now_ns + TURN_NS));
+    pub(super) fn begin(&mut self, change: OperatorChange, now_ns: u64) {
+        self.0 = Some((change, now_ns + LOCK_TIMEOUT_NS));
     }
 }

@@ -146,7 +146,7 @@ fn a_lost_replica_that_is_wanted_again_is_renewed() {
     let placement = &mut sample.placements[1];
     placement.wanted.renew = nodes(&[3]);
     for (third, renewed) in [(4, nodes(&[])), (3, nodes(&[3]))] {
-        placement.wanted = wanting(placement, members(&[1, 2, third], &[]), None);
+        placement.wanted = wanted_with(placement, members(&[1, 2, third], &[]), None);
         assert_eq!(placement.wanted.renewed().collect::<Vec<_>>(), renewed);
     }
 }
@@ -200,7 +200,7 @@ fn the_choice_of_voters_for_group_0_comes_to_rest_whichever_voters_are_reported(
             system.wanted.members = wanted.clone();
             system.actual.voters = numbered(&reported.voters);
             system.actual.passive = numbered(&reported.passive);
-            of_system(&system, &layout, &BTreeSet::new())
+            system_members(&system, &layout, &BTreeSet::new())
         };
         let mut resting = Vec::new();
         for first in &choices {

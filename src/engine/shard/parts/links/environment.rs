@@ -9,7 +9,7 @@ use margay_wire::admin::ServiceState;
 
 /// The three interfaces between a shard and the outside, as one type parameter. Production has one set, the simulator
 /// another.
-pub trait Seams: 'static {
+pub trait Environment: 'static {
     /// Stores the log.
     type Disk: Disk;
     /// Sends frames to clients, peers and other shards.

@@ -8,7 +8,7 @@ use margay_wire::admin::{
 
 /// A question to every shard.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Question {
+pub(crate) enum GatherQuery {
     /// The state of the node.
     Status(StatusRequest),
     /// The leader of each group.
@@ -27,7 +27,7 @@ pub(crate) enum Question {
 
 /// The answer of one shard.
 #[derive(Debug)]
-pub(crate) enum Part {
+pub(crate) enum GatherPart {
     /// The state of the shard.
     Status(StatusPart),
     /// The leaders that it knows.
@@ -61,7 +61,7 @@ pub(crate) struct StatusPart {
 
 macro_rules! parts {
     ($($name:ident: $variant:ident -> $part:ty;)*) => {
-        impl Part {
+        impl GatherPart {
             $(pub(crate) fn $name(self) -> Option<$part> {
                 if let Self::$variant(part) = self { Some(part) } else { None }
             })*

@@ -4,8 +4,8 @@
 
 use crate::shard::control::SystemGroup;
 use crate::shard::control::manifest::Manifest;
-use crate::shard::control::nodes::NodeCopy;
-use crate::shard::parts::{Outbox, PeerId, Seams};
+use crate::shard::control::nodes::NodeTableCopy;
+use crate::shard::parts::{Environment, Outbox, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::ShardContext;
 use crate::storage::Disk;
@@ -13,10 +13,10 @@ use margay_types::{Index, Rules, ShardId};
 use margay_wire::admin::system::{Placed, Places};
 use margay_wire::peer;
 
-impl<D: Disk> NodeCopy<D> {
+impl<D: Disk> NodeTableCopy<D> {
     /// Group 0 applied an entry, which may have given a node another data directory. After a start, it first goes
     /// through older states.
-    pub(crate) fn learn_places<S: Seams<Disk = D>>(
+    pub(crate) fn learn_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &mut Manifest<D>,
@@ -30,18 +30,18 @@ impl<D: Disk> NodeCopy<D> {
         {
             return;
         }
-        let Ok(places) = system.ask(&Places) else {
+        let Ok(replacements) = system.ask(&Places) else {
             return;
         };
-        let kept = kept_places(manifest);
-        if kept != places && kept.iter().all(|placed| placed.since <= applied) {
-            manifest.keep_places(postcard::to_allocvec(&places).ok());
+        let kept = stored_replacements(manifest);
+        if kept != replacements && kept.iter().all(|placed| placed.since <= applied) {
+            manifest.set_replacements(postcard::to_allocvec(&replacements).ok());
         }
-        self.follow_places(system, manifest, repairs, places);
+        self.follow_replacements(system, manifest, repairs, replacements);
     }
 
     /// All places, oldest first. Those of the manifest count until group 0 has come that far on this node.
-    pub(super) fn known_places<S: Seams<Disk = D>>(
+    pub(super) fn known_replacements<S: Environment<Disk = D>>(
         &self,
         system: &SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -49,59 +49,61 @@ impl<D: Disk> NodeCopy<D> {
         let group = system.replica();
         let serving = group.filter(|group| group.machine.state.is_running());
         let applied = serving.map_or(Index::ZERO, |group| group.machine.host.applied_index());
-        let mut places = kept_places(manifest);
-        places.retain(|placed| placed.since > applied);
-        places.extend_from_slice(&self.places);
-        places.sort_by_key(|placed| placed.since);
-        places
+        let mut replacements = stored_replacements(manifest);
+        replacements.retain(|placed| placed.since > applied);
+        replacements.extend_from_slice(&self.replacements);
+        replacements.sort_by_key(|placed| placed.since);
+        replacements
     }
 
     /// A peer knows which nodes have another data directory. It may be ahead of group 0 here.
-    pub(crate) fn on_places<S: Seams<Disk = D>>(
+    pub(crate) fn on_peer_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
         repairs: &Repairs,
         body: &[u8],
     ) {
-        if let Ok(places) = peer::places(body)
+        if let Ok(replacements) = peer::places(body)
             && system.context.facts.shard == ShardId::FIRST
         {
-            self.follow_places(system, manifest, repairs, places);
+            self.follow_replacements(system, manifest, repairs, replacements);
         }
     }
 
     /// Tells a peer that has just connected.
-    pub(crate) fn send_places<S: Seams<Disk = D>>(
+    pub(crate) fn send_replacements<S: Environment<Disk = D>>(
         &self,
         context: &mut ShardContext<S>,
         to: PeerId,
     ) {
         let mut frame = Vec::new();
-        if !self.places.is_empty() && peer::write_places(&mut frame, &self.places).is_ok() {
+        if !self.replacements.is_empty()
+            && peer::write_places(&mut frame, &self.replacements).is_ok()
+        {
             context.outbox.send_peer(to, &frame);
         }
     }
 
-    fn follow_places<S: Seams<Disk = D>>(
+    fn follow_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
         repairs: &Repairs,
-        places: Vec<Placed>,
+        replacements: Vec<Placed>,
     ) {
-        let mut is_news = false;
-        for placed in places {
+        let mut is_changed = false;
+        for placed in replacements {
             let number = placed.node.node;
-            let mut known = self.places.iter();
+            let mut known = self.replacements.iter();
             let known = known.find(|known| known.node.node == number);
             if known.map(|known| known.since) < Some(placed.since) {
-                self.places.retain(|known| known.node.node != number);
-                self.places.push(placed);
-                is_news = true;
+                self.replacements.retain(|known| known.node.node != number);
+                self.replacements.push(placed);
+                is_changed = true;
             }
         }
-        if is_news {
+        if is_changed {
             self.update_peers(system, manifest, repairs);
             // After a start, the nodes find each other by what is known to be committed.
             if let Some(group) = system.replica_mut() {
@@ -112,6 +114,6 @@ impl<D: Disk> NodeCopy<D> {
 }
 
 /// The places in the manifest.
-fn kept_places<D: Disk>(manifest: &Manifest<D>) -> Vec<Placed> {
+fn stored_replacements<D: Disk>(manifest: &Manifest<D>) -> Vec<Placed> {
     postcard::from_bytes(&manifest.current().replacements).unwrap_or_default()
 }

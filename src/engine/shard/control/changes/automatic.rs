@@ -1,7 +1,7 @@
 //! The changes that the cluster makes by itself, because of the states of its nodes.
 
 use super::layout::{Layout, Liveness};
-use super::mirror::Mirror;
+use super::mirror::PlacementMirror;
 use super::step_queue::StepQueue;
 use margay_types::{Ballot, GroupId, NodeId};
 use margay_wire::admin::placement::{Actual, Placement, Wanted};
@@ -26,8 +26,8 @@ pub(super) fn adopted(
 ) -> Wanted {
     let mut members = actual.members();
     for learner in &actual.learners {
-        let has_place = members.voters.len() < usize::from(known.counts.0);
-        if has_place && is_member(*learner) && !members.voters.contains(learner) {
+        let has_vacancy = members.voters.len() < usize::from(known.counts.0);
+        if has_vacancy && is_member(*learner) && !members.voters.contains(learner) {
             members.voters.push(*learner);
         }
     }
@@ -45,7 +45,7 @@ pub(super) fn adopted(
 }
 
 /// Wants other members of a group. With a cause, an operator can cancel that.
-pub(super) fn wanting(placement: &Placement, members: Members, cause: Option<Cause>) -> Wanted {
+pub(super) fn wanted_with(placement: &Placement, members: Members, cause: Option<Cause>) -> Wanted {
     let mut wanted = placement.wanted.clone();
     if let Some(cause) = cause {
         let before = (cause, wanted.members.clone(), wanted.counts);
@@ -63,7 +63,7 @@ pub(super) fn wanting(placement: &Placement, members: Members, cause: Option<Cau
 /// Wants what was wanted before the change that an operator can cancel, if there is one.
 pub(super) fn undone(placement: &Placement) -> Option<Wanted> {
     let (_, members, counts) = placement.wanted.undo.as_ref()?;
-    let mut wanted = wanting(placement, members.clone(), None);
+    let mut wanted = wanted_with(placement, members.clone(), None);
     (wanted.counts, wanted.undo) = (*counts, None);
     Some(wanted)
 }
@@ -75,8 +75,8 @@ pub(super) fn differs(placement: &Placement) -> bool {
 }
 
 /// The groups whose wanted members must change. The layout counts the new ones.
-pub(super) fn of_all(
-    mirror: &Mirror,
+pub(super) fn plan_all(
+    mirror: &PlacementMirror,
     layout: &mut Layout,
     steps: &StepQueue,
 ) -> Vec<(GroupId, Wanted)> {
@@ -97,23 +97,26 @@ pub(super) fn of_all(
         }
         let (after, leaving) = if group == GroupId::SYSTEM {
             let busy = busy_nodes(mirror, steps);
-            (of_system(placement, layout, &busy), None)
+            (system_members(placement, layout, &busy), None)
         } else {
-            let after = of_group(placement, layout);
+            let after = group_members(placement, layout);
             let is_leaving = |node: &NodeId| layout.state(*node) == Some(NodeState::Leaving);
             let leaving = before.nodes().filter(is_leaving).find(|it| !after.has(*it));
             (after, leaving)
         };
         if after != *before || (!placement.wanted.is_open && differs(placement)) {
             layout.shift(group, before, &after);
-            needs.push((group, wanting(placement, after, leaving.map(Cause::Leave))));
+            needs.push((
+                group,
+                wanted_with(placement, after, leaving.map(Cause::Leave)),
+            ));
         }
     }
     needs
 }
 
 /// The nodes that may have a replica of another group than group 0.
-pub(super) fn busy_nodes(mirror: &Mirror, steps: &StepQueue) -> BTreeSet<NodeId> {
+pub(super) fn busy_nodes(mirror: &PlacementMirror, steps: &StepQueue) -> BTreeSet<NodeId> {
     let mut nodes = BTreeSet::new();
     let mut is_unknown = false;
     for placement in mirror.ordinary() {
@@ -127,12 +130,12 @@ pub(super) fn busy_nodes(mirror: &Mirror, steps: &StepQueue) -> BTreeSet<NodeId>
 }
 
 /// Should the replica that is wanted on this node be elsewhere?
-pub(super) fn must_go(placement: &Placement, layout: &Layout, node: NodeId) -> bool {
+pub(super) fn must_move(placement: &Placement, layout: &Layout, node: NodeId) -> bool {
     let undo = placement.wanted.undo.as_ref();
     let is_named = undo.is_some_and(|(cause, ..)| matches!(cause, Cause::Move(_)));
     let is_only_chosen = || !is_named && !placement.actual.members().has(node);
     layout.state(node) == Some(NodeState::Leaving)
-        || (layout.lack(placement.group, node).is_some() && is_only_chosen())
+        || (layout.constraint(placement.group, node).is_some() && is_only_chosen())
         || match layout.liveness(node) {
             Liveness::Dead => true,
             Liveness::Away => is_only_chosen(),
@@ -154,14 +157,14 @@ pub(super) fn target(
 
 /// The members that a group should have. A replica stays wanted where it is until another node can take it. Voters that
 /// are lost or missing get a node first, so one that leaves stays until the group is whole without it.
-pub(super) fn of_group(placement: &Placement, layout: &Layout) -> Members {
+pub(super) fn group_members(placement: &Placement, layout: &Layout) -> Members {
     let (wanted, actual) = (&placement.wanted, placement.actual.members());
     let mut members = wanted.members.clone();
     if !layout.has_quorum(&actual.voters) {
         return members;
     }
     let going = wanted.members.nodes();
-    let going = going.filter(|node| must_go(placement, layout, *node));
+    let going = going.filter(|node| must_move(placement, layout, *node));
     let (lost, working): (Vec<_>, Vec<_>) = going.partition(|node| {
         let works = actual.has(*node) && layout.liveness(*node) != Liveness::Dead;
         wanted.members.voters.contains(node) && !works
@@ -171,7 +174,7 @@ pub(super) fn of_group(placement: &Placement, layout: &Layout) -> Members {
     }
     while members.voters.len() < usize::from(wanted.counts.0)
         && let new = target(placement, layout, &members, &members.voters)
-        && let Some(node) = new.or_else(|| stand_in(placement, layout, &members))
+        && let Some(node) = new.or_else(|| substitute_voter(placement, layout, &members))
     {
         members.voters.push(node);
         members.passive.retain(|it| *it != node);
@@ -188,7 +191,7 @@ fn without(placement: &Placement, layout: &Layout, members: Members, node: NodeI
     others.retain(|other| *other != node);
     let is_dead_voter = members.voters.contains(&node) && layout.liveness(node) == Liveness::Dead;
     let new = target(placement, layout, &members, &others)
-        .or_else(|| stand_in(placement, layout, &members).filter(|_| is_dead_voter));
+        .or_else(|| substitute_voter(placement, layout, &members).filter(|_| is_dead_voter));
     // A node that leaves takes no new replica, so the group and the node would wait for each other.
     let takes_none = layout.is_gone(node) || layout.state(node) == Some(NodeState::Leaving);
     let is_void = takes_none && !placement.actual.members().has(node);
@@ -199,13 +202,13 @@ fn without(placement: &Placement, layout: &Layout, members: Members, node: NodeI
 }
 
 /// A replica that can vote while no node can take a new one: a voter that was about to go, or else a passive member.
-fn stand_in(placement: &Placement, layout: &Layout, members: &Members) -> Option<NodeId> {
+fn substitute_voter(placement: &Placement, layout: &Layout, members: &Members) -> Option<NodeId> {
     let actual = placement.actual.members();
     actual.nodes().find(|node| {
         !members.voters.contains(node)
             && !placement.wanted.renew.contains(node)
             && layout.answers(*node)
-            && layout.lack(placement.group, *node).is_none()
+            && layout.constraint(placement.group, *node).is_none()
     })
 }
 
@@ -241,7 +244,11 @@ pub(super) fn filled(
 
 /// The members of group 0: all nodes, of which some vote. A node begins as a passive member, and one that leaves
 /// becomes one again once it is not `busy` with other groups.
-pub(super) fn of_system(system: &Placement, layout: &Layout, busy: &BTreeSet<NodeId>) -> Members {
+pub(super) fn system_members(
+    system: &Placement,
+    layout: &Layout,
+    busy: &BTreeSet<NodeId>,
+) -> Members {
     let (wanted, actual) = (&system.wanted.members, system.actual.members());
     let mut all: Vec<NodeId> = wanted.nodes().collect();
     let new = layout.nodes().filter(|(node, state)| {
@@ -319,5 +326,5 @@ fn surviving_any_zone(
 }
 
 #[cfg(test)]
-#[path = "needs_tests.rs"]
+#[path = "automatic_tests.rs"]
 mod tests;

@@ -1,7 +1,7 @@
 //! How long clients should wait before they retry at a leader that refused them.
 
 use crate::limits::{
-    OVERLOADED_RETRY_MS, OVERLOADED_RETRY_MS_MAX, REFUSALS_COUNTED_NS, TAKEN_PER_REFUSAL,
+    ACCEPTED_PER_REFUSAL, OVERLOADED_RETRY_MS, OVERLOADED_RETRY_MS_MAX, REFUSAL_WINDOW_NS,
 };
 
 /// Counts the commands that a leader accepted and refused recently, and derives the retry delay from them.
@@ -9,47 +9,47 @@ use crate::limits::{
 /// The delay doubles while too large a share of the commands is refused, and halves when the share is smaller. It
 /// changes at most once per delay, because clients that received the current delay cannot have returned earlier.
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct RetryBackoff {
     since_ns: u64,
-    taken: u64,
+    accepted: u64,
     refused: u64,
     pause_ms: u32,
 }
 
-impl Default for Door {
+impl Default for RetryBackoff {
     fn default() -> Self {
         Self {
             since_ns: 0,
-            taken: 0,
+            accepted: 0,
             refused: 0,
             pause_ms: OVERLOADED_RETRY_MS,
         }
     }
 }
 
-impl Door {
+impl RetryBackoff {
     /// A command was accepted.
-    pub(crate) fn on_taken(&mut self) {
-        self.taken += 1;
+    pub(crate) fn on_accepted(&mut self) {
+        self.accepted += 1;
     }
 
     /// A command is refused. Returns the retry delay in milliseconds.
     pub(crate) fn on_refused(&mut self, now_ns: u64) -> u32 {
-        let looked_ns = u64::from(self.pause_ms) * 1_000_000;
-        let period_ns = looked_ns.max(REFUSALS_COUNTED_NS);
+        let pause_ns = u64::from(self.pause_ms) * 1_000_000;
+        let period_ns = pause_ns.max(REFUSAL_WINDOW_NS);
         let elapsed_ns = now_ns.saturating_sub(self.since_ns);
         if elapsed_ns >= period_ns {
             let is_calm = elapsed_ns >= 2 * period_ns;
             let pause_ms = if is_calm {
                 OVERLOADED_RETRY_MS
-            } else if self.refused * TAKEN_PER_REFUSAL > self.taken {
+            } else if self.refused * ACCEPTED_PER_REFUSAL > self.accepted {
                 self.pause_ms * 2
             } else {
                 self.pause_ms / 2
             };
             *self = Self {
                 since_ns: now_ns,
-                taken: 0,
+                accepted: 0,
                 refused: 0,
                 pause_ms: pause_ms.clamp(OVERLOADED_RETRY_MS, OVERLOADED_RETRY_MS_MAX),
             };
@@ -63,15 +63,15 @@ impl Door {
 mod tests {
     use super::*;
 
-    const PERIOD: u64 = REFUSALS_COUNTED_NS;
+    const PERIOD: u64 = REFUSAL_WINDOW_NS;
 
     /// Ten commands are refused for each accepted one, until the clients stay away.
     #[test]
     fn the_more_are_refused_the_later_they_are_asked_to_come_again() {
-        let mut door = Door::default();
+        let mut door = RetryBackoff::default();
         let mut told_ms = Vec::new();
         for period in 10..14 {
-            door.on_taken();
+            door.on_accepted();
             for _ in 0..9 {
                 door.on_refused(period * PERIOD);
             }
@@ -79,7 +79,7 @@ mod tests {
         }
         assert_eq!(told_ms, [10, 20, 40, 80]);
         for period in 14..18 {
-            (0..100).for_each(|_| door.on_taken());
+            (0..100).for_each(|_| door.on_accepted());
             told_ms.push(door.on_refused(period * PERIOD));
         }
         assert_eq!(told_ms[4..], [40, 20, 10, 10]);
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_rush_that_is_over_is_forgotten() {
-        let mut door = Door::default();
+        let mut door = RetryBackoff::default();
         (10..14).for_each(|period| {
             (0..9).for_each(|_| {
                 door.on_refused(period * PERIOD);
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn nobody_is_asked_to_stay_away_longer_than_the_limit() {
-        let mut door = Door::default();
+        let mut door = RetryBackoff::default();
         let told_ms = (0..1_000).map(|at| door.on_refused(at * PERIOD / 10)).max();
         assert_eq!(told_ms, Some(OVERLOADED_RETRY_MS_MAX));
     }

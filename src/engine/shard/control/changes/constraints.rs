@@ -3,10 +3,10 @@
 //! Each node names its machines when it connects. Group 0 does not know the tombstones of a shard, so a shard says that
 //! it has no slot when it is invited.
 
-use super::layout::{Lack, Layout};
-use super::{Driver, Offers};
+use super::layout::{Constraint, Layout};
+use super::{Offers, PlacementDriver};
 use crate::shard::control::changes::Changes;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::ShardContext;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::MachineOffer;
@@ -25,7 +25,7 @@ impl Changes {
     }
 
     /// A node has no slot for a group that has invited it.
-    pub(crate) fn on_no_slot<S: Seams>(
+    pub(crate) fn on_no_slot<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
         node: NodeId,
@@ -42,7 +42,7 @@ impl Changes {
 
 /// Keeps these groups from the nodes that lack their machine, or the version that they have or will be raised to.
 /// Version 0 stands for any.
-pub(super) fn bar_without<S: Seams>(
+pub(super) fn exclude_without_machine<S: Environment>(
     context: &ShardContext<S>,
     offers: &Offers,
     layout: &mut Layout,
@@ -59,12 +59,12 @@ pub(super) fn bar_without<S: Seams>(
     let all = all.chain([(&context.node, &own)]);
     for (node, _) in all.filter(|(_, offers)| !offers.iter().any(is_it)) {
         for group in groups {
-            layout.bar(*group, *node, Lack::Machine(name.to_owned(), version));
+            layout.exclude(*group, *node, Constraint::Machine(name.to_owned(), version));
         }
     }
 }
 
-impl Driver {
+impl PlacementDriver {
     /// A shard that has been quiet about its slots may have one again.
     pub(super) fn forget_slotless(&mut self, tick: u64) {
         let count = self.slotless.len();
@@ -75,14 +75,14 @@ impl Driver {
     }
 
     /// The nodes with their wanted replicas, and with all that they are known to lack.
-    pub(super) fn layout_with_lacks<S: Seams>(
+    pub(super) fn constrained_layout<S: Environment>(
         &self,
         context: &ShardContext<S>,
         offers: &Offers,
     ) -> Layout {
         let mut layout = self.layout(context.log.groups_max(), context.rules());
         for (group, node) in self.slotless.keys() {
-            layout.bar(*group, *node, Lack::Slot);
+            layout.exclude(*group, *node, Constraint::Slot);
         }
         let mut by_machine: BTreeMap<_, Vec<GroupId>> = BTreeMap::new();
         for placement in self.mirror.ordinary() {
@@ -92,7 +92,7 @@ impl Driver {
             }
         }
         for ((name, version), groups) in by_machine {
-            bar_without(context, offers, &mut layout, name, version, &groups);
+            exclude_without_machine(context, offers, &mut layout, name, version, &groups);
         }
         layout
     }

@@ -17,14 +17,14 @@ use std::collections::BTreeSet;
 
 /// The kind of program at the other end of a connection, according to its hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asker {
+pub(crate) enum RequesterKind {
     /// An application that uses the machines.
     Client,
     /// A tool that administers the cluster.
     Operator,
 }
 
-impl Asker {
+impl RequesterKind {
     /// Whether it may send frames of this kind.
     pub(crate) fn may_send(self, kind: AnyKind) -> bool {
         let own = match self {
@@ -36,7 +36,7 @@ impl Asker {
 }
 
 /// The decoded frame of a client or an operator.
-pub(crate) enum Asked<'a> {
+pub(crate) enum DecodedRequest<'a> {
     /// About sessions and groups.
     Client(ClientRequest<'a>),
     /// About the cluster. It is boxed so that a command does not pay for its size.
@@ -45,7 +45,7 @@ pub(crate) enum Asked<'a> {
     Malformed,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> DecodedRequest<'a> {
     /// Decodes a frame that its sender may send.
     #[inline(always)]
     pub(crate) fn decode(frame: &AnyFrame<'a>) -> Self {
@@ -60,11 +60,11 @@ impl<'a> Asked<'a> {
 
 /// The connections of operators. All other connections belong to clients.
 #[derive(Debug, Default)]
-pub(crate) struct Operators {
+pub(crate) struct OperatorConnections {
     connections: BTreeSet<ConnectionId>,
 }
 
-impl Operators {
+impl OperatorConnections {
     /// An operator connected.
     pub(crate) fn on_open(&mut self, connection: ConnectionId) {
         self.connections.insert(connection);
@@ -76,11 +76,11 @@ impl Operators {
     }
 
     /// The kind of program at the other end.
-    pub(crate) fn asker(&self, connection: ConnectionId) -> Asker {
+    pub(crate) fn kind_of(&self, connection: ConnectionId) -> RequesterKind {
         if self.connections.contains(&connection) {
-            Asker::Operator
+            RequesterKind::Operator
         } else {
-            Asker::Client
+            RequesterKind::Client
         }
     }
 }

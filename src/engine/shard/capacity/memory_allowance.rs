@@ -11,7 +11,7 @@ const BURST_NS: u64 = 100_000_000;
 
 /// What a checkpoint asks of its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Pace {
+pub(crate) enum CheckpointPace {
     Usual,
     /// The checkpoint is written as fast as it can be.
     Hurried,
@@ -21,17 +21,17 @@ pub(crate) enum Pace {
 
 /// The memory that one checkpoint was granted when it began.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Allowance {
+pub(crate) struct MemoryAllowance {
     before_bytes: u64,
     bytes: u64,
     /// When the commands that the slowed group has taken are paid for.
     paid_ns: u64,
 }
 
-impl Allowance {
+impl MemoryAllowance {
     /// Three quarters of the room below the next mark. The rest is for other groups, and for what is under way.
     pub(crate) fn new(usage: MemoryUse) -> Self {
-        let below = |percent: u64| usage.room_bytes(percent) / 4 * 3;
+        let below = |percent: u64| usage.bytes_below(percent) / 4 * 3;
         let least_bytes = below(MEMORY_FULL_PERCENT).min(usage.limit_bytes / LEAST_SHARE);
         Self {
             before_bytes: usage.used_bytes,
@@ -41,11 +41,11 @@ impl Allowance {
     }
 
     /// A state cannot be copied more than once, so a small one is not slowed for what others have taken.
-    pub(crate) const fn pace(&self, used_bytes: u64, state_bytes: u64) -> Pace {
+    pub(crate) const fn pace(&self, used_bytes: u64, state_bytes: u64) -> CheckpointPace {
         match used_bytes.saturating_sub(self.before_bytes) {
-            taken if taken > self.bytes && state_bytes > self.bytes / 8 => Pace::Slowed,
-            taken if taken > self.bytes / 4 => Pace::Hurried,
-            _ => Pace::Usual,
+            taken if taken > self.bytes && state_bytes > self.bytes / 8 => CheckpointPace::Slowed,
+            taken if taken > self.bytes / 4 => CheckpointPace::Hurried,
+            _ => CheckpointPace::Usual,
         }
     }
 
@@ -73,19 +73,19 @@ mod tests {
             (790, 801, 831),
             (880, 884, 896),
         ] {
-            let allowance = Allowance::new(MemoryUse::new(before, 1_000));
+            let allowance = MemoryAllowance::new(MemoryUse::new(before, 1_000));
             let first = |pace| (0..1_000).find(|used| allowance.pace(*used, 150) == pace);
             assert_eq!(
-                [Pace::Hurried, Pace::Slowed].map(first),
+                [CheckpointPace::Hurried, CheckpointPace::Slowed].map(first),
                 [Some(hurried), Some(slowed)]
             );
-            assert_eq!(allowance.pace(999, 1), Pace::Hurried);
+            assert_eq!(allowance.pace(999, 1), CheckpointPace::Hurried);
         }
     }
 
     #[test]
     fn a_slowed_group_goes_on() {
-        let mut allowance = Allowance::new(MemoryUse::new(0, 0));
+        let mut allowance = MemoryAllowance::new(MemoryUse::new(0, 0));
         let taken = (0..10_000).filter(|ms| allowance.take(12 << 10, ms * 1_000_000));
         assert_eq!(taken.count() / 10, 64);
     }

@@ -1,22 +1,22 @@
 //! How many ticks and cleanups a leader may append while it refuses commands for lack of room.
 
-use crate::limits::{CLEANUP_PATIENCE_TICKS, CLEANUP_TICKS, HOUSE_TICKS};
+use crate::limits::{CLEANUP_DELAY_TICKS, CLEANUP_TICKS, HOUSEKEEPING_TICKS};
 
 /// A tick that is alone in its batch takes this much of the log.
 const TICK_BYTES_MAX: u64 = 4096;
 
 /// What a leader knows of the present lack of room.
 #[derive(Debug, Default)]
-pub(crate) struct Freeing {
+pub(crate) struct CleanupBudget {
     /// The ticks that timers may still have. `None` until they are earned.
     spare_ticks: Option<u64>,
     /// The ticks of the first and the last of the looks in a row that have found no room.
-    looks: Option<(u64, u64)>,
+    shortage_ticks: Option<(u64, u64)>,
     /// No cleanup comes before this tick.
     cleanup_tick: u64,
 }
 
-impl Freeing {
+impl CleanupBudget {
     /// Earns ticks that fit into a quarter of a segment, once in a shortage: clients can send any number of deletions.
     pub(crate) fn on_deletion(&mut self, segment_bytes: u64) {
         self.spare_ticks
@@ -42,14 +42,16 @@ impl Freeing {
 
     /// A look has found no room. Returns whether it is time for a cleanup.
     pub(crate) fn on_full(&mut self, tick: u64, is_urgent: bool) -> bool {
-        let before = self.looks.filter(|(_, last)| tick - last <= HOUSE_TICKS);
+        let before = self
+            .shortage_ticks
+            .filter(|(_, last)| tick - last <= HOUSEKEEPING_TICKS);
         if before.is_none() {
             // The last shortage may have used them up.
             self.spare_ticks.take_if(|it| *it == 0);
         }
         let first = before.map_or(tick, |(first, _)| first);
-        self.looks = Some((first, tick));
+        self.shortage_ticks = Some((first, tick));
         // A log is full for a moment whenever it reuses a segment. Nothing is given up for that.
-        (is_urgent || tick - first >= CLEANUP_PATIENCE_TICKS) && tick >= self.cleanup_tick
+        (is_urgent || tick - first >= CLEANUP_DELAY_TICKS) && tick >= self.cleanup_tick
     }
 }

@@ -1,8 +1,8 @@
 //! The periodic work of a shard, in its order.
 
-use crate::limits::{HOUSE_TICKS, TICK_NS};
+use crate::limits::{HOUSEKEEPING_TICKS, TICK_NS};
 use crate::shard::control::SystemGroup;
-use crate::shard::parts::Seams;
+use crate::shard::parts::Environment;
 use crate::shard::replica::group::freeing;
 use crate::shard::replica::journal::{self, Moment};
 use crate::shard::replica::upkeep::visit;
@@ -10,10 +10,15 @@ use crate::shard::replica::{checkpoint, cleaning, divergence, older_disk};
 use crate::shard::turn::shard::Shard;
 use std::time::Duration;
 
-impl<S: Seams> Shard<S> {
+impl<S: Environment> Shard<S> {
     /// Does the periodic work of the shard and of its groups, if it is time. Each subject decides what of it is due.
-    pub(crate) fn run_upkeep(&mut self) {
-        if !self.context.alarms.tick().is_multiple_of(HOUSE_TICKS) {
+    pub(crate) fn run_housekeeping(&mut self) {
+        if !self
+            .context
+            .alarms
+            .tick()
+            .is_multiple_of(HOUSEKEEPING_TICKS)
+        {
             return;
         }
         let may_repack = !self.is_stopping() && self.health.headroom().is_ample(&self.context.log);
@@ -25,10 +30,10 @@ impl<S: Seams> Shard<S> {
             ..
         } = self;
 
-        self.stop.tend(groups, context, repairs);
+        self.stop.advance(groups, context, repairs);
         self.space.check(groups, context, repairs.damaged());
         freeing::clean_up_full_groups(groups, context);
-        self.health.watch(groups, context, repairs);
+        self.health.run_checks(groups, context, repairs);
         let have_all_started = self.siblings.ready_count() == context.siblings().count();
         older_disk::tend(groups, context, have_all_started);
         self.audit.collect(context, |context, records| {
@@ -59,12 +64,12 @@ impl<S: Seams> Shard<S> {
         cleaning::look_at_kept_entries(groups, context);
         self.visit_groups();
         self.retry_removals();
-        let elapsed = Duration::from_nanos(HOUSE_TICKS * TICK_NS);
+        let elapsed = Duration::from_nanos(HOUSEKEEPING_TICKS * TICK_NS);
         self.context.log.on_time(elapsed);
         self.context.log.reclaim_segments();
         self.retry_creations();
-        self.end_late_surveys();
-        self.tend_stand_in();
+        self.end_late_gathers();
+        self.maintain_map_fallback();
         divergence::end_if_outvoted(&self.groups, &mut self.context);
     }
 
@@ -83,7 +88,7 @@ impl<S: Seams> Shard<S> {
     }
 
     /// Reads the next segment of the log, and has it emptied if it is damaged.
-    pub fn check_next_segment(&mut self) {
+    pub fn scrub_next_segment(&mut self) {
         self.repairs.scrub_next(&self.context);
     }
 }

@@ -8,12 +8,12 @@
 //! A request is held before it hops, so that only one shard answers it. The copy names no leaders: members tell them.
 //! At most one knock and one copy are under way for each sibling, and nothing is sent while nothing changes.
 
-use crate::limits::HOUSE_TICKS;
+use crate::limits::HOUSEKEEPING_TICKS;
 use crate::shard::control::{SystemGroup, cluster_map};
 use crate::shard::parts::requests::requester::Purpose;
-use crate::shard::parts::{ConnectionId, Requester, Seams, SiblingMessage, Word};
+use crate::shard::parts::{ConnectionId, Environment, Requester, SiblingMessage, SiblingPayload};
 use crate::shard::replica::ShardContext;
-use crate::shard::turn::input::hops::Siblings;
+use crate::shard::turn::input::forwarding::Siblings;
 use margay_types::{Index, ShardId};
 use margay_wire::admin::system::SpreadKeyspaces;
 use margay_wire::admin::{ClusterMap, MapFields};
@@ -28,19 +28,19 @@ use std::sync::Arc;
 const HELD_BYTES_MAX: usize = 32 << 10;
 
 /// How long shard 0 may take to answer a knock.
-const KNOCK_TICKS: u64 = 20;
+const PING_TIMEOUT_TICKS: u64 = 20;
 
 /// The least time between two copies. Each takes work for every group of the cluster.
-const MAP_COPY_TICKS: u64 = 5 * HOUSE_TICKS;
+const MAP_COPY_TICKS: u64 = 5 * HOUSEKEEPING_TICKS;
 
 /// What a shard needs to answer in place of shard 0.
 #[derive(Debug, Default)]
-pub(crate) struct StandIn {
+pub(crate) struct MapFallback {
     /// On shard 0: the version of each sibling's copy, unless another copy is on its way there.
     versions: BTreeMap<ShardId, Index>,
     copy: Option<Arc<ClusterMap>>,
     /// The tick of the knock that shard 0 has not answered.
-    knocked: Option<u64>,
+    ping_tick: Option<u64>,
     held: Vec<(Requester, Vec<u8>)>,
     /// Includes the frames of connections that have closed since.
     held_bytes: usize,
@@ -48,7 +48,7 @@ pub(crate) struct StandIn {
     due: BTreeMap<MapFields, Vec<Requester>>,
 }
 
-impl StandIn {
+impl MapFallback {
     /// A sibling has this version of the map, and can take another.
     pub(crate) fn on_copied(&mut self, sibling: ShardId, version: Index) {
         self.versions.insert(sibling, version);
@@ -65,22 +65,24 @@ impl StandIn {
     }
 
     fn try_hold(&mut self, to: Requester, bytes: &[u8]) -> bool {
-        let has_room = self.held_bytes + bytes.len() <= HELD_BYTES_MAX;
-        if has_room {
+        let has_capacity = self.held_bytes + bytes.len() <= HELD_BYTES_MAX;
+        if has_capacity {
             self.held_bytes += bytes.len();
             self.held.push((to, bytes.to_vec()));
         }
-        has_room
+        has_capacity
     }
 
     /// The copy, if shard 0 has not answered the knock in time. The shard then handles the held requests itself.
     pub(crate) fn copy_if_overdue(&self, tick: u64) -> Option<Arc<ClusterMap>> {
-        let is_overdue = self.knocked.is_some_and(|it| it + KNOCK_TICKS <= tick);
+        let is_overdue = self
+            .ping_tick
+            .is_some_and(|it| it + PING_TIMEOUT_TICKS <= tick);
         self.copy.clone().filter(|_| is_overdue)
     }
 
     /// Answers the requests for the map that have passed all checks.
-    pub(crate) fn answer_from<S: Seams>(
+    pub(crate) fn answer_from<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         copy: &ClusterMap,
@@ -96,7 +98,7 @@ impl StandIn {
     }
 
     /// Holds a frame that is about to hop, if this shard could answer it. Returns whether it does.
-    pub(crate) fn hold_for_first<S: Seams>(
+    pub(crate) fn hold_for_first<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         connection: ConnectionId,
@@ -111,39 +113,40 @@ impl StandIn {
         let is_held = matches!(frame.kind, AnyKind::Map | AnyKind::NodeInfo)
             && self.copy.is_some()
             && self.try_hold(to, bytes);
-        if is_held && self.knocked.is_none() {
-            self.knocked = Some(context.alarms.tick());
-            context.send_sibling(ShardId::FIRST, SiblingMessage(Word::Knock));
+        if is_held && self.ping_tick.is_none() {
+            self.ping_tick = Some(context.alarms.tick());
+            context.send_sibling(ShardId::FIRST, SiblingMessage(SiblingPayload::Ping));
         }
         is_held
     }
 
     /// Shard 0 has answered the knock.
-    pub(crate) fn on_first_present<S: Seams>(
+    pub(crate) fn on_pong<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         siblings: &mut Siblings,
     ) {
-        self.knocked = None;
+        self.ping_tick = None;
         for (to, bytes) in self.take_held() {
-            if let Err(refusal) = siblings.hop_to(context, ShardId::FIRST, to.connection, bytes) {
+            if let Err(refusal) = siblings.forward_to(context, ShardId::FIRST, to.connection, bytes)
+            {
                 context.refuse(to, ResponseHead::default(), &refusal);
             }
         }
     }
 
-    pub(crate) fn on_map_copy<S: Seams>(
+    pub(crate) fn on_map_copy<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         copy: Arc<ClusterMap>,
     ) {
-        let word = Word::MapCopied(copy.map.version);
+        let message = SiblingPayload::MapCopied(copy.map.version);
         self.copy = Some(copy);
-        context.send_sibling(ShardId::FIRST, SiblingMessage(word));
+        context.send_sibling(ShardId::FIRST, SiblingMessage(message));
     }
 
     /// Periodic: shard 0 renews the copies of its siblings.
-    pub(crate) fn copy_map<S: Seams>(
+    pub(crate) fn copy_map<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
     ) -> Result<(), Refusal> {
@@ -161,8 +164,8 @@ impl StandIn {
         (copy.slots, copy.is_unconfirmed) = (system.ask(&SpreadKeyspaces)?, true);
         let copy = Arc::new(copy);
         for (shard, _) in self.versions.extract_if(.., |_, it| *it < version) {
-            let word = Word::MapCopy(Arc::clone(&copy));
-            system.context.send_sibling(shard, SiblingMessage(word));
+            let message = SiblingPayload::MapCopy(Arc::clone(&copy));
+            system.context.send_sibling(shard, SiblingMessage(message));
         }
         Ok(())
     }
@@ -182,7 +185,7 @@ mod tests {
             request: number,
             purpose: Purpose::Output,
         });
-        let (mut stand_in, half) = (StandIn::default(), vec![0; HELD_BYTES_MAX / 2]);
+        let (mut stand_in, half) = (MapFallback::default(), vec![0; HELD_BYTES_MAX / 2]);
         assert!(stand_in.try_hold(stays, &half) && stand_in.try_hold(closes, &half));
         assert!(!stand_in.try_hold(stays, &[0]));
         stand_in.on_closed(closes.connection);

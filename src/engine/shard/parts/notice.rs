@@ -11,14 +11,14 @@ use margay_wire::admin::HealthReason;
 use std::collections::BTreeSet;
 
 /// The limit of lines that wait for the log. Further ones are dropped, because there may be no reader.
-const NEWS_MAX: usize = 1_024;
+const NOTICES_MAX: usize = 1_024;
 
 /// A problem without an end of its own is a reason in `health` for this long, and gets one line in that time.
-const PASSING_NS: u64 = 10_000_000_000;
+const TRANSIENT_NS: u64 = 10_000_000_000;
 
 /// An event on this shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct News {
+pub struct Notice {
     /// The kind of event, as a stable code.
     pub code: Code,
     /// The affected group, if it is about one.
@@ -28,7 +28,7 @@ pub struct News {
 }
 
 /// Names kept entries that are lost, the first few by their indexes.
-pub(crate) fn lost_in_words(lost: &[Index]) -> String {
+pub(crate) fn describe_lost(lost: &[Index]) -> String {
     const NAMED_MAX: usize = 8;
     let named: Vec<String> = lost.iter().take(NAMED_MAX).map(Index::to_string).collect();
     let more = if lost.len() > NAMED_MAX {
@@ -40,7 +40,7 @@ pub(crate) fn lost_in_words(lost: &[Index]) -> String {
     format!("kept entries are damaged, and no member has sent them: {named}{more}")
 }
 
-impl News {
+impl Notice {
     /// Is it part of a healthy cluster's life?
     pub fn is_routine(&self) -> bool {
         use Code::{
@@ -53,7 +53,7 @@ impl News {
     }
 
     /// A replica has no memory for its state.
-    pub(crate) fn of_misfit(group: GroupId) -> Self {
+    pub(crate) fn of_state_not_fitting(group: GroupId) -> Self {
         Self {
             code: Code::StateDoesNotFit,
             group: Some(group),
@@ -107,7 +107,7 @@ impl News {
     pub(crate) fn of_lost_entries(group: GroupId, lost: &[Index]) -> Self {
         let text = format!(
             "{}; the machine still has their effect, so do not restart this node before it has released them",
-            lost_in_words(lost)
+            describe_lost(lost)
         );
         let (code, group) = (Code::KeptEntriesLost, Some(group));
         Self { code, group, text }
@@ -164,7 +164,7 @@ impl News {
     }
 
     /// Group 0 knows no group with the number and stamp of a replica.
-    pub(crate) fn of_aside(group: GroupId) -> Self {
+    pub(crate) fn of_set_aside(group: GroupId) -> Self {
         Self {
             code: Code::UnknownReplica,
             group: Some(group),
@@ -182,7 +182,7 @@ impl News {
     }
 
     /// The leader sent the state that this replica lacks, and it cannot be used here.
-    pub(crate) fn of_useless_state(group: GroupId, reason: &str) -> Self {
+    pub(crate) fn of_unusable_state(group: GroupId, reason: &str) -> Self {
         Self {
             code: Code::MemberBehind,
             group: Some(group),
@@ -333,46 +333,46 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
 /// The lines that are not in the log yet.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
-    lines: Vec<News>,
+    lines: Vec<Notice>,
     /// The codes of lasting problems that were reported.
     lasting: BTreeSet<u16>,
     /// The last problem without an end of its own, and when it was told.
-    passing: Option<(News, u64)>,
+    transient: Option<(Notice, u64)>,
 }
 
 impl Notices {
-    pub(crate) fn take(&mut self) -> Vec<News> {
+    pub(crate) fn take(&mut self) -> Vec<Notice> {
         std::mem::take(&mut self.lines)
     }
 
     /// Adds an event.
-    pub(crate) fn tell(&mut self, news: News) {
-        if self.lines.len() < NEWS_MAX {
-            self.lines.push(news);
+    pub(crate) fn push(&mut self, notice: Notice) {
+        if self.lines.len() < NOTICES_MAX {
+            self.lines.push(notice);
         }
     }
 
     /// Adds an event that may repeat as often as a client asks.
-    pub(crate) fn tell_passing(&mut self, news: News, now_ns: u64) {
-        if self.passing(now_ns).is_none() {
-            self.passing = Some((news.clone(), now_ns));
-            self.tell(news);
+    pub(crate) fn push_transient(&mut self, notice: Notice, now_ns: u64) {
+        if self.transient(now_ns).is_none() {
+            self.transient = Some((notice.clone(), now_ns));
+            self.push(notice);
         }
     }
 
-    pub(crate) fn passing(&self, now_ns: u64) -> Option<News> {
-        let (news, told_ns) = self.passing.as_ref()?;
-        (now_ns.saturating_sub(*told_ns) < PASSING_NS).then(|| news.clone())
+    pub(crate) fn transient(&self, now_ns: u64) -> Option<Notice> {
+        let (notice, reported_ns) = self.transient.as_ref()?;
+        (now_ns.saturating_sub(*reported_ns) < TRANSIENT_NS).then(|| notice.clone())
     }
 
     /// Reports lasting problems that no event announced. Each gets one line when it begins.
-    pub(crate) fn tell_lasting(&mut self, reasons: &[HealthReason]) {
+    pub(crate) fn push_lasting(&mut self, reasons: &[HealthReason]) {
         let codes = reasons.iter().map(|reason| reason.code).collect();
         let known = std::mem::replace(&mut self.lasting, codes);
         for reason in reasons.iter().filter(|it| !known.contains(&it.code)) {
             if let Some(code) = Code::from_number(reason.code) {
                 let (group, text) = (reason.group, reason.text.clone());
-                self.tell(News { code, group, text });
+                self.push(Notice { code, group, text });
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The role that each request needs. A request that is not named here needs an administrator of the cluster.
 
-use crate::shard::parts::requests::askers::Asked;
-use crate::shard::parts::{ConnectionId, Seams};
+use crate::shard::parts::requests::requester_kind::DecodedRequest;
+use crate::shard::parts::{ConnectionId, Environment};
 use crate::shard::replica::{Groups, ShardContext};
 use margay_machine::CommandView;
 use margay_types::GroupId;
@@ -13,7 +13,7 @@ use std::fmt;
 
 /// What a principal must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Need<'a> {
+pub(super) enum RequiredRole<'a> {
     /// Nothing more: the request finds the way, or is refused in any case.
     Certificate,
     /// Any role in any keyspace.
@@ -26,7 +26,7 @@ pub(super) enum Need<'a> {
     Cluster,
 }
 
-impl Need<'_> {
+impl RequiredRole<'_> {
     pub(super) fn is_met(self, table: &AccessTable, principal: &str) -> bool {
         let mut grants = table.of(principal);
         match self {
@@ -43,7 +43,7 @@ impl Need<'_> {
     }
 }
 
-impl fmt::Display for Need<'_> {
+impl fmt::Display for RequiredRole<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Certificate => formatter.write_str("a certificate"),
@@ -57,23 +57,25 @@ impl fmt::Display for Need<'_> {
 
 /// # Errors
 /// If the group of the request is not here. Its keyspace is unknown then, and the asker must look elsewhere.
-pub(super) fn need_of<'a, S: Seams>(
+pub(super) fn required_role<'a, S: Environment>(
     groups: &'a Groups,
     context: &ShardContext<S>,
     connection: ConnectionId,
-    asked: &'a Asked<'_>,
-) -> Result<Need<'a>, Refusal> {
-    match asked {
-        Asked::Client(request) => Ok(need_of_client(groups, context, connection, request)),
-        Asked::Operator(request) => need_of_operator(groups, context, request),
-        Asked::Malformed => Ok(Need::Certificate),
+    decoded: &'a DecodedRequest<'_>,
+) -> Result<RequiredRole<'a>, Refusal> {
+    match decoded {
+        DecodedRequest::Client(request) => {
+            Ok(role_for_client(groups, context, connection, request))
+        }
+        DecodedRequest::Operator(request) => role_for_operator(groups, context, request),
+        DecodedRequest::Malformed => Ok(RequiredRole::Certificate),
     }
 }
 
 /// For a request of a client. One for a group that is not here is refused by its subject.
-fn need_in(groups: &Groups, group: GroupId, role: Role) -> Need<'_> {
+fn role_in_group(groups: &Groups, group: GroupId, role: Role) -> RequiredRole<'_> {
     let keyspace = keyspace_of(groups, group);
-    keyspace.map_or(Need::Certificate, |it| Need::In(it, role))
+    keyspace.map_or(RequiredRole::Certificate, |it| RequiredRole::In(it, role))
 }
 
 fn keyspace_of(groups: &Groups, group: GroupId) -> Option<&str> {
@@ -82,16 +84,16 @@ fn keyspace_of(groups: &Groups, group: GroupId) -> Option<&str> {
 }
 
 /// A keep-alive names no group, but a connection has no session that it may not read.
-fn need_of_client<'a, S: Seams>(
+fn role_for_client<'a, S: Environment>(
     groups: &'a Groups,
     context: &ShardContext<S>,
     connection: ConnectionId,
     request: &ClientRequest<'_>,
-) -> Need<'a> {
+) -> RequiredRole<'a> {
     let attachments = &context.attachments;
     let attached = || attachments.find(connection, request.attachment()?.0);
     let Some(group) = request.group().or_else(|| Some(attached()?.group)) else {
-        return Need::Certificate;
+        return RequiredRole::Certificate;
     };
     let role = if let ClientRequest::Command(command) = request {
         let host = groups.get(&group).map(|it| &it.machine.host);
@@ -105,62 +107,64 @@ fn need_of_client<'a, S: Seams>(
     } else {
         Role::Read
     };
-    need_in(groups, group, role)
+    role_in_group(groups, group, role)
 }
 
-fn need_of_operator<'a, S: Seams>(
+fn role_for_operator<'a, S: Environment>(
     groups: &'a Groups,
     context: &ShardContext<S>,
     request: &'a OperatorRequest,
-) -> Result<Need<'a>, Refusal> {
-    use OperatorRequest as Asked;
-    let (group, admin) = (request.group(), |name| Need::In(name, Role::Admin));
+) -> Result<RequiredRole<'a>, Refusal> {
+    use OperatorRequest as Operation;
+    let (group, admin) = (request.group(), |name| RequiredRole::In(name, Role::Admin));
     #[expect(clippy::wildcard_enum_match_arm, reason = "all others need the most")]
     Ok(match request {
-        Asked::Map(_) | Asked::NodeInfo(_) => Need::Certificate,
-        Asked::Status(_)
-        | Asked::Security(_)
-        | Asked::Timing(_)
-        | Asked::Io(_)
-        | Asked::Tuning(_)
-        | Asked::Services(_)
-        | Asked::Logs(_)
-        | Asked::Quorums(_)
-        | Asked::Usage(_)
-        | Asked::Types(_)
-        | Asked::Kept(_)
-        | Asked::Chain(_)
-        | Asked::KnownNodes(_)
-        | Asked::ChangeList(_)
-        | Asked::Callers(_)
-        | Asked::BackupTimes(_)
-        | Asked::KeyspaceList(_) => Need::SomeRole,
-        Asked::BackupStep(_)
-        | Asked::HoldStep(_)
-        | Asked::BackupFinished(_)
-        | Asked::AccessList(_) => Need::Backup,
-        Asked::ServiceState(it) if it.member_of().is_none() => Need::SomeRole,
-        Asked::Upgrade(it) if it.raise.is_none() => Need::SomeRole,
-        Asked::Settings(it) if it.put.is_none() => Need::SomeRole,
-        Asked::KeyspaceDetails(it) => Need::In(&it.name, Role::Read),
-        Asked::KeyspaceCreate(it) => admin(&it.name),
-        Asked::KeyspaceCreateSpread(it) => admin(&it.asked.name),
-        Asked::KeyspaceDelete(it) => admin(&it.name),
-        Asked::ChangeOrder(it) if let Order::Alter { keyspace, .. } = &it.order => admin(keyspace),
-        Asked::Options(it) if it.change.is_none() && group != GroupId::SYSTEM => {
-            let absent = || context.inventory.refusal_of(group);
-            Need::In(keyspace_of(groups, group).ok_or_else(absent)?, Role::Read)
+        Operation::Map(_) | Operation::NodeInfo(_) => RequiredRole::Certificate,
+        Operation::Status(_)
+        | Operation::Security(_)
+        | Operation::Timing(_)
+        | Operation::Io(_)
+        | Operation::Tuning(_)
+        | Operation::Services(_)
+        | Operation::Logs(_)
+        | Operation::Quorums(_)
+        | Operation::Usage(_)
+        | Operation::Types(_)
+        | Operation::Kept(_)
+        | Operation::Chain(_)
+        | Operation::KnownNodes(_)
+        | Operation::ChangeList(_)
+        | Operation::Callers(_)
+        | Operation::BackupTimes(_)
+        | Operation::KeyspaceList(_) => RequiredRole::SomeRole,
+        Operation::BackupStep(_)
+        | Operation::HoldStep(_)
+        | Operation::BackupFinished(_)
+        | Operation::AccessList(_) => RequiredRole::Backup,
+        Operation::ServiceState(it) if it.member_of().is_none() => RequiredRole::SomeRole,
+        Operation::Upgrade(it) if it.raise.is_none() => RequiredRole::SomeRole,
+        Operation::Settings(it) if it.put.is_none() => RequiredRole::SomeRole,
+        Operation::KeyspaceDetails(it) => RequiredRole::In(&it.name, Role::Read),
+        Operation::KeyspaceCreate(it) => admin(&it.name),
+        Operation::KeyspaceCreateSpread(it) => admin(&it.asked.name),
+        Operation::KeyspaceDelete(it) => admin(&it.name),
+        Operation::ChangeOrder(it) if let Order::Alter { keyspace, .. } = &it.order => {
+            admin(keyspace)
         }
-        Asked::Options(_)
-        | Asked::SessionList(_)
-        | Asked::SessionExpire(_)
-        | Asked::GroupTransfer(_)
-        | Asked::GroupSkip(_)
+        Operation::Options(it) if it.change.is_none() && group != GroupId::SYSTEM => {
+            let absent = || context.inventory.refusal_of(group);
+            RequiredRole::In(keyspace_of(groups, group).ok_or_else(absent)?, Role::Read)
+        }
+        Operation::Options(_)
+        | Operation::SessionList(_)
+        | Operation::SessionExpire(_)
+        | Operation::GroupTransfer(_)
+        | Operation::GroupSkip(_)
             if group != GroupId::SYSTEM =>
         {
             let absent = || context.inventory.refusal_of(group);
             admin(keyspace_of(groups, group).ok_or_else(absent)?)
         }
-        _ => Need::Cluster,
+        _ => RequiredRole::Cluster,
     })
 }

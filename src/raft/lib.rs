@@ -30,7 +30,8 @@
 //!   `may_defer_flush` lets it wait.
 //! * It writes in the order of the write ids, including the records of proposals, and reports a write only when it is
 //!   durable.
-//! * It calls `on_new_life` before the first message from a new process of a peer, and drops messages from the old one.
+//! * It calls `on_member_restart` before the first message from a new process of a peer, and drops messages from the
+//!   old one.
 //! * It takes a commit index only from its own disk.
 //!
 //! Not done here: the clock of a lease, see [`Replica::lease_end`]; sending a checkpoint to a member whose next entry

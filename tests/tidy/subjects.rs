@@ -37,7 +37,7 @@ const LOOSE_FIELDS: [&str; 8] = [
     "answers",
     "applied_configuration",
     "effects",
-    "failure",
+    "log_failure",
     "now_ns",
     "pending_ticks",
     "requests",
@@ -130,7 +130,7 @@ fn open_state_is_found() {
     for visibility in ["pub ", "pub(crate) ", "pub(in crate::shard) "] {
         assert_eq!(
             found(
-                "src/engine/shard/replica/cleaning/copying.rs",
+                "src/engine/shard/replica/cleaning/relocation.rs",
                 &with(visibility)
             ),
             1
@@ -141,7 +141,7 @@ fn open_state_is_found() {
         );
     }
     assert_eq!(
-        found("src/engine/shard/replica/cleaning/copying.rs", &with("")),
+        found("src/engine/shard/replica/cleaning/relocation.rs", &with("")),
         0
     );
     assert_eq!(
@@ -150,7 +150,7 @@ fn open_state_is_found() {
     );
     assert_eq!(
         found(
-            "src/engine/shard/replica/cleaning/copying.rs",
+            "src/engine/shard/replica/cleaning/relocation.rs",
             &with("pub(super) ")
         ),
         0

@@ -114,7 +114,7 @@ impl Audit {
 
     /// Are there records that group 0 could still get before this process ends?
     pub(crate) fn has_to_send<S: Environment>(&self, context: &ShardContext<S>) -> bool {
-        let waits = !self.waiting.is_empty() || journal::has_commands_to_tell(context);
+        let waits = !self.waiting.is_empty() || journal::has_commands_to_record(context);
         waits && context.facts.shard == ShardId::FIRST && context.rules() >= Rules::ACCESS
     }
 

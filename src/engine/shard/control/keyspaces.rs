@@ -374,7 +374,7 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
         .get(&GroupId::SYSTEM)
         .filter(|it| it.machine.host.rules() >= Rules::TRUST);
     system
-        .and_then(|it| it.ask_as_system(&BackupTimesRequest::default()).ok())
+        .and_then(|it| it.query_system_group(&BackupTimesRequest::default()).ok())
         .unwrap_or_default()
 }
 

@@ -5,7 +5,7 @@
 
 use crate::shard::control::SystemGroup;
 use crate::shard::parts::Environment;
-use crate::shard::replica::{ColdDone, ShardContext};
+use crate::shard::replica::{ColdResult, ShardContext};
 use crate::storage::Disk;
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::{self, NodeManifest};
@@ -111,7 +111,7 @@ impl<D: Disk> Manifest<D> {
             .clone()
             .spawn(Box::pin(async move {
                 let result = files.replace(manifest.encode()).await;
-                inbox.push(ColdDone::Recorded {
+                inbox.push(ColdResult::ManifestWritten {
                     files,
                     manifest,
                     result,

@@ -18,7 +18,7 @@ pub(crate) fn answer<S: Environment>(
 ) -> Result<OptionsAnswer, Refusal> {
     // Other settings may be under way, which these would undo.
     let may_append = group.may_maintain();
-    let mut leader = group.serving()?;
+    let mut leader = group.require_serving()?;
     if !leader.has_applied_own_term() {
         return Err(NOT_READY);
     }

@@ -40,12 +40,12 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
 
     /// The replica, after it has caught up with the time.
     pub(crate) fn enter(&mut self) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
-        self.groups.enter(self.context, GroupId::SYSTEM)
+        self.groups.for_request(self.context, GroupId::SYSTEM)
     }
 
     /// Sends a query to this node's replica of group 0. The answer reflects what this replica has applied.
     pub(crate) fn ask<Q: SystemQuery>(&mut self, query: &Q) -> Result<Q::Output, Refusal> {
-        self.enter()?.0.ask_as_system(query)
+        self.enter()?.0.query_system_group(query)
     }
 
     /// Proposes a command to group 0. The request, if there is one, is answered when the command is applied.
@@ -59,7 +59,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
         margay_wire::admin::encode(&mut payload, command).map_err(|_| Refusal::BadRequest)?;
         self.require_leader()?;
         let (group, context) = self.enter()?;
-        let mut leader = group.serving()?;
+        let mut leader = group.require_serving()?;
         if C::IS_UPKEEP {
             leader.admit_with_reserve(context, payload.len())?;
         } else {
@@ -87,7 +87,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
     /// Checks that this replica leads group 0 and has applied everything that was committed before its term.
     pub(crate) fn require_leader(&mut self) -> Result<(), Refusal> {
         let (group, _) = self.enter()?;
-        if group.serving()?.has_applied_own_term() {
+        if group.require_serving()?.has_applied_own_term() {
             return Ok(());
         }
         Err(Refusal::NotReady {

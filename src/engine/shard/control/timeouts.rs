@@ -64,7 +64,7 @@ impl Timeouts {
         self.read_timing(&mut SystemGroup::of(groups, context), &mut order);
         self.persist_timeout(&SystemGroup::of(groups, context), manifest, &mut order);
         if order != context.timing.order() {
-            context.tell_siblings(|| SiblingPayload::Timing(order));
+            context.notify_siblings(|| SiblingPayload::Timing(order));
             on_order(groups, context, order);
         }
     }

@@ -189,7 +189,7 @@ impl Twins {
         {
             refused.text = Some(text.clone());
             let (code, group) = (Code::TwinRefused, None);
-            context.news.push(Notice { code, group, text });
+            context.notices.push(Notice { code, group, text });
         }
         if self.refused.len() > REFUSED_MAX
             && let Some((&oldest, _)) = self.refused.iter().min_by_key(|(_, it)| it.last_tick)

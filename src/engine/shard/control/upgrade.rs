@@ -5,8 +5,8 @@ use crate::shard::control::manifest::Manifest;
 use crate::shard::parts::versions::Versions;
 use crate::shard::parts::{Environment, Requester, SiblingMessage, SiblingPayload};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::pressure::space::Space;
-use crate::shard::replica::versions::follow;
+use crate::shard::replica::pressure::space::SpaceStatus;
+use crate::shard::replica::versions::adopt;
 use crate::shard::replica::{Groups, ShardContext, shapes};
 use margay_raft::EntryKind;
 use margay_types::{GroupId, NodeId, Rules, ShardId};
@@ -18,7 +18,7 @@ use margay_wire::refusal::Refusal;
 pub(crate) fn learn<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    space: &Space,
+    space: &SpaceStatus,
     repairs: &Repairs,
 ) {
     let Some(system) = groups.get(&GroupId::SYSTEM) else {
@@ -34,8 +34,8 @@ pub(crate) fn learn<S: Environment>(
     let versions = Versions::new(rules, machines);
     // A new replica of group 0 begins with the versions of its creation.
     if *context.versions != versions && !versions.are_before(&context.versions) {
-        context.tell_siblings(|| SiblingPayload::Versions(versions.clone()));
-        follow(groups, context, space, repairs.damaged(), versions);
+        context.notify_siblings(|| SiblingPayload::Versions(versions.clone()));
+        adopt(groups, context, space, repairs.damaged(), versions);
     }
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn raise_format<S: Environment>(
 pub(crate) fn on_format_wanted<S: Environment>(context: &mut ShardContext<S>, wanted: u16) {
     let written = context.format.written();
     if written >= wanted {
-        context.tell_siblings(|| SiblingPayload::FormatRaised(written));
+        context.notify_siblings(|| SiblingPayload::FormatRaised(written));
     }
     context.format.want(wanted);
 }
@@ -70,7 +70,7 @@ pub(crate) fn on_format_wanted<S: Environment>(context: &mut ShardContext<S>, wa
 /// The number of replicas on this shard whose versions are behind.
 pub(crate) fn count_behind<S: Environment>(groups: &Groups, context: &ShardContext<S>) -> u32 {
     let behind = groups.values();
-    let behind = behind.filter(|group| group.is_behind(context));
+    let behind = behind.filter(|group| group.has_outdated_versions(context));
     u32::try_from(behind.count()).unwrap_or(u32::MAX)
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn raise<S: Environment>(
     if let Some(settings) = group.machine.host.raised_settings(raise.rules, version) {
         if context.format.request(raise.rules)
             && let Some(mut leader) = group.as_leader()
-            && !leader.is_housekeeping()
+            && !leader.has_pending_housekeeping()
         {
             leader.append_housekeeping(context, EntryKind::Settings, &settings);
         }

@@ -11,7 +11,7 @@
 use crate::limits::MISSING_BYTES_MAX;
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::{ColdDone, Groups, ShardContext};
+use crate::shard::replica::{ColdResult, Groups, ShardContext};
 use crate::shard::stored::recovery::{ReplicaError, read_group};
 use crate::storage::record::{self, RecordKind};
 use crate::storage::recovery::{GroupStatus, Hole, LogDamage, RecoveredGroup};
@@ -37,7 +37,7 @@ impl Repairs {
             // With no peer connected, this does not count as an attempt.
             return;
         }
-        for group in self.pending.take_turn() {
+        for group in self.pending.take_groups_to_ask() {
             for peer in context.peers.connected() {
                 if context.peers.peer_of(peer.node, group) == peer {
                     self.ask_peer_for_missing(context, peer, group);
@@ -55,7 +55,7 @@ impl Repairs {
         let Some(repair) = self.pending.find(group) else {
             return;
         };
-        if let Some(Hole { first, last }) = repair.wound.hole() {
+        if let Some(Hole { first, last }) = repair.damage.hole() {
             let missing = Missing {
                 group,
                 origin: repair.origin,
@@ -83,13 +83,13 @@ impl Repairs {
             return;
         }
         match records.is_empty() {
-            true => self.lend_entries(groups, context, peer, missing),
+            true => self.load_for_peer(groups, context, peer, missing),
             false => self.on_entries(context, peer, missing, records),
         }
     }
 
     /// Reads entries for a member, if they are here. Otherwise says nothing: the member asks everybody.
-    fn lend_entries<S: Environment>(
+    fn load_for_peer<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &ShardContext<S>,
@@ -110,18 +110,18 @@ impl Repairs {
         let intact = group.filter(|_| log.term(id, last.index) == Some(last.term));
         let intact = intact.map(|_| log.load(id, first, last.index, MISSING_BYTES_MAX));
         let hole = Hole { first, last };
-        let lent = damaged.and_then(|it| it.wound.load_for_peer(log, hole, MISSING_BYTES_MAX));
-        if (intact.is_none() && lent.is_none()) || !self.pending.begin_lending() {
+        let partial = damaged.and_then(|it| it.damage.load_for_peer(log, hole, MISSING_BYTES_MAX));
+        if (intact.is_none() && partial.is_none()) || !self.pending.try_begin_peer_read() {
             return;
         }
         let inbox = context.cold.clone();
         context.log.disk().spawn(Box::pin(async move {
-            let result = match (intact, lent) {
+            let result = match (intact, partial) {
                 (Some(intact), _) => intact.await,
-                (None, Some(lent)) => lent.await,
+                (None, Some(partial)) => partial.await,
                 (None, None) => unreachable!("one of them was there"),
             };
-            inbox.push(ColdDone::Lent {
+            inbox.push(ColdResult::LoadedForPeer {
                 peer,
                 missing,
                 result,
@@ -130,14 +130,14 @@ impl Repairs {
     }
 
     /// Entries for a member were read.
-    pub(crate) fn on_lent<S: Environment>(
+    pub(crate) fn on_loaded_for_peer<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         peer: PeerId,
         missing: &Missing,
         result: Result<LoadedEntries, StorageError>,
     ) {
-        self.pending.end_lending();
+        self.pending.end_peer_read();
         if let Ok(loaded) = result {
             context
                 .peers
@@ -157,16 +157,16 @@ impl Repairs {
         let Some(repair) = self.pending.find_mut(group) else {
             return;
         };
-        let is_asked = missing.origin == repair.origin;
+        let is_same_origin = missing.origin == repair.origin;
         let Some(mut hole) = repair
-            .wound
+            .damage
             .hole()
-            .filter(|it| is_asked && it.last == missing.last)
+            .filter(|it| is_same_origin && it.last == missing.last)
         else {
             return;
         };
-        let mut before = repair.wound.intact_end().term;
-        let behind = repair.wound.detach_after(hole);
+        let mut before = repair.damage.intact_end().term;
+        let later_entries = repair.damage.detach_after(hole);
         let (mut filled, mut failure) = (None, None);
         for record in record::records(records).map_while(Result::ok) {
             if record.index() < hole.first {
@@ -178,7 +178,7 @@ impl Repairs {
             if !is_expected || !context.log.make_space_for_repair(record.bytes().len()) {
                 break;
             }
-            match repair.wound.store_entry(&mut context.log, &record) {
+            match repair.damage.store_entry(&mut context.log, &record) {
                 Ok(sequence) => filled = Some(sequence),
                 Err(error) => {
                     failure = Some(error);
@@ -191,7 +191,7 @@ impl Repairs {
                 break;
             }
         }
-        repair.wound.reattach(&behind);
+        repair.damage.reattach(&later_entries);
         if let Some(error) = failure {
             return context.fail_on_error::<()>(Err(error));
         }
@@ -204,25 +204,25 @@ impl Repairs {
     /// Takes up the replicas whose missing entries are durable.
     pub(crate) fn start_repaired<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for repair in self.pending.take_intact(context.log.durable()) {
-            let found = repair.wound.finish_repair(&mut context.log);
+            let found = repair.damage.finish_repair(&mut context.log);
             match &found.status {
                 GroupStatus::Serves => self.read_repaired(context, &found),
                 GroupStatus::Damaged { range, reason } => {
                     let text = format!("entries {} to {}: {reason}", range.start(), range.end());
                     self.on_still_damaged(found.group, text);
-                    if let Some(wound) = found.damage {
-                        self.wait_for_others(wound, repair.origin);
+                    if let Some(damage) = found.damage {
+                        self.wait_for_others(damage, repair.origin);
                     }
                 }
             }
         }
     }
 
-    fn wait_for_others(&mut self, wound: Box<LogDamage>, origin: (Index, Stamp)) {
-        if wound.lacks_only_entries {
-            self.pending.wait(wound, origin);
-        } else if let Some(damaged) = self.find_mut(wound.group) {
-            damaged.wound = Some(wound);
+    fn wait_for_others(&mut self, damage: Box<LogDamage>, origin: (Index, Stamp)) {
+        if damage.lacks_only_entries {
+            self.pending.wait(damage, origin);
+        } else if let Some(damaged) = self.find_mut(damage.group) {
+            damaged.damage = Some(damage);
         }
     }
 
@@ -243,7 +243,7 @@ impl Repairs {
         self.pending.on_reading(group);
         context.log.disk().spawn(Box::pin(async move {
             let result = reading.await.map(Box::new);
-            inbox.push(ColdDone::Repaired { group, result });
+            inbox.push(ColdResult::Repaired { group, result });
         }));
     }
 }

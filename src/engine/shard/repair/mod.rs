@@ -77,25 +77,25 @@ impl Repairs {
     }
 
     /// What is known of the log of a damaged replica.
-    pub(crate) fn wound_of(&self, group: GroupId) -> Option<&LogDamage> {
-        let repairing = self.pending.find(group).map(|repair| &*repair.wound);
-        self.find(group)?.wound.as_deref().or(repairing)
+    pub(crate) fn damage_of(&self, group: GroupId) -> Option<&LogDamage> {
+        let repairing = self.pending.find(group).map(|repair| &*repair.damage);
+        self.find(group)?.damage.as_deref().or(repairing)
     }
 
-    /// Gives back what [`Self::take_wound`] took.
-    pub(crate) fn give_back_wound(&mut self, group: GroupId, wound: Box<LogDamage>) {
+    /// Gives back what [`Self::take_damage`] took.
+    pub(crate) fn restore_damage(&mut self, group: GroupId, damage: Box<LogDamage>) {
         if let Some(damaged) = self.find_mut(group) {
-            damaged.wound = Some(wound);
+            damaged.damage = Some(damage);
         }
     }
 
     /// Takes what is known of the log of a damaged replica. Other members repair it no more.
-    pub(crate) fn take_wound(&mut self, group: GroupId) -> Option<Box<LogDamage>> {
+    pub(crate) fn take_damage(&mut self, group: GroupId) -> Option<Box<LogDamage>> {
         let damaged = self.find_mut(group)?;
         damaged
-            .wound
+            .damage
             .take()
-            .or_else(|| self.pending.take_wound(group))
+            .or_else(|| self.pending.take_damage(group))
     }
 
     /// Whether the log has a damaged replica of this group, which takes no part in it.

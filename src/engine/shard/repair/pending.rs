@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A replica that lacks entries.
 #[derive(Debug)]
 pub(super) struct PendingRepair {
-    pub(super) wound: Box<LogDamage>,
+    pub(super) damage: Box<LogDamage>,
     /// The entry of group 0 that created the group, and the group's stamp.
     pub(super) origin: (Index, Stamp),
     /// How often the others were asked since the last entry came.
-    asked: u32,
+    attempts: u32,
     /// The batch with the last missing entry. `None` while some are missing.
     intact_at: Option<Sequence>,
 }
@@ -27,7 +27,7 @@ pub(super) struct PendingRepairs {
     reading: BTreeSet<GroupId>,
 
     /// Reads for others.
-    lending: usize,
+    peer_reads: usize,
     /// Groups whose members have lately spoken to a later replica than the one here.
     pub(super) outdated: BTreeSet<GroupId>,
 }
@@ -37,23 +37,23 @@ impl PendingRepairs {
     pub(crate) fn of(damaged: &mut [DamagedGroup]) -> Self {
         let mut pending = Self::default();
         for damaged in damaged {
-            let wound = damaged.wound.take_if(|wound| wound.lacks_only_entries);
-            if let (Some(wound), Some(origin)) = (wound, damaged.origin) {
-                pending.wait(wound, origin);
+            let damage = damaged.damage.take_if(|damage| damage.lacks_only_entries);
+            if let (Some(damage), Some(origin)) = (damage, damaged.origin) {
+                pending.wait(damage, origin);
             }
         }
         pending
     }
 
     /// This replica waits for entries.
-    pub(crate) fn wait(&mut self, wound: Box<LogDamage>, origin: (Index, Stamp)) {
+    pub(crate) fn wait(&mut self, damage: Box<LogDamage>, origin: (Index, Stamp)) {
         let repair = PendingRepair {
             origin,
-            asked: 0,
+            attempts: 0,
             intact_at: None,
-            wound,
+            damage,
         };
-        self.waiting.insert(repair.wound.group, repair);
+        self.waiting.insert(repair.damage.group, repair);
     }
 
     pub(crate) fn find(&self, group: GroupId) -> Option<&PendingRepair> {
@@ -65,24 +65,24 @@ impl PendingRepairs {
     }
 
     /// The groups for which entries should be asked now. Those that were asked for least come first.
-    pub(super) fn take_turn(&mut self) -> Vec<GroupId> {
+    pub(super) fn take_groups_to_ask(&mut self) -> Vec<GroupId> {
         let waiting = self.waiting.iter_mut();
         let mut waiting: Vec<_> = waiting
             .filter(|(_, repair)| repair.intact_at.is_none())
             .collect();
-        waiting.sort_by_key(|(_, repair)| repair.asked);
+        waiting.sort_by_key(|(_, repair)| repair.attempts);
         let chosen = waiting.into_iter().take(REPAIRS_MAX);
         let chosen = chosen.map(|(group, repair)| {
-            repair.asked = repair.asked.saturating_add(1);
+            repair.attempts = repair.attempts.saturating_add(1);
             *group
         });
         chosen.collect()
     }
 
     /// Can others probably still repair this replica? Otherwise it needs a new one in its place.
-    pub(super) fn is_hopeful(&self, group: GroupId) -> bool {
+    pub(super) fn may_be_repaired(&self, group: GroupId) -> bool {
         let waiting = self.waiting.get(&group);
-        waiting.is_some_and(|repair| repair.asked < REPAIR_TRIES) || self.is_reading(group)
+        waiting.is_some_and(|repair| repair.attempts < REPAIR_TRIES) || self.is_reading(group)
     }
 
     /// Takes the replicas whose missing entries are all durable.
@@ -111,8 +111,8 @@ impl PendingRepairs {
     }
 
     /// Takes what is known of a replica that waits for entries.
-    pub(super) fn take_wound(&mut self, group: GroupId) -> Option<Box<LogDamage>> {
-        self.waiting.remove(&group).map(|repair| repair.wound)
+    pub(super) fn take_damage(&mut self, group: GroupId) -> Option<Box<LogDamage>> {
+        self.waiting.remove(&group).map(|repair| repair.damage)
     }
 
     /// Another replica took the place of this one, it was read, or its group was deleted.
@@ -122,21 +122,21 @@ impl PendingRepairs {
     }
 
     /// Takes a place for a read for somebody else. Returns whether there was one.
-    pub(super) fn begin_lending(&mut self) -> bool {
-        let has_place = self.lending < REPAIR_READS_MAX;
-        self.lending += usize::from(has_place);
-        has_place
+    pub(super) fn try_begin_peer_read(&mut self) -> bool {
+        let has_slot = self.peer_reads < REPAIR_READS_MAX;
+        self.peer_reads += usize::from(has_slot);
+        has_slot
     }
 
     /// A read for somebody else has ended.
-    pub(super) fn end_lending(&mut self) {
-        self.lending -= 1;
+    pub(super) fn end_peer_read(&mut self) {
+        self.peer_reads -= 1;
     }
 }
 
 impl PendingRepair {
     pub(super) fn on_filled(&mut self, sequence: Sequence) {
-        self.asked = 0;
-        self.intact_at = self.wound.hole().is_none().then_some(sequence);
+        self.attempts = 0;
+        self.intact_at = self.damage.hole().is_none().then_some(sequence);
     }
 }

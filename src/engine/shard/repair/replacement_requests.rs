@@ -33,15 +33,15 @@ impl Repairs {
     /// The members keep speaking, so groups that find no place now have their turn later.
     fn request_for_outdated<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let groups = std::mem::take(&mut self.pending.outdated).into_iter();
-        let pleas = groups.take(REPLACEMENT_REQUESTS_MAX).map(|group| Plea {
+        let requests = groups.take(REPLACEMENT_REQUESTS_MAX).map(|group| Plea {
             group,
             replica: None,
         });
-        let pleas: Vec<Plea> = pleas.collect();
-        if !pleas.is_empty() {
+        let requests: Vec<Plea> = requests.collect();
+        if !requests.is_empty() {
             context
                 .peers
-                .request_replacements(&pleas, &mut context.outbox);
+                .request_replacements(&requests, &mut context.outbox);
         }
     }
 
@@ -49,30 +49,30 @@ impl Repairs {
         if self.damaged.is_empty() || !context.format.knows(Rules::HEALING) {
             return;
         }
-        let is_hopeless = |group| !self.pending.is_hopeful(group);
+        let is_unrepairable = |group| !self.pending.may_be_repaired(group);
         let lost = self.damaged.iter();
-        let lost = lost.filter(|damaged| damaged.is_lost && is_hopeless(damaged.group));
+        let lost = lost.filter(|damaged| damaged.is_lost && is_unrepairable(damaged.group));
         let lost: Vec<_> = lost.collect();
         // All have their turn, also if the first ones cannot be replaced.
-        let turn = context.alarms.tick() / REQUEST_TICKS;
-        let first = usize::try_from(turn)
+        let round = context.alarms.tick() / REQUEST_TICKS;
+        let first = usize::try_from(round)
             .unwrap_or(0)
             .wrapping_mul(REPLACEMENT_REQUESTS_MAX)
             % lost.len().max(1);
-        let pleas = lost
+        let requests = lost
             .iter()
             .cycle()
             .skip(first)
             .take(lost.len().min(REPLACEMENT_REQUESTS_MAX));
-        let pleas = pleas.map(|damaged| Plea {
+        let requests = requests.map(|damaged| Plea {
             group: damaged.group,
             replica: damaged.replica,
         });
-        let pleas: Vec<Plea> = pleas.collect();
-        if !pleas.is_empty() {
+        let requests: Vec<Plea> = requests.collect();
+        if !requests.is_empty() {
             context
                 .peers
-                .request_replacements(&pleas, &mut context.outbox);
+                .request_replacements(&requests, &mut context.outbox);
         }
         // Last, so that each question has its second.
         self.ask_for_missing(context);
@@ -86,12 +86,12 @@ pub(crate) fn on_replacement_requests<S: Environment>(
     peer: PeerId,
     body: &[u8],
 ) {
-    let Ok(pleas) = pleas(body) else { return };
-    for plea in pleas {
-        if context.peers.peer_of(peer.node, plea.group) == peer
-            && let Some(group) = groups.get_mut(&plea.group)
+    let Ok(requests) = pleas(body) else { return };
+    for request in requests {
+        if context.peers.peer_of(peer.node, request.group) == peer
+            && let Some(group) = groups.get_mut(&request.group)
         {
-            group.replace_damaged(context, peer.node, plea.replica);
+            group.replace_damaged(context, peer.node, request.replica);
         }
     }
 }

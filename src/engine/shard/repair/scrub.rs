@@ -8,19 +8,19 @@
 use crate::limits::{SCRUB_PERIOD_NS, SEGMENT_FILES_POLL_NS};
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::{ColdDone, ShardContext};
+use crate::shard::replica::{ColdResult, ShardContext};
 use crate::storage::recovery::is_intact;
 use crate::storage::{Disk, SegmentName};
 
 /// The checks of a log.
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
-    pass: Pass,
+    pass: ScrubPass,
     /// When the next one is read. 0 before the first look.
     next_ns: u64,
     is_under_way: bool,
     /// When the files are looked for next. Never, while a look is under way.
-    files_ns: u64,
+    next_file_check_ns: u64,
     /// Did the last look miss any?
     lacks_files: bool,
 }
@@ -28,17 +28,17 @@ pub(super) struct Scrub {
 /// One way through the segments that the log had at its beginning. Later ones wait for the next pass: a busy log would
 /// otherwise keep the scrub at its end for ever.
 #[derive(Clone, Copy, Debug, Default)]
-struct Pass {
+struct ScrubPass {
     /// Sequence of the first batch of the segment that was read last.
     last_sequence: u64,
     /// The newest batch when the pass began.
     end_sequence: u64,
 }
 
-impl Pass {
+impl ScrubPass {
     /// Goes on to the segment that begins with the batch `found`. If that is not of this pass, the next pass begins
     /// and this returns `false`.
-    fn go_to(&mut self, found: u64, newest: u64) -> bool {
+    fn advance_to(&mut self, found: u64, newest: u64) -> bool {
         let is_of_pass = self.last_sequence < found && found <= self.end_sequence;
         *self = match is_of_pass {
             true => Self {
@@ -63,22 +63,22 @@ impl Repairs {
         } else if self.scrub.next_ns <= now_ns {
             self.scrub_next(context);
         }
-        if self.scrub.files_ns <= now_ns {
-            self.look_for_files(context);
+        if self.scrub.next_file_check_ns <= now_ns {
+            self.check_files(context);
         }
     }
 
-    pub(crate) const fn is_looking_for_files(&self) -> bool {
-        self.scrub.files_ns == u64::MAX
+    pub(crate) const fn is_checking_files(&self) -> bool {
+        self.scrub.next_file_check_ns == u64::MAX
     }
 
     /// Begins to look whether the file of each segment is there.
-    pub(crate) fn look_for_files<S: Environment>(&mut self, context: &ShardContext<S>) {
-        if !self.is_looking_for_files() {
-            self.scrub.files_ns = u64::MAX;
+    pub(crate) fn check_files<S: Environment>(&mut self, context: &ShardContext<S>) {
+        if !self.is_checking_files() {
+            self.scrub.next_file_check_ns = u64::MAX;
             let (missing, inbox) = (context.log.find_missing(), context.cold.clone());
-            let look = async move { inbox.push(ColdDone::SegmentsGone(missing.await)) };
-            context.log.disk().spawn(Box::pin(look));
+            let task = async move { inbox.push(ColdResult::SegmentsGone(missing.await)) };
+            context.log.disk().spawn(Box::pin(task));
         }
     }
 
@@ -90,7 +90,7 @@ impl Repairs {
     ) {
         // The repair may write to another deleted file, so it is over only when a look finds all.
         self.scrub.lacks_files = !segments.is_empty();
-        self.scrub.files_ns = context.now_ns
+        self.scrub.next_file_check_ns = context.now_ns
             + if segments.is_empty() {
                 SEGMENT_FILES_POLL_NS
             } else {
@@ -98,7 +98,7 @@ impl Repairs {
             };
         for segment in segments {
             if context.log.on_missing(*segment) {
-                context.news.push(Notice::of_missing_segment(*segment));
+                context.notices.push(Notice::of_missing_segment(*segment));
             }
         }
     }
@@ -118,7 +118,8 @@ impl Repairs {
         let mut next = || {
             let found = log.next_to_scrub(pass.last_sequence)?;
             let newest = log.durable().0.max(found.first_sequence);
-            pass.go_to(found.first_sequence, newest).then_some(found)
+            pass.advance_to(found.first_sequence, newest)
+                .then_some(found)
         };
         let Some(wanted) = next().or_else(next) else {
             return;
@@ -128,7 +129,7 @@ impl Repairs {
         context.log.disk().spawn(Box::pin(async move {
             let is_intact = is_intact(&disk, &wanted).await;
             let segment = wanted.name;
-            inbox.push(ColdDone::Scrubbed { segment, is_intact });
+            inbox.push(ColdResult::Scrubbed { segment, is_intact });
         }));
     }
 
@@ -157,10 +158,10 @@ mod tests {
 
     #[test]
     fn a_log_that_grows_between_any_two_checks_is_read_from_its_start_again() {
-        let (mut pass, mut read) = (Pass::default(), Vec::new());
+        let (mut pass, mut read) = (ScrubPass::default(), Vec::new());
         for newest in 3..13 {
-            if !pass.go_to(pass.last_sequence + 1, newest) {
-                assert!(pass.go_to(1, newest));
+            if !pass.advance_to(pass.last_sequence + 1, newest) {
+                assert!(pass.advance_to(1, newest));
             }
             read.push(pass.last_sequence);
         }

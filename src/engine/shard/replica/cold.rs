@@ -9,7 +9,7 @@
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
 use crate::shard::parts::{PeerId, Requester};
 use crate::shard::replica::catch_up::CatchUpId;
-use crate::shard::replica::checkpoint::{DecodedState, NotRead, Piece, StreamNumber};
+use crate::shard::replica::checkpoint::{DecodeFailure, DecodedState, EncodedPiece, StreamNumber};
 use crate::shard::stored::recovery::{RecoveredReplica, ReplicaError};
 use crate::storage::manifest::ManifestFiles;
 use crate::storage::node_manifest::NodeManifest;
@@ -24,7 +24,7 @@ use std::rc::Rc;
 
 /// The purpose of a read of entries.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum LoadFor {
+pub(crate) enum LoadPurpose {
     /// The entries are to be applied.
     Apply,
     /// The entries are searched for skips.
@@ -50,33 +50,33 @@ pub(crate) type PieceId = (u64, Index);
 
 /// What the work on kept entries has waited for.
 #[derive(Debug)]
-pub(crate) enum Cleaned {
+pub(crate) enum CleaningResult {
     /// The next turn.
     Step,
     /// The end of a pause.
     Pause,
     /// Entries of the segment that is being emptied.
-    ToCopy(Vec<(GroupId, LoadedKeptEntries)>),
+    ToRelocate(Vec<(GroupId, LoadedKeptEntries)>),
     /// Entries for a member, with the envelope of the answer.
-    ToLend((PeerId, Envelope), LoadedKeptEntries),
+    ToSend((PeerId, Envelope), LoadedKeptEntries),
     /// Entries for a machine that is rebuilt.
     ToReinstate(GroupId, PieceId, LoadedKeptEntries),
 }
 
 /// What was read for a backup.
 #[derive(Debug)]
-pub(crate) enum ForBackup {
+pub(crate) enum BackupRead {
     /// The chunk with this number.
     Chunk(u32, Result<Vec<u8>, StorageError>),
     /// Kept entries.
     Entries(Result<LoadedKeptEntries, StorageError>),
     /// The room for checkpoints.
-    Room(Box<CheckpointRoom>),
+    Space(Box<CheckpointRoom>),
 }
 
 /// The result of a cold task.
 #[derive(Debug)]
-pub(crate) enum ColdDone<D: Disk> {
+pub(crate) enum ColdResult<D: Disk> {
     /// Entries were read.
     Loaded {
         /// The group of the entries.
@@ -84,12 +84,12 @@ pub(crate) enum ColdDone<D: Disk> {
         /// The replica that asked. Another one may have taken its place.
         replica: ReplicaNumber,
         /// The purpose of the read.
-        purpose: LoadFor,
+        purpose: LoadPurpose,
         /// Whole records, starting with the first requested one.
         result: Result<LoadedEntries, StorageError>,
     },
     /// A checkpoint of another replica was read back.
-    Arrived {
+    StreamDecoded {
         /// The group of the checkpoint.
         group: GroupId,
         /// The replica that receives it.
@@ -97,19 +97,19 @@ pub(crate) enum ColdDone<D: Disk> {
         /// The stream that brought it.
         stream: StreamNumber,
         /// The state, or why there is none.
-        result: Result<Box<DecodedState>, NotRead>,
+        result: Result<Box<DecodedState>, DecodeFailure>,
     },
     /// A replica's own checkpoint was read, so that it can apply the log again.
-    Rebuilt {
+    ReloadedForSkip {
         /// The group of the replica.
         group: GroupId,
         /// The replica that asked.
         replica: ReplicaNumber,
         /// The state, or why there is none.
-        result: Result<Box<DecodedState>, NotRead>,
+        result: Result<Box<DecodedState>, DecodeFailure>,
     },
     /// Entries that a damaged replica of a member lacks were read.
-    Lent {
+    LoadedForPeer {
         /// The node that asked.
         peer: PeerId,
         /// What it asked for.
@@ -125,7 +125,7 @@ pub(crate) enum ColdDone<D: Disk> {
         result: Result<Box<RecoveredReplica>, ReplicaError>,
     },
     /// The node's copy of the table of nodes was written.
-    NodesKept {
+    NodeTableWritten {
         /// The files, for the next write.
         files: ManifestFiles<D>,
         /// Whether it is durable.
@@ -147,19 +147,19 @@ pub(crate) enum ColdDone<D: Disk> {
         /// The replica whose state it is.
         replica: ReplicaNumber,
         /// The piece, or the end of the stream.
-        piece: Piece,
+        piece: EncodedPiece,
     },
     /// A piece of a backup was read.
-    ForBackup {
+    BackupRead {
         /// The group and the run.
         key: (GroupId, u64),
         /// The operator.
         to: Requester,
         /// The piece.
-        read: ForBackup,
+        read: BackupRead,
     },
     /// The work on kept entries can go on.
-    Cleaning(Cleaned),
+    Cleaning(CleaningResult),
     /// The pause between two pieces for followers that are far behind is over.
     CatchUpsDue,
     /// The log may write again, which the end of each turn tries.
@@ -168,19 +168,19 @@ pub(crate) enum ColdDone<D: Disk> {
     Reloaded {
         group: GroupId,
         replica: ReplicaNumber,
-        result: Result<Box<DecodedState>, NotRead>,
+        result: Result<Box<DecodedState>, DecodeFailure>,
     },
     /// A large checkpoint was read after the start.
     Built {
         group: GroupId,
-        result: Result<Box<DecodedState>, NotRead>,
+        result: Result<Box<DecodedState>, DecodeFailure>,
     },
     /// An operator has asked what the node uses, and its log takes this many bytes before it is full.
-    DiskRoom(Requester, u64),
+    DiskSpace(Requester, u64),
     /// The log can grow by this many bytes.
-    Free(u64),
+    FreeBytes(u64),
     /// The write of the node's manifest ended.
-    Recorded {
+    ManifestWritten {
         /// The files of the manifest.
         files: ManifestFiles<D>,
         /// The manifest that was written.
@@ -192,15 +192,15 @@ pub(crate) enum ColdDone<D: Disk> {
 
 /// The reads of entries for all groups of a shard.
 #[derive(Debug, Default)]
-pub(crate) struct Loads {
-    under_way: usize,
+pub(crate) struct LoadSlots {
+    in_flight: usize,
     /// Groups whose machines wait for entries.
     waiting: VecDeque<GroupId>,
     /// Followers that wait for entries.
     waiting_catch_ups: VecDeque<CatchUpId>,
 }
 
-impl Loads {
+impl LoadSlots {
     /// Takes a place for a read for a machine of this shard. Returns whether there was one.
     pub(crate) fn try_begin(&mut self) -> bool {
         self.try_take(LOADS_MAX)
@@ -212,15 +212,15 @@ impl Loads {
         self.try_take(LOADS_FOR_FOLLOWERS_MAX)
     }
 
-    fn try_take(&mut self, places: usize) -> bool {
-        let has_place = self.under_way < places;
-        self.under_way += usize::from(has_place);
-        has_place
+    fn try_take(&mut self, slots: usize) -> bool {
+        let has_slot = self.in_flight < slots;
+        self.in_flight += usize::from(has_slot);
+        has_slot
     }
 
     /// The number of reads under way.
     pub(crate) const fn count(&self) -> usize {
-        self.under_way
+        self.in_flight
     }
 
     /// Adds a group that waits for a place.
@@ -244,29 +244,29 @@ impl Loads {
     /// # Panics
     /// If no read was under way.
     pub(crate) fn end(&mut self) -> Vec<GroupId> {
-        let left = self.under_way.checked_sub(1);
-        self.under_way = left.expect("what ended was begun");
-        let woken = self.waiting.len().min(LOADS_MAX - self.under_way);
+        let left = self.in_flight.checked_sub(1);
+        self.in_flight = left.expect("what ended was begun");
+        let woken = self.waiting.len().min(LOADS_MAX - self.in_flight);
         self.waiting.drain(..woken).collect()
     }
 
     /// The next follower that waits for a place, if there is a place for it.
     pub(crate) fn next_catch_up(&mut self) -> Option<CatchUpId> {
-        let has_place = self.under_way < LOADS_FOR_FOLLOWERS_MAX;
-        has_place.then(|| self.waiting_catch_ups.pop_front())?
+        let has_slot = self.in_flight < LOADS_FOR_FOLLOWERS_MAX;
+        has_slot.then(|| self.waiting_catch_ups.pop_front())?
     }
 }
 
 /// The queue of results. A shard and its cold tasks share it on one thread.
 #[derive(Debug)]
 pub(crate) struct ColdInbox<D: Disk> {
-    done: Rc<RefCell<VecDeque<ColdDone<D>>>>,
+    results: Rc<RefCell<VecDeque<ColdResult<D>>>>,
 }
 
 impl<D: Disk> Clone for ColdInbox<D> {
     fn clone(&self) -> Self {
         Self {
-            done: Rc::clone(&self.done),
+            results: Rc::clone(&self.results),
         }
     }
 }
@@ -274,25 +274,25 @@ impl<D: Disk> Clone for ColdInbox<D> {
 impl<D: Disk> Default for ColdInbox<D> {
     fn default() -> Self {
         Self {
-            done: Rc::default(),
+            results: Rc::default(),
         }
     }
 }
 
 impl<D: Disk> ColdInbox<D> {
     /// Adds the result of a finished task.
-    pub(crate) fn push(&self, done: ColdDone<D>) {
-        self.done.borrow_mut().push_back(done);
+    pub(crate) fn push(&self, done: ColdResult<D>) {
+        self.results.borrow_mut().push_back(done);
     }
 
     /// Whether there is no result.
     pub(crate) fn is_empty(&self) -> bool {
-        self.done.borrow().is_empty()
+        self.results.borrow().is_empty()
     }
 
     /// Takes the oldest result.
-    pub(crate) fn take(&self) -> Option<ColdDone<D>> {
-        self.done.borrow_mut().pop_front()
+    pub(crate) fn take(&self) -> Option<ColdResult<D>> {
+        self.results.borrow_mut().pop_front()
     }
 }
 
@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn a_read_without_a_place_waits_for_the_end_of_another() {
-        let mut loads = Loads::default();
+        let mut loads = LoadSlots::default();
         assert!((0..LOADS_MAX).all(|_| loads.try_begin()));
         assert!(!loads.try_begin());
         loads.wait(GroupId::new(7));
@@ -314,7 +314,7 @@ mod tests {
     /// This holds however many followers are behind.
     #[test]
     fn some_places_are_for_what_machines_here_apply() {
-        let mut loads = Loads::default();
+        let mut loads = LoadSlots::default();
         let for_followers = (0..LOADS_MAX).filter(|_| loads.try_begin_for_follower());
         assert_eq!(for_followers.count(), LOADS_FOR_FOLLOWERS_MAX);
         assert!(loads.try_begin());

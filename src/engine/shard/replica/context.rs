@@ -20,17 +20,17 @@ use crate::shard::parts::write_pacer::WritePacer;
 use crate::shard::parts::{
     Clock, ConnectionId, Environment, Outbox, Requester, SiblingMessage, SiblingPayload,
 };
-use crate::shard::replica::catch_up::Pacer;
-use crate::shard::replica::checkpoint::{Pins, Workers};
+use crate::shard::replica::catch_up::CatchUpPacer;
+use crate::shard::replica::checkpoint::{CheckpointWorkers, Pins};
 use crate::shard::replica::cleaning::Cleaner;
-use crate::shard::replica::cold::{ColdInbox, Loads};
-use crate::shard::replica::group::agenda::Agenda;
-use crate::shard::replica::group::budget::Budget;
-use crate::shard::replica::group::reads::Deferred;
+use crate::shard::replica::cold::{ColdInbox, LoadSlots};
+use crate::shard::replica::disk_rollback::DiskRollback;
+use crate::shard::replica::group::budget::ApplyBudget;
+use crate::shard::replica::group::reads::DeferredReads;
+use crate::shard::replica::group::ready_list::ReadyList;
+use crate::shard::replica::housekeeping::HousekeepingQueue;
 use crate::shard::replica::journal::Journal;
-use crate::shard::replica::older_disk::OlderDisk;
-use crate::shard::replica::pressure::memory::Memory;
-use crate::shard::replica::upkeep::Upkeep;
+use crate::shard::replica::pressure::memory::MemoryMonitor;
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, Log, StorageError};
 use margay_machine::{Answers, Registry};
@@ -70,7 +70,7 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) alarms: Alarms,
 
     /// The groups that need periodic upkeep.
-    pub(super) upkeep: Upkeep,
+    pub(super) housekeeping: HousekeepingQueue,
     /// What changes of members wait for.
     pub(crate) steps: PendingSteps,
     /// The connections to other nodes.
@@ -86,16 +86,16 @@ pub(crate) struct ShardContext<S: Environment> {
     /// The results of cold tasks.
     pub(crate) cold: ColdInbox<S::Disk>,
     /// Reads of log entries that are under way.
-    pub(super) loads: Loads,
+    pub(super) loads: LoadSlots,
     /// The threads that encode and decode large states.
-    pub(super) workers: Workers,
+    pub(super) workers: CheckpointWorkers,
     pub(super) cleaner: Cleaner,
     /// The checkpoints that are kept for backups.
     pub(super) pins: Pins,
     /// The memory of the process.
-    pub(crate) memory: Memory,
+    pub(crate) memory: MemoryMonitor,
     /// Whether the disk has gone back in time.
-    pub(crate) older_disk: OlderDisk,
+    pub(crate) rollback: DiskRollback,
     /// The versions that groups should have.
     pub(crate) versions: Rc<Versions>,
     /// The placement policies, as far as this node has applied group 0. They name preferred leaders.
@@ -105,19 +105,19 @@ pub(crate) struct ShardContext<S: Environment> {
     /// The machines of this binary.
     pub(crate) registry: Registry,
     /// Decides when followers that are far behind receive entries.
-    pub(super) pacer: Pacer,
+    pub(super) pacer: CatchUpPacer,
     /// Effects of the current step. Empty between steps.
     pub(super) effects: Vec<Effect>,
     /// Answers of the entry that is being applied. Empty between entries.
     pub(super) answers: Option<Box<Answers>>,
     /// Groups that have work at the end of the turn.
-    pub(super) agenda: Agenda,
+    pub(super) ready_list: ReadyList,
     /// What machines may still apply in this turn.
-    pub(super) budget: Budget,
+    pub(super) budget: ApplyBudget,
     /// Queries whose answers leave later.
-    pub(crate) deferred: Deferred,
+    pub(crate) deferred: DeferredReads,
     /// Messages for the log file of the process.
-    pub(crate) news: Notices,
+    pub(crate) notices: Notices,
     /// What has happened, on its way into `news`.
     pub(super) journal: Journal,
     /// The addresses of clients and operators.
@@ -125,9 +125,9 @@ pub(crate) struct ShardContext<S: Environment> {
     /// What is counted for the metrics.
     pub(crate) meters: Meters,
     /// The first failure of the log in this turn. It ends the shard.
-    pub(crate) failure: Option<StorageError>,
+    pub(crate) log_failure: Option<StorageError>,
     /// Why the shard cannot continue, until its driver has taken that.
-    failed: Option<ShardError>,
+    shard_error: Option<ShardError>,
 }
 
 impl<S: Environment> ShardContext<S> {
@@ -154,7 +154,7 @@ impl<S: Environment> ShardContext<S> {
             alarms: Alarms::new(u64::from(timing.options().heartbeat_ticks.number())),
             timing,
 
-            upkeep: Upkeep::default(),
+            housekeeping: HousekeepingQueue::default(),
             steps: PendingSteps::default(),
             peers: Peers::default(),
             nodes: NodeStates::default(),
@@ -162,28 +162,28 @@ impl<S: Environment> ShardContext<S> {
             attachments: Attachments::new(facts.shard, facts.shard_count),
             responses: Responses::default(),
             cold: ColdInbox::default(),
-            loads: Loads::default(),
-            workers: Workers::default(),
+            loads: LoadSlots::default(),
+            workers: CheckpointWorkers::default(),
             cleaner: Cleaner::default(),
             pins: Pins::default(),
-            memory: Memory::default(),
-            older_disk: OlderDisk::default(),
+            memory: MemoryMonitor::default(),
+            rollback: DiskRollback::default(),
             registry,
             versions: Rc::default(),
             policies: Arc::default(),
             format: ManifestFormat::default(),
-            pacer: Pacer::default(),
+            pacer: CatchUpPacer::default(),
             effects: Vec::new(),
             answers: None,
-            deferred: Deferred::default(),
-            news: Notices::default(),
+            deferred: DeferredReads::default(),
+            notices: Notices::default(),
             journal: Journal::default(),
             origins: Origins::default(),
             meters: Meters::default(),
-            agenda: Agenda::default(),
-            budget: Budget::default(),
-            failure: None,
-            failed: None,
+            ready_list: ReadyList::default(),
+            budget: ApplyBudget::default(),
+            log_failure: None,
+            shard_error: None,
             facts,
         }
     }
@@ -240,19 +240,20 @@ impl<S: Environment> ShardContext<S> {
     /// the shard ends.
     pub(crate) fn fail_on_error<T>(&mut self, written: Result<T, StorageError>) {
         if let Err(error) = written {
-            self.failure.get_or_insert(error);
+            self.log_failure.get_or_insert(error);
         }
     }
 
     /// Writes down what a replica remembers of the other members. This must not cost the space that others need, and
     /// earlier binaries must not find it. Returns whether it was possible.
     pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
-        let can = self.format.request(Rules::HEALING) && self.log.make_space(recollections.len());
-        if can {
+        let can_save =
+            self.format.request(Rules::HEALING) && self.log.make_space(recollections.len());
+        if can_save {
             let written = self.log.save_recollections(group, recollections.to_vec());
             self.fail_on_error(written);
         }
-        can
+        can_save
     }
 
     /// Hands the collected messages for peers to the outbox.
@@ -274,7 +275,7 @@ impl<S: Environment> ShardContext<S> {
     }
 
     /// The shard of this node that a group belongs to.
-    pub(crate) fn home_of(&self, group: GroupId) -> ShardId {
+    pub(crate) fn owning_shard(&self, group: GroupId) -> ShardId {
         group.shard(self.facts.shard_count)
     }
 
@@ -287,25 +288,25 @@ impl<S: Environment> ShardContext<S> {
     }
 
     /// Sends a message to all other shards of this node.
-    pub(crate) fn tell_siblings(&mut self, word: impl Fn() -> SiblingPayload) {
+    pub(crate) fn notify_siblings(&mut self, make_payload: impl Fn() -> SiblingPayload) {
         for shard in self.siblings() {
-            self.send_sibling(shard, SiblingMessage(word()));
+            self.send_sibling(shard, SiblingMessage(make_payload()));
         }
     }
 
     /// Ends the shard: the end of this turn sends and applies nothing. The first reason counts.
     pub(crate) fn fail(&mut self, error: ShardError) {
-        self.failed.get_or_insert(error);
+        self.shard_error.get_or_insert(error);
     }
 
     /// Has [`Self::fail`] been called?
     pub(crate) fn has_failed(&self) -> bool {
-        self.failed.is_some()
+        self.shard_error.is_some()
     }
 
     /// Returns once why the shard cannot continue.
-    pub(crate) fn take_failed(&mut self) -> Option<ShardError> {
-        self.failed.take()
+    pub(crate) fn take_shard_error(&mut self) -> Option<ShardError> {
+        self.shard_error.take()
     }
 
     /// Is this node leaving? Then it takes no new replica but one of group 0.

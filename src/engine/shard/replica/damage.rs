@@ -6,14 +6,14 @@ use crate::storage::{SegmentName, StorageError};
 
 impl<S: Environment> ShardContext<S> {
     /// Something was read for other reasons, and could not be.
-    pub(crate) fn on_unread(&mut self, error: &StorageError) {
+    pub(crate) fn on_read_error(&mut self, error: &StorageError) {
         if let Some(segment) = self.log.newly_damaged(error) {
             self.on_damaged_segment(segment);
         }
     }
 
     /// Kept entries in these segments could not be read.
-    pub(crate) fn doubt_segments(&mut self, segments: &[SegmentName]) {
+    pub(crate) fn mark_damaged_segments(&mut self, segments: &[SegmentName]) {
         for segment in segments {
             if !self.log.is_segment_damaged(*segment) {
                 self.on_damaged_segment(*segment);
@@ -22,7 +22,7 @@ impl<S: Environment> ShardContext<S> {
     }
 
     pub(crate) fn on_damaged_segment(&mut self, segment: SegmentName) {
-        self.news.push(Notice::of_damaged_segment(segment));
+        self.notices.push(Notice::of_damaged_segment(segment));
         self.log.mark_damaged(segment);
     }
 }

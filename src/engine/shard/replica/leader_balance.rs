@@ -40,15 +40,18 @@ pub(crate) struct Tenure {
     /// An operator wants this replica to lead.
     is_chosen: bool,
     /// When it last handed over leadership.
-    given_tick: Option<u64>,
+    handed_over_tick: Option<u64>,
 }
 
 impl Tenure {
     /// This replica becomes leader. If leadership returns soon after it was handed over, the preferred leader could not
     /// keep it, and the longer wait stays.
-    pub(crate) fn begin(&mut self, tick: u64, patience_ticks: u64) {
-        let soon = 2 * self.wait_ticks(patience_ticks);
-        if self.given_tick.is_none_or(|given| tick - given > soon) {
+    pub(crate) fn begin(&mut self, tick: u64, delay_ticks: u64) {
+        let soon = 2 * self.wait_ticks(delay_ticks);
+        if self
+            .handed_over_tick
+            .is_none_or(|handed_over| tick - handed_over > soon)
+        {
             self.doublings = 0;
         }
         self.is_chosen = false;
@@ -62,14 +65,14 @@ impl Tenure {
 
     /// Leadership is being handed over. The transfer may fail, or leadership may return soon, so the next wait is twice
     /// as long.
-    fn give(&mut self, tick: u64) {
+    fn on_hand_over(&mut self, tick: u64) {
         self.since_tick = tick;
-        self.given_tick = Some(tick);
+        self.handed_over_tick = Some(tick);
         self.doublings = (self.doublings + 1).min(REBALANCE_DOUBLINGS_MAX);
     }
 
-    fn wait_ticks(&self, patience_ticks: u64) -> u64 {
-        patience_ticks << self.doublings
+    fn wait_ticks(&self, delay_ticks: u64) -> u64 {
+        delay_ticks << self.doublings
     }
 
     /// Has the leader not had the time yet to hear which members build their machines, or replay?
@@ -77,8 +80,8 @@ impl Tenure {
         tick - self.elected_tick < REPORTS_WAIT_TICKS
     }
 
-    pub(crate) fn is_over(&self, tick: u64, patience_ticks: u64) -> bool {
-        !self.is_chosen && tick - self.since_tick >= self.wait_ticks(patience_ticks)
+    pub(crate) fn is_over(&self, tick: u64, delay_ticks: u64) -> bool {
+        !self.is_chosen && tick - self.since_tick >= self.wait_ticks(delay_ticks)
     }
 }
 
@@ -87,10 +90,10 @@ impl Tenure {
 /// even if the voters themselves were chosen by the id. Each shard begins at another voter.
 pub(crate) fn preferred_position(group: GroupId, voter_count: usize, shard_count: usize) -> usize {
     let id = usize::try_from(group.number()).expect("32 bits fit");
-    let (mut rest, mut sum) = (id / shard_count, id % shard_count);
-    while voter_count > 1 && rest > 0 {
-        sum += rest % voter_count;
-        rest /= voter_count;
+    let (mut remaining, mut sum) = (id / shard_count, id % shard_count);
+    while voter_count > 1 && remaining > 0 {
+        sum += remaining % voter_count;
+        remaining /= voter_count;
     }
     sum % voter_count.max(1)
 }
@@ -112,13 +115,13 @@ fn preferred_among(group: GroupId, voters: &[Member], shard_count: usize) -> Opt
 }
 
 /// Called after group 0 has applied entries. If they changed the policies, gives the new ones to all shards.
-pub(crate) fn learn_policies<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(crate) fn refresh_policies<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let query = PoliciesRead(context.policies.changed);
     if let Some(system) = groups.get(&GroupId::SYSTEM)
-        && let Ok(Some(policies)) = system.ask_as_system(&query)
+        && let Ok(Some(policies)) = system.query_system_group(&query)
     {
         let policies = Arc::new(policies);
-        context.tell_siblings(|| SiblingPayload::Policies(Arc::clone(&policies)));
+        context.notify_siblings(|| SiblingPayload::Policies(Arc::clone(&policies)));
         context.policies = policies;
     }
 }
@@ -126,18 +129,18 @@ pub(crate) fn learn_policies<S: Environment>(groups: &Groups, context: &mut Shar
 impl Group {
     /// An operator wants a node to lead a group. Commands wait during a transfer, so it begins only when the node has
     /// nearly everything.
-    pub(crate) fn transfer<S: Environment>(
+    pub(crate) fn on_transfer_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        asked: GroupTransfer,
+        request: GroupTransfer,
     ) -> Result<Transferred, Refusal> {
-        let leader = self.leading()?;
-        if asked.to == context.node {
-            self.tenure.is_chosen |= asked.intent == Intent::Begin;
+        let leader = self.require_leader()?;
+        if request.to == context.node {
+            self.tenure.is_chosen |= request.intent == Intent::Begin;
             return Ok(Transferred::Done);
         }
         let mut voters = leader.replica.configuration().voters.iter();
-        let number = voters.find(|it| it.node == asked.to).map(|it| it.number);
+        let number = voters.find(|it| it.node == request.to).map(|it| it.number);
         let Some(member) = leader
             .replica
             .progress()
@@ -151,14 +154,14 @@ impl Group {
         if member.is_fenced || (member.sticky_ticks.is_some() && !member.applies) {
             return Ok(Transferred::Unfit);
         }
-        if asked.intent == Intent::Plan {
+        if request.intent == Intent::Plan {
             return Ok(Transferred::Possible(context.node));
         }
         let is_close = member.mode == ReplicationMode::Replicate
             && !leader.state.is_behind(member.match_index);
         if is_close
             && self.can_serve(&member, context.now_ns)
-            && context.peers.is_up(asked.to, asked.group)
+            && context.peers.is_up(request.to, request.group)
         {
             self.hand_over(context, |it| it.number == member.number);
         }
@@ -228,9 +231,9 @@ impl Group {
         if !is_close {
             return false;
         }
-        self.tenure.give(tick);
+        self.tenure.on_hand_over(tick);
         self.tick_before_hand_over(context);
-        let begun = self.ask_core(context, |core, effects| core.transfer(preferred, effects));
+        let begun = self.call_core(context, |core, effects| core.transfer(preferred, effects));
         begun.is_ok()
     }
 }
@@ -260,10 +263,10 @@ impl Balancer {
         if !context.alarms.tick().is_multiple_of(REBALANCE_PAUSE_TICKS) {
             return;
         }
-        let behind = groups.from(self.last).map(|(id, _)| id);
-        let behind = behind.filter(|id| *id != self.last);
+        let after = groups.from(self.last).map(|(id, _)| id);
+        let after = after.filter(|id| *id != self.last);
         let before = groups.keys().take_while(|id| *id <= self.last);
-        let next: Vec<GroupId> = behind
+        let next: Vec<GroupId> = after
             .chain(before)
             .take(REBALANCE_SCAN_GROUPS_MAX)
             .collect();
@@ -288,14 +291,14 @@ mod tests {
         tenure.begin(0, 100);
         assert!(!tenure.is_over(99, 100));
         assert!(tenure.is_over(100, 100));
-        tenure.give(100);
+        tenure.on_hand_over(100);
         tenure.begin(150, 100);
         assert!(!tenure.is_over(349, 100));
         assert!(tenure.is_over(350, 100));
-        tenure.give(350);
+        tenure.on_hand_over(350);
         tenure.begin(360, 100);
         assert!(!tenure.is_over(759, 100));
-        tenure.give(760);
+        tenure.on_hand_over(760);
         tenure.begin(760 + 1_601, 100);
         assert!(tenure.is_over(760 + 1_701, 100), "it stayed away for long");
     }
@@ -305,7 +308,7 @@ mod tests {
         let mut tenure = Tenure::default();
         tenure.begin(0, 100);
         for _ in 0..20 {
-            tenure.give(0);
+            tenure.on_hand_over(0);
         }
         let longest = 100 << REBALANCE_DOUBLINGS_MAX;
         assert!(!tenure.is_over(longest - 1, 100));

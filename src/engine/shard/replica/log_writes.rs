@@ -3,7 +3,7 @@
 use crate::limits::{TICK_NS, WRITE_HOLD_NS_MAX};
 use crate::shard::parts::write_pacer::WriteDecision;
 use crate::shard::parts::{Clock, Environment};
-use crate::shard::replica::{ColdDone, ShardContext};
+use crate::shard::replica::{ColdResult, ShardContext};
 use crate::storage::{Disk, Log, StorageError};
 use margay_types::{GroupId, Index};
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl<S: Environment> ShardContext<S> {
         match verdict.unwrap_or(WriteDecision::Write) {
             WriteDecision::Write => self.write_counted(Log::submit),
             WriteDecision::WakeAfter(ns) => {
-                self.wake_after(Duration::from_nanos(ns), ColdDone::WriteDue)
+                self.wake_after(Duration::from_nanos(ns), ColdResult::WriteDue)
             }
             WriteDecision::Wait => {}
         }
@@ -83,7 +83,7 @@ impl<S: Environment> ShardContext<S> {
     }
 
     /// Makes `done` an input after a pause, which may be shorter than a tick.
-    pub(super) fn wake_after(&self, pause: Duration, done: ColdDone<S::Disk>) {
+    pub(super) fn wake_after(&self, pause: Duration, done: ColdResult<S::Disk>) {
         let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
         self.log.disk().spawn(Box::pin(async move {
             if disk.pause(pause).await.is_ok() {

@@ -2,7 +2,7 @@
 //!
 //! | subject | what it decides |
 //! | --- | --- |
-//! | `schedule`, `upkeep`, `cold` | which group gets its share of a turn, a periodic visit, or a read from disk |
+//! | `schedule`, `housekeeping`, `cold` | which group gets its share of a turn, a periodic visit, or a read from disk |
 //! | `checkpoint` | when a state is written, which entries may go, and how a member gets a state |
 //! | `cleaning` | which kept entries may go or are copied, and how a machine gets them back |
 //! | `catch_up` | how fast a follower that is far behind gets its entries |
@@ -10,7 +10,7 @@
 //! | `pressure` | what replicas do when disk or memory is short |
 //! | `quiescence`, `leader_balance` | when an idle group stops its heartbeats, and which member should lead |
 //! | `versions`, `shapes` | when a group raises its versions, and which types it remembers |
-//! | `divergence`, `older_disk`, `history` | what follows when results, promises or histories differ |
+//! | `divergence`, `disk_rollback`, `history` | what follows when results, promises or histories differ |
 //! | `skip`, `damage` | what becomes of a callback that fails everywhere, and of a segment that cannot be read |
 //! | `log_writes` | when the open batch is written |
 //! | `owners` | whose a session is |
@@ -24,14 +24,15 @@ pub(crate) mod cleaning;
 pub(crate) mod cold;
 pub(crate) mod context;
 mod damage;
+pub(crate) mod disk_rollback;
 pub(crate) mod divergence;
 pub(crate) mod group;
 pub(crate) mod history;
+pub(crate) mod housekeeping;
 pub(crate) mod journal;
 pub(crate) mod leader_balance;
 mod log_writes;
 pub(crate) mod members;
-pub(crate) mod older_disk;
 mod owners;
 pub(crate) mod pressure;
 pub(crate) mod quiescence;
@@ -40,11 +41,10 @@ pub(crate) mod schedule;
 pub(crate) mod shapes;
 pub(crate) mod skip;
 pub(crate) mod slow_machine;
-pub(crate) mod upkeep;
 pub(crate) mod versions;
 
-pub(crate) use cold::ColdDone;
+pub(crate) use cold::ColdResult;
 pub(crate) use context::ShardContext;
 pub(crate) use group::leader::Leader;
 pub(crate) use group::{Group, Groups};
-pub(crate) use upkeep::Task;
+pub(crate) use housekeeping::Task;

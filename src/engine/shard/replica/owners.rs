@@ -53,8 +53,9 @@ impl Leader<'_> {
     /// Refuses a further session to a principal that has its share.
     pub(crate) fn check_share(&self, client: ClientId, owner: PrincipalId) -> Result<(), Refusal> {
         let host = &self.machine.host;
-        let places = host.limits().sessions_max;
-        let has_share = host.sessions_owned_by(owner) >= places - places / SESSIONS_RESERVED_SHARE;
+        let sessions_max = host.limits().sessions_max;
+        let has_share =
+            host.sessions_owned_by(owner) >= sessions_max - sessions_max / SESSIONS_RESERVED_SHARE;
         match has_share && host.session_of(client).is_none() {
             true => Err(Refusal::TooManySessions),
             false => Ok(()),
@@ -62,15 +63,15 @@ impl Leader<'_> {
     }
 
     /// Two principals may open a session with one client's id before either is applied. The first owns it.
-    pub(crate) fn is_of_another<S: Environment>(
+    pub(crate) fn is_owned_by_other<S: Environment>(
         &self,
         context: &ShardContext<S>,
         to: Requester,
         session: SessionId,
     ) -> bool {
-        let asker = context.origins.principal(to.connection);
-        let both = asker.and_then(|it| Some((it.id, self.machine.host.owner_of(session)?)));
-        both.is_some_and(|(asker, owner)| asker != owner)
+        let requester = context.origins.principal(to.connection);
+        let both = requester.and_then(|it| Some((it.id, self.machine.host.owner_of(session)?)));
+        both.is_some_and(|(requester, owner)| requester != owner)
     }
 
     /// Appends the entry that gives the session of a client to a principal.
@@ -81,7 +82,7 @@ impl Leader<'_> {
         owner: PrincipalId,
     ) -> Result<(), Refusal> {
         let payload = Ownership::new(client, owner);
-        self.admit_upkeep(context, size_of::<Ownership>())?;
+        self.admit_housekeeping(context, size_of::<Ownership>())?;
         self.append(context, EntryKind::Expire, payload.as_bytes())
             .map(drop)
     }

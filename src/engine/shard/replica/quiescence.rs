@@ -12,7 +12,7 @@
 
 use crate::limits::QUIESCE_AFTER_TICKS;
 use crate::shard::parts::{Environment, PeerId};
-use crate::shard::replica::pressure::space::Space;
+use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::Member;
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
@@ -72,7 +72,9 @@ impl Group {
 
     /// Does the shard have work for this group that no message triggers?
     fn is_busy<S: Environment>(&self, context: &ShardContext<S>) -> bool {
-        self.needs_upkeep(context) || self.on_agenda().sends() || self.on_agenda().applies()
+        self.needs_housekeeping(context)
+            || self.ready_flags().sends()
+            || self.ready_flags().applies()
     }
 
     /// The members whose beats replace their messages. A leader relies on all other members but absent passive ones,
@@ -87,9 +89,9 @@ impl Group {
         others.map(|member| (member.number, member.node))
     }
 
-    fn send_quiescence<S: Environment>(&self, context: &mut ShardContext<S>, says: RestSays) {
+    fn send_quiescence<S: Environment>(&self, context: &mut ShardContext<S>, kind: RestSays) {
         for (to, node) in self.relied_on() {
-            self.send_quiescence_to(context, to, node, says);
+            self.send_quiescence_to(context, to, node, kind);
         }
     }
 
@@ -98,17 +100,17 @@ impl Group {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
         node: NodeId,
-        says: RestSays,
+        kind: RestSays,
     ) {
-        let word = RestWord {
+        let message = RestWord {
             envelope: self.routing().envelope(to),
             term: self.replica.term(),
             last: self.replica.last_index(),
-            says,
+            says: kind,
         };
         context
             .peers
-            .send_quiescence(node, word, &mut context.outbox);
+            .send_quiescence(node, message, &mut context.outbox);
     }
 
     /// Wakes the replica because of an input or missed beats. It continues as if the last beat had been a message from
@@ -126,25 +128,27 @@ impl Group {
         self.replica.on_quiescence_ended();
         self.send_quiescence(context, RestSays::Wake);
         // The end of the turn sets the alarm.
-        self.will_send(context);
+        self.schedule_send(context);
     }
 
     /// Another member sent a message about quiescence.
     fn on_quiescence_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        word: RestWord,
+        message: RestWord,
         node: NodeId,
     ) {
-        if word.says == RestSays::Wake {
+        if message.says == RestSays::Wake {
             return self.advance_ticks(context);
         }
         if self.quiescence.is_quiescent {
             return;
         }
         self.advance_ticks(context);
-        let from = word.envelope.from;
-        let is_same_here = self.replica.can_quiesce_under(from, word.term, word.last);
+        let from = message.envelope.from;
+        let is_same_here = self
+            .replica
+            .can_quiesce_under(from, message.term, message.last);
         if is_same_here && !self.is_busy(context) && context.rely_on(&[node], self.id()) {
             self.quiescence.is_quiescent = true;
             self.clear_alarm();
@@ -156,10 +160,10 @@ impl Group {
 }
 
 /// Sends a beat to all peers, and wakes the groups that rely on a peer that has gone silent.
-pub(crate) fn beat<S: Environment>(
+pub(crate) fn send_shard_heartbeats<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    space: &Space,
+    space: &SpaceStatus,
 ) {
     if !context.alarms.is_heartbeat_tick() || context.versions.rules() == Rules::FIRST {
         return;
@@ -193,7 +197,7 @@ pub(crate) fn wake_groups_with<S: Environment>(
 }
 
 /// A beat of a peer arrived. It may carry messages about individual groups.
-pub(crate) fn on_peer_beat<S: Environment>(
+pub(crate) fn on_shard_heartbeat<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
@@ -201,14 +205,14 @@ pub(crate) fn on_peer_beat<S: Environment>(
 ) {
     let tick = context.alarms.tick();
     context.peers.on_shard_heartbeat(peer, tick);
-    let Ok(words) = rest(body) else { return };
-    for word in words {
-        let id = word.envelope.group;
+    let Ok(messages) = rest(body) else { return };
+    for message in messages {
+        let id = message.envelope.group;
         if let Some(group) = groups.get_mut(&id)
-            && group.accepts(&word.envelope, peer.node)
+            && group.accepts(&message.envelope, peer.node)
             && context.peers.peer_of(peer.node, id) == peer
         {
-            group.on_quiescence_message(context, word, peer.node);
+            group.on_quiescence_message(context, message, peer.node);
         }
     }
 }

@@ -12,16 +12,22 @@ impl Group {
     /// Has this replica applied all that it knows its present leader to have committed?
     pub(crate) fn has_caught_up(&self) -> bool {
         let (replica, host) = (&self.replica, &self.machine.host);
-        let told = (!replica.is_leader()).then(|| self.leader_commit());
+        let leader_commit = (!replica.is_leader()).then(|| self.leader_commit());
         // Before its first heartbeat, a follower does not know how much it lacks.
         replica.leader().is_some()
-            && told != Some(Index::ZERO)
+            && leader_commit != Some(Index::ZERO)
             && host.term() == replica.term()
-            && host.applied_index() >= replica.commit_index().max(told.unwrap_or_default())
+            && host.applied_index()
+                >= replica
+                    .commit_index()
+                    .max(leader_commit.unwrap_or_default())
     }
 
     /// Sends a query to this replica, which is of group 0.
-    pub(crate) fn ask_as_system<Q: SystemQuery>(&self, query: &Q) -> Result<Q::Output, Refusal> {
+    pub(crate) fn query_system_group<Q: SystemQuery>(
+        &self,
+        query: &Q,
+    ) -> Result<Q::Output, Refusal> {
         let (mut payload, mut output) = (Vec::new(), Vec::new());
         margay_wire::admin::encode(&mut payload, query).map_err(|_| Refusal::BadRequest)?;
         self.machine
@@ -41,7 +47,7 @@ impl Group {
     }
 
     /// Says that the replica cannot serve yet, although nothing is wrong with it.
-    pub(crate) fn news_of_rebuilding(&self) -> Option<Notice> {
+    pub(crate) fn rebuild_notice(&self) -> Option<Notice> {
         (self.is_rebuilding() && self.machine.state.is_running()).then(|| Notice {
             code: Code::MemberBehind,
             group: Some(self.id()),
@@ -50,7 +56,7 @@ impl Group {
     }
 
     /// What operators should know if others do not count on this replica.
-    pub(crate) fn news_of_standing(&self) -> Option<Notice> {
+    pub(crate) fn standing_notice(&self) -> Option<Notice> {
         let by = self
             .replica
             .evidence()

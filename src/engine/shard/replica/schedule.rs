@@ -3,19 +3,19 @@
 use crate::limits::GROUPS_AT_ONCE;
 use crate::shard::parts::{Clock, Environment};
 use crate::shard::replica::pressure::memory;
-use crate::shard::replica::pressure::space::Space;
-use crate::shard::replica::{ColdDone, Group, Groups, ShardContext, catch_up, quiescence};
+use crate::shard::replica::pressure::space::SpaceStatus;
+use crate::shard::replica::{ColdResult, Group, Groups, ShardContext, catch_up, quiescence};
 use crate::storage::Sequence;
 use margay_types::GroupId;
 
 /// A read of entries ended: the machines that wait for a place get their turn, and then the followers.
-pub(crate) fn give_load_places<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
+pub(crate) fn give_load_slots<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     for id in context.loads.end() {
         if let Some(group) = groups.get_mut(&id) {
-            group.on_load_place(context);
+            group.on_load_slot(context);
         }
     }
-    catch_up::give_places_to_followers(groups, context);
+    catch_up::give_slots_to_followers(groups, context);
 }
 
 /// Lets machines apply, up to the limits of a turn. Groups that got no share come first in the next turn, before
@@ -25,7 +25,7 @@ pub(crate) fn apply_groups<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
 ) -> bool {
-    let to_apply = context.agenda.take_to_apply();
+    let to_apply = context.ready_list.take_to_apply();
     let mut served: usize = 0;
     for id in &to_apply {
         if context.budget.is_spent() {
@@ -37,54 +37,54 @@ pub(crate) fn apply_groups<S: Environment>(
         }
         served += 1;
         if let Some(group) = groups.get_mut(id) {
-            group.take_apply();
+            group.clear_apply_flag();
             group.apply_committed(context);
             group.write_checkpoint(context);
-            group.arrange_upkeep(context);
+            group.schedule_housekeeping(context);
         }
     }
     let (served, left) = to_apply.split_at(served);
-    context.agenda.put_first(left);
+    context.ready_list.put_first(left);
     let is_system_served = served.contains(&GroupId::SYSTEM);
-    context.agenda.give_back(to_apply);
+    context.ready_list.recycle(to_apply);
     is_system_served
 }
 
 /// Sends what the turn made possible. If the log refused a write, nothing is sent, because the entry does not
 /// exist.
 pub(crate) fn flush_groups<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
-    if context.failure.is_some() {
+    if context.log_failure.is_some() {
         return;
     }
-    let to_send = context.agenda.take_to_send();
+    let to_send = context.ready_list.take_to_send();
     for id in &to_send {
         if let Some(group) = groups.get_mut(id) {
-            group.take_send();
+            group.clear_send_flag();
             group.flush(context);
         }
     }
-    context.agenda.give_back(to_send);
+    context.ready_list.recycle(to_send);
 }
 
 /// Alarms ring, and sessions are refreshed or expire.
 pub(crate) fn tick<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    space: &Space,
+    space: &SpaceStatus,
 ) {
-    memory::watch(groups, context);
+    memory::on_tick(groups, context);
     for id in context.alarms.advance() {
         if let Some(group) = groups.get_mut(&id) {
             group.on_alarm(context);
         }
     }
-    quiescence::beat(groups, context, space);
+    quiescence::send_shard_heartbeats(groups, context, space);
     for id in context.deferred.take_blocked() {
         if let Some(group) = groups.get_mut(&id) {
-            group.will_apply(context);
+            group.schedule_apply(context);
         }
     }
-    for id in context.upkeep.take_due(context.observed.ns()) {
+    for id in context.housekeeping.take_due(context.observed.ns()) {
         if let Some(group) = groups.get_mut(&id) {
             group.maintain_sessions(context);
         }
@@ -98,13 +98,13 @@ pub(crate) fn serve_if_many<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
 ) -> bool {
-    let (to_send, to_apply) = context.agenda.counts();
+    let (to_send, to_apply) = context.ready_list.counts();
     if to_send >= GROUPS_AT_ONCE {
         flush_groups(groups, context);
     }
     to_apply >= GROUPS_AT_ONCE
         && !context.budget.is_spent()
-        && context.failure.is_none()
+        && context.log_failure.is_none()
         && apply_groups(groups, context)
 }
 
@@ -112,11 +112,11 @@ pub(crate) fn serve_if_many<S: Environment>(
 pub(crate) fn check_invariants<S: Environment>(groups: &Groups, context: &ShardContext<S>) {
     assert!(context.effects.is_empty(), "effects were not executed");
     let group = || groups.values().map(|group| &**group);
-    let (sends, applies) = context.agenda.counts();
+    let (sends, applies) = context.ready_list.counts();
     let flagged = |is: fn(&Group) -> bool| group().filter(|group| is(group)).count();
     assert!(
-        sends == flagged(|group| group.on_agenda().sends())
-            && applies == flagged(|group| group.on_agenda().applies()),
+        sends == flagged(|group| group.ready_flags().sends())
+            && applies == flagged(|group| group.ready_flags().applies()),
         "{sends} groups are to send and {applies} to apply, and others believe they are"
     );
     for group in group() {
@@ -134,7 +134,7 @@ impl<S: Environment> ShardContext<S> {
     }
 
     /// Entries from disk have a budget of their own. Otherwise they would starve the entries in memory.
-    pub(crate) fn next_cold_result(&mut self) -> Option<ColdDone<S::Disk>> {
+    pub(crate) fn next_cold_result(&mut self) -> Option<ColdResult<S::Disk>> {
         if !self.budget.is_spent()
             && let Some(done) = self.cold.take()
         {
@@ -153,6 +153,6 @@ impl<S: Environment> ShardContext<S> {
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        !self.agenda.is_empty() || !self.cold.is_empty()
+        !self.ready_list.is_empty() || !self.cold.is_empty()
     }
 }

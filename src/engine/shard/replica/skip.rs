@@ -11,9 +11,9 @@
 
 use crate::limits::{APPLY_BYTES_PER_TURN, STREAM_UNREADABLE_RETRY_NS};
 use crate::shard::parts::Environment;
-use crate::shard::replica::checkpoint::{DecodedState, NotRead};
-use crate::shard::replica::cold::LoadFor;
-use crate::shard::replica::{ColdDone, Group, Leader, ShardContext, Task};
+use crate::shard::replica::checkpoint::{DecodeFailure, DecodedState};
+use crate::shard::replica::cold::LoadPurpose;
+use crate::shard::replica::{ColdResult, Group, Leader, ShardContext, Task};
 use crate::storage::{EntryLookup, LoadedEntries, StorageError, record};
 use margay_machine::{Callback, Host, Input, StopReason};
 use margay_raft::{Configuration, EntryKind};
@@ -33,7 +33,7 @@ pub(crate) struct Skips {
     /// Whether entries or the checkpoint are being read.
     is_reading: bool,
     /// After a read has failed, no other one begins before this time.
-    again_ns: u64,
+    retry_ns: u64,
 }
 
 impl Skips {
@@ -110,16 +110,16 @@ impl Group {
             self.skips.found.insert(failed);
         }
         self.skips.searched = self.skips.searched.max(stopped.index);
-        if !self.awaits_skip() || self.skips.is_reading || context.now_ns < self.skips.again_ns {
+        if !self.awaits_skip() || self.skips.is_reading || context.now_ns < self.skips.retry_ns {
             return;
         }
         if self.missed_skip().is_none() {
             self.search_skips(context);
         } else if self.is_writing_checkpoint() {
             // It may hold what the skipped callback did.
-            self.give_up_checkpoint(context);
+            self.cancel_checkpoint(context);
         } else if !self.is_loading() {
-            self.begin_rebuilding(context);
+            self.reload_for_skip(context);
         }
     }
 
@@ -133,10 +133,15 @@ impl Group {
             .log
             .entries(group, first, last, APPLY_BYTES_PER_TURN)
         {
-            EntryLookup::Memory(lent) => lent.pieces().for_each(|piece| self.note_skips(piece)),
+            EntryLookup::Memory(cached) => cached.pieces().for_each(|piece| self.note_skips(piece)),
             EntryLookup::OnDisk if context.loads.try_begin() => {
                 self.skips.is_reading = true;
-                context.load((group, self.replica.number()), first, last, LoadFor::Skips);
+                context.load(
+                    (group, self.replica.number()),
+                    first,
+                    last,
+                    LoadPurpose::Skips,
+                );
             }
             EntryLookup::OnDisk | EntryLookup::Absent => {}
         }
@@ -151,7 +156,7 @@ impl Group {
         self.skips.is_reading = false;
         match result {
             Ok(loaded) => self.note_skips(&loaded.bytes),
-            Err(_) => self.skips.again_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS,
+            Err(_) => self.skips.retry_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS,
         }
         self.run_skips(context);
     }
@@ -169,7 +174,7 @@ impl Group {
         }
     }
 
-    fn begin_rebuilding<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    fn reload_for_skip<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (group, replica) = (self.id(), self.replica.number());
         if self.checkpoints.index() == Index::ZERO {
             let description = self.identity.description();
@@ -177,10 +182,10 @@ impl Group {
                 .host_of(&context.registry, self.identity.created())
                 .ok();
             let members = description.configuration().map(|it| (Index::ZERO, it));
-            self.go_back_to(context, host.zip(members));
+            self.rewind_to(context, host.zip(members));
         } else if let Some(chunks) = context.log.read_newest_checkpoint(group) {
             self.skips.is_reading = true;
-            context.decode_checkpoint(group, chunks, move |result| ColdDone::Rebuilt {
+            context.decode_checkpoint(group, chunks, move |result| ColdResult::ReloadedForSkip {
                 group,
                 replica,
                 result,
@@ -189,28 +194,28 @@ impl Group {
     }
 
     /// The replica's own checkpoint was read. The state of another replica may have come first.
-    pub(crate) fn on_rebuilt<S: Environment>(
+    pub(crate) fn on_reloaded_for_skip<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        result: Result<Box<DecodedState>, NotRead>,
+        result: Result<Box<DecodedState>, DecodeFailure>,
     ) {
         self.skips.is_reading = false;
         if !self.awaits_skip() || self.is_loading() {
             return;
         }
-        let arrived = result.ok().filter(|it| it.is_at(self.checkpoints.index()));
-        let base = arrived.and_then(|it| it.restore(&context.registry).ok());
-        self.go_back_to(context, base);
+        let decoded = result.ok().filter(|it| it.is_at(self.checkpoints.index()));
+        let base = decoded.and_then(|it| it.restore(&context.registry).ok());
+        self.rewind_to(context, base);
     }
 
     /// Goes on with a host that has applied less than the one before. Without one, tries again later.
-    fn go_back_to<S: Environment>(
+    fn rewind_to<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         base: Option<(Host, (Index, Configuration))>,
     ) {
         let Some((host, configuration)) = base.filter(|(host, _)| host.stopped().is_none()) else {
-            self.skips.again_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS;
+            self.skips.retry_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS;
             return;
         };
         let missed = self.missed_skip();
@@ -220,22 +225,22 @@ impl Group {
             leader.wait_for_replay();
             leader.state.skips.repeat = missed;
         }
-        self.touch(context);
+        self.mark_ready(context);
     }
 }
 
 impl Leader<'_> {
     /// An operator wants a callback skipped, or asks which one has failed.
-    pub(crate) fn skip<S: Environment>(
+    pub(crate) fn on_skip_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        asked: &GroupSkip,
+        request: &GroupSkip,
     ) -> Result<SkipState, Refusal> {
         let Some(stopped) = self.machine.state.stopped() else {
             return Ok(SkipState::Runs(self.machine.host.applied_index()));
         };
         if self.machine.state.is_being_built() {
-            self.machine.state.demand_running()?;
+            self.machine.state.require_running()?;
         }
         let Some(failed) = self.machine.host.failed_callback() else {
             return Ok(SkipState::Stopped(stopped.to_string()));
@@ -250,8 +255,8 @@ impl Leader<'_> {
             message: stopped.message.clone(),
             unsure: self.nodes_not_stopped_at(failed.index()),
         };
-        if asked.intent == Intent::Begin
-            && asked.callback == callback
+        if request.intent == Intent::Begin
+            && request.callback == callback
             && self.state.skips.last != Some(failed)
         {
             self.admit_skip(context)?;

@@ -17,12 +17,12 @@ pub(crate) const BUDGET_NS: u64 = 1_000_000;
 pub(crate) const SLOW_APPLY_NS: u64 = 10_000_000;
 
 /// Slow entries within this period are counted together, and cause only one line in the log.
-const COUNTED_NS: u64 = 60_000_000_000;
+const WINDOW_NS: u64 = 60_000_000_000;
 
-/// This many slow entries are a reason in `health`, until there was none for [`LASTS_NS`].
-const TIMES_MIN: u32 = 3;
+/// This many slow entries are a reason in `health`, until there was none for [`REASON_DURATION_NS`].
+const OCCURRENCES_MIN: u32 = 3;
 
-const LASTS_NS: u64 = 10_000_000_000;
+const REASON_DURATION_NS: u64 = 10_000_000_000;
 
 /// The slow entries of one instance of a machine, once there was one.
 #[derive(Debug, Default)]
@@ -67,13 +67,13 @@ impl SlowMachine {
     }
 
     fn reason(&self, now_ns: u64) -> Option<&Notice> {
-        let is_new = now_ns.saturating_sub(self.last_ns) <= LASTS_NS;
-        let is_lasting = self.times >= TIMES_MIN && is_new;
+        let is_new = now_ns.saturating_sub(self.last_ns) <= REASON_DURATION_NS;
+        let is_lasting = self.times >= OCCURRENCES_MIN && is_new;
         is_lasting.then_some(&self.last)
     }
 
     fn is_over(&self, now_ns: u64) -> bool {
-        now_ns.saturating_sub(self.since_ns) > COUNTED_NS
+        now_ns.saturating_sub(self.since_ns) > WINDOW_NS
     }
 }
 
@@ -87,18 +87,18 @@ pub(crate) struct Overruns {
 impl Overruns {
     /// Counts one. Returns whether it deserves the period's line in the log.
     pub(crate) fn count(&mut self, now_ns: u64) -> bool {
-        if now_ns.saturating_sub(self.since_ns) > COUNTED_NS {
+        if now_ns.saturating_sub(self.since_ns) > WINDOW_NS {
             (self.since_ns, self.times) = (now_ns, 0);
         }
         self.times += 1;
-        self.times == TIMES_MIN
+        self.times == OCCURRENCES_MIN
     }
 }
 
 impl Group {
     /// Records how long an entry took, if that is too long. The time in which the thread waited for a processor is
     /// subtracted, because it is not the machine's fault.
-    pub(crate) fn on_applied_in<S: Environment>(
+    pub(crate) fn on_apply_over_budget<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         entry: &RecordView<'_>,
@@ -110,15 +110,15 @@ impl Group {
             return;
         }
         let (machine, _) = self.machine.host.machine();
-        let last = Notice::of_slow_machine(self.id(), machine, &name_of(entry), took_ns);
+        let last = Notice::of_slow_machine(self.id(), machine, &describe_entry(entry), took_ns);
         if !is_slow || SlowMachine::count(&mut self.machine.slow.0, &last, context.now_ns) {
-            context.news.push(last);
+            context.notices.push(last);
         }
     }
 }
 
 /// The index of an entry, and what it does.
-fn name_of(entry: &RecordView<'_>) -> String {
+fn describe_entry(entry: &RecordView<'_>) -> String {
     let (index, view) = (entry.index(), entry.entry().expect("the log lends entries"));
     if view.kind == EntryKind::CommandKeeping
         && let Ok(kept) = keeping_entry(entry)

@@ -16,7 +16,7 @@
 use crate::shard::parts::Environment;
 use crate::shard::parts::versions::Versions;
 use crate::shard::replica::members::stamps;
-use crate::shard::replica::pressure::space::Space;
+use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::{Group, Groups, ShardContext, Task, shapes};
 use crate::shard::stored::recovery::DamagedGroup;
 use crate::storage::record::{RecordKind, RecordView};
@@ -27,10 +27,10 @@ use margay_wire::admin::MachineOffer;
 use std::rc::Rc;
 
 /// Adopts the versions that groups should have, and schedules upkeep for the groups that are led here.
-pub(crate) fn follow<S: Environment>(
+pub(crate) fn adopt<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    space: &Space,
+    space: &SpaceStatus,
     damaged: &[DamagedGroup],
     versions: Versions,
 ) {
@@ -40,12 +40,12 @@ pub(crate) fn follow<S: Environment>(
         space.send(context, None);
         stamps::send_all_stamps(groups, context, damaged);
         for group in groups.values_mut() {
-            group.begin_healing(context);
+            group.enable_healing(context);
         }
     }
     for (id, group) in groups.iter() {
         if group.is_leading() {
-            context.upkeep.add(id);
+            context.housekeeping.add(id);
         }
     }
 }
@@ -55,7 +55,7 @@ impl Task for Versions {
     const PREVENTS_QUIESCENCE: bool = false;
 
     fn is_due<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
-        group.is_behind(context)
+        group.has_outdated_versions(context)
     }
 
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
@@ -83,14 +83,14 @@ impl Task for Versions {
 impl Group {
     /// Does this replica have older versions than its group should have, or could a restart lose them? A stopped
     /// replica is never behind, because it could not catch up by itself. One that is being built cannot tell yet.
-    pub(crate) fn is_behind<S: Environment>(&self, context: &ShardContext<S>) -> bool {
+    pub(crate) fn has_outdated_versions<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if !self.machine.state.is_running() || self.id() == GroupId::SYSTEM {
             return self.is_being_built();
         }
         let (machine, version) = self.machine.host.machine();
         let versions = &context.versions;
         let wanted = versions.of(machine);
-        self.replays_without_versions()
+        self.needs_versioned_checkpoint()
             || (self.machine.host.has_older_types() && shapes::is_in_force(context, machine))
             || wanted.is_some_and(|wanted| {
                 self.machine.host.rules() < versions.rules() || version < wanted

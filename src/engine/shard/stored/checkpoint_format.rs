@@ -7,7 +7,7 @@ use margay_types::{Incarnation, Index, ReplicaNumber, Rules, Stamp};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// The version of the format of [`Stream`].
+/// The version of the format of [`DecodedStream`].
 const FORMAT: u16 = 1;
 
 /// The version in which the stamp of the group follows the [`Preamble`].
@@ -32,16 +32,16 @@ impl Preamble {
     /// cut, and `None` if they have another version.
     #[expect(clippy::option_option, reason = "to read on is not to give up")]
     fn take(bytes: &[u8]) -> Option<Option<(Self, &[u8])>> {
-        let Ok((mut preamble, behind)) = postcard::take_from_bytes::<Self>(bytes) else {
+        let Ok((mut preamble, remaining)) = postcard::take_from_bytes::<Self>(bytes) else {
             return Some(None);
         };
         match preamble.format {
-            FORMAT => Some(Some((preamble, behind))),
-            FORMAT_WITH_STAMP => Some(behind.split_first_chunk().map(|(stamp, behind)| {
+            FORMAT => Some(Some((preamble, remaining))),
+            FORMAT_WITH_STAMP => Some(remaining.split_first_chunk().map(|(stamp, remaining)| {
                 preamble
                     .description
                     .restore_stamp(Stamp::new(u64::from_le_bytes(*stamp)));
-                (preamble, behind)
+                (preamble, remaining)
             })),
             _ => None,
         }
@@ -86,7 +86,7 @@ pub(crate) fn preamble(
 }
 
 /// The decoded beginning of a stream.
-pub(crate) struct Opening {
+pub(crate) struct CheckpointHeader {
     /// The creation of the replica that wrote the stream.
     pub(crate) created: CreatedRecord,
     /// The decoded description of the creation.
@@ -95,14 +95,14 @@ pub(crate) struct Opening {
     pub(crate) configuration: (Index, Configuration),
 }
 
-impl Opening {
+impl CheckpointHeader {
     /// Reads the beginning of a stream. Returns it with the bytes behind it in the same chunk. `None` if the stream has
     /// another version or is damaged.
     pub(crate) fn read(chunks: &mut impl Iterator<Item = Vec<u8>>) -> Option<(Self, Vec<u8>)> {
         let mut head = chunks.next()?;
         let (preamble, head_bytes) = loop {
-            if let Some((preamble, behind)) = Preamble::take(&head)? {
-                break (preamble, head.len() - behind.len());
+            if let Some((preamble, remaining)) = Preamble::take(&head)? {
+                break (preamble, head.len() - remaining.len());
             }
             // Long options continue in the next chunk.
             head.extend(chunks.next()?);
@@ -116,31 +116,31 @@ impl Opening {
             machine: preamble.machine,
             description: preamble.description.encode(),
         };
-        let opening = Self {
+        let header = Self {
             created,
             description: preamble.description,
             configuration: (preamble.configuration_index, configuration),
         };
-        Some((opening, head))
+        Some((header, head))
     }
 }
 
 /// The decoded stream of a checkpoint.
-pub(crate) struct Stream {
+pub(crate) struct DecodedStream {
     /// What comes first.
-    pub(crate) opening: Opening,
+    pub(crate) header: CheckpointHeader,
     /// The machine's host part, in pieces.
     pub(crate) host: VecDeque<Vec<u8>>,
 }
 
-impl Stream {
+impl DecodedStream {
     /// Decodes a stream. `None` if it has another version or is damaged. The machine's part may be large, and is not
     /// copied.
     pub(crate) fn decode(chunks: VecDeque<Vec<u8>>) -> Option<Self> {
         let mut chunks = chunks.into_iter();
-        let (opening, head) = Opening::read(&mut chunks)?;
+        let (header, head) = CheckpointHeader::read(&mut chunks)?;
         let mut host: VecDeque<Vec<u8>> = chunks.collect();
         host.push_front(head);
-        Some(Self { opening, host })
+        Some(Self { header, host })
     }
 }

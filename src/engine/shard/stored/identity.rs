@@ -70,12 +70,12 @@ impl Description {
 
     /// Decodes a description. `None` if the bytes have another version or are damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (mut known, behind) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        let (mut known, remaining) = postcard::take_from_bytes::<Self>(bytes).ok()?;
         match known.format {
             FORMAT => {}
-            FORMAT_WITH_SETTINGS => known.settings = Some(behind.to_vec()),
+            FORMAT_WITH_SETTINGS => known.settings = Some(remaining.to_vec()),
             FORMAT_WITH_STAMP => {
-                let (stamp, settings) = behind.split_first_chunk()?;
+                let (stamp, settings) = remaining.split_first_chunk()?;
                 known.stamp = Stamp::new(u64::from_le_bytes(*stamp));
                 known.settings = (!settings.is_empty()).then(|| settings.to_vec());
             }
@@ -128,7 +128,7 @@ impl Description {
 
     /// Can this replica begin with the first entry?
     pub(crate) fn is_enough_for(&self, replica: ReplicaNumber) -> bool {
-        self.seed().is_none() && (self.is_whole() || self.is_first_member(replica))
+        self.seed().is_none() && (self.is_complete() || self.is_first_member(replica))
     }
 
     /// What the group began with, if it was restored from a backup.
@@ -162,7 +162,7 @@ impl Description {
     }
 
     /// Can a group begin with it? A checkpoint repeats the creation without its settings.
-    fn is_whole(&self) -> bool {
+    fn is_complete(&self) -> bool {
         let settings = self.settings.as_ref();
         self.format == FORMAT || settings.is_some_and(|settings| !settings.is_empty())
     }
@@ -231,13 +231,13 @@ impl NewReplica {
             // The version of group 0's machine follows the rules.
             let wanted = (rules, u32::from(rules.number()));
             let settings = registry.first_settings(machine, &genesis.encode(), wanted);
-            new_replica.put_in_force(&settings.ok()?);
+            new_replica.set_settings(&settings.ok()?);
         }
         Some(new_replica)
     }
 
     /// Records the settings that are in force from the group's creation. There are none under the first rules.
-    pub(crate) fn put_in_force(&mut self, settings: &Option<Vec<u8>>) {
+    pub(crate) fn set_settings(&mut self, settings: &Option<Vec<u8>>) {
         if let Some(settings) = settings {
             let format = self.description.format.max(FORMAT_WITH_SETTINGS);
             self.description.format = format;

@@ -2,7 +2,7 @@
 //! group.
 
 use crate::limits::DEFERRED_BUILD_SHARE;
-use crate::shard::stored::checkpoint_format::Stream;
+use crate::shard::stored::checkpoint_format::DecodedStream;
 use crate::shard::stored::identity::Description;
 use crate::storage::payload::CreatedRecord;
 use crate::storage::recovery::{FoundCheckpoint, GroupStatus, LogDamage, Peers, RecoveredGroup};
@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use xxhash_rust::xxh3::Xxh3;
 
 /// The creation, the members and the log time of a group are within the first chunks of its checkpoint.
-const OPENING_CHUNKS: usize = 2;
+const HEADER_CHUNKS: usize = 2;
 
 /// Why a replica cannot start although storage found it intact.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -41,7 +41,7 @@ pub enum ReplicaError {
 
 /// How much stops when a replica cannot start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reach {
+enum FailureScope {
     /// Only the replica. The other replicas on this node do not depend on it.
     Replica,
     /// The start of the whole node.
@@ -52,7 +52,7 @@ impl ReplicaError {
     /// A group that this binary cannot read stops alone, and so does a group with damaged records. There are two
     /// exceptions: a cluster of one node has no other copy of damaged data, and a disk that does not answer says
     /// nothing about a replica. Both need a decision of the operator.
-    fn reach(&self, peers: Peers) -> Reach {
+    fn scope(&self, peers: Peers) -> FailureScope {
         match (self, peers) {
             (Self::Unreadable { .. }, Peers::Some | Peers::None)
             | (
@@ -63,9 +63,9 @@ impl ReplicaError {
                     | StorageError::Absent { .. },
                 ),
                 Peers::Some,
-            ) => Reach::Replica,
+            ) => FailureScope::Replica,
             (Self::OtherCheckpoint { .. } | Self::Storage(_), Peers::Some | Peers::None) => {
-                Reach::Start
+                FailureScope::Start
             }
         }
     }
@@ -81,7 +81,7 @@ pub struct RecoveredReplica {
     /// The machine's host part of the checkpoint. `None` if the group has only its birth.
     pub(crate) host: Option<VecDeque<Vec<u8>>>,
     /// `host` has only the beginning of the checkpoint: there was no memory for the rest, or that is read later.
-    pub(crate) is_cut: bool,
+    pub(crate) is_truncated: bool,
     pub(crate) is_built_later: bool,
     pub(crate) checkpoint_bytes: u64,
     pub(crate) log_time_max: LogTime,
@@ -107,7 +107,7 @@ pub struct DamagedGroup {
     /// What its log says of it, whatever can be read of its state.
     pub(crate) logged: LoggedReplica,
     /// What a repair needs.
-    pub(crate) wound: Option<Box<LogDamage>>,
+    pub(crate) damage: Option<Box<LogDamage>>,
 }
 
 /// What decides whether a damaged replica may be erased.
@@ -122,7 +122,7 @@ pub(crate) struct LoggedReplica {
 #[derive(Default)]
 pub struct RecoveredReplicas {
     /// Replicas that start.
-    pub whole: Vec<RecoveredReplica>,
+    pub intact: Vec<RecoveredReplica>,
     /// Replicas that are only reported.
     pub damaged: Vec<DamagedGroup>,
 }
@@ -146,23 +146,23 @@ impl RecoveredReplicas {
             let mut is_lost = true;
             let reason = match &group.status {
                 GroupStatus::Serves => match read_group(log, &group).await {
-                    Ok(whole) => {
-                        found.whole.push(whole);
+                    Ok(intact) => {
+                        found.intact.push(intact);
                         continue;
                     }
-                    Err(error) => match error.reach(peers) {
-                        Reach::Replica => {
+                    Err(error) => match error.scope(peers) {
+                        FailureScope::Replica => {
                             is_lost = !matches!(error, ReplicaError::Unreadable { .. });
                             error.to_string()
                         }
-                        Reach::Start => return Err(error),
+                        FailureScope::Start => return Err(error),
                     },
                 },
                 GroupStatus::Damaged { range, reason } => {
                     format!("entries {} to {}: {reason}", range.start(), range.end())
                 }
             };
-            let base = read_base(log, &group, Extent::Whole).await.ok();
+            let base = read_base(log, &group, ReadExtent::Full).await.ok();
             let members = base.as_ref().and_then(|base| {
                 let known = (base.configuration.0, base.configuration.1.clone());
                 let all = configurations_from(group.group, known, &group.configurations);
@@ -185,34 +185,34 @@ impl RecoveredReplicas {
                     recovery_number: group.identity.map_or(0, |it| it.recovery_number),
                     standing: group.hard_state.standing,
                 },
-                wound: group.damage.take(),
+                damage: group.damage.take(),
             });
         }
-        found.whole.sort_by_key(|it| it.group);
+        found.intact.sort_by_key(|it| it.group);
         found.damaged.sort_by_key(|it| it.group);
         Ok(found)
     }
 }
 
 /// The state below all entries of a group that the log still has: its newest checkpoint, or its birth.
-pub(crate) struct Base {
+pub(crate) struct BaseState {
     pub(crate) created: CreatedRecord,
     pub(crate) description: Description,
     pub(crate) configuration: (Index, Configuration),
     /// The machine's host part. `None` for a birth.
     pub(crate) host: Option<VecDeque<Vec<u8>>>,
-    is_cut: bool,
+    is_truncated: bool,
     checkpoint_bytes: u64,
 }
 
 /// How much of a checkpoint is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Extent {
-    Opening,
-    Whole,
+enum ReadExtent {
+    Header,
+    Full,
 }
 
-impl Extent {
+impl ReadExtent {
     /// Without group 0 a node can do nothing. A state that cannot fit has its own way to get a machine.
     fn of<D: Disk>(log: &Log<D>, found: &RecoveredGroup) -> Self {
         let bytes = found
@@ -222,8 +222,8 @@ impl Extent {
         let is_large = bytes > log.segment_bytes() / DEFERRED_BUILD_SHARE;
         let may_fit = memory_left_for_states(log.disk(), found.group) > bytes;
         match is_large && may_fit && found.group != GroupId::SYSTEM {
-            true => Self::Opening,
-            false => Self::Whole,
+            true => Self::Header,
+            false => Self::Full,
         }
     }
 }
@@ -236,7 +236,7 @@ pub(crate) fn read_group<D: Disk>(
     let group = found.group;
     let checkpoint = found.checkpoint.as_ref().map(|it| it.pointer.at);
     let checkpoint = checkpoint.unwrap_or(Position::ZERO);
-    let extent = Extent::of(log, found);
+    let extent = ReadExtent::of(log, found);
     let base = read_base(log, found, extent);
     let last_entry = last_log_time(log, group, checkpoint.index, found.last.index);
     let changes = found.configurations.clone();
@@ -269,8 +269,8 @@ pub(crate) fn read_group<D: Disk>(
                 ..raft
             },
             host: base.host,
-            is_cut: base.is_cut,
-            is_built_later: extent == Extent::Opening,
+            is_truncated: base.is_truncated,
+            is_built_later: extent == ReadExtent::Header,
             checkpoint_bytes: base.checkpoint_bytes,
             log_time_max,
         })
@@ -280,8 +280,8 @@ pub(crate) fn read_group<D: Disk>(
 fn read_base<D: Disk>(
     log: &Log<D>,
     found: &RecoveredGroup,
-    extent: Extent,
-) -> impl Future<Output = Result<Base, ReplicaError>> + use<D> {
+    extent: ReadExtent,
+) -> impl Future<Output = Result<BaseState, ReplicaError>> + use<D> {
     let (group, own) = (found.group, found.identity);
     let created = found.created.as_ref().map(|(created, _)| created.clone());
     let checkpoint = found.checkpoint.as_ref();
@@ -289,10 +289,11 @@ fn read_base<D: Disk>(
         checkpoint.map(|it| (read_stream(log, group, it, extent), it.pointer.stream_bytes));
     async move {
         let Some((stream, stream_bytes)) = stream else {
-            return Base::of_birth(group, created);
+            return BaseState::of_creation(group, created);
         };
-        let mut base = Base::of_checkpoint(group, stream.await?)?;
-        base.is_cut = std::mem::replace(&mut base.checkpoint_bytes, stream_bytes) < stream_bytes;
+        let mut base = BaseState::of_checkpoint(group, stream.await?)?;
+        base.is_truncated =
+            std::mem::replace(&mut base.checkpoint_bytes, stream_bytes) < stream_bytes;
         // Another replica may have written the stream.
         if let Some(own) = own {
             base.created.incarnation = own.incarnation;
@@ -303,23 +304,23 @@ fn read_base<D: Disk>(
     }
 }
 
-impl Base {
+impl BaseState {
     /// Decodes the stream of a checkpoint.
     pub(crate) fn of_checkpoint(
         group: GroupId,
         chunks: VecDeque<Vec<u8>>,
     ) -> Result<Self, ReplicaError> {
         let checkpoint_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
-        let stream = Stream::decode(chunks).ok_or(ReplicaError::Unreadable {
+        let stream = DecodedStream::decode(chunks).ok_or(ReplicaError::Unreadable {
             group,
             what: "the checkpoint",
         })?;
         Ok(Self {
-            created: stream.opening.created,
-            description: stream.opening.description,
-            configuration: stream.opening.configuration,
+            created: stream.header.created,
+            description: stream.header.description,
+            configuration: stream.header.configuration,
             host: Some(stream.host),
-            is_cut: false,
+            is_truncated: false,
             checkpoint_bytes,
         })
     }
@@ -339,7 +340,7 @@ impl Base {
     }
 
     /// Decodes a birth. Fails if there is none.
-    pub(crate) fn of_birth(
+    pub(crate) fn of_creation(
         group: GroupId,
         created: Option<CreatedRecord>,
     ) -> Result<Self, ReplicaError> {
@@ -355,7 +356,7 @@ impl Base {
                 description,
                 configuration,
                 host: None,
-                is_cut: false,
+                is_truncated: false,
                 checkpoint_bytes: 0,
             })
         });
@@ -388,22 +389,22 @@ fn read_stream<D: Disk>(
     log: &Log<D>,
     group: GroupId,
     checkpoint: &FoundCheckpoint,
-    extent: Extent,
+    extent: ReadExtent,
 ) -> impl Future<Output = Result<VecDeque<Vec<u8>>, ReplicaError>> + use<D> {
     let pointer = checkpoint.pointer;
     let at = (group, pointer.at.index);
     let stored = (0..pointer.chunks).map(|number| (number, checkpoint.chunk(number)));
-    let stored = stored.map(|(number, place)| log.load_chunk_at(at, number, place));
+    let stored = stored.map(|(number, location)| log.load_chunk_at(at, number, location));
     let (stored, disk): (Vec<_>, D) = (stored.collect(), log.disk().clone());
     async move {
         let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
-        let is_wanted =
-            extent == Extent::Whole && memory_left_for_states(&disk, group) > pointer.stream_bytes;
+        let is_wanted = extent == ReadExtent::Full
+            && memory_left_for_states(&disk, group) > pointer.stream_bytes;
         for chunk in stored {
-            if chunks.len() >= OPENING_CHUNKS
+            if chunks.len() >= HEADER_CHUNKS
                 && !(is_wanted && memory_left_for_states(&disk, group) > 0)
             {
-                chunks.truncate(OPENING_CHUNKS);
+                chunks.truncate(HEADER_CHUNKS);
                 return Ok(chunks);
             }
             let chunk = chunk.await?;
@@ -440,13 +441,13 @@ fn last_log_time<D: Disk>(
 /// The log time of a checkpoint. A replica may lead although it cannot make a machine of that state, and its first
 /// entry must not go back in time.
 fn base_log_time(host: Option<&VecDeque<Vec<u8>>>) -> LogTime {
-    let opening: Vec<Vec<u8>> = host
+    let header: Vec<Vec<u8>> = host
         .into_iter()
         .flatten()
-        .take(OPENING_CHUNKS)
+        .take(HEADER_CHUNKS)
         .cloned()
         .collect();
-    Outline::read_log_time(&mut margay_machine::Stream::new(opening.into_iter()))
+    Outline::read_log_time(&mut margay_machine::Stream::new(header.into_iter()))
         .unwrap_or(LogTime::ZERO)
 }
 
@@ -464,7 +465,7 @@ mod tests {
             what: "the creation record",
         };
         for peers in [Peers::Some, Peers::None] {
-            assert_eq!(unreadable.reach(peers), Reach::Replica);
+            assert_eq!(unreadable.scope(peers), FailureScope::Replica);
         }
     }
 
@@ -476,8 +477,8 @@ mod tests {
         };
         let other = ReplicaError::OtherCheckpoint { group: GROUP };
         for damage in [other, absent.into()] {
-            assert_eq!(damage.reach(Peers::Some), Reach::Replica);
-            assert_eq!(damage.reach(Peers::None), Reach::Start);
+            assert_eq!(damage.scope(Peers::Some), FailureScope::Replica);
+            assert_eq!(damage.scope(Peers::None), FailureScope::Start);
         }
     }
 
@@ -485,6 +486,9 @@ mod tests {
     fn a_disk_that_does_not_answer_says_nothing_about_a_replica() {
         let cause = std::io::Error::from_raw_os_error(libc::EMFILE);
         let failed = StorageError::io("read", "segment".as_ref(), cause);
-        assert_eq!(ReplicaError::from(failed).reach(Peers::Some), Reach::Start);
+        assert_eq!(
+            ReplicaError::from(failed).scope(Peers::Some),
+            FailureScope::Start
+        );
     }
 }

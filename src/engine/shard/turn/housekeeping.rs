@@ -3,10 +3,10 @@
 use crate::limits::{HOUSEKEEPING_TICKS, TICK_NS};
 use crate::shard::control::SystemGroup;
 use crate::shard::parts::Environment;
-use crate::shard::replica::group::freeing;
-use crate::shard::replica::journal::{self, Moment};
-use crate::shard::replica::upkeep::visit;
-use crate::shard::replica::{checkpoint, cleaning, divergence, older_disk};
+use crate::shard::replica::group::cleanup;
+use crate::shard::replica::housekeeping::visit;
+use crate::shard::replica::journal::{self, FlushMode};
+use crate::shard::replica::{checkpoint, cleaning, disk_rollback, divergence};
 use crate::shard::turn::shard::Shard;
 use std::time::Duration;
 
@@ -32,12 +32,12 @@ impl<S: Environment> Shard<S> {
 
         self.stop.advance(groups, context, repairs);
         self.space.check(groups, context, repairs.damaged());
-        freeing::clean_up_full_groups(groups, context);
+        cleanup::clean_up_full_groups(groups, context);
         self.health.run_checks(groups, context, repairs);
         let have_all_started = self.siblings.ready_count() == context.siblings().count();
-        older_disk::tend(groups, context, have_all_started);
+        disk_rollback::maintain(groups, context, have_all_started);
         self.audit.collect(context, |context, records| {
-            journal::write(groups, context, records, Moment::Running);
+            journal::write(groups, context, records, FlushMode::Periodic);
         });
         self.audit.send(&mut SystemGroup::of(groups, context));
         self.access.learn(groups, context);
@@ -58,10 +58,10 @@ impl<S: Environment> Shard<S> {
         changes.drive(&mut SystemGroup::of(groups, context));
         repairs.scrub_if_due(context);
         self.repacking
-            .tend(groups, context, &mut self.builds, may_repack);
-        self.builds.tend(groups, context);
+            .maintain(groups, context, &mut self.builds, may_repack);
+        self.builds.maintain(groups, context);
         checkpoint::end_pins(groups, context);
-        cleaning::look_at_kept_entries(groups, context);
+        cleaning::maintain_kept_entries(groups, context);
         self.visit_groups();
         self.retry_removals();
         let elapsed = Duration::from_nanos(HOUSEKEEPING_TICKS * TICK_NS);
@@ -75,7 +75,7 @@ impl<S: Environment> Shard<S> {
 
     /// Visits the groups that have a due task, and those that keep the log from freeing a segment.
     fn visit_groups(&mut self) {
-        let holders = checkpoint::mark_holders(
+        let holders = checkpoint::mark_segment_holders(
             &mut self.groups,
             &mut self.context,
             (&self.space, self.health.headroom()),

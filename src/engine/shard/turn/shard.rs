@@ -26,10 +26,11 @@ use crate::shard::parts::{Environment, Notice, SiblingPayload};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{OtherHistories, TakeOvers};
 use crate::shard::replica::leader_balance::{self, Balancer};
-use crate::shard::replica::pressure::repacking::Repacking;
-use crate::shard::replica::pressure::space::Space;
+use crate::shard::replica::pressure::repacking::Repacker;
+use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::{
-    ColdDone, Group, Groups, ShardContext, catch_up, checkpoint, cleaning, older_disk, schedule,
+    ColdResult, Group, Groups, ShardContext, catch_up, checkpoint, cleaning, disk_rollback,
+    schedule,
 };
 use crate::shard::turn::health::Health;
 use crate::shard::turn::input::forwarding::Siblings;
@@ -65,12 +66,12 @@ pub struct Shard<S: Environment> {
     pub(crate) membership: Membership,
     pub(crate) tombstones: Tombstones,
     pub(crate) repairs: Repairs,
-    pub(crate) builds: checkpoint::Builds,
-    pub(crate) repacking: Repacking,
+    pub(crate) builds: checkpoint::MachineBuilds,
+    pub(crate) repacking: Repacker,
     pub(crate) health: Health,
     pub(crate) twins: Twins,
     pub(crate) balancer: Balancer,
-    pub(crate) space: Space,
+    pub(crate) space: SpaceStatus,
     pub(crate) operators: OperatorConnections,
     pub(crate) access: Access,
     pub(crate) siblings: Siblings,
@@ -116,12 +117,12 @@ impl<S: Environment> Shard<S> {
             tombstones: Tombstones::default(),
             changes: Changes::default(),
             repairs: Repairs::new(recovered.found.damaged),
-            builds: checkpoint::Builds::default(),
-            repacking: Repacking::default(),
+            builds: checkpoint::MachineBuilds::default(),
+            repacking: Repacker::default(),
             health: Health::new(context.now_ns),
             context,
             balancer: Balancer::default(),
-            space: Space::default(),
+            space: SpaceStatus::default(),
             twins: Twins::default(),
             operators: OperatorConnections::default(),
             access: Access::default(),
@@ -138,11 +139,11 @@ impl<S: Environment> Shard<S> {
             stop: StopPhase::Running,
         };
         for damaged in shard.repairs.damaged() {
-            shard.context.news.push(Notice::of_damaged(damaged));
+            shard.context.notices.push(Notice::of_damaged(damaged));
         }
-        shard.restart_replicas(recovered.found.whole);
-        shard.context.tell_siblings(|| SiblingPayload::Ready);
-        older_disk::resume(&shard.groups, &mut shard.context);
+        shard.restart_replicas(recovered.found.intact);
+        shard.context.notify_siblings(|| SiblingPayload::Ready);
+        disk_rollback::resume(&shard.groups, &mut shard.context);
         shard.follow_format();
         shard.resume_bootstrap();
         let system = &mut SystemGroup::of(&mut shard.groups, &mut shard.context);
@@ -160,7 +161,7 @@ impl<S: Environment> Shard<S> {
         &mut self,
         id: GroupId,
     ) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
-        self.groups.enter(&mut self.context, id)
+        self.groups.for_request(&mut self.context, id)
     }
 
     /// Lends group 0 with the context.
@@ -177,71 +178,79 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    fn on_cold_done(&mut self, done: ColdDone<S::Disk>) {
+    fn on_cold_done(&mut self, done: ColdResult<S::Disk>) {
         let (groups, context, builds) = (&mut self.groups, &mut self.context, &mut self.builds);
         match done {
-            ColdDone::Loaded {
+            ColdResult::Loaded {
                 group: id,
                 replica,
                 purpose,
                 result,
             } => {
-                schedule::give_load_places(&mut self.groups, &mut self.context);
-                let result = result.inspect_err(|error| self.context.on_unread(error));
+                schedule::give_load_slots(&mut self.groups, &mut self.context);
+                let result = result.inspect_err(|error| self.context.on_read_error(error));
                 self.with_replica(id, replica, |it, context| {
                     it.on_loaded(context, purpose, result)
                 });
             }
-            ColdDone::Encoded {
+            ColdResult::Encoded {
                 group,
                 replica,
                 piece,
-            } => self.with_replica(group, replica, |it, context| it.on_piece(context, piece)),
-            ColdDone::Arrived {
+            } => self.with_replica(group, replica, |it, context| {
+                it.on_encoded_piece(context, piece)
+            }),
+            ColdResult::StreamDecoded {
                 group: id,
                 replica,
                 stream,
                 result,
             } => self.with_replica(id, replica, |it, context| {
-                it.on_arrived(context, stream, result)
+                it.on_stream_decoded(context, stream, result)
             }),
-            ColdDone::Rebuilt {
+            ColdResult::ReloadedForSkip {
                 group: id,
                 replica,
                 result,
-            } => self.with_replica(id, replica, |it, context| it.on_rebuilt(context, result)),
-            ColdDone::Lent {
+            } => self.with_replica(id, replica, |it, context| {
+                it.on_reloaded_for_skip(context, result)
+            }),
+            ColdResult::LoadedForPeer {
                 peer,
                 missing,
                 result,
-            } => self.repairs.on_lent(context, peer, &missing, result),
-            ColdDone::Repaired { group: id, result } => self.on_repaired(id, result),
-            ColdDone::Scrubbed { segment, is_intact } => {
+            } => self
+                .repairs
+                .on_loaded_for_peer(context, peer, &missing, result),
+            ColdResult::Repaired { group: id, result } => self.on_repaired(id, result),
+            ColdResult::Scrubbed { segment, is_intact } => {
                 self.repairs.on_scrubbed(context, segment, is_intact)
             }
-            ColdDone::NodesKept { files, result } => self.nodes.on_written(context, files, result),
-            ColdDone::ForBackup { key, to, read } => {
+            ColdResult::NodeTableWritten { files, result } => {
+                self.nodes.on_written(context, files, result)
+            }
+            ColdResult::BackupRead { key, to, read } => {
                 checkpoint::on_read_for_backup(context, key, to, read)
             }
-            ColdDone::Cleaning(done) => cleaning::on_cleaned(groups, context, done),
-            ColdDone::Reloaded {
+            ColdResult::Cleaning(done) => cleaning::on_cleaning_result(groups, context, done),
+            ColdResult::Reloaded {
                 group: id,
                 replica,
                 result,
             } => self.with_replica(id, replica, |it, context| it.on_reloaded(context, result)),
-            ColdDone::Built { group: id, result } => builds.on_read(groups, context, id, result),
-            ColdDone::SegmentsGone(segments) => {
+            ColdResult::Built { group: id, result } => builds.on_read(groups, context, id, result),
+            ColdResult::SegmentsGone(segments) => {
                 self.repairs.on_segments_gone(context, &segments);
                 self.stop.advance(groups, context, &self.repairs);
             }
-            ColdDone::DiskRoom(to, bytes) => {
+            ColdResult::DiskSpace(to, bytes) => {
                 let query = self.health.on_disk_space(bytes);
                 self.gather_for(vec![to], query);
             }
-            ColdDone::Free(bytes) => self.health.on_free_bytes(&mut context.log, bytes),
-            ColdDone::CatchUpsDue => catch_up::on_catch_ups_due(groups, context),
-            ColdDone::WriteDue => {}
-            ColdDone::Recorded {
+            ColdResult::FreeBytes(bytes) => self.health.on_free_bytes(&mut context.log, bytes),
+            ColdResult::CatchUpsDue => catch_up::on_catch_ups_due(groups, context),
+            ColdResult::WriteDue => {}
+            ColdResult::ManifestWritten {
                 files,
                 manifest,
                 result,
@@ -292,11 +301,11 @@ impl<S: Environment> Shard<S> {
             return;
         }
         self.announce_started();
-        if self.context.older_disk.is_news() {
-            older_disk::fence_all(&mut self.groups, &mut self.context);
+        if self.context.rollback.must_fence() {
+            disk_rollback::fence_all(&mut self.groups, &mut self.context);
         }
         self.run_ticks();
-        if let Some(error) = self.context.failure.take() {
+        if let Some(error) = self.context.log_failure.take() {
             // The refused write is not in the log, so nothing of this turn may be sent or applied.
             self.context.fail(error.into());
             return;
@@ -308,7 +317,7 @@ impl<S: Environment> Shard<S> {
             let (groups, context) = (&mut self.groups, &mut self.context);
             upgrade::learn(groups, context, &self.space, &self.repairs);
             self.access.learn(groups, context);
-            leader_balance::learn_policies(groups, context);
+            leader_balance::refresh_policies(groups, context);
             self.follow_system();
         }
         self.answer_maps();
@@ -319,7 +328,7 @@ impl<S: Environment> Shard<S> {
         self.context.submit();
         self.siblings.acknowledge(&mut self.context);
         self.context.flush_peers();
-        if let Some(error) = self.context.failure.take() {
+        if let Some(error) = self.context.log_failure.take() {
             self.context.fail(error.into());
         }
     }
@@ -338,7 +347,7 @@ impl<S: Environment> Shard<S> {
     /// The process should end. The shard hands over its leaderships and accepts no new ones.
     pub fn request_stop(&mut self) {
         self.stop.begin(self.context.alarms.tick());
-        self.repairs.look_for_files(&self.context);
+        self.repairs.check_files(&self.context);
         self.stop
             .advance(&mut self.groups, &mut self.context, &self.repairs);
     }
@@ -370,10 +379,10 @@ impl<S: Environment> Shard<S> {
 
     /// Returns once why this shard cannot continue.
     pub fn take_failure(&mut self) -> Option<ShardError> {
-        self.context.take_failed()
+        self.context.take_shard_error()
     }
 
     pub(crate) fn has_failed(&self) -> bool {
-        self.context.has_failed() || self.context.failure.is_some()
+        self.context.has_failed() || self.context.log_failure.is_some()
     }
 }

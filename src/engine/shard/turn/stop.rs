@@ -66,7 +66,7 @@ impl StopPhase {
     ) {
         let tick = context.alarms.tick();
         if let Self::CheckingFiles { until_tick } = *self
-            && (!repairs.is_looking_for_files() || tick >= until_tick)
+            && (!repairs.is_checking_files() || tick >= until_tick)
         {
             let (until_tick, written) = (tick + STOP_REWRITE_TICKS_MAX, (0, tick));
             *self = Self::Rewriting {
@@ -87,7 +87,7 @@ impl StopPhase {
                 return;
             }
             if is_rewriting {
-                context.news.push(unfinished_rewrite_notice());
+                context.notices.push(unfinished_rewrite_notice());
             }
             let until_tick = tick + STOP_TICKS_MAX.min(STOP_TICKS + context.timing.extra_ticks());
             *self = Self::HandingOver {

@@ -108,12 +108,12 @@ impl Access {
             return;
         }
         // Not by way of `enter`: a look at the grants must not make a group send anything.
-        let read = system.ask_as_system(&AccessRead::new(known));
+        let read = system.query_system_group(&AccessRead::new(known));
         if let Ok(Some(table)) = read
             && (has_caught_up || known < Some(table.revision))
         {
             let table = Arc::new(table);
-            context.tell_siblings(|| SiblingPayload::Access(Arc::clone(&table)));
+            context.notify_siblings(|| SiblingPayload::Access(Arc::clone(&table)));
             self.follow(context, table);
         }
     }

@@ -49,9 +49,9 @@ impl<D: Disk> NodeTableCopy<D> {
         };
         let address = own(&nodes).filter(|now| own(&context.nodes).as_ref() != Some(now));
         if let Some(text) = address.and_then(|address| context.facts.listens_elsewhere(&address)) {
-            context.news.push(Notice::of_other_address(text));
+            context.notices.push(Notice::of_other_address(text));
         }
-        context.tell_siblings(|| SiblingPayload::Membership {
+        context.notify_siblings(|| SiblingPayload::Membership {
             manifest: Box::new(manifest.current().clone()),
             nodes: nodes.clone(),
         });

@@ -23,7 +23,7 @@ use crate::shard::parts::error::ShardError;
 use crate::shard::parts::{Environment, Notice, Outbox, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::journal::node_changes;
-use crate::shard::replica::{ColdDone, ShardContext};
+use crate::shard::replica::{ColdResult, ShardContext};
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::node_manifest::NodeManifest;
 use crate::storage::{Disk, StorageError};
@@ -219,7 +219,7 @@ impl<D: Disk> NodeTableCopy<D> {
         let inbox = context.cold.clone();
         context.log.disk().clone().spawn(Box::pin(async move {
             let result = files.rewrite(body).await;
-            inbox.push(ColdDone::NodesKept { files, result });
+            inbox.push(ColdResult::NodeTableWritten { files, result });
         }));
     }
 
@@ -258,7 +258,7 @@ impl<D: Disk> NodeTableCopy<D> {
         let notice = Notice { code, group, text };
         let known = self.fork.replace(notice.clone());
         if known.as_ref() != Some(&notice) {
-            context.news.push(notice);
+            context.notices.push(notice);
         }
     }
 

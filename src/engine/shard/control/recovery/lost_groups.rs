@@ -48,7 +48,7 @@ pub(crate) fn plan_restart<S: Environment>(
     let first = first.filter(|_| system.context.rules() >= Rules::READERS);
     let later =
         first.map(|it| it.encode_in_era(it.era().saturating_add(recoveries.saturating_mul(2))));
-    new_replica.put_in_force(&later.or(settings));
+    new_replica.set_settings(&later.or(settings));
     Ok(Ok(new_replica))
 }
 

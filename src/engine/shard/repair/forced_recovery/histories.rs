@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What the replicas of a shard have learned about other histories of their groups.
 #[derive(Debug, Default)]
 pub(crate) struct OtherHistories {
-    meetings: BTreeMap<GroupId, Meeting>,
+    conflicts: BTreeMap<GroupId, HistoryConflict>,
     /// Under older rules: the node that was recovered beside the replica here, and until when that is believed.
     rivals: BTreeMap<GroupId, (NodeId, u64)>,
     /// Groups that have removed a replica here which contradicts them.
@@ -40,21 +40,21 @@ const RIVAL_NS: u64 = 5_000_000_000;
 
 /// A replica has met a history that is no prefix of its own.
 #[derive(Debug)]
-struct Meeting {
+struct HistoryConflict {
     /// The node that has it.
     node: NodeId,
     history: History,
     /// The number of the own history then. The meeting is void when that changes.
-    own: u32,
-    outcome: Outcome,
+    own_number: u32,
+    outcome: ConflictOutcome,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
+enum ConflictOutcome {
     /// The other one is a descendant, and has all that matters of this replica.
     Replaceable,
     /// The other one is a descendant that kept the log only up to this entry, or lacks one before it.
-    Aside(Index),
+    SetAside(Index),
     Fork,
 }
 
@@ -66,7 +66,7 @@ impl OtherHistories {
 
     /// The replica has ended.
     pub(crate) fn forget(&mut self, group: GroupId) {
-        self.meetings.remove(&group);
+        self.conflicts.remove(&group);
         self.rivals.remove(&group);
         self.removed.remove(&group);
     }
@@ -76,48 +76,54 @@ impl OtherHistories {
         &mut self,
         replicas: &mut Replicas<'_, S>,
         node: NodeId,
-        told: &HistoryWord,
+        remote: &HistoryWord,
     ) {
-        let id = told.group;
-        let Some(own) = own_of(replicas.groups, replicas.context, replicas.repairs, id) else {
+        let id = remote.group;
+        let Some(own) = local_history(replicas.groups, replicas.context, replicas.repairs, id)
+        else {
             return;
         };
-        if own.number == told.number {
+        if own.number == remote.number {
             // An operator has dropped the fork there.
-            let meetings = &mut self.meetings;
-            meetings.retain(|group, it| (*group, it.node, it.outcome) != (id, node, Outcome::Fork));
+            let conflicts = &mut self.conflicts;
+            conflicts.retain(|group, it| {
+                (*group, it.node, it.outcome) != (id, node, ConflictOutcome::Fork)
+            });
             return;
         }
-        let Some(outcome) = own.judge(told) else {
+        let Some(outcome) = own.classify(remote) else {
             return;
         };
-        if outcome != Outcome::Fork {
+        if outcome != ConflictOutcome::Fork {
             stand_aside(replicas, id, ReplicaNumber::default());
         } else if let Some(group) = replicas.groups.get_mut(&id) {
             // Its leader reports from now on, in case that an operator keeps this fork.
             group.on_members_changed(replicas.context);
         }
-        let known = self.meeting_of(replicas.groups, id);
+        let known = self.conflict_of(replicas.groups, id);
         // A descendant may replace the replica, whatever forks there are.
-        if known.is_some_and(|known| outcome == Outcome::Fork || known.history >= told.history) {
+        if known.is_some_and(|known| {
+            outcome == ConflictOutcome::Fork || known.history >= remote.history
+        }) {
             return;
         }
-        let meeting = Meeting {
+        let conflict = HistoryConflict {
             node,
-            history: told.history.clone(),
-            own: own.number,
+            history: remote.history.clone(),
+            own_number: own.number,
             outcome,
         };
-        if let Some(news) = meeting.news(id, &own) {
-            replicas.context.news.push(news);
+        if let Some(notice) = conflict.notice(id, &own) {
+            replicas.context.notices.push(notice);
         }
-        self.meetings.insert(id, meeting);
+        self.conflicts.insert(id, conflict);
     }
 
-    fn meeting_of(&self, groups: &Groups, id: GroupId) -> Option<&Meeting> {
-        let meeting = self.meetings.get(&id)?;
+    fn conflict_of(&self, groups: &Groups, id: GroupId) -> Option<&HistoryConflict> {
+        let conflict = self.conflicts.get(&id)?;
         let own = groups.get(&id).map(|group| group.history_number());
-        own.is_none_or(|own| own == meeting.own).then_some(meeting)
+        own.is_none_or(|own| own == conflict.own_number)
+            .then_some(conflict)
     }
 
     /// Does the replica here only keep entries that another history lacks?
@@ -127,8 +133,8 @@ impl OtherHistories {
         context: &ShardContext<S>,
         id: GroupId,
     ) -> bool {
-        let meeting = self.meeting_of(groups, id);
-        meeting.is_some_and(|it| it.outcome != Outcome::Replaceable)
+        let conflict = self.conflict_of(groups, id);
+        conflict.is_some_and(|it| it.outcome != ConflictOutcome::Replaceable)
             || self.rival_of(context, id).is_some()
             || self.removed.contains(&id)
     }
@@ -140,8 +146,9 @@ impl OtherHistories {
 
     /// Is this history a descendant that has all that matters of the replica here?
     pub(crate) fn is_covered_by(&self, groups: &Groups, id: GroupId, history: &History) -> bool {
-        let meeting = self.meeting_of(groups, id);
-        meeting.is_some_and(|it| it.outcome == Outcome::Replaceable && it.history == *history)
+        let conflict = self.conflict_of(groups, id);
+        conflict
+            .is_some_and(|it| it.outcome == ConflictOutcome::Replaceable && it.history == *history)
     }
 
     /// How the history of an invited replica stands to that of the replica here.
@@ -158,20 +165,20 @@ impl OtherHistories {
         {
             return Succession::Barred;
         }
-        let own = own_of(groups, context, repairs, id).map(|own| own.number);
+        let own = local_history(groups, context, repairs, id).map(|own| own.number);
         if own.is_none_or(|own| own == History::number_of(number)) {
-            if !is_split_and_left(groups, context, id, number) {
+            if !is_split_and_abandoned(groups, context, id, number) {
                 return Succession::Same;
             }
             self.removed.insert(id);
             return Succession::Barred;
         }
-        let meeting = self.meeting_of(groups, id);
-        match meeting.filter(|it| it.history.number() == number) {
-            Some(meeting) if meeting.outcome == Outcome::Replaceable => {
+        let conflict = self.conflict_of(groups, id);
+        match conflict.filter(|it| it.history.number() == number) {
+            Some(conflict) if conflict.outcome == ConflictOutcome::Replaceable => {
                 let here = groups.get(&id).map(|it| it.replica.number());
                 match here == Some(invited.created().replica) {
-                    true => Succession::Namesake,
+                    true => Succession::SameReplicaNumber,
                     false => Succession::Descendant,
                 }
             }
@@ -202,11 +209,11 @@ impl OtherHistories {
             .voters
             .iter()
             .any(|it| it.node == node);
-        let is_stranger = !is_member && group.routing().leader_node() != Some(node);
-        if is_stranger && replica.configuration().is_voter(replica.number()) {
+        let is_outsider = !is_member && group.routing().leader_node() != Some(node);
+        if is_outsider && replica.configuration().is_voter(replica.number()) {
             let rival = (node, context.now_ns + RIVAL_NS);
             if self.rivals.insert(id, rival).is_none() {
-                context.news.push(news_of_rival(id, node));
+                context.notices.push(rival_notice(id, node));
             }
             return true;
         }
@@ -220,19 +227,19 @@ impl OtherHistories {
         context: &ShardContext<S>,
         repairs: &Repairs,
     ) -> impl Iterator<Item = Notice> {
-        let met = self.meetings.keys().filter_map(|id| {
-            self.meeting_of(groups, *id)?
-                .news(*id, &own_of(groups, context, repairs, *id)?)
+        let conflicting = self.conflicts.keys().filter_map(|id| {
+            self.conflict_of(groups, *id)?
+                .notice(*id, &local_history(groups, context, repairs, *id)?)
         });
         let rivals = self.rivals.keys();
-        let rivals = rivals.filter_map(|id| Some(news_of_rival(*id, self.rival_of(context, *id)?)));
+        let rivals = rivals.filter_map(|id| Some(rival_notice(*id, self.rival_of(context, *id)?)));
         let removed = self.removed.iter().map(|id| Notice {
             code: Code::EntriesSetAside,
             group: Some(*id),
             text: "the group has removed this replica, which has entries that it may lack"
                 .to_owned(),
         });
-        met.chain(rivals).chain(removed)
+        conflicting.chain(rivals).chain(removed)
     }
 
     /// What is known of other histories is about replicas that are here.
@@ -242,36 +249,36 @@ impl OtherHistories {
         repairs: &Repairs,
         is_invited: impl Fn(GroupId) -> bool,
     ) {
-        for (id, meeting) in &self.meetings {
+        for (id, conflict) in &self.conflicts {
             assert!(
                 groups.contains_key(id) || repairs.is_damaged(*id) || is_invited(*id),
                 "group {id} has met another history, and has no replica here"
             );
-            let since = meeting.history.recoveries_since(meeting.own);
+            let since = conflict.history.recoveries_since(conflict.own_number);
             assert!(
-                since.is_none() == (meeting.outcome == Outcome::Fork),
-                "group {id} takes a descendant for a fork, or a fork for a descendant: {meeting:?}"
+                since.is_none() == (conflict.outcome == ConflictOutcome::Fork),
+                "group {id} takes a descendant for a fork, or a fork for a descendant: {conflict:?}"
             );
         }
     }
 }
 
 /// What is compared of a replica, whether it is intact or damaged.
-struct Own {
+struct LocalHistory {
     number: u32,
     history: History,
     lineage: Lineage,
     last: LogEnd,
 }
 
-impl Own {
+impl LocalHistory {
     /// What follows from the word of a peer with another history. `None` if that is a prefix, or not known yet.
-    fn judge(&self, told: &HistoryWord) -> Option<Outcome> {
-        let Some(since) = told.history.recoveries_since(self.number) else {
-            let is_prefix = self.history.recoveries_since(told.number).is_some();
+    fn classify(&self, remote: &HistoryWord) -> Option<ConflictOutcome> {
+        let Some(since) = remote.history.recoveries_since(self.number) else {
+            let is_prefix = self.history.recoveries_since(remote.number).is_some();
             let are_known =
-                self.history.number() == self.number && told.history.number() == told.number;
-            return (are_known && !is_prefix).then_some(Outcome::Fork);
+                self.history.number() == self.number && remote.history.number() == remote.number;
+            return (are_known && !is_prefix).then_some(ConflictOutcome::Fork);
         };
         let end_of = |it: &Recovery| LogEnd {
             term: it.term,
@@ -279,25 +286,25 @@ impl Own {
         };
         let kept = since.iter().map(end_of).min_by_key(|it| it.index)?;
         // An entry that is not known to be committed may have been, with the nodes that are lost.
-        let winner = Lineage::decode(&told.lineage).unwrap_or_default();
+        let winner = Lineage::decode(&remote.lineage).unwrap_or_default();
         let is_lacking = self.last.index > kept.index
             || self.last.term > kept.term
             || winner.contradiction(&self.lineage).is_some();
         Some(match is_lacking {
-            true => Outcome::Aside(kept.index),
-            false => Outcome::Replaceable,
+            true => ConflictOutcome::SetAside(kept.index),
+            false => ConflictOutcome::Replaceable,
         })
     }
 }
 
-fn own_of<S: Environment>(
+fn local_history<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     repairs: &Repairs,
     id: GroupId,
-) -> Option<Own> {
+) -> Option<LocalHistory> {
     if let Some(group) = groups.get(&id) {
-        return Some(Own {
+        return Some(LocalHistory {
             number: group.history_number(),
             history: group.history().clone(),
             lineage: group.replica.lineage(),
@@ -307,7 +314,7 @@ fn own_of<S: Environment>(
     let damaged = survivor_of_damaged(context, repairs, id)?;
     // Entries behind a gap can still be read, and so can those of a replica that lacks its state.
     let Position { term, index } = repairs.find(id)?.logged.last;
-    Some(Own {
+    Some(LocalHistory {
         number: damaged.history.number(),
         history: damaged.history,
         lineage: Lineage::default(),
@@ -317,18 +324,18 @@ fn own_of<S: Environment>(
 
 /// Does the replica here contradict its group, which goes on without it? Nobody has asked to give up its entries
 /// then. One that an operator has replaced still hears its leader.
-fn is_split_and_left<S: Environment>(
+fn is_split_and_abandoned<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     id: GroupId,
     recovery_number: u32,
 ) -> bool {
-    let is_left = groups.get(&id).is_some_and(|group| {
+    let is_abandoned = groups.get(&id).is_some_and(|group| {
         group.replica.standing() == Standing::Split
             && group.replica.leader().is_none()
             && group.recovery_number() == recovery_number
     });
-    is_left && context.format.knows(Rules::MEMBERS)
+    is_abandoned && context.format.knows(Rules::MEMBERS)
 }
 
 /// Whether an invited replica may end the one that a node has, as far as their histories say.
@@ -340,14 +347,14 @@ pub(crate) enum Succession {
     Descendant,
     /// It may, but it has the same number. Results of cold work find their replica by its number, so the one here must
     /// end first. The leader invites again.
-    Namesake,
+    SameReplicaNumber,
     /// The inviter must be asked for its history, and invites again.
     Unknown,
     /// It may not.
     Barred,
 }
 
-fn news_of_rival(group: GroupId, node: NodeId) -> Notice {
+fn rival_notice(group: GroupId, node: NodeId) -> Notice {
     Notice {
         code: Code::GroupForked,
         group: Some(group),
@@ -355,12 +362,12 @@ fn news_of_rival(group: GroupId, node: NodeId) -> Notice {
     }
 }
 
-impl Meeting {
-    fn news(&self, group: GroupId, own: &Own) -> Option<Notice> {
+impl HistoryConflict {
+    fn notice(&self, group: GroupId, own: &LocalHistory) -> Option<Notice> {
         let Self { node, history, .. } = self;
         let (code, text) = match self.outcome {
-            Outcome::Replaceable => return None,
-            Outcome::Aside(kept) => (
+            ConflictOutcome::Replaceable => return None,
+            ConflictOutcome::SetAside(kept) => (
                 Code::EntriesSetAside,
                 format!(
                     "the group was recovered with a log up to entry {kept}, which lacks entries of this replica; it \
@@ -368,7 +375,7 @@ impl Meeting {
                     own.last.index
                 ),
             ),
-            Outcome::Fork => (
+            ConflictOutcome::Fork => (
                 Code::GroupForked,
                 format!(
                     "the group was recovered twice: node {node} has the history [{history}], and this one has [{}]",

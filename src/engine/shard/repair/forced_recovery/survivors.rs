@@ -3,7 +3,7 @@
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{OtherHistories, Replicas, TakeOvers};
-use crate::shard::replica::history::whole_history;
+use crate::shard::replica::history::full_history;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::{Configuration, Member, Standing};
 use margay_types::{GroupId, History, NodeId, ReplicaNumber};
@@ -23,7 +23,7 @@ pub(super) fn survivor_of<S: Environment>(
         }
         None => survivor_of_damaged(replicas.context, replicas.repairs, id)?,
     };
-    survivor.is_taking_over |= take_overs.taken_over(id).is_some();
+    survivor.is_taking_over |= take_overs.pending_take_over(id).is_some();
     survivor.is_aside |= histories.is_kept_for_its_entries(replicas.groups, replicas.context, id);
     Some(survivor)
 }
@@ -35,8 +35,8 @@ pub(crate) fn survivor_of_damaged<S: Environment>(
     group: GroupId,
 ) -> Option<Survivor> {
     let damaged = repairs.find(group)?;
-    let wound = repairs.wound_of(group);
-    let end = wound.map(|wound| wound.intact_end()).unwrap_or_default();
+    let damage = repairs.damage_of(group);
+    let end = damage.map(|damage| damage.intact_end()).unwrap_or_default();
     let unknown = Configuration::default();
     let members = damaged.members.as_ref().unwrap_or(&unknown);
     let mut survivor = Survivor::from(Remains {
@@ -47,27 +47,27 @@ pub(crate) fn survivor_of_damaged<S: Environment>(
             term: end.term,
             index: end.index,
         },
-        committed: wound.map(|wound| wound.committed()).unwrap_or_default(),
+        committed: damage.map(|damage| damage.committed()).unwrap_or_default(),
         leader: None,
-        voters: pairs(&members.voters),
-        outgoing: pairs(&members.outgoing_voters),
-        greatest: greatest(members, damaged.replica.unwrap_or_default()),
+        voters: member_nodes(&members.voters),
+        outgoing: member_nodes(&members.outgoing_voters),
+        greatest: greatest_number(members, damaged.replica.unwrap_or_default()),
         reason: Some(damaged.reason.clone()),
     });
     survivor.stamp = damaged.origin.map(|(_, stamp)| stamp);
     let number = History::number_of(damaged.logged.recovery_number);
-    survivor.history = whole_history(&members.history, number, survivor.remains.last);
+    survivor.history = full_history(&members.history, number, survivor.remains.last);
     // It could not be kept, and nobody can repair it.
-    survivor.is_aside = damaged.is_lost && wound.is_none() && !repairs.is_reading(group);
+    survivor.is_aside = damaged.is_lost && damage.is_none() && !repairs.is_reading(group);
     Some(survivor)
 }
 
-fn pairs(members: &[Member]) -> Vec<(ReplicaNumber, NodeId)> {
+fn member_nodes(members: &[Member]) -> Vec<(ReplicaNumber, NodeId)> {
     members.iter().map(|it| (it.number, it.node)).collect()
 }
 
 /// A new replica may lack the entry that names it.
-fn greatest(configuration: &Configuration, own: ReplicaNumber) -> ReplicaNumber {
+fn greatest_number(configuration: &Configuration, own: ReplicaNumber) -> ReplicaNumber {
     configuration.greatest_number().max(own)
 }
 
@@ -85,10 +85,10 @@ fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
         last,
         committed: replica.commit_index(),
         leader: replica.leader(),
-        voters: pairs(&configuration.voters),
-        outgoing: pairs(&configuration.outgoing_voters),
-        greatest: greatest(configuration, replica.number()),
-        reason: Notice::of_standing(group.id(), replica, None).map(|news| news.text),
+        voters: member_nodes(&configuration.voters),
+        outgoing: member_nodes(&configuration.outgoing_voters),
+        greatest: greatest_number(configuration, replica.number()),
+        reason: Notice::of_standing(group.id(), replica, None).map(|notice| notice.text),
     });
     if replica.lacks_first_state()
         && group
@@ -99,7 +99,7 @@ fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
         survivor.remains.reason = Some(Survivor::NO_FIRST_STATE.to_owned());
     }
     survivor.stamp = Some(group.stamps.stamp());
-    survivor.history = group.whole_history();
+    survivor.history = group.full_history();
     survivor.committed = group.entry_at(replica.commit_index());
     survivor.lineage = replica.lineage().encode();
     survivor.committed_lineage = replica.committed_lineage().encode();

@@ -82,7 +82,7 @@ impl TakeOvers {
     }
 
     /// What an operator has asked of this replica, if it is still being read.
-    pub(crate) fn taken_over(&self, group: GroupId) -> Option<TakeOver> {
+    pub(crate) fn pending_take_over(&self, group: GroupId) -> Option<TakeOver> {
         self.taking_over.get(&group).copied()
     }
 
@@ -95,29 +95,29 @@ impl TakeOvers {
         &mut self,
         replicas: &mut Replicas<'_, S>,
         histories: &OtherHistories,
-        asked: RecoveryStep,
+        request: RecoveryStep,
         greater: Option<Ballot>,
     ) -> Result<StepOutcome, Refusal> {
         use StepOutcome::Answer;
-        let id = asked.group;
+        let id = request.group;
         // A new replica may be here already.
-        if self.dropped.remove(&id) && asked.action == RecoveryAction::Drop {
+        if self.dropped.remove(&id) && request.action == RecoveryAction::Drop {
             return Ok(Answer(DONE));
         }
         let Some(survivor) = survivor_of(replicas, self, histories, id) else {
             return Ok(Answer(RecoveryAnswer::Step(ReplicaRecovered::NoReplica)));
         };
-        if asked.action == RecoveryAction::Step(RecoverStep::Look) {
+        if request.action == RecoveryAction::Step(RecoverStep::Look) {
             return Ok(Answer(RecoveryAnswer::Found(Box::new(survivor))));
         }
-        if survivor.stamp.is_some_and(|stamp| stamp != asked.stamp) {
+        if survivor.stamp.is_some_and(|stamp| stamp != request.stamp) {
             return Ok(Answer(RecoveryAnswer::OtherGroup));
         }
-        let ballot = Some(asked.run.ballot);
-        if let Some(answer) = self.answer_again(replicas, id, ballot, asked.action) {
+        let ballot = Some(request.run.ballot);
+        if let Some(answer) = self.answer_repeated(replicas, id, ballot, request.action) {
             return answer.map(Answer);
         }
-        let answer = match (asked.action, greater) {
+        let answer = match (request.action, greater) {
             (RecoveryAction::Drop, _) if !survivor.is_aside => RecoveryAnswer::InUse,
             (RecoveryAction::Drop, _) => return Ok(StepOutcome::Discard),
             (_, Some(greater)) => RecoveryAnswer::Outvoted(greater),
@@ -152,8 +152,8 @@ impl TakeOvers {
         else {
             return Ok(ReplicaRecovered::NoReplica);
         };
-        let again = self.answer_again(replicas, id, None, RecoveryAction::Step(step));
-        let answer = again
+        let repeated = self.answer_repeated(replicas, id, None, RecoveryAction::Step(step));
+        let answer = repeated
             .unwrap_or_else(|| self.take_recover_step(replicas, id, &survivor, step, None, None))?;
         let RecoveryAnswer::Step(answer) = answer else {
             // Its history is full. No older answer comes nearer.
@@ -164,7 +164,7 @@ impl TakeOvers {
 
     /// The answer to a take-over that was accepted already. It is done when the new configuration is committed. Only
     /// then are lost entries given up.
-    fn answer_again<S: Environment>(
+    fn answer_repeated<S: Environment>(
         &self,
         replicas: &mut Replicas<'_, S>,
         id: GroupId,
@@ -190,7 +190,7 @@ impl TakeOvers {
         } else if is_led && !group.was_recovered_at(last) {
             Ok(RecoveryAnswer::Step(ReplicaRecovered::Led))
         } else if replica.commit_index() < configuration
-            || lost.is_some_and(|entry| !group.go_on_without(replicas.context, entry))
+            || lost.is_some_and(|entry| !group.continue_without_entry(replicas.context, entry))
         {
             Err(NOT_READY)
         } else {
@@ -210,9 +210,9 @@ impl TakeOvers {
         let remains = &survivor.remains;
         let is_alone = remains.voters == [(remains.replica.unwrap_or_default(), remains.node)]
             && remains.outgoing.is_empty();
-        let loser = lost.zip(replicas.groups.get(&id));
+        let to_give_up = lost.zip(replicas.groups.get(&id));
         // The one that is kept waits until no other replica leads it.
-        let is_free = loser.is_some_and(|(_, group)| {
+        let may_ignore_leader = to_give_up.is_some_and(|(_, group)| {
             group.replica.is_leader() || matches!(step, RecoverStep::StandAside { .. })
         });
         let answer = match step {
@@ -228,13 +228,14 @@ impl TakeOvers {
             {
                 ReplicaRecovered::Done
             }
-            _ if loser
-                .is_some_and(|(entry, group)| !group.may_lose(replicas.context, entry, step)) =>
+            _ if to_give_up.is_some_and(|(entry, group)| {
+                !group.may_give_up_entry(replicas.context, entry, step)
+            }) =>
             {
                 return Ok(RecoveryAnswer::NotLost);
             }
-            _ if !is_free && remains.leader.is_some() => ReplicaRecovered::Led,
-            _ if !is_free && may_back_lease(replicas.groups, replicas.context, id) => {
+            _ if !may_ignore_leader && remains.leader.is_some() => ReplicaRecovered::Led,
+            _ if !may_ignore_leader && may_back_lease(replicas.groups, replicas.context, id) => {
                 return Err(NOT_READY);
             }
             RecoverStep::StandAside { kept } => {
@@ -248,7 +249,7 @@ impl TakeOvers {
                     ballot,
                     last,
                     greatest,
-                    lost: loser.map(|(entry, _)| entry),
+                    lost: to_give_up.map(|(entry, _)| entry),
                 };
                 return match replicas.groups.contains_key(&id) {
                     true => self.take_over(replicas.groups, replicas.context, id, take_over),
@@ -286,13 +287,13 @@ impl TakeOvers {
         groups: &mut Groups,
         context: &mut ShardContext<S>,
         id: GroupId,
-        asked: TakeOver,
+        request: TakeOver,
     ) -> Result<RecoveryAnswer, Refusal> {
         let group = groups.get_mut(&id).ok_or(NOT_READY)?;
         // A new replica may lack anything until it has the entry that names it.
         let (configuration, own) = (group.replica.configuration(), group.replica.number());
         let is_named =
-            configuration.is_voter(own) || asked.ballot.is_some() && configuration.is_member(own);
+            configuration.is_voter(own) || request.ballot.is_some() && configuration.is_member(own);
         // A restored one may not campaign without its state, so its take-over would never end.
         if !is_named || group.replica.lacks_first_state() {
             return Ok(RecoveryAnswer::Step(ReplicaRecovered::NoVote));
@@ -303,11 +304,11 @@ impl TakeOvers {
         {
             return Err(NOT_READY);
         }
-        let mut history = group.whole_history();
+        let mut history = group.full_history();
         let last = group.entry_at(group.replica.last_index());
         if context.format.knows(Rules::MEMBERS) {
-            let drawn = Random::new(context.facts.seed ^ context.now_ns).next_number();
-            let ballot = asked.ballot.unwrap_or(Ballot::default().next(drawn));
+            let random = Random::new(context.facts.seed ^ context.now_ns).next_number();
+            let ballot = request.ballot.unwrap_or(Ballot::default().next(random));
             let Some(longer) = history.and_at(ballot, last.term, last.index) else {
                 return Ok(RecoveryAnswer::HistoryFull);
             };
@@ -318,14 +319,14 @@ impl TakeOvers {
             context.fail_on_error(written);
             group.identity.on_recovered(number);
         }
-        group.send_away(context, &Refusal::UnknownAttachment, |_| true);
+        group.evict_listeners(context, &Refusal::UnknownAttachment, |_| true);
         context.attachments.on_replica_ended(id);
-        context.news.push(Notice::of_taking_over(id));
-        let learners = successors(group, context.node, asked.greatest);
+        context.notices.push(Notice::of_taking_over(id));
+        let learners = successors(group, context.node, request.greatest);
         group.step(context, |core, effects| {
             core.take_over(learners, history, effects)
         });
-        self.accepted.insert(id, asked);
+        self.accepted.insert(id, request);
         Err(NOT_READY)
     }
 
@@ -334,18 +335,18 @@ impl TakeOvers {
         context: &mut ShardContext<S>,
         repairs: &mut Repairs,
         group: GroupId,
-        asked: TakeOver,
+        request: TakeOver,
     ) -> Result<RecoveryAnswer, Refusal> {
         const TOO_DAMAGED: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::TooDamaged);
         if !context.log.make_space_using_reserve(0) {
             return Err(NOT_READY);
         }
-        let Some(wound) = repairs.take_wound(group) else {
+        let Some(damage) = repairs.take_damage(group) else {
             return Ok(TOO_DAMAGED);
         };
-        match wound.accept_losses(&mut context.log) {
+        match damage.accept_losses(&mut context.log) {
             Ok(found) if found.status == GroupStatus::Serves => {
-                self.taking_over.insert(group, asked);
+                self.taking_over.insert(group, request);
                 repairs.read_repaired(context, &found);
                 Err(NOT_READY)
             }
@@ -401,10 +402,10 @@ pub(crate) fn stand_aside<S: Environment>(
     if replicas.repairs.is_reading(id) || !replicas.context.log.make_space_using_reserve(0) {
         return false;
     }
-    if let Some(mut wound) = replicas.repairs.take_wound(id) {
-        let written = wound.give_up_vote(&mut replicas.context.log);
+    if let Some(mut damage) = replicas.repairs.take_damage(id) {
+        let written = damage.give_up_vote(&mut replicas.context.log);
         replicas.context.fail_on_error(written);
-        replicas.repairs.give_back_wound(id, wound);
+        replicas.repairs.restore_damage(id, damage);
     }
     true
 }

@@ -27,11 +27,11 @@ fn request(previous: u64, last: u64) -> AppendEntries {
 }
 
 fn feed_of(append: AppendEntries) -> CatchUp {
-    CatchUp::new(TO, append, Growth::new(append.last, 0))
+    CatchUp::new(TO, append, LogGrowth::new(append.last, 0))
 }
 
 /// A catch-up that has sent two pieces: up to 20 and up to 30.
-fn under_way() -> CatchUp {
+fn in_flight() -> CatchUp {
     let mut catch_up = feed_of(request(10, 100));
     catch_up.on_sent(position(20));
     catch_up.on_sent(position(30));
@@ -39,41 +39,41 @@ fn under_way() -> CatchUp {
 }
 
 fn next_of(catch_up: &CatchUp) -> Option<(u64, u64)> {
-    let next = catch_up.next()?;
+    let next = catch_up.next_piece()?;
     Some((next.previous.index.number(), next.last.number()))
 }
 
 #[test]
 fn what_is_under_way_is_not_sent_again() {
-    let mut catch_up = under_way();
-    assert!(catch_up.concerns(&request(20, 110)));
-    catch_up.ask(request(20, 110));
+    let mut catch_up = in_flight();
+    assert!(catch_up.must_send(&request(20, 110)));
+    catch_up.on_request(request(20, 110));
     assert_eq!(next_of(&catch_up), Some((30, 110)));
-    catch_up.ask(request(30, 120));
+    catch_up.on_request(request(30, 120));
     assert_eq!(next_of(&catch_up), Some((30, 120)));
     assert!(
-        !catch_up.concerns(&request(30, 120)),
+        !catch_up.must_send(&request(30, 120)),
         "the catch-up has nothing to add"
     );
 }
 
 #[test]
 fn a_follower_that_does_not_get_along_is_sent_everything_again() {
-    let mut catch_up = under_way();
-    catch_up.ask(request(20, 110));
-    catch_up.ask(request(20, 110));
+    let mut catch_up = in_flight();
+    catch_up.on_request(request(20, 110));
+    catch_up.on_request(request(20, 110));
     assert_eq!(next_of(&catch_up), Some((20, 110)));
-    catch_up.ask(request(5, 110));
+    catch_up.on_request(request(5, 110));
     assert_eq!(next_of(&catch_up), Some((5, 110)));
 }
 
 /// The answer arrived late, after the catch-up had started over.
 #[test]
 fn what_was_answered_is_not_sent_again() {
-    let mut catch_up = under_way();
-    catch_up.ask(request(10, 100));
+    let mut catch_up = in_flight();
+    catch_up.on_request(request(10, 100));
     assert_eq!(next_of(&catch_up), Some((10, 100)));
-    catch_up.ask(request(30, 110));
+    catch_up.on_request(request(30, 110));
     assert_eq!(next_of(&catch_up), Some((30, 110)));
 }
 
@@ -86,8 +86,8 @@ fn requests_in_a_row_are_fed_as_one() {
     };
     let mut catch_up = feed_of(sized(10, 40));
     catch_up.is_waiting = true;
-    assert!(catch_up.concerns(&sized(40, 70)));
-    catch_up.ask(sized(40, 70));
+    assert!(catch_up.must_send(&sized(40, 70)));
+    catch_up.on_request(sized(40, 70));
     assert_eq!(next_of(&catch_up), None, "one read at a time");
     catch_up.is_waiting = false;
     assert_eq!(next_of(&catch_up), Some((10, 70)));
@@ -114,7 +114,7 @@ fn a_catch_up_waits_when_enough_is_under_way() {
     let pieces = CATCH_UP_PIECES_MAX as u64;
     (1..=pieces).for_each(|last| catch_up.on_sent(position(last)));
     assert_eq!(next_of(&catch_up), None);
-    catch_up.ask(request(2, 1_000));
+    catch_up.on_request(request(2, 1_000));
     assert_eq!(next_of(&catch_up), Some((pieces, 1_000)));
     catch_up.on_sent(position(pieces + 1));
     catch_up.on_sent(position(pieces + 2));

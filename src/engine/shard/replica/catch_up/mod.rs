@@ -19,15 +19,15 @@ mod rate;
 
 use crate::limits::{CATCH_UP_END_ENTRIES, CATCH_UP_PIECE_BYTES, CATCH_UP_START_ENTRIES};
 use crate::shard::parts::Environment;
-use crate::shard::replica::cold::LoadFor;
-use crate::shard::replica::{ColdDone, Group, Groups, Leader, ShardContext};
+use crate::shard::replica::cold::LoadPurpose;
+use crate::shard::replica::{ColdResult, Group, Groups, Leader, ShardContext};
 use crate::storage::{Disk, EntryLookup, LoadedEntries, SpaceLevel};
 use follower::CatchUp;
 use margay_raft::{AppendEntries, Position};
 use margay_types::{Index, ReplicaNumber};
-use pacer::{Growth, Turn};
+use pacer::{LogGrowth, SendPermit};
 
-pub(crate) use pacer::{CatchUpId, Pacer};
+pub(crate) use pacer::{CatchUpId, CatchUpPacer};
 
 /// The followers of one leader that are far behind.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ impl Group {
             .into_iter()
             .flat_map(|state| &state.catch_ups.0);
         match catch_ups.find(|catch_up| catch_up.to == to) {
-            Some(catch_up) => lacking > CATCH_UP_END_ENTRIES || catch_up.concerns(append),
+            Some(catch_up) => lacking > CATCH_UP_END_ENTRIES || catch_up.must_send(append),
             None => lacking > CATCH_UP_START_ENTRIES,
         }
     }
@@ -96,11 +96,11 @@ impl Leader<'_> {
         to: ReplicaNumber,
         append: AppendEntries,
     ) {
-        let growth = Growth::new(self.replica.last_index(), context.now_ns);
+        let growth = LogGrowth::new(self.replica.last_index(), context.now_ns);
         if let Some(catch_up) = self.catch_up_of(to) {
-            catch_up.ask(append);
+            catch_up.on_request(append);
             // While the catch-up waits in a long queue, nothing else would notice that commits wait for this follower.
-            let _ = self.look_at_growth(context.now_ns, to);
+            let _ = self.update_growth(context.now_ns, to);
         } else {
             self.state
                 .catch_ups
@@ -125,7 +125,10 @@ impl Leader<'_> {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
     ) {
-        while let Some(append) = self.catch_up_of(to).and_then(|catch_up| catch_up.next()) {
+        while let Some(append) = self
+            .catch_up_of(to)
+            .and_then(|catch_up| catch_up.next_piece())
+        {
             let first = append.previous.index.next();
             if first <= self.replica.log_floor().index {
                 self.state.catch_ups.end(to);
@@ -134,18 +137,18 @@ impl Leader<'_> {
             let Some(route) = self.routing().route_for_append(context, to) else {
                 return;
             };
-            if !self.take_turn(context, to) {
+            if !self.try_take_permit(context, to) {
                 return;
             }
-            let lent = context
+            let lookup = context
                 .log
                 .entries(self.id(), first, append.last, CATCH_UP_PIECE_BYTES);
-            match lent {
-                EntryLookup::Memory(lent) => {
+            match lookup {
+                EntryLookup::Memory(cached) => {
                     context
                         .peers
-                        .append(route, append, &lent, &mut context.outbox);
-                    self.on_piece_sent(context, to, lent.last, lent.bytes);
+                        .append(route, append, &cached, &mut context.outbox);
+                    self.on_piece_sent(context, to, cached.last, cached.bytes);
                 }
                 EntryLookup::OnDisk => {
                     self.load_piece(context, to, append);
@@ -159,30 +162,30 @@ impl Leader<'_> {
     }
 
     /// Takes a turn for the next piece, or queues the catch-up for one. Returns whether the piece may be sent now.
-    fn take_turn<S: Environment>(
+    fn try_take_permit<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
     ) -> bool {
         let (id, now_ns) = (self.catch_up_id(to), context.now_ns);
-        let reason = self.look_at_growth(now_ns, to);
+        let reason = self.update_growth(now_ns, to);
         let catch_up = self.catch_up_of(to).expect("it has more to send");
-        if catch_up.turn.is_none() {
+        if catch_up.permit.is_none() {
             // If the log is short of space, the catch-up is not delayed: entries can be freed once the follower has
             // them.
             context.pacer.on_durable(context.log.durable(), now_ns);
-            let is_free = reason == Some(Turn::Free)
+            let is_free = reason == Some(SendPermit::Unpaced)
                 || context.log.space_level() > SpaceLevel::Free
                 || context.pacer.is_idle(now_ns);
-            catch_up.turn = if is_free {
-                Some(Turn::Free)
+            catch_up.permit = if is_free {
+                Some(SendPermit::Unpaced)
             } else if context.pacer.try_take(now_ns) {
-                Some(Turn::Paced)
+                Some(SendPermit::Paced)
             } else {
                 reason
             };
         }
-        catch_up.is_waiting = catch_up.turn.is_none();
+        catch_up.is_waiting = catch_up.permit.is_none();
         if catch_up.is_waiting {
             context.queue_catch_up(id);
         }
@@ -190,13 +193,17 @@ impl Leader<'_> {
     }
 
     /// The reason why a piece may be sent to a follower regardless of the pace, if there is one.
-    fn look_at_growth(&mut self, now_ns: u64, to: ReplicaNumber) -> Option<Turn> {
+    fn update_growth(&mut self, now_ns: u64, to: ReplicaNumber) -> Option<SendPermit> {
         let (last, commit_index) = (self.replica.last_index(), self.replica.commit_index());
         let catch_up = self.catch_up_of(to)?;
         let reason = catch_up.growth.update(last, commit_index, now_ns);
         // The group may need this follower to commit these entries.
-        let is_newer = catch_up.rest.previous.index >= commit_index;
-        if is_newer { Some(Turn::Free) } else { reason }
+        let is_newer = catch_up.remaining.previous.index >= commit_index;
+        if is_newer {
+            Some(SendPermit::Unpaced)
+        } else {
+            reason
+        }
     }
 
     fn on_piece_sent<S: Environment>(
@@ -209,11 +216,11 @@ impl Leader<'_> {
         context.pacer.on_piece_sent();
         match (self.replica.term_at(last), self.catch_up_of(to)) {
             (Some(term), Some(catch_up)) => {
-                let entries = last.number() - catch_up.rest.previous.index.number();
-                match catch_up.turn.take() {
-                    Some(Turn::Paced) => context.on_paced_piece(bytes),
-                    Some(Turn::Headway) => catch_up.growth.on_sent(entries),
-                    Some(Turn::Free) | None => {}
+                let entries = last.number() - catch_up.remaining.previous.index.number();
+                match catch_up.permit.take() {
+                    Some(SendPermit::Paced) => context.on_paced_piece(bytes),
+                    Some(SendPermit::KeepUp) => catch_up.growth.on_sent(entries),
+                    Some(SendPermit::Unpaced) | None => {}
                 }
                 catch_up.on_sent(Position { term, index: last });
             }
@@ -246,10 +253,10 @@ impl Leader<'_> {
         let inbox = context.cold.clone();
         context.log.disk().spawn(Box::pin(async move {
             let result = load.await;
-            inbox.push(ColdDone::Loaded {
+            inbox.push(ColdResult::Loaded {
                 group,
                 replica,
-                purpose: LoadFor::Append { to, append },
+                purpose: LoadPurpose::Append { to, append },
                 result,
             });
         }));
@@ -264,7 +271,7 @@ impl Leader<'_> {
     }
 
     /// A catch-up has got what it waited for: a turn, or a place to read.
-    fn on_turn<S: Environment>(&mut self, context: &mut ShardContext<S>, id: CatchUpId) {
+    fn resume_sending<S: Environment>(&mut self, context: &mut ShardContext<S>, id: CatchUpId) {
         if self.replica.term() != id.term {
             return;
         }
@@ -272,13 +279,13 @@ impl Leader<'_> {
             catch_up.is_waiting = false;
             self.continue_catch_up(context, id.to);
         }
-        self.on_stream_place(context, id.to);
+        self.on_stream_slot(context, id.to);
     }
 
     /// The node of these members can be reached again. Entries that were appended in the meantime are no reason to
     /// hurry.
-    pub(crate) fn on_followers_back(&mut self, numbers: &[ReplicaNumber], now_ns: u64) {
-        let growth = Growth::new(self.replica.last_index(), now_ns);
+    pub(crate) fn on_followers_reconnected(&mut self, numbers: &[ReplicaNumber], now_ns: u64) {
+        let growth = LogGrowth::new(self.replica.last_index(), now_ns);
         let catch_ups = self.state.catch_ups.0.iter_mut();
         for catch_up in catch_ups.filter(|catch_up| numbers.contains(&catch_up.to)) {
             catch_up.growth = growth;
@@ -301,7 +308,7 @@ impl Leader<'_> {
             return;
         };
         catch_up.is_waiting = false;
-        if catch_up.rest.previous == append.previous {
+        if catch_up.remaining.previous == append.previous {
             let Some(route) = self.routing().route_for_append(context, to) else {
                 return;
             };
@@ -321,12 +328,12 @@ fn resume_catch_up<S: Environment>(
 ) {
     let group = groups.get_mut(&catch_up.group);
     if let Some(mut leader) = group.and_then(|group| group.as_leader()) {
-        leader.on_turn(context, catch_up);
+        leader.resume_sending(context, catch_up);
     }
 }
 
 /// A read of entries ended: the followers that wait for a place get their turn.
-pub(crate) fn give_places_to_followers<S: Environment>(
+pub(crate) fn give_slots_to_followers<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
 ) {
@@ -338,7 +345,7 @@ pub(crate) fn give_places_to_followers<S: Environment>(
 /// The pause is over: catch-ups continue, as many as the pace allows.
 pub(crate) fn on_catch_ups_due<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let now_ns = context.now_ns;
-    context.pacer.is_timed = false;
+    context.pacer.is_timer_set = false;
     while context.pacer.is_due(now_ns)
         && let Some(catch_up) = context.pacer.waiting.pop_front()
     {

@@ -12,8 +12,8 @@
 
 use crate::limits::{CATCH_UP_BURST_NS, CATCH_UP_IDLE_TIMEOUT_NS, CATCH_UP_PIECE_BYTES};
 use crate::shard::parts::Environment;
-use crate::shard::replica::catch_up::rate::Rate;
-use crate::shard::replica::{ColdDone, ShardContext};
+use crate::shard::replica::catch_up::rate::CatchUpRate;
+use crate::shard::replica::{ColdResult, ShardContext};
 use crate::storage::{BackgroundIo, Disk, Sequence};
 use margay_types::{GroupId, Index, ReplicaNumber, Term};
 use std::collections::VecDeque;
@@ -29,18 +29,18 @@ pub(crate) struct CatchUpId {
 
 /// Why a piece may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Turn {
+pub(super) enum SendPermit {
     /// The catch-up has its turn, and the piece counts against the speed.
     Paced,
     /// The log grows, and the follower must not fall further behind.
-    Headway,
+    KeepUp,
     /// Others wait for the follower, or there is no foreground work to protect.
-    Free,
+    Unpaced,
 }
 
 /// How the log has grown since the last turn of a catch-up.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Growth {
+pub(super) struct LogGrowth {
     /// The last entry that was counted.
     last: Index,
     /// The number of entries that may be sent without a turn. Negative if the last piece had more.
@@ -48,34 +48,39 @@ pub(super) struct Growth {
     /// The commit index at the last look.
     commit_index: Index,
     /// Since when nothing was committed although entries wait for it.
-    stands_since_ns: u64,
+    stalled_since_ns: u64,
 }
 
-impl Growth {
+impl LogGrowth {
     /// For a log that ends at `last`.
     pub(crate) const fn new(last: Index, now_ns: u64) -> Self {
         Self {
             last,
             spare_entries: -1,
             commit_index: last,
-            stands_since_ns: now_ns,
+            stalled_since_ns: now_ns,
         }
     }
 
     /// Updates the counts. Returns why a piece may be sent without a turn, if it may.
-    pub(crate) fn update(&mut self, last: Index, commit_index: Index, now_ns: u64) -> Option<Turn> {
+    pub(crate) fn update(
+        &mut self,
+        last: Index,
+        commit_index: Index,
+        now_ns: u64,
+    ) -> Option<SendPermit> {
         let had_to_commit = self.commit_index < self.last;
         let grown = last.number().saturating_sub(self.last.number());
         self.last = last;
         self.spare_entries = self.spare_entries.saturating_add_unsigned(2 * grown);
         if !had_to_commit || commit_index != self.commit_index {
             self.commit_index = commit_index;
-            self.stands_since_ns = now_ns;
+            self.stalled_since_ns = now_ns;
         }
-        if now_ns - self.stands_since_ns > CATCH_UP_IDLE_TIMEOUT_NS {
-            Some(Turn::Free)
+        if now_ns - self.stalled_since_ns > CATCH_UP_IDLE_TIMEOUT_NS {
+            Some(SendPermit::Unpaced)
         } else if self.spare_entries >= 0 {
-            Some(Turn::Headway)
+            Some(SendPermit::KeepUp)
         } else {
             None
         }
@@ -89,8 +94,8 @@ impl Growth {
 
 /// The turns of all catch-ups of a shard.
 #[derive(Debug, Default)]
-pub(crate) struct Pacer {
-    rate: Rate,
+pub(crate) struct CatchUpPacer {
+    rate: CatchUpRate,
     /// The newest batch that the log has written, and when that was seen.
     written: Sequence,
     written_ns: u64,
@@ -99,10 +104,10 @@ pub(crate) struct Pacer {
     /// Catch-ups that wait for their turn.
     pub(super) waiting: VecDeque<CatchUpId>,
     /// Whether a pause for them is under way.
-    pub(super) is_timed: bool,
+    pub(super) is_timer_set: bool,
 }
 
-impl Pacer {
+impl CatchUpPacer {
     /// Everything up to this batch is on its way to the disk. The speed follows from how long that takes.
     pub(crate) fn on_write_submitted(&mut self, newest: Sequence, now_ns: u64) {
         self.rate.on_submitted(newest, now_ns);
@@ -166,8 +171,8 @@ impl Pacer {
     }
 
     pub(crate) fn pause(&mut self, now_ns: u64) -> Option<Duration> {
-        let is_begun = !self.is_timed && !self.waiting.is_empty();
-        self.is_timed |= is_begun;
+        let is_begun = !self.is_timer_set && !self.waiting.is_empty();
+        self.is_timer_set |= is_begun;
         is_begun.then(|| Duration::from_nanos(self.due_ns.saturating_sub(now_ns)))
     }
 }
@@ -177,7 +182,8 @@ impl<S: Environment> ShardContext<S> {
     pub(crate) fn on_paced_piece(&mut self, bytes: usize) {
         if self.log.disk().budget().is_some() {
             let usual_ns = self.pacer.rate.cost_ns(bytes);
-            self.pacer.due_ns = self.now_ns + self.pace_ns(BackgroundIo::CatchUp, bytes, usual_ns);
+            self.pacer.due_ns =
+                self.now_ns + self.book_pause_ns(BackgroundIo::CatchUp, bytes, usual_ns);
             return;
         }
         self.pacer.on_sent(bytes);
@@ -186,18 +192,21 @@ impl<S: Environment> ShardContext<S> {
     }
 
     /// Books the pause after a piece of a chore. Returns the time until it ends.
-    pub(crate) fn pace_ns(&self, chore: BackgroundIo, bytes: usize, usual_ns: u64) -> u64 {
+    pub(crate) fn book_pause_ns(&self, io_kind: BackgroundIo, bytes: usize, usual_ns: u64) -> u64 {
         let pause = self
             .log
             .disk()
             .background_io_pause(bytes, Duration::from_nanos(usual_ns));
         let pause_ns = u64::try_from(pause.as_nanos()).expect("a pause takes seconds at most");
-        pause_ns + self.book_ns(chore, pause_ns)
+        pause_ns + self.book_ns(io_kind, pause_ns)
     }
 
     /// [`Disk::book`], in the unit of the shard's clock.
-    fn book_ns(&self, chore: BackgroundIo, pause_ns: u64) -> u64 {
-        let wait = self.log.disk().book(chore, Duration::from_nanos(pause_ns));
+    fn book_ns(&self, io_kind: BackgroundIo, pause_ns: u64) -> u64 {
+        let wait = self
+            .log
+            .disk()
+            .book(io_kind, Duration::from_nanos(pause_ns));
         u64::try_from(wait.as_nanos()).expect("each shard has booked only a few pauses")
     }
 
@@ -209,7 +218,7 @@ impl<S: Environment> ShardContext<S> {
 
     pub(super) fn begin_pause(&mut self, pause: Option<Duration>) {
         if let Some(pause) = pause {
-            self.wake_after(pause, ColdDone::CatchUpsDue);
+            self.wake_after(pause, ColdResult::CatchUpsDue);
         }
     }
 }
@@ -222,7 +231,7 @@ mod tests {
 
     /// Sends as much as possible for one second, in turns that are `turn_ns` apart. Returns the bytes that were sent.
     fn fed_in_a_second(turn_ns: usize, piece_bytes: usize) -> u64 {
-        let (mut pace, mut bytes) = (Pacer::default(), 0);
+        let (mut pace, mut bytes) = (CatchUpPacer::default(), 0);
         for now_ns in (1_000_000_000..2_000_000_000).step_by(turn_ns) {
             while pace.try_take(now_ns) {
                 pace.on_sent(piece_bytes);
@@ -250,7 +259,7 @@ mod tests {
     fn the_catch_ups_of_all_shards_keep_to_one_budget() {
         for count in [1, 2, 32] {
             let budgets = BackgroundIoBudgets::default();
-            let mut shards: Vec<_> = (0..count).map(|_| (Pacer::default(), 0)).collect();
+            let mut shards: Vec<_> = (0..count).map(|_| (CatchUpPacer::default(), 0)).collect();
             for now_ns in (1_000_000_000..11_000_000_000).step_by(3_000_000) {
                 for (pace, bytes) in &mut shards {
                     while pace.try_take(now_ns) {
@@ -270,7 +279,7 @@ mod tests {
 
     #[test]
     fn one_pause_is_under_way_for_all_that_wait() {
-        let mut pace = Pacer::default();
+        let mut pace = CatchUpPacer::default();
         assert!(pace.try_take(CATCH_UP_BURST_NS));
         pace.on_sent(10 * CATCH_UP_PIECE_BYTES);
         let catch_up = CatchUpId {
@@ -284,24 +293,24 @@ mod tests {
     }
 
     /// Looks at a log whose entries are all committed.
-    fn turn_at(growth: &mut Growth, last: u64) -> Option<Turn> {
+    fn turn_at(growth: &mut LogGrowth, last: u64) -> Option<SendPermit> {
         growth.update(Index::new(last), Index::new(last), 0)
     }
 
     #[test]
     fn two_entries_leave_for_each_new_one() {
-        let mut growth = Growth::new(Index::new(100), 0);
+        let mut growth = LogGrowth::new(Index::new(100), 0);
         assert_eq!(turn_at(&mut growth, 100), None);
-        assert_eq!(turn_at(&mut growth, 101), Some(Turn::Headway));
+        assert_eq!(turn_at(&mut growth, 101), Some(SendPermit::KeepUp));
         growth.on_sent(10);
         assert_eq!(turn_at(&mut growth, 105), None);
-        assert_eq!(turn_at(&mut growth, 106), Some(Turn::Headway));
+        assert_eq!(turn_at(&mut growth, 106), Some(SendPermit::KeepUp));
     }
 
     #[test]
     fn a_follower_without_which_nothing_is_committed_is_not_kept_waiting() {
         let (last, committed) = (Index::new(100), Index::new(90));
-        let mut growth = Growth::new(last, 0);
+        let mut growth = LogGrowth::new(last, 0);
         assert_eq!(growth.update(last, committed, 0), None);
         assert_eq!(
             growth.update(last, committed, CATCH_UP_IDLE_TIMEOUT_NS),
@@ -309,7 +318,7 @@ mod tests {
         );
         let later_ns = CATCH_UP_IDLE_TIMEOUT_NS + 1;
         let turn = growth.update(last, committed, later_ns);
-        assert_eq!(turn, Some(Turn::Free));
+        assert_eq!(turn, Some(SendPermit::Unpaced));
         let turn = growth.update(last, committed.next(), later_ns);
         assert_eq!(turn, None);
     }
@@ -318,7 +327,7 @@ mod tests {
     #[test]
     fn a_log_with_nothing_to_commit_does_not_stand_still() {
         let last = Index::new(100);
-        let mut growth = Growth::new(last, 0);
+        let mut growth = LogGrowth::new(last, 0);
         assert_eq!(growth.update(last, last, 1), None);
         growth.on_sent(10);
         let later_ns = 10 * CATCH_UP_IDLE_TIMEOUT_NS;

@@ -12,13 +12,13 @@ use crate::storage::Sequence;
 
 /// Writes are judged together for at least this long, and at least [`WRITES_MIN`] of them: a single write may be slow
 /// for any reason.
-const LOOK_NS: u64 = 50_000_000;
+const SAMPLE_NS: u64 = 50_000_000;
 
 const WRITES_MIN: u64 = 8;
 
 /// The writes since the last judgement.
 #[derive(Clone, Copy, Debug, Default)]
-struct Look {
+struct WriteSample {
     since_ns: u64,
     writes: u64,
     took_ns: u64,
@@ -28,27 +28,27 @@ struct Look {
 
 /// The common speed of all catch-ups of a shard.
 #[derive(Debug)]
-pub(super) struct Rate {
+pub(super) struct CatchUpRate {
     bytes_per_second: u64,
     /// The mean duration of a write while no catch-up is active.
-    calm_ns: Option<u64>,
-    look: Look,
+    baseline_ns: Option<u64>,
+    sample: WriteSample,
     /// The write that is being timed, and when it began. One write is timed at a time.
     timed: Option<(Sequence, u64)>,
 }
 
-impl Default for Rate {
+impl Default for CatchUpRate {
     fn default() -> Self {
         Self {
             bytes_per_second: CATCH_UP_BYTES_PER_SECOND_MIN,
-            calm_ns: None,
-            look: Look::default(),
+            baseline_ns: None,
+            sample: WriteSample::default(),
             timed: None,
         }
     }
 }
 
-impl Rate {
+impl CatchUpRate {
     /// How long this many bytes take at the current speed.
     pub(super) const fn cost_ns(&self, bytes: usize) -> u64 {
         bytes as u64 * 1_000_000_000 / self.bytes_per_second
@@ -56,7 +56,7 @@ impl Rate {
 
     /// Old entries are sent to a follower.
     pub(crate) fn on_piece_sent(&mut self) {
-        self.look.is_catching_up = true;
+        self.sample.is_catching_up = true;
     }
 
     /// Everything up to this batch is on its way to the disk.
@@ -69,27 +69,27 @@ impl Rate {
         let Some((_, began_ns)) = self.timed.take_if(|(timed, _)| *timed <= durable) else {
             return;
         };
-        self.look.writes += 1;
-        self.look.took_ns += now_ns - began_ns;
-        if self.look.writes >= WRITES_MIN && now_ns - self.look.since_ns >= LOOK_NS {
-            self.judge();
-            self.look = Look {
+        self.sample.writes += 1;
+        self.sample.took_ns += now_ns - began_ns;
+        if self.sample.writes >= WRITES_MIN && now_ns - self.sample.since_ns >= SAMPLE_NS {
+            self.adjust();
+            self.sample = WriteSample {
                 since_ns: now_ns,
-                ..Look::default()
+                ..WriteSample::default()
             };
         }
     }
 
-    fn judge(&mut self) {
-        let mean_ns = self.look.took_ns / self.look.writes;
-        let calm_ns = *self.calm_ns.get_or_insert(mean_ns);
-        if !self.look.is_catching_up {
-            self.calm_ns = Some((3 * calm_ns + mean_ns) / 4);
+    fn adjust(&mut self) {
+        let mean_ns = self.sample.took_ns / self.sample.writes;
+        let baseline_ns = *self.baseline_ns.get_or_insert(mean_ns);
+        if !self.sample.is_catching_up {
+            self.baseline_ns = Some((3 * baseline_ns + mean_ns) / 4);
             return;
         }
         // The slowest commands may take 50 % longer. They suffer more than the mean, so that may grow by a third.
-        let is_noticed = mean_ns > calm_ns + calm_ns / 3;
-        let wanted = match is_noticed {
+        let are_writes_slowed = mean_ns > baseline_ns + baseline_ns / 3;
+        let wanted = match are_writes_slowed {
             true => self.bytes_per_second / 4 * 3,
             false => self.bytes_per_second / 4 * 5,
         };
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     /// One second of consecutive writes, each of which takes `took_ns`.
-    fn write(rate: &mut Rate, now_ns: &mut u64, took_ns: u64, is_catching_up: bool) {
+    fn write(rate: &mut CatchUpRate, now_ns: &mut u64, took_ns: u64, is_catching_up: bool) {
         let end_ns = *now_ns + 1_000_000_000;
         while *now_ns < end_ns {
             let sequence = Sequence(*now_ns);
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn catch_ups_go_faster_until_writes_take_longer() {
-        let (mut rate, mut now_ns) = (Rate::default(), 0);
+        let (mut rate, mut now_ns) = (CatchUpRate::default(), 0);
         let least_ns = rate.cost_ns(1 << 20);
         write(&mut rate, &mut now_ns, 300_000, false);
         assert_eq!(rate.cost_ns(1 << 20), least_ns, "nobody catches up");

@@ -12,8 +12,8 @@
 
 use crate::limits::STREAM_REPEAT_NS;
 use crate::shard::parts::{Environment, Notice};
-use crate::shard::replica::checkpoint::decoding::{DecodedState, NotRead};
-use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
+use crate::shard::replica::checkpoint::decoding::{DecodeFailure, DecodedState};
+use crate::shard::replica::{ColdResult, Group, Groups, ShardContext};
 use margay_machine::{Host, HostError, StopReason, Stopped};
 use margay_types::{GroupId, Rules};
 use margay_wire::peer::KeptSays;
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 /// The replicas of a shard that wait for their machines.
 #[derive(Debug, Default)]
-pub(crate) struct Builds {
+pub(crate) struct MachineBuilds {
     /// By the size of the state: if not all fit, a large one must not keep out many smaller ones. Each has the time of
     /// its next report to the leader.
     waiting: BTreeMap<(u64, GroupId), u64>,
@@ -30,7 +30,7 @@ pub(crate) struct Builds {
     starting: Vec<GroupId>,
 }
 
-impl Builds {
+impl MachineBuilds {
     pub(crate) fn add(&mut self, group: GroupId, state_bytes: u64) {
         self.waiting.insert((state_bytes, group), 0);
     }
@@ -41,7 +41,7 @@ impl Builds {
     }
 
     /// The replicas from the disk whose machines are on their way to serving.
-    pub(crate) fn count(&self, groups: &Groups) -> usize {
+    pub(crate) fn starting_count(&self, groups: &Groups) -> usize {
         self.starting
             .iter()
             .filter(|id| is_starting(groups, **id))
@@ -49,7 +49,11 @@ impl Builds {
     }
 
     /// Reads the next checkpoint, and tells the leaders that these replicas need no state of theirs.
-    pub(crate) fn tend<S: Environment>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
+    pub(crate) fn maintain<S: Environment>(
+        &mut self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+    ) {
         self.starting.retain(|id| is_starting(groups, *id));
         let is_reading = &mut self.is_reading;
         self.waiting.retain(|(_, id), report_ns| {
@@ -69,7 +73,7 @@ impl Builds {
             {
                 *is_reading = true;
                 let group = *id;
-                context.decode_checkpoint(group, chunks, move |result| ColdDone::Built {
+                context.decode_checkpoint(group, chunks, move |result| ColdResult::Built {
                     group,
                     result,
                 });
@@ -84,17 +88,17 @@ impl Builds {
         groups: &mut Groups,
         context: &mut ShardContext<S>,
         id: GroupId,
-        result: Result<Box<DecodedState>, NotRead>,
+        result: Result<Box<DecodedState>, DecodeFailure>,
     ) {
         self.is_reading = false;
         // No thread was free, or the shard stops. The next upkeep is soon enough.
-        let is_given_up = matches!(result, Err(NotRead::GivenUp));
+        let is_cancelled = matches!(result, Err(DecodeFailure::Cancelled));
         match groups.get_mut(&id).filter(|it| it.is_being_built()) {
-            Some(group) => finish(group, context, result),
-            None => context.drop_aside(result, u64::MAX),
+            Some(group) => finish_build(group, context, result),
+            None => context.drop_in_background(result, u64::MAX),
         }
-        if !is_given_up {
-            self.tend(groups, context);
+        if !is_cancelled {
+            self.maintain(groups, context);
         }
     }
 }
@@ -112,10 +116,10 @@ impl Group {
     }
 }
 
-fn finish<S: Environment>(
+fn finish_build<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
-    result: Result<Box<DecodedState>, NotRead>,
+    result: Result<Box<DecodedState>, DecodeFailure>,
 ) {
     let applied = group.machine.host.applied_index();
     let (machine, members) = (
@@ -140,18 +144,22 @@ fn finish<S: Environment>(
             refused(&HostError::Checkpoint),
             Some(unreadable("it has another index")),
         ),
-        Err(NotRead::Bad(why)) => (refused(&HostError::Checkpoint), Some(unreadable(&why))),
-        Err(NotRead::Unfit(error)) => (refused(&error), None),
-        Err(NotRead::NoMemory) => {
-            group.unload(context);
-            return context.news.push(Notice::of_state_not_fitting(group.id()));
+        Err(DecodeFailure::Unreadable(why)) => {
+            (refused(&HostError::Checkpoint), Some(unreadable(&why)))
         }
-        Err(NotRead::GivenUp) => return,
+        Err(DecodeFailure::Unsupported(error)) => (refused(&error), None),
+        Err(DecodeFailure::NoMemory) => {
+            group.unload(context);
+            return context
+                .notices
+                .push(Notice::of_state_not_fitting(group.id()));
+        }
+        Err(DecodeFailure::Cancelled) => return,
     };
     let Some(stopped) = damage.or_else(|| host.stopped().cloned()) else {
         return group.load_host(context, Some((host, members)));
     };
     group.replace_host(context, host, members);
     group.on_stopped(context, stopped);
-    group.touch(context);
+    group.mark_ready(context);
 }

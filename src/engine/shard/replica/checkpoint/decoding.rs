@@ -5,8 +5,8 @@
 //! ```
 
 use crate::shard::parts::Environment;
-use crate::shard::replica::{ColdDone, ShardContext};
-use crate::shard::stored::checkpoint_format::Opening;
+use crate::shard::replica::{ColdResult, ShardContext};
+use crate::shard::stored::checkpoint_format::CheckpointHeader;
 use crate::storage::{ChunkReader, Disk, memory_left_for_states};
 use crossbeam::channel::{self, TryRecvError, TrySendError};
 use margay_machine::{Host, HostError, Registry, Stream, ThawedHost};
@@ -20,12 +20,12 @@ use std::time::Duration;
 const CHUNKS_WAITING_MAX: usize = 4;
 
 /// The pause between two looks at the thread.
-const LOOK_PAUSE: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A state that was read, and only needs its machine.
 pub(crate) struct DecodedState {
     /// The creation of the group and the members in force.
-    pub(super) opening: Opening,
+    pub(super) header: CheckpointHeader,
     /// The state.
     pub(super) host: ThawedHost,
 }
@@ -33,12 +33,12 @@ pub(crate) struct DecodedState {
 impl DecodedState {
     /// Is this the state at `index`, with members from there or before?
     pub(crate) fn is_at(&self, index: Index) -> bool {
-        self.host.index() == index && self.opening.configuration.0 <= index
+        self.host.index() == index && self.header.configuration.0 <= index
     }
 
     /// The rules that a binary must know to read it.
     pub(super) fn rules(&self) -> Rules {
-        match self.opening.configuration.1.is_plain() {
+        match self.header.configuration.1.is_plain() {
             true => self.host.rules(),
             false => self.host.rules().max(Rules::MEMBERS),
         }
@@ -49,7 +49,7 @@ impl DecodedState {
         self,
         registry: &Registry,
     ) -> Result<(Host, (Index, Configuration)), HostError> {
-        Ok((self.host.restore(registry)?, self.opening.configuration))
+        Ok((self.host.restore(registry)?, self.header.configuration))
     }
 }
 
@@ -61,15 +61,15 @@ impl fmt::Debug for DecodedState {
 
 /// Why a stream is not installed.
 #[derive(Debug)]
-pub(crate) enum NotRead {
+pub(crate) enum DecodeFailure {
     /// The shard stops.
-    GivenUp,
+    Cancelled,
     /// The state does not fit into the memory that is left.
     NoMemory,
     /// The bytes cannot be read back.
-    Bad(String),
+    Unreadable(String),
     /// This binary cannot run what they say.
-    Unfit(HostError),
+    Unsupported(HostError),
 }
 
 /// Reads the whole checkpoint.
@@ -78,10 +78,10 @@ pub(crate) async fn read<D: Disk>(
     registry: Registry,
     group: GroupId,
     mut chunks: ChunkReader<D>,
-) -> Result<DecodedState, NotRead> {
+) -> Result<DecodedState, DecodeFailure> {
     if !D::HAS_THREADS {
         let mut all = Vec::new();
-        while let Some(chunk) = next(disk, group, &mut chunks).await? {
+        while let Some(chunk) = next_chunk(disk, group, &mut chunks).await? {
             all.push(chunk);
         }
         return decode(&registry, all.into_iter());
@@ -89,14 +89,14 @@ pub(crate) async fn read<D: Disk>(
     let (to_read, waiting) = channel::bounded(CHUNKS_WAITING_MAX);
     let (done, result) = channel::bounded(1);
     let work = Box::new(move || {
-        let arrived = decode(&registry, waiting.into_iter());
+        let decoded = decode(&registry, waiting.into_iter());
         // The shard may have ended.
-        let _ = done.send(arrived);
+        let _ = done.send(decoded);
     });
     disk.spawn_blocking(work)
         .await
-        .map_err(|_| NotRead::GivenUp)?;
-    while let Some(chunk) = next(disk, group, &mut chunks).await? {
+        .map_err(|_| DecodeFailure::Cancelled)?;
+    while let Some(chunk) = next_chunk(disk, group, &mut chunks).await? {
         let mut offered = to_read.try_send(chunk);
         while let Err(TrySendError::Full(chunk)) = offered {
             pause(disk).await?;
@@ -109,45 +109,47 @@ pub(crate) async fn read<D: Disk>(
     drop(to_read);
     loop {
         match result.try_recv() {
-            Ok(arrived) => return arrived,
+            Ok(decoded) => return decoded,
             Err(TryRecvError::Empty) => pause(disk).await?,
             Err(TryRecvError::Disconnected) => {
-                return Err(NotRead::Bad("its reader panicked".to_owned()));
+                return Err(DecodeFailure::Unreadable("its reader panicked".to_owned()));
             }
         }
     }
 }
 
-async fn pause<D: Disk>(disk: &D) -> Result<(), NotRead> {
-    disk.pause(LOOK_PAUSE).await.map_err(|_| NotRead::GivenUp)
+async fn pause<D: Disk>(disk: &D) -> Result<(), DecodeFailure> {
+    disk.pause(POLL_INTERVAL)
+        .await
+        .map_err(|_| DecodeFailure::Cancelled)
 }
 
-async fn next<D: Disk>(
+async fn next_chunk<D: Disk>(
     disk: &D,
     group: GroupId,
     chunks: &mut ChunkReader<D>,
-) -> Result<Option<Vec<u8>>, NotRead> {
+) -> Result<Option<Vec<u8>>, DecodeFailure> {
     if memory_left_for_states(disk, group) == 0 {
-        return Err(NotRead::NoMemory);
+        return Err(DecodeFailure::NoMemory);
     }
     let chunk = chunks.next().await.transpose();
     chunk.map_err(|error| match error.is_cancelled() {
-        true => NotRead::GivenUp,
-        false => NotRead::Bad(error.to_string()),
+        true => DecodeFailure::Cancelled,
+        false => DecodeFailure::Unreadable(error.to_string()),
     })
 }
 
 fn decode(
     registry: &Registry,
     mut chunks: impl Iterator<Item = Vec<u8>> + 'static,
-) -> Result<DecodedState, NotRead> {
-    let opening = Opening::read(&mut chunks);
-    let (opening, head) =
-        opening.ok_or_else(|| NotRead::Bad("its beginning cannot be read".to_owned()))?;
+) -> Result<DecodedState, DecodeFailure> {
+    let header = CheckpointHeader::read(&mut chunks);
+    let (header, head) = header
+        .ok_or_else(|| DecodeFailure::Unreadable("its beginning cannot be read".to_owned()))?;
     let mut state = Stream::new(std::iter::once(head).chain(chunks));
     let host = ThawedHost::read(registry, &mut state);
-    let host = host.map_err(NotRead::Unfit)?;
-    Ok(DecodedState { opening, host })
+    let host = host.map_err(DecodeFailure::Unsupported)?;
+    Ok(DecodedState { header, host })
 }
 
 impl<S: Environment> ShardContext<S> {
@@ -156,18 +158,18 @@ impl<S: Environment> ShardContext<S> {
         &self,
         group: GroupId,
         chunks: ChunkReader<S::Disk>,
-        done: impl FnOnce(Result<Box<DecodedState>, NotRead>) -> ColdDone<S::Disk> + 'static,
+        done: impl FnOnce(Result<Box<DecodedState>, DecodeFailure>) -> ColdResult<S::Disk> + 'static,
     ) {
         let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
         let (registry, readers) = (self.registry.clone(), self.workers.decoders.clone());
         self.log.disk().spawn(Box::pin(async move {
-            let result = match readers.begin(&disk).await {
+            let result = match readers.acquire(&disk).await {
                 Ok(()) => {
                     let result = read(&disk, registry, group, chunks).await;
-                    readers.end();
+                    readers.release();
                     result
                 }
-                Err(_) => Err(NotRead::GivenUp),
+                Err(_) => Err(DecodeFailure::Cancelled),
             };
             inbox.push(done(result.map(Box::new)));
         }));

@@ -17,9 +17,9 @@
 
 use crate::limits::CHECKPOINT_CHUNK_BYTES;
 use crate::shard::parts::Environment;
-use crate::shard::replica::checkpoint::encoders::CHUNK_PAUSE;
+use crate::shard::replica::checkpoint::worker_limit::CHUNK_PAUSE;
 use crate::shard::replica::cold::ColdInbox;
-use crate::shard::replica::{ColdDone, ShardContext};
+use crate::shard::replica::{ColdResult, ShardContext};
 use crate::storage::{BackgroundIo, Disk};
 use crossbeam::channel::{self, Receiver, Sender, TryRecvError};
 use margay_machine::{DecodeError, FrozenHost, Host, HostError, Registry, Sink, Stream, guard};
@@ -30,18 +30,18 @@ use std::time::Duration;
 use std::{fmt, io, thread};
 
 /// The pause between two pieces of a checkpoint that must hurry.
-const HURRIED_PAUSE: Duration = Duration::from_millis(1);
+const URGENT_PAUSE: Duration = Duration::from_millis(1);
 
 /// Shared by a checkpoint and the task that delivers its pieces.
 #[derive(Debug, Default)]
-pub(super) struct Flow {
+pub(super) struct FlowControl {
     /// Is the latest piece not in the log yet? Then the task delivers no more.
     pub(super) is_full: Cell<bool>,
     /// Must pieces come faster, because the group appends quickly, space is short or another group waits for the
     /// encoder?
-    pub(super) is_hurried: Cell<bool>,
+    pub(super) is_urgent: Cell<bool>,
     /// Has the checkpoint been given up?
-    pub(super) is_given_up: Cell<bool>,
+    pub(super) is_cancelled: Cell<bool>,
 }
 
 /// The limit of pieces that wait for the log, and of pieces that wait for the trial. At either limit the encoder waits.
@@ -50,17 +50,17 @@ const PIECES_WAITING_MAX: usize = 4;
 
 /// The output of an encoder.
 #[derive(Debug)]
-pub(crate) enum Piece {
+pub(crate) enum EncodedPiece {
     /// The next bytes of the stream. All pieces but the last have the size of a chunk.
     Bytes(Vec<u8>),
     /// The end of the stream. `Ok` if it can be read back; otherwise the reason why there is no checkpoint.
     End(Result<(), String>),
     /// The encoder was given up, and not because of the machine. The next checkpoint tries again.
-    GivenUp,
+    Cancelled,
 }
 
 /// A frozen state that is to be encoded.
-pub(super) struct Encoding {
+pub(super) struct EncodeJob {
     /// The bytes before the machine's host part.
     pub(super) preamble: Vec<u8>,
     /// The host at the moment of the checkpoint.
@@ -70,28 +70,30 @@ pub(super) struct Encoding {
 }
 
 /// The payload with which a given-up encoder unwinds.
-struct GivenUp;
+struct Cancellation;
 
 /// Why there is no checkpoint.
-enum Fault {
-    Unwritten(String),
-    Unread(HostError),
+enum EncodeFailure {
+    NotEncoded(String),
+    NotDecoded(HostError),
     /// The receiver of the pieces is gone.
-    GivenUp,
+    Cancelled,
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for EncodeFailure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unwritten(message) => write!(formatter, "cannot encode the state: {message}"),
-            Self::Unread(error) => write!(formatter, "cannot decode the encoded state: {error}"),
-            Self::GivenUp => formatter.write_str("the checkpoint is no longer needed"),
+            Self::NotEncoded(message) => write!(formatter, "cannot encode the state: {message}"),
+            Self::NotDecoded(error) => {
+                write!(formatter, "cannot decode the encoded state: {error}")
+            }
+            Self::Cancelled => formatter.write_str("the checkpoint is no longer needed"),
         }
     }
 }
 
 /// Reads a checkpoint back and discards the result.
-type Trial = fn(&Registry, &mut Stream) -> Result<(), HostError>;
+type TrialDecode = fn(&Registry, &mut Stream) -> Result<(), HostError>;
 
 /// Restores a host as a start of the node would. Bytes that can be decoded may still be refused by the machine.
 fn restore(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
@@ -99,35 +101,37 @@ fn restore(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
     guard::catch(&mut || drop(host.take())).map_err(|message| HostError::Panicked { message })
 }
 
-impl Encoding {
+impl EncodeJob {
     /// Encodes on the calling thread. `None` if the stream exceeds `bytes_max`.
-    pub(super) fn run_here(&self, bytes_max: u64) -> Option<Vec<Piece>> {
-        let mut small = Small {
+    pub(super) fn run_inline(&self, bytes_max: u64) -> Option<Vec<EncodedPiece>> {
+        let mut buffer = BoundedBuffer {
             bytes: self.preamble.clone(),
             bytes_max,
             is_too_large: false,
         };
-        let host_from = small.bytes.len();
-        let encoded = guard::catch(&mut || self.frozen.encode_to(&mut small));
-        if small.is_too_large {
+        let host_from = buffer.bytes.len();
+        let encoded = guard::catch(&mut || self.frozen.encode_to(&mut buffer));
+        if buffer.is_too_large {
             return None;
         }
-        let stream = small.bytes;
-        let tried = encoded.map_err(Fault::Unwritten).and_then(|()| {
+        let stream = buffer.bytes;
+        let tried = encoded.map_err(EncodeFailure::NotEncoded).and_then(|()| {
             let mut bytes = Stream::of(stream[host_from..].to_vec());
-            restore(&self.registry, &mut bytes).map_err(Fault::Unread)
+            restore(&self.registry, &mut bytes).map_err(EncodeFailure::NotDecoded)
         });
         let mut pieces = Vec::new();
         if tried.is_ok() {
             let chunks = stream.chunks(CHECKPOINT_CHUNK_BYTES);
-            pieces.extend(chunks.map(|chunk| Piece::Bytes(chunk.to_vec())));
+            pieces.extend(chunks.map(|chunk| EncodedPiece::Bytes(chunk.to_vec())));
         }
-        pieces.push(Piece::End(tried.map_err(|fault| fault.to_string())));
+        pieces.push(EncodedPiece::End(
+            tried.map_err(|failure| failure.to_string()),
+        ));
         Some(pieces)
     }
 
     /// A queue for the pieces of an encoder that runs on its own thread.
-    fn queue() -> (Sender<Piece>, Receiver<Piece>) {
+    fn queue() -> (Sender<EncodedPiece>, Receiver<EncodedPiece>) {
         channel::bounded(PIECES_WAITING_MAX)
     }
 
@@ -135,17 +139,23 @@ impl Encoding {
     ///
     /// The first trial needs no second copy of the state in memory, but it may refuse a good checkpoint. In that case
     /// the state is encoded once more and restored in full.
-    fn run_aside(self, pieces: &Sender<Piece>) {
+    fn run_on_thread(self, pieces: &Sender<EncodedPiece>) {
         let ended = match self.encode(Some(pieces), Host::try_checkpoint) {
-            Err(Fault::Unread(_)) => self.encode(None, restore),
+            Err(EncodeFailure::NotDecoded(_)) => self.encode(None, restore),
             ended => ended,
         };
         // The receiver may be gone.
-        let _ = pieces.send(Piece::End(ended.map_err(|fault| fault.to_string())));
+        let _ = pieces.send(EncodedPiece::End(
+            ended.map_err(|failure| failure.to_string()),
+        ));
     }
 
     /// Encodes, while another thread runs the trial on the chunks.
-    fn encode(&self, pieces: Option<&Sender<Piece>>, trial: Trial) -> Result<(), Fault> {
+    fn encode(
+        &self,
+        pieces: Option<&Sender<EncodedPiece>>,
+        trial: TrialDecode,
+    ) -> Result<(), EncodeFailure> {
         let (to_try, tried) = channel::bounded(PIECES_WAITING_MAX);
         let (host_from, registry) = (self.preamble.len(), &self.registry);
         thread::scope(|scope| {
@@ -159,18 +169,18 @@ impl Encoding {
                 bytes.skip_rest();
                 result
             });
-            let mut chunks = Chunks {
+            let mut chunks = ChunkSink {
                 chunk: Vec::with_capacity(CHECKPOINT_CHUNK_BYTES),
                 pieces,
                 to_try,
-                is_given_up: false,
+                is_cancelled: false,
             };
             let encoded = guard::catch(&mut || {
                 chunks.put(&self.preamble);
                 self.frozen.encode_to(&mut chunks);
                 chunks.finish();
             });
-            let is_given_up = chunks.is_given_up;
+            let is_cancelled = chunks.is_cancelled;
             // This closes the queue, so the trial ends.
             drop(chunks);
             let tried = trial.join().unwrap_or_else(|_| {
@@ -178,71 +188,71 @@ impl Encoding {
                 Err(HostError::Panicked { message })
             });
             match encoded {
-                Err(_) if is_given_up => Err(Fault::GivenUp),
-                Err(message) => Err(Fault::Unwritten(message)),
-                Ok(()) => tried.map_err(Fault::Unread),
+                Err(_) if is_cancelled => Err(EncodeFailure::Cancelled),
+                Err(message) => Err(EncodeFailure::NotEncoded(message)),
+                Ok(()) => tried.map_err(EncodeFailure::NotDecoded),
             }
         })
     }
 }
 
 /// Collects the output of an encoder, up to `bytes_max`.
-struct Small {
+struct BoundedBuffer {
     bytes: Vec<u8>,
     bytes_max: u64,
     is_too_large: bool,
 }
 
-impl Sink for Small {
+impl Sink for BoundedBuffer {
     fn put(&mut self, bytes: &[u8]) {
         if (self.bytes.len() + bytes.len()) as u64 > self.bytes_max {
             self.is_too_large = true;
-            std::panic::resume_unwind(Box::new(GivenUp));
+            std::panic::resume_unwind(Box::new(Cancellation));
         }
         self.bytes.extend_from_slice(bytes);
     }
 }
 
 /// Cuts the output of an encoder into chunks, and gives each chunk to the log and to the trial.
-struct Chunks<'a> {
+struct ChunkSink<'a> {
     chunk: Vec<u8>,
-    pieces: Option<&'a Sender<Piece>>,
+    pieces: Option<&'a Sender<EncodedPiece>>,
     to_try: Sender<Vec<u8>>,
     /// The receiver of the pieces is gone, or the trial is.
-    is_given_up: bool,
+    is_cancelled: bool,
 }
 
-impl Chunks<'_> {
-    fn hand_over(&mut self) {
+impl ChunkSink<'_> {
+    fn send_chunk(&mut self) {
         let next = Vec::with_capacity(CHECKPOINT_CHUNK_BYTES);
         let chunk = std::mem::replace(&mut self.chunk, next);
         let is_taken = match self.pieces {
-            Some(pieces) => pieces.send(Piece::Bytes(chunk.clone())).is_ok(),
+            Some(pieces) => pieces.send(EncodedPiece::Bytes(chunk.clone())).is_ok(),
             None => true,
         };
         if !is_taken || self.to_try.send(chunk).is_err() {
-            self.is_given_up = true;
+            self.is_cancelled = true;
             // Unwinds without a panic message, because the machine did not panic.
-            std::panic::resume_unwind(Box::new(GivenUp));
+            std::panic::resume_unwind(Box::new(Cancellation));
         }
     }
 
     fn finish(&mut self) {
         if !self.chunk.is_empty() {
-            self.hand_over();
+            self.send_chunk();
         }
     }
 }
 
-impl Sink for Chunks<'_> {
+impl Sink for ChunkSink<'_> {
     fn put(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
-            let room = CHECKPOINT_CHUNK_BYTES - self.chunk.len();
-            let (taken, left) = bytes.split_at(room.min(bytes.len()));
+            let space = CHECKPOINT_CHUNK_BYTES - self.chunk.len();
+            let (taken, left) = bytes.split_at(space.min(bytes.len()));
             self.chunk.extend_from_slice(taken);
             bytes = left;
             if self.chunk.len() == CHECKPOINT_CHUNK_BYTES {
-                self.hand_over();
+                self.send_chunk();
             }
         }
     }
@@ -253,8 +263,8 @@ pub(super) fn deliver<S: Environment>(
     context: &ShardContext<S>,
     group: GroupId,
     replica: ReplicaNumber,
-    encoding: Encoding,
-    flow: Rc<Flow>,
+    job: EncodeJob,
+    flow: Rc<FlowControl>,
 ) -> impl Future<Output = ()> + use<S> {
     let (disk, inbox, encoders) = (
         context.log.disk().clone(),
@@ -263,9 +273,9 @@ pub(super) fn deliver<S: Environment>(
     );
     async move {
         // If the shard stops, nothing needs the checkpoint any more.
-        if encoders.begin(&disk).await.is_ok() {
-            let _ = deliver_pieces(&disk, &inbox, group, replica, encoding, flow).await;
-            encoders.end();
+        if encoders.acquire(&disk).await.is_ok() {
+            let _ = deliver_pieces(&disk, &inbox, group, replica, job, flow).await;
+            encoders.release();
         }
     }
 }
@@ -275,33 +285,33 @@ async fn deliver_pieces<D: Disk>(
     inbox: &ColdInbox<D>,
     group: GroupId,
     replica: ReplicaNumber,
-    encoding: Encoding,
-    flow: Rc<Flow>,
+    job: EncodeJob,
+    flow: Rc<FlowControl>,
 ) -> io::Result<()> {
-    let (sender, receiver) = Encoding::queue();
-    let work = Box::new(move || encoding.run_aside(&sender));
+    let (sender, receiver) = EncodeJob::queue();
+    let work = Box::new(move || job.run_on_thread(&sender));
     if disk.spawn_blocking(work).await.is_err() {
-        let piece = Piece::GivenUp;
-        inbox.push(ColdDone::Encoded {
+        let piece = EncodedPiece::Cancelled;
+        inbox.push(ColdResult::Encoded {
             group,
             replica,
             piece,
         });
         return Ok(());
     }
-    let hurried_ns = disk
+    let urgent_ns = disk
         .budget()
         .map_or(0, |it| it.urgent_pause_ns(CHECKPOINT_CHUNK_BYTES as u64));
-    let hurried_pause = HURRIED_PAUSE.max(Duration::from_nanos(hurried_ns));
+    let urgent_pause = URGENT_PAUSE.max(Duration::from_nanos(urgent_ns));
     loop {
-        let pause = match flow.is_hurried.get() {
-            true => hurried_pause,
+        let pause = match flow.is_urgent.get() {
+            true => urgent_pause,
             false => disk
                 .background_io_pause(CHECKPOINT_CHUNK_BYTES, CHUNK_PAUSE)
-                .max(hurried_pause),
+                .max(urgent_pause),
         };
-        let piece = if flow.is_given_up.get() {
-            Piece::GivenUp
+        let piece = if flow.is_cancelled.get() {
+            EncodedPiece::Cancelled
         } else if flow.is_full.get() {
             disk.pause(pause).await?;
             continue;
@@ -312,12 +322,12 @@ async fn deliver_pieces<D: Disk>(
                     disk.pause(pause).await?;
                     continue;
                 }
-                Err(TryRecvError::Disconnected) => Piece::GivenUp,
+                Err(TryRecvError::Disconnected) => EncodedPiece::Cancelled,
             }
         };
-        let is_over = !matches!(piece, Piece::Bytes(_));
+        let is_over = !matches!(piece, EncodedPiece::Bytes(_));
         flow.is_full.set(true);
-        inbox.push(ColdDone::Encoded {
+        inbox.push(ColdResult::Encoded {
             group,
             replica,
             piece,
@@ -325,7 +335,7 @@ async fn deliver_pieces<D: Disk>(
         if is_over {
             return Ok(());
         }
-        disk.wait_for_turn(BackgroundIo::Checkpoint, pause, || flow.is_hurried.get())
+        disk.wait_for_turn(BackgroundIo::Checkpoint, pause, || flow.is_urgent.get())
             .await;
         disk.pause(pause).await?;
     }
@@ -455,7 +465,7 @@ mod tests {
     machine! { Counting holds Counted = Counted { numbers: numbers(), count: ENTRIES } }
     machine! { Flattened holds Flat = Flat { rest: std::collections::BTreeMap::new() } }
 
-    fn encoding(name: &str) -> Encoding {
+    fn job(name: &str) -> EncodeJob {
         let registry = Registry::new()
             .machine::<Good>("good")
             .machine::<Skipping>("skipping")
@@ -466,31 +476,31 @@ mod tests {
         let (index, term) = (Index::new(1), Term::new(1));
         host.apply(index, LogTime::ZERO, term, Input::NoOp, &mut Answers::new())
             .unwrap();
-        Encoding {
+        EncodeJob {
             preamble: b"preamble".to_vec(),
             frozen: host.freeze().unwrap(),
             registry,
         }
     }
 
-    fn run_here(name: &str) -> Vec<Piece> {
-        let pieces = encoding(name).run_here(u64::MAX);
+    fn run_inline(name: &str) -> Vec<EncodedPiece> {
+        let pieces = job(name).run_inline(u64::MAX);
         pieces.unwrap_or_else(|| panic!("{name} is too large"))
     }
 
-    fn run_aside(name: &str) -> Vec<Piece> {
-        let (sender, receiver) = Encoding::queue();
-        let encoding = encoding(name);
-        let encoder = thread::spawn(move || encoding.run_aside(&sender));
+    fn run_on_thread(name: &str) -> Vec<EncodedPiece> {
+        let (sender, receiver) = EncodeJob::queue();
+        let job = job(name);
+        let encoder = thread::spawn(move || job.run_on_thread(&sender));
         let pieces = receiver.into_iter().collect();
         encoder.join().unwrap();
         pieces
     }
 
-    fn bytes_of(pieces: &[Piece]) -> Vec<u8> {
+    fn bytes_of(pieces: &[EncodedPiece]) -> Vec<u8> {
         let mut bytes = Vec::new();
         for piece in pieces {
-            if let Piece::Bytes(piece) = piece {
+            if let EncodedPiece::Bytes(piece) = piece {
                 assert!(piece.len() <= CHECKPOINT_CHUNK_BYTES);
                 bytes.extend_from_slice(piece);
             }
@@ -499,10 +509,10 @@ mod tests {
     }
 
     fn demand_the_same_bytes(name: &str) {
-        let (here, aside) = (run_here(name), run_aside(name));
+        let (here, aside) = (run_inline(name), run_on_thread(name));
         assert!(here.len() > 10, "{} pieces", here.len());
         for pieces in [&here, &aside] {
-            assert!(matches!(pieces.last(), Some(Piece::End(Ok(())))));
+            assert!(matches!(pieces.last(), Some(EncodedPiece::End(Ok(())))));
         }
         assert!(bytes_of(&here) == bytes_of(&aside), "{name} differs");
     }
@@ -525,8 +535,8 @@ mod tests {
 
     #[test]
     fn a_state_that_cannot_be_read_again_is_no_checkpoint() {
-        for pieces in [run_here("skipping"), run_aside("skipping")] {
-            let Some(Piece::End(Err(reason))) = pieces.last() else {
+        for pieces in [run_inline("skipping"), run_on_thread("skipping")] {
+            let Some(EncodedPiece::End(Err(reason))) = pieces.last() else {
                 panic!("it was taken for good");
             };
             assert!(reason.contains("cannot decode"), "{reason}");
@@ -535,8 +545,8 @@ mod tests {
 
     #[test]
     fn a_state_that_cannot_be_written_is_no_checkpoint() {
-        for pieces in [run_here("flattened"), run_aside("flattened")] {
-            let Some(Piece::End(Err(reason))) = pieces.last() else {
+        for pieces in [run_inline("flattened"), run_on_thread("flattened")] {
+            let Some(EncodedPiece::End(Err(reason))) = pieces.last() else {
                 panic!("it was taken for good");
             };
             assert!(reason.contains("cannot encode"), "{reason}");
@@ -545,19 +555,19 @@ mod tests {
 
     #[test]
     fn a_state_that_is_large_is_not_written_at_once() {
-        assert!(encoding("good").run_here(64 << 10).is_none());
+        assert!(job("good").run_inline(64 << 10).is_none());
     }
 
     #[test]
     fn each_piece_waits_for_the_budget_of_the_node_unless_it_is_hurried() {
-        for is_hurried in [false, true] {
+        for is_urgent in [false, true] {
             let mut disk = TestDisk::new();
             disk.is_concurrent = true;
             disk.shared.set(Some(BackgroundIo::Checkpoint));
-            let (inbox, flow) = (ColdInbox::default(), Rc::<Flow>::default());
-            flow.is_hurried.set(is_hurried);
+            let (inbox, flow) = (ColdInbox::default(), Rc::<FlowControl>::default());
+            flow.is_urgent.set(is_urgent);
             let (group, replica) = (GroupId::new(1), ReplicaNumber::new(1));
-            let (work, shared) = (encoding("good"), Rc::clone(&flow));
+            let (work, shared) = (job("good"), Rc::clone(&flow));
             let mut delivery = pin!(deliver_pieces(&disk, &inbox, group, replica, work, shared));
             let (mut context, mut pieces) = (task::Context::from_waker(Waker::noop()), 0);
             while delivery.as_mut().poll(&mut context).is_pending() {
@@ -566,16 +576,16 @@ mod tests {
                 thread::yield_now();
             }
             assert!(pieces > 10, "{pieces} pieces");
-            assert_eq!(disk.bookings.get(), if is_hurried { 0 } else { pieces });
+            assert_eq!(disk.bookings.get(), if is_urgent { 0 } else { pieces });
         }
     }
 
     #[test]
     fn an_encoder_whose_pieces_nobody_takes_ends() {
-        let (sender, receiver) = Encoding::queue();
-        let encoding = encoding("good");
-        let encoder = thread::spawn(move || encoding.run_aside(&sender));
-        assert!(matches!(receiver.recv(), Ok(Piece::Bytes(_))));
+        let (sender, receiver) = EncodeJob::queue();
+        let job = job("good");
+        let encoder = thread::spawn(move || job.run_on_thread(&sender));
+        assert!(matches!(receiver.recv(), Ok(EncodedPiece::Bytes(_))));
         drop(receiver);
         encoder.join().unwrap();
     }

@@ -10,8 +10,8 @@
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, STREAM_REPEAT_NS, STREAM_TIMEOUT_NS};
 use crate::shard::parts::Environment;
-use crate::shard::replica::checkpoint::incoming::{Sender, Stage};
-use crate::shard::replica::cleaning::{Next, id_of};
+use crate::shard::replica::checkpoint::incoming_stream::{ReceiveStage, StreamSource};
+use crate::shard::replica::cleaning::{StepTiming, id_of};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record::RecordView;
 use crate::storage::{Disk, EntryId, Log, RelocationReason, Sequence};
@@ -21,7 +21,7 @@ use margay_types::{GroupId, Index};
 
 /// How far one pass over the live set is.
 #[derive(Clone, Copy, Debug)]
-enum Pass {
+enum FetchPass {
     /// The log has all entries before `next`.
     Checking { next: Index },
     /// Some entries before `next` were lacking, and were asked for.
@@ -32,7 +32,7 @@ enum Pass {
     Complete,
 }
 
-impl Pass {
+impl FetchPass {
     const BEGINNING: Self = Self::Checking { next: Index::ZERO };
 
     /// Whether entries have arrived in this pass. `None` if it has asked for none.
@@ -54,13 +54,13 @@ impl Pass {
 
 /// The live entries of an incoming state, on their way here.
 #[derive(Debug)]
-pub(super) struct Fetch {
+pub(super) struct EntryFetch {
     live: LiveSet,
-    pass: Pass,
+    pass: FetchPass,
     /// Did the pass before bring nothing? Then all members are asked.
     asks_all: bool,
     /// Questions without an answer.
-    under_way: usize,
+    in_flight: usize,
     asked_ns: u64,
     /// When entries last arrived, or the first pass last went on.
     pub(super) advanced_ns: u64,
@@ -68,7 +68,7 @@ pub(super) struct Fetch {
     pub(super) stored: Sequence,
 }
 
-impl Fetch {
+impl EntryFetch {
     /// `None` if there is nothing to fetch.
     pub(super) fn of(live: &LiveSet, now_ns: u64) -> Option<Self> {
         if mutant::is(Mutant::StreamWithoutEntries) {
@@ -76,9 +76,9 @@ impl Fetch {
         }
         (live.count() > 0).then(|| Self {
             live: live.clone(),
-            pass: Pass::BEGINNING,
+            pass: FetchPass::BEGINNING,
             asks_all: false,
-            under_way: 0,
+            in_flight: 0,
             asked_ns: now_ns,
             advanced_ns: now_ns,
             stored: Sequence(0),
@@ -86,13 +86,13 @@ impl Fetch {
     }
 
     /// Is this entry in the live set of the incoming state?
-    pub(super) fn lists(&self, entry: &RecordView<'_>) -> bool {
+    pub(super) fn contains(&self, entry: &RecordView<'_>) -> bool {
         self.live.get(entry.index()).map(id_of) == Some(EntryId::of(entry))
     }
 
     /// An operator has sent the entries unasked. That counts as the first pass.
     pub(super) fn on_all_sent(&mut self, now_ns: u64) {
-        self.pass = Pass::Waiting { has_received: true };
+        self.pass = FetchPass::Waiting { has_received: true };
         (self.asked_ns, self.advanced_ns) = (now_ns, now_ns);
     }
 
@@ -110,15 +110,15 @@ impl Fetch {
                 bytes += entry.bytes as usize;
             }
         }
-        let asked = self
+        let has_any_arrived = self
             .pass
             .has_received()
             .or((!wanted.is_empty()).then_some(false));
-        self.pass = match (next, asked) {
-            (Some(next), None) => Pass::Checking { next },
-            (Some(next), Some(has_received)) => Pass::Asking { next, has_received },
-            (None, Some(has_received)) => Pass::Waiting { has_received },
-            (None, None) => Pass::Complete,
+        self.pass = match (next, has_any_arrived) {
+            (Some(next), None) => FetchPass::Checking { next },
+            (Some(next), Some(has_received)) => FetchPass::Asking { next, has_received },
+            (None, Some(has_received)) => FetchPass::Waiting { has_received },
+            (None, None) => FetchPass::Complete,
         };
         wanted
     }
@@ -126,54 +126,58 @@ impl Fetch {
 
 impl Group {
     /// Asks for the next entries of the state that comes in, or installs it when all are here.
-    pub(crate) fn step_fetch<S: Environment>(&mut self, context: &mut ShardContext<S>) -> Next {
+    pub(crate) fn step_fetch<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+    ) -> StepTiming {
         let (group, now_ns) = (self.id(), context.now_ns);
         let incoming = self.checkpoints.incoming.as_mut();
-        let Some(incoming) = incoming.filter(|it| it.sender != Sender::Operator) else {
-            return Next::Never;
+        let Some(incoming) = incoming.filter(|it| it.source != StreamSource::Operator) else {
+            return StepTiming::Never;
         };
-        let (Stage::Read(arrived), Some(fetch)) = (&incoming.stage, &mut incoming.fetch) else {
-            return Next::Never;
+        let (ReceiveStage::Decoded(decoded), Some(fetch)) = (&incoming.stage, &mut incoming.fetch)
+        else {
+            return StepTiming::Never;
         };
         if now_ns - fetch.advanced_ns > STREAM_TIMEOUT_NS {
             // The sender offers another checkpoint when it has not heard of this one for as long.
             self.checkpoints.refill_after_ns = now_ns + STREAM_TIMEOUT_NS + 2 * STREAM_REPEAT_NS;
             self.drop_incoming(context);
-            return Next::Never;
+            return StepTiming::Never;
         }
         let is_late = now_ns - fetch.asked_ns > STREAM_REPEAT_NS;
-        fetch.under_way = if is_late { 0 } else { fetch.under_way };
+        fetch.in_flight = if is_late { 0 } else { fetch.in_flight };
         // An older binary must not find copies.
-        if !context.format.request(arrived.rules()) || fetch.under_way >= KEPT_READS_MAX {
-            return Next::Later;
+        if !context.format.request(decoded.rules()) || fetch.in_flight >= KEPT_READS_MAX {
+            return StepTiming::Later;
         }
         match fetch.pass {
-            Pass::Checking { next } | Pass::Asking { next, .. } => {
+            FetchPass::Checking { next } | FetchPass::Asking { next, .. } => {
                 let wanted = fetch.take_wanted(&context.log, group, next);
                 if !wanted.is_empty() {
                     fetch.asked_ns = now_ns;
-                    fetch.under_way += 1;
+                    fetch.in_flight += 1;
                     let member = self.replica.leader().filter(|_| !fetch.asks_all);
                     self.ask_for_kept(context, member, &wanted);
                 } else if !fetch.asks_all {
                     fetch.advanced_ns = now_ns;
                 }
             }
-            Pass::Waiting { has_received } => {
-                if fetch.under_way > 0 || !(has_received || is_late) {
-                    return Next::Later;
+            FetchPass::Waiting { has_received } => {
+                if fetch.in_flight > 0 || !(has_received || is_late) {
+                    return StepTiming::Later;
                 }
                 if fetch.stored <= context.log.covered() {
-                    (fetch.pass, fetch.asks_all) = (Pass::BEGINNING, !has_received);
+                    (fetch.pass, fetch.asks_all) = (FetchPass::BEGINNING, !has_received);
                 }
             }
-            Pass::Complete => {
+            FetchPass::Complete => {
                 incoming.fetch = None;
                 self.try_install(context);
-                return Next::Never;
+                return StepTiming::Never;
             }
         }
-        Next::Soon
+        StepTiming::Soon
     }
 
     /// A member has answered. Without space its entries are dropped, and asked for again in the next pass.
@@ -188,10 +192,11 @@ impl Group {
             .incoming
             .as_ref()
             .and_then(|it| it.fetch.as_ref());
-        let why = match fetch.is_some_and(|it| self.may_shrink_by(context, it.live.bytes())) {
-            true => RelocationReason::Repair,
-            false => RelocationReason::Stream,
-        };
+        let reason =
+            match fetch.is_some_and(|it| self.may_use_reserve_for(context, it.live.bytes())) {
+                true => RelocationReason::Repair,
+                false => RelocationReason::Stream,
+            };
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
@@ -202,11 +207,11 @@ impl Group {
         else {
             return;
         };
-        fetch.under_way = fetch.under_way.saturating_sub(1);
+        fetch.in_flight = fetch.in_flight.saturating_sub(1);
         entries.retain(|entry| {
-            fetch.lists(entry) && context.log.kept_bytes(group, EntryId::of(entry)).is_none()
+            fetch.contains(entry) && context.log.kept_bytes(group, EntryId::of(entry)).is_none()
         });
-        let written = context.log.write_relocated(group, &entries, why);
+        let written = context.log.write_relocated(group, &entries, reason);
         let count = *written.as_ref().unwrap_or(&0);
         context.fail_on_error(written);
         if count > 0 {
@@ -219,6 +224,6 @@ impl Group {
             incoming.without_space_ns.get_or_insert(now_ns);
         }
         // If the stream is dropped, nothing needs these copies.
-        self.sweep_again(context);
+        self.request_sweep(context);
     }
 }

@@ -17,9 +17,9 @@
 
 use crate::limits::{BACKUP_HOLD_NS, BACKUP_QUIET_NS, MEMORY_EXHAUSTED_PERCENT, PIN_BYTES};
 use crate::shard::parts::{Environment, Requester};
-use crate::shard::replica::checkpoint::pins::{Claim, PIN_GONE, PinKey};
-use crate::shard::replica::cold::ForBackup;
-use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
+use crate::shard::replica::checkpoint::pins::{PIN_GONE, PinKey, PinTarget};
+use crate::shard::replica::cold::BackupRead;
+use crate::shard::replica::{ColdResult, Group, Groups, ShardContext};
 use crate::storage::{Disk, SpaceLevel};
 use margay_raft::{Position, ReadId};
 use margay_types::GroupId;
@@ -31,7 +31,7 @@ const NOT_LEADING: &str = "its leader has changed";
 
 /// What backups have asked of a leader. It ends with the term.
 #[derive(Debug, Default)]
-pub(crate) struct Hold {
+pub(crate) struct BackupHold {
     /// Nothing is appended before this time. 0 if there is no hold.
     until_ns: u64,
     /// The run that holds.
@@ -42,7 +42,7 @@ pub(crate) struct Hold {
 
 /// How far the proof is that a pin belongs to the moment of its run.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Moment {
+pub(super) enum HoldProof {
     /// The release has not come yet.
     Held,
     /// The log ended at the entry when it came, and this round was asked for.
@@ -50,15 +50,15 @@ pub(super) enum Moment {
     Unbroken,
 }
 
-impl Hold {
+impl BackupHold {
     /// Must the leader append nothing now?
     #[inline(always)]
-    pub(crate) fn bars_entries(&self, now_ns: u64) -> bool {
+    pub(crate) fn blocks_appends(&self, now_ns: u64) -> bool {
         now_ns < self.until_ns && !mutant::is(Mutant::HoldLetsEntryThrough)
     }
 
     /// Does the leader prepare or hold, or did it since the last upkeep?
-    pub(crate) fn is_begun(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.end_ns() > 0
     }
 
@@ -86,67 +86,71 @@ pub(crate) fn on_hold_step<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     to: Requester,
-    asked: HoldStep,
+    request: HoldStep,
 ) -> Result<(), Refusal> {
     if context.cluster.is_zero() {
         return Err(Refusal::NotFormed);
     }
-    let step: fn(&mut Group, &mut ShardContext<S>, u64) -> HoldStage = match asked.action {
+    let step: fn(&mut Group, &mut ShardContext<S>, u64) -> HoldStage = match request.action {
         HoldAction::Prepare => |group, context, _| group.prepare_hold(context),
-        HoldAction::Hold => Group::hold,
+        HoldAction::Hold => Group::begin_hold,
         HoldAction::Release => Group::release_hold,
         HoldAction::Look => |group, context, run| group.stage_of_pin(context, run),
         HoldAction::Measure => {
-            measure(groups, context, to, &asked);
+            measure_space(groups, context, to, &request);
             return Ok(());
         }
         HoldAction::Keep => {
-            context.pins.keep(asked.run, context.now_ns);
+            context.pins.refresh(request.run, context.now_ns);
             return context.send_answer::<HoldStep>(to, &HoldAnswer::Stages(Vec::new()));
         }
         HoldAction::Drop => {
-            drop_run(groups, context, &asked);
+            drop_run(groups, context, &request);
             return context.send_answer::<HoldStep>(to, &HoldAnswer::Stages(Vec::new()));
         }
         _ => return Err(Refusal::BadRequest),
     };
-    let stage_of = |id: &GroupId| match groups.enter(context, *id) {
-        Ok((group, context)) => step(group, context, asked.run),
+    let stage_of = |id: &GroupId| match groups.for_request(context, *id) {
+        Ok((group, context)) => step(group, context, request.run),
         Err(_) => HoldStage::NotLeader,
     };
-    let stages = asked.groups.iter().map(stage_of).collect();
+    let stages = request.groups.iter().map(stage_of).collect();
     context.send_answer::<HoldStep>(to, &HoldAnswer::Stages(stages))
 }
 
 /// Answers when the disk has told its free space.
-fn measure<S: Environment>(
+fn measure_space<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     to: Requester,
-    asked: &HoldStep,
+    request: &HoldStep,
 ) {
     let bytes_of =
         |group: &Group| group.checkpoints.bytes() + group.machine.triggers.appended_bytes;
-    let sizes = asked
+    let sizes = request
         .groups
         .iter()
         .map(|id| groups.get(id).map_or(0, |it| bytes_of(it)));
-    let mut room = Box::<CheckpointRoom>::default();
-    (room.checkpoint_bytes, room.pins_left) = (sizes.collect(), pins_left(context));
+    let mut space = Box::<CheckpointRoom>::default();
+    (space.checkpoint_bytes, space.pins_left) = (sizes.collect(), pins_left(context));
     let (free, inbox) = (context.log.bytes_before_soft_mark(), context.cold.clone());
-    let key = (asked.group, asked.run);
+    let key = (request.group, request.run);
     context.log.disk().spawn(Box::pin(async move {
-        (room.log_bytes, room.disk_bytes) = free.await;
-        let read = ForBackup::Room(room);
-        inbox.push(ColdDone::ForBackup { key, to, read });
+        (space.log_bytes, space.disk_bytes) = free.await;
+        let read = BackupRead::Space(space);
+        inbox.push(ColdResult::BackupRead { key, to, read });
     }));
 }
 
-fn drop_run<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>, asked: &HoldStep) {
-    for id in &asked.groups {
-        context.unpin((*id, asked.run));
+fn drop_run<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+    request: &HoldStep,
+) {
+    for id in &request.groups {
+        context.unpin((*id, request.run));
         if let Some(leader) = groups.get_mut(id).and_then(|it| it.as_leader()) {
-            leader.state.hold.end(asked.run);
+            leader.state.hold.end(request.run);
         }
     }
 }
@@ -155,7 +159,7 @@ impl Group {
     /// Does this replica lead, and hold?
     pub(crate) fn is_holding<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let state = self.leader_state();
-        state.is_some_and(|it| it.hold.bars_entries(context.now_ns))
+        state.is_some_and(|it| it.hold.blocks_appends(context.now_ns))
     }
 
     /// Must the next checkpoint wait for that of a backup? Among many busy groups, one would always be writing.
@@ -167,13 +171,13 @@ impl Group {
     fn prepare_hold<S: Environment>(&mut self, context: &mut ShardContext<S>) -> HoldStage {
         if let Some(leader) = self.as_leader() {
             leader.state.hold.quiet_until_ns = context.now_ns + BACKUP_QUIET_NS;
-            self.arrange_visit(context);
+            self.schedule_visit(context);
         }
-        self.readiness(context)
+        self.hold_readiness(context)
     }
 
     /// A replica skips a checkpoint while it writes another. So none may be under way, not even as an entry.
-    fn readiness<S: Environment>(&mut self, context: &ShardContext<S>) -> HoldStage {
+    fn hold_readiness<S: Environment>(&mut self, context: &ShardContext<S>) -> HoldStage {
         if self.awaits_backup() {
             return HoldStage::BeingRestored;
         }
@@ -187,13 +191,13 @@ impl Group {
                 true => HoldStage::Busy,
                 false => HoldStage::Stopped,
             }
-        } else if context.log.space_level() > SpaceLevel::Free || context.pins.left() == 0 {
+        } else if context.log.space_level() > SpaceLevel::Free || context.pins.free_slots() == 0 {
             HoldStage::NoRoom
         } else if is_writing {
             let progress = context.workers.written_bytes;
             HoldStage::Writing { progress }
         } else if !is_free
-            || leader.is_housekeeping()
+            || leader.has_pending_housekeeping()
             || context.now_ns < leader.state.hold.until_ns
         {
             HoldStage::Busy
@@ -202,33 +206,35 @@ impl Group {
         }
     }
 
-    fn hold<S: Environment>(&mut self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
+    fn begin_hold<S: Environment>(&mut self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
         let key = (self.id(), run);
-        match context.pins.get(key).map(|it| it.claim) {
-            Some(Claim::At(at, Moment::Held)) => return self.stage_of_hold(at),
-            Some(Claim::At(..) | Claim::Behind(_)) => return lost("its run has held before"),
+        match context.pins.get(key).map(|it| it.target) {
+            Some(PinTarget::At(at, HoldProof::Held)) => return self.stage_of_hold(at),
+            Some(PinTarget::At(..) | PinTarget::After(_)) => {
+                return lost_stage("its run has held before");
+            }
             None => {}
         }
-        let stage = self.readiness(context);
+        let stage = self.hold_readiness(context);
         let Some(mut leader) = self.as_leader().filter(|_| stage == HoldStage::Ready) else {
             return stage;
         };
         leader.propose_checkpoint(context);
-        if !leader.is_housekeeping() {
+        if !leader.has_pending_housekeeping() {
             return HoldStage::Busy;
         }
         let at = Position {
             term: leader.replica.term(),
             index: leader.replica.last_index(),
         };
-        leader.state.hold = Hold {
+        leader.state.hold = BackupHold {
             until_ns: context.now_ns + BACKUP_HOLD_NS,
             run,
             quiet_until_ns: 0,
         };
-        let (replica, claim) = (self.replica.number(), Claim::At(at, Moment::Held));
+        let (replica, claim) = (self.replica.number(), PinTarget::At(at, HoldProof::Held));
         context.pins.reserve(key, replica, claim, context.now_ns);
-        self.arrange_visit(context);
+        self.schedule_visit(context);
         HoldStage::Appended
     }
 
@@ -239,9 +245,9 @@ impl Group {
     fn stage_of_hold(&self, at: Position) -> HoldStage {
         let is_last = self.replica.last_index() == at.index;
         if !self.leads_since(at) {
-            lost(NOT_LEADING)
+            lost_stage(NOT_LEADING)
         } else if !is_last && !mutant::is(Mutant::HoldLetsEntryThrough) {
-            lost("it could not wait for the other groups any longer")
+            lost_stage("it could not wait for the other groups any longer")
         } else if self.replica.commit_index() < at.index {
             HoldStage::Appended
         } else {
@@ -258,75 +264,75 @@ impl Group {
         if let Some(leader) = self.as_leader() {
             leader.state.hold.end(run);
         }
-        let Some(Claim::At(at, moment)) = context.pins.get(key).map(|it| it.claim) else {
-            return lost(PIN_GONE);
+        let Some(PinTarget::At(at, proof)) = context.pins.get(key).map(|it| it.target) else {
+            return lost_stage(PIN_GONE);
         };
-        let moment = match self.advance_moment(context, at, moment) {
-            Ok(moment) => moment,
+        let proof = match self.advance_hold_proof(context, at, proof) {
+            Ok(proof) => proof,
             Err(stage) => {
                 context.unpin(key);
                 return stage;
             }
         };
         if let Some(pin) = context.pins.get_mut(key) {
-            pin.claim = Claim::At(at, moment);
+            pin.target = PinTarget::At(at, proof);
         }
-        match moment {
-            Moment::Unbroken => HoldStage::Unbroken,
-            Moment::Held | Moment::Confirming(_) => HoldStage::Confirming,
+        match proof {
+            HoldProof::Unbroken => HoldStage::Unbroken,
+            HoldProof::Held | HoldProof::Confirming(_) => HoldStage::Confirming,
         }
     }
 
     /// Takes the proof one step further, or says why the hold is broken.
-    fn advance_moment<S: Environment>(
+    fn advance_hold_proof<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
-        moment: Moment,
-    ) -> Result<Moment, HoldStage> {
-        match moment {
-            Moment::Held => {
+        proof: HoldProof,
+    ) -> Result<HoldProof, HoldStage> {
+        match proof {
+            HoldProof::Held => {
                 let stage = self.stage_of_hold(at);
                 if let HoldStage::Lost(_) = stage {
                     Err(stage)
                 } else if stage == HoldStage::Appended {
-                    Err(lost("it was released before its entry was committed"))
+                    Err(lost_stage("it was released before its entry was committed"))
                 } else if mutant::is(Mutant::HoldWithoutRound) {
-                    Ok(Moment::Unbroken)
+                    Ok(HoldProof::Unbroken)
                 } else {
-                    Ok(Moment::Confirming(self.ask_for_round(context)))
+                    Ok(HoldProof::Confirming(self.ask_for_round(context)))
                 }
             }
-            Moment::Confirming(_) if !self.leads_since(at) => Err(lost(NOT_LEADING)),
-            Moment::Confirming(read) if !self.is_round_answered(read) => {
+            HoldProof::Confirming(_) if !self.leads_since(at) => Err(lost_stage(NOT_LEADING)),
+            HoldProof::Confirming(read) if !self.is_round_answered(read) => {
                 // The core drops a read when too many wait. A later one proves as much.
                 self.ask_for_round(context);
-                Ok(moment)
+                Ok(proof)
             }
-            Moment::Confirming(_) | Moment::Unbroken => Ok(Moment::Unbroken),
+            HoldProof::Confirming(_) | HoldProof::Unbroken => Ok(HoldProof::Unbroken),
         }
     }
 
     fn stage_of_pin<S: Environment>(&self, context: &mut ShardContext<S>, run: u64) -> HoldStage {
         let key: PinKey = (self.id(), run);
         let Some(pin) = context.pins.get_mut(key) else {
-            return lost(PIN_GONE);
+            return lost_stage(PIN_GONE);
         };
-        pin.asked_ns = context.now_ns;
-        if let Some(kept) = pin.readable(context.log.durable()) {
-            return HoldStage::Pinned(Box::new(kept.state.clone()));
+        pin.last_request_ns = context.now_ns;
+        if let Some(pinned) = pin.readable(context.log.durable()) {
+            return HoldStage::Pinned(Box::new(pinned.state.clone()));
         }
-        if let (Claim::At(at, _), None) = (pin.claim, &pin.kept) {
+        if let (PinTarget::At(at, _), None) = (pin.target, &pin.pinned) {
             let is_written = self
                 .checkpoints
                 .writing
                 .as_ref()
                 .is_some_and(|it| it.at == at);
             if !self.machine.state.is_running() {
-                return lost("its machine has stopped");
+                return lost_stage("its machine has stopped");
             }
             if self.machine.host.applied_index() >= at.index && !is_written {
-                return lost("its checkpoint was given up");
+                return lost_stage("its checkpoint was given up");
             }
         }
         let progress = context.workers.written_bytes;
@@ -334,15 +340,15 @@ impl Group {
     }
 }
 
-fn lost(reason: &str) -> HoldStage {
+fn lost_stage(reason: &str) -> HoldStage {
     HoldStage::Lost(reason.to_owned())
 }
 
 /// How many more pins the shard has a place and the memory for.
 fn pins_left<S: Environment>(context: &ShardContext<S>) -> u64 {
-    let room_bytes = context
+    let free_bytes = context
         .memory
         .usage()
         .map_or(u64::MAX, |it| it.bytes_below(MEMORY_EXHAUSTED_PERCENT));
-    (context.pins.left() as u64).min(room_bytes / PIN_BYTES)
+    (context.pins.free_slots() as u64).min(free_bytes / PIN_BYTES)
 }

@@ -1,7 +1,9 @@
 //! Switches a replica to a state that arrived: core, log and machine together, in one turn.
 
 use crate::shard::parts::Environment;
-use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage};
+use crate::shard::replica::checkpoint::incoming_stream::{
+    IncomingStream, ReceiveStage, StreamSource,
+};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::payload::{CheckpointPointer, TailAction};
 use margay_raft::{Configuration, RefillMode, Role};
@@ -20,45 +22,48 @@ impl Group {
         }
         // An older binary must not find members or a state that it cannot read.
         let stage = self.checkpoints.incoming.as_ref().map(|it| &it.stage);
-        if matches!(stage, Some(Stage::Read(it)) if !context.format.request(it.rules())) {
+        if matches!(stage, Some(ReceiveStage::Decoded(it)) if !context.format.request(it.rules())) {
             return;
         }
-        let Some((mut incoming, arrived)) = self.take_arrived(context) else {
+        let Some((mut incoming, decoded)) = self.take_decoded(context) else {
             return;
         };
-        let (host, configuration) = match arrived.restore(&context.registry) {
+        let (host, configuration) = match decoded.restore(&context.registry) {
             Ok(restored) => restored,
             Err(error) => {
                 context.log.drop_chunks(self.id());
-                return self.on_useless_state(context, &error.to_string());
+                return self.on_unusable_state(context, &error.to_string());
             }
         };
 
-        if incoming.sender != Sender::Leader {
+        if incoming.source != StreamSource::Leader {
             incoming.offer.effect_chain = host.chain();
         }
-        self.unloading
-            .on_offer_tried(incoming.offer.bytes, incoming.room_bytes, context.now_ns);
+        self.reload_state.on_offer_tried(
+            incoming.offer.bytes,
+            incoming.free_memory_bytes,
+            context.now_ns,
+        );
         self.note_state_replaced(context);
-        self.switch(context, &incoming, &configuration);
+        self.switch_to_checkpoint(context, &incoming, &configuration);
         self.on_live_set_written(context, host.live().cloned().unwrap_or_default(), 0);
         self.replace_host(context, host, configuration);
         self.checkpoints
             .on_restored(incoming.at.index, incoming.offer.bytes);
         self.checkpoints.is_versioned = self.machine.host.rules() > Rules::FIRST;
-        self.touch(context);
+        self.mark_ready(context);
     }
 
     /// Switches the core and the log.
-    fn switch<S: Environment>(
+    fn switch_to_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        incoming: &Incoming,
+        incoming: &IncomingStream,
         configuration: &(Index, Configuration),
     ) {
         let (group, at) = (self.id(), incoming.at);
         let members = configuration.clone();
-        let install = self.ask_core(context, |core, effects| core.install(at, members, effects));
+        let install = self.call_core(context, |core, effects| core.install(at, members, effects));
         let (refill, write) = install;
         let pointer = CheckpointPointer {
             at,

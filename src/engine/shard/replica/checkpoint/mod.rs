@@ -18,13 +18,12 @@
 mod builds;
 mod decoding;
 mod digest;
-mod encoders;
 mod encoding;
 mod fetching;
 mod holds;
-mod incoming;
+mod incoming_stream;
 mod installing;
-mod outgoing;
+mod outgoing_stream;
 mod pins;
 mod reading;
 mod receiving;
@@ -33,6 +32,7 @@ mod replay;
 mod requests;
 mod restoring;
 mod sending;
+mod worker_limit;
 mod writing;
 
 use crate::limits::{
@@ -41,36 +41,36 @@ use crate::limits::{
 };
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext, Task};
-use encoders::Encoders;
-use incoming::Incoming;
+use incoming_stream::IncomingStream;
 use margay_machine::LiveSet;
 use margay_raft::Round;
 use margay_types::Index;
-use outgoing::{Latecomers, Outgoing};
-use writing::Writing;
+use outgoing_stream::{OutgoingStream, StreamBackoffs};
+use worker_limit::WorkerLimit;
+use writing::CheckpointWrite;
 
-pub(crate) use builds::Builds;
-pub(crate) use decoding::{DecodedState, NotRead};
-pub(crate) use encoding::Piece;
-pub(crate) use holds::{Hold, on_hold_step};
-pub(crate) use incoming::StreamNumber;
+pub(crate) use builds::MachineBuilds;
+pub(crate) use decoding::{DecodeFailure, DecodedState};
+pub(crate) use encoding::EncodedPiece;
+pub(crate) use holds::{BackupHold, on_hold_step};
+pub(crate) use incoming_stream::StreamNumber;
 pub(crate) use pins::{Pins, end_pins};
 pub(crate) use reading::on_read_for_backup;
-pub(crate) use release::mark_holders;
+pub(crate) use release::mark_segment_holders;
 pub use replay::{Replay, StoredReplica};
 pub(crate) use sending::waits_for_stream;
 
 /// The checkpoints of one replica.
 #[derive(Default)]
 pub(crate) struct Checkpoints {
-    writing: Option<Box<Writing>>,
+    writing: Option<Box<CheckpointWrite>>,
     /// The index of the newest complete checkpoint. `newest_bytes` is its size.
     newest: Index,
     newest_bytes: u64,
     /// The size at which a checkpoint was given up for lack of space. The next one needs more than this.
-    outgrew_bytes: u64,
+    abandoned_bytes: u64,
     /// The size that the machine told then, if that was too low.
-    outgrown_state_bytes: Option<u64>,
+    abandoned_state_bytes: Option<u64>,
     /// The size that it told for the newest checkpoint, if that was written here.
     newest_state_bytes: Option<u64>,
     /// Does the checkpoint or `created` record that a restart would load contain the versions that are in force? Under
@@ -81,16 +81,16 @@ pub(crate) struct Checkpoints {
     /// Since when a checkpoint waits for a backlog of timers.
     delayed_since_ns: Option<u64>,
     /// The state that this replica receives, if its log lacks what the others have released.
-    incoming: Option<Box<Incoming>>,
+    incoming: Option<Box<IncomingStream>>,
     /// No state is received before this time, because the last one found no space.
     refill_after_ns: u64,
     /// Why the last state that arrived could not be used.
-    useless: Option<Box<str>>,
+    unusable_reason: Option<Box<str>>,
 }
 
 /// What asks for the next checkpoint of one instance of a machine.
 #[derive(Debug, Default)]
-pub(crate) struct Triggers {
+pub(crate) struct CheckpointTriggers {
     /// Bytes of records appended to the log since the last checkpoint.
     appended_bytes: u64,
     /// Was a skip applied since the last checkpoint began?
@@ -103,7 +103,7 @@ pub(crate) struct Triggers {
     needs_newer_state: bool,
 }
 
-impl Triggers {
+impl CheckpointTriggers {
     /// A record of the group went into the log.
     pub(crate) fn on_appended(&mut self, record_bytes: usize) {
         self.appended_bytes += record_bytes as u64;
@@ -123,10 +123,10 @@ impl Triggers {
 
 /// What a leader sends to members that need its state.
 #[derive(Debug, Default)]
-pub(crate) struct Streams {
-    outgoing: Vec<Outgoing>,
+pub(crate) struct OutgoingStreams {
+    outgoing: Vec<OutgoingStream>,
     /// Members that wait for the next state.
-    latecomers: Latecomers,
+    backoffs: StreamBackoffs,
     /// Does a member need a checkpoint: one to receive, or one that frees space in its log?
     is_checkpoint_wanted: bool,
     /// The round that tells members to apply the entry of the last checkpoint. They answer before they apply, so
@@ -136,9 +136,9 @@ pub(crate) struct Streams {
 
 /// The threads of a shard for large states.
 #[derive(Debug, Default)]
-pub(crate) struct Workers {
-    encoders: Encoders,
-    decoders: Encoders,
+pub(crate) struct CheckpointWorkers {
+    encoders: WorkerLimit,
+    decoders: WorkerLimit,
     /// The last stream that began to arrive.
     last_stream: StreamNumber,
     /// The bytes of all chunks that this shard has written for its own checkpoints.
@@ -151,10 +151,10 @@ impl Task for Checkpoints {
         group.is_writing_checkpoint()
             || group.holds_covered_entries()
             || group.replica.wants_checkpoint()
-            || group.replays_without_versions()
+            || group.needs_versioned_checkpoint()
             || group.checkpoints.incoming.is_some()
-            || group.streamed_from().is_some()
-            || group.leader_state().is_some_and(|it| it.hold.is_begun())
+            || group.oldest_streamed_index().is_some()
+            || group.leader_state().is_some_and(|it| it.hold.is_active())
             || (group.is_leading() && group.wants_checkpoint(false))
     }
 
@@ -169,19 +169,19 @@ impl Task for Checkpoints {
         let holds_space =
             std::mem::take(&mut group.checkpoints.holds_space) && !group.delay_checkpoint(context);
         if holds_space {
-            group.checkpoint_by_itself(context);
+            group.force_local_checkpoint(context);
         }
         if !group.is_quiet_for_backup(context) {
-            let take_wish =
+            let take_request =
                 |leader: Leader<'_>| std::mem::take(&mut leader.state.streams.is_checkpoint_wanted);
-            let is_asked = group.as_leader().is_some_and(take_wish);
-            if group.wants_checkpoint(holds_space || is_asked)
+            let is_requested = group.as_leader().is_some_and(take_request);
+            if group.wants_checkpoint(holds_space || is_requested)
                 && let Some(mut leader) = group.as_leader()
             {
                 leader.propose_checkpoint(context);
             }
         }
-        group.ask_for_checkpoint(holds_space || group.replays_without_versions());
+        group.ask_for_checkpoint(holds_space || group.needs_versioned_checkpoint());
     }
 }
 
@@ -198,7 +198,7 @@ impl Checkpoints {
 
     /// The estimated size of the next checkpoint.
     pub(crate) fn bytes(&self) -> u64 {
-        self.newest_bytes.max(self.outgrew_bytes)
+        self.newest_bytes.max(self.abandoned_bytes)
     }
 
     /// The state of a replica without a checkpoint: a restart begins from its `created` record.
@@ -210,7 +210,7 @@ impl Checkpoints {
     }
 
     /// Other versions are in force now. Until the next checkpoint, a restart needs a binary that has the old ones.
-    pub(crate) fn on_raised(&mut self) {
+    pub(crate) fn on_versions_raised(&mut self) {
         self.is_versioned = false;
         if let Some(writing) = &mut self.writing {
             writing.is_versioned = false;
@@ -227,7 +227,7 @@ impl Checkpoints {
     /// The replica ends, so the encoder of its checkpoint need not go on.
     pub(crate) fn stop_encoder(&self) {
         if let Some(writing) = &self.writing {
-            writing.flow.is_given_up.set(true);
+            writing.flow.is_cancelled.set(true);
         }
     }
 
@@ -248,7 +248,7 @@ impl Group {
     /// The next visit proposes a checkpoint, or asks the leader for one.
     pub(crate) fn want_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.checkpoints.holds_space = true;
-        context.upkeep.add(self.id());
+        context.housekeeping.add(self.id());
     }
 
     /// How much the state has, or may have by now.

@@ -13,8 +13,8 @@
 use crate::limits::{BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX, NOT_READY_RETRY_MS};
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::checkpoint::digest::Digest;
-use crate::shard::replica::checkpoint::holds::Moment;
-use crate::shard::replica::checkpoint::reading::{Reader, Wanted};
+use crate::shard::replica::checkpoint::holds::HoldProof;
+use crate::shard::replica::checkpoint::reading::{BackupPiece, PinReader};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::{PinnedCheckpoint, Sequence, SpaceLevel};
 use margay_machine::LiveSet;
@@ -43,24 +43,24 @@ pub(crate) struct Pins(BTreeMap<PinKey, Pin>);
 #[derive(Debug)]
 pub(super) struct Pin {
     replica: ReplicaNumber,
-    pub(super) claim: Claim,
+    pub(super) target: PinTarget,
     /// `None` until that checkpoint is written.
-    pub(super) kept: Option<Kept>,
-    pub(super) asked_ns: u64,
-    pub(super) reader: Reader,
+    pub(super) pinned: Option<PinnedData>,
+    pub(super) last_request_ns: u64,
+    pub(super) reader: PinReader,
 }
 
 /// The checkpoint that a pin is reserved for.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Claim {
+pub(super) enum PinTarget {
     /// The first one of this term behind this entry, which ended the leader's log when it was asked.
-    Behind(Position),
+    After(Position),
     /// The one at the entry of a hold, and no other.
-    At(Position, Moment),
+    At(Position, HoldProof),
 }
 
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct PinnedData {
     pub(super) checkpoint: PinnedCheckpoint,
     pub(super) live: LiveSet,
     pub(super) state: PinnedState,
@@ -70,16 +70,16 @@ pub(super) struct Kept {
 
 impl Pin {
     fn awaits(&self, at: Position) -> bool {
-        let is_meant = match self.claim {
-            Claim::Behind(end) => at.term == end.term && at.index > end.index,
-            Claim::At(own, _) => at == own,
+        let is_target = match self.target {
+            PinTarget::After(end) => at.term == end.term && at.index > end.index,
+            PinTarget::At(own, _) => at == own,
         };
-        is_meant && self.kept.is_none()
+        is_target && self.pinned.is_none()
     }
 
     /// Its checkpoint, if that can be read from a log that is durable up to this batch.
-    pub(super) fn readable(&self, durable: Sequence) -> Option<&Kept> {
-        self.kept.as_ref().filter(|it| it.written <= durable)
+    pub(super) fn readable(&self, durable: Sequence) -> Option<&PinnedData> {
+        self.pinned.as_ref().filter(|it| it.written <= durable)
     }
 }
 
@@ -93,7 +93,7 @@ impl Pins {
     }
 
     /// How many more the shard can take.
-    pub(super) fn left(&self) -> usize {
+    pub(super) fn free_slots(&self) -> usize {
         BACKUP_PINS_MAX - self.0.len()
     }
 
@@ -102,25 +102,29 @@ impl Pins {
         &mut self,
         key: PinKey,
         replica: ReplicaNumber,
-        claim: Claim,
+        target: PinTarget,
         now_ns: u64,
     ) {
-        assert!(self.left() > 0, "a shard has {} pins already", self.0.len());
+        assert!(
+            self.free_slots() > 0,
+            "a shard has {} pins already",
+            self.0.len()
+        );
         let pin = Pin {
             replica,
-            claim,
-            kept: None,
-            asked_ns: now_ns,
-            reader: Reader::default(),
+            target,
+            pinned: None,
+            last_request_ns: now_ns,
+            reader: PinReader::default(),
         };
         let before = self.0.insert(key, pin);
         assert!(before.is_none(), "{key:?} had a pin already");
     }
 
     /// The operator of this run still needs all its pins.
-    pub(super) fn keep(&mut self, run: u64, now_ns: u64) {
+    pub(super) fn refresh(&mut self, run: u64, now_ns: u64) {
         let own = self.0.iter_mut().filter(|((_, of), _)| *of == run);
-        own.for_each(|(_, pin)| pin.asked_ns = now_ns);
+        own.for_each(|(_, pin)| pin.last_request_ns = now_ns);
     }
 
     /// Does a pin wait for the checkpoint of a group at this entry?
@@ -130,8 +134,8 @@ impl Pins {
 
     /// The live sets that are kept of a group, each with its index.
     pub(super) fn live_sets(&self, group: GroupId) -> impl Iterator<Item = (Index, &LiveSet)> {
-        let kept = self.of(group).filter_map(|(_, pin)| pin.kept.as_ref());
-        kept.map(|it| (it.state.index, &it.live))
+        let pinned = self.of(group).filter_map(|(_, pin)| pin.pinned.as_ref());
+        pinned.map(|it| (it.state.index, &it.live))
     }
 
     fn of(&self, group: GroupId) -> impl Iterator<Item = (&PinKey, &Pin)> {
@@ -147,9 +151,9 @@ pub(crate) fn end_pins<S: Environment>(groups: &Groups, context: &mut ShardConte
         let Some(group) = group.filter(|it| it.replica.number() == pin.replica) else {
             return true;
         };
-        let is_old = |it: &Kept| it.state.index < group.checkpoints.newest;
-        let is_costly = is_short && pin.kept.as_ref().is_some_and(is_old);
-        is_costly || context.now_ns - pin.asked_ns > BACKUP_PIN_TIMEOUT_NS
+        let is_old = |it: &PinnedData| it.state.index < group.checkpoints.newest;
+        let is_costly = is_short && pin.pinned.as_ref().is_some_and(is_old);
+        is_costly || context.now_ns - pin.last_request_ns > BACKUP_PIN_TIMEOUT_NS
     });
     for key in over.map(|(key, _)| *key).collect::<Vec<_>>() {
         context.unpin(key);
@@ -162,19 +166,19 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
-        asked: BackupStep,
+        request: BackupStep,
     ) -> Result<(), Refusal> {
-        let run = asked.run;
-        let answer = match asked.action {
+        let run = request.run;
+        let answer = match request.action {
             BackupAction::Pin => Some(self.pin(context, run)?),
             BackupAction::Chunk(number) => {
-                self.read_pinned(context, run, to, Wanted::Chunk(number))?
+                self.read_pinned(context, run, to, BackupPiece::Chunk(number))?
             }
             BackupAction::Entries(operation, index) => {
-                self.read_pinned(context, run, to, Wanted::Entries(operation, index))?
+                self.read_pinned(context, run, to, BackupPiece::Entries(operation, index))?
             }
             BackupAction::Release => {
-                context.unpin((asked.group, run));
+                context.unpin((request.group, run));
                 Some(BackupAnswer::Ended(String::new()))
             }
             _ => return Err(Refusal::BadRequest),
@@ -188,15 +192,15 @@ impl Group {
         run: u64,
     ) -> Result<BackupAnswer, Refusal> {
         let (key, durable) = ((self.id(), run), context.log.durable());
-        if let Some(pin) = context.pins.get_mut(key).filter(|it| it.kept.is_some()) {
-            pin.asked_ns = context.now_ns;
-            return pin.readable(durable).map(pinned).ok_or(NOT_READY);
+        if let Some(pin) = context.pins.get_mut(key).filter(|it| it.pinned.is_some()) {
+            pin.last_request_ns = context.now_ns;
+            return pin.readable(durable).map(pinned_answer).ok_or(NOT_READY);
         }
         if self.awaits_backup() {
             return Ok(BackupAnswer::Ended(BackupAnswer::BEING_RESTORED.to_owned()));
         }
-        self.serving()?;
-        self.reserve_behind_log(context, key)?;
+        self.require_serving()?;
+        self.reserve_pin_after_log(context, key)?;
         if let Some(writing) = &self.checkpoints.writing {
             return Ok(BackupAnswer::Writing {
                 bytes: writing.stream_bytes,
@@ -210,12 +214,12 @@ impl Group {
             context.unpin(key);
             return Ok(BackupAnswer::Ended(BackupAnswer::SHORT_OF_SPACE.to_owned()));
         }
-        self.serving()?.propose_checkpoint(context);
+        self.require_serving()?.propose_checkpoint(context);
         Err(NOT_READY)
     }
 
     /// Reserves a pin for the next checkpoint of this leader, unless the run has one of this term.
-    fn reserve_behind_log<S: Environment>(
+    fn reserve_pin_after_log<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         key: PinKey,
@@ -225,19 +229,19 @@ impl Group {
             index: self.replica.last_index(),
         };
         if let Some(pin) = context.pins.get_mut(key) {
-            pin.asked_ns = context.now_ns;
-            if matches!(pin.claim, Claim::Behind(before) if before.term != end.term) {
-                pin.claim = Claim::Behind(end);
+            pin.last_request_ns = context.now_ns;
+            if matches!(pin.target, PinTarget::After(before) if before.term != end.term) {
+                pin.target = PinTarget::After(end);
             }
             return Ok(());
         }
-        if context.pins.left() == 0 {
+        if context.pins.free_slots() == 0 {
             return Err(NOT_READY);
         }
         let (replica, now_ns) = (self.replica.number(), context.now_ns);
         context
             .pins
-            .reserve(key, replica, Claim::Behind(end), now_ns);
+            .reserve(key, replica, PinTarget::After(end), now_ns);
         if mutant::is(Mutant::BackupOfOldCheckpoint)
             && let Some(at) = context.log.checkpoint(key.0).map(|it| it.at)
         {
@@ -274,10 +278,10 @@ impl Group {
             .checkpoint(key.0)
             .is_some_and(|it| it.at.index == state.index);
         if let Some(pin) = context.pins.get_mut(key).filter(|_| is_there) {
-            pin.kept = context
+            pin.pinned = context
                 .log
                 .pin_written_checkpoint(key.0)
-                .map(|checkpoint| Kept {
+                .map(|checkpoint| PinnedData {
                     checkpoint,
                     live: self.kept.live_at_checkpoint().clone(),
                     state,
@@ -287,18 +291,18 @@ impl Group {
     }
 }
 
-fn pinned(kept: &Kept) -> BackupAnswer {
+fn pinned_answer(pinned: &PinnedData) -> BackupAnswer {
     BackupAnswer::Pinned {
-        chunks: kept.checkpoint.pointer.chunks,
-        bytes: kept.checkpoint.pointer.stream_bytes + kept.live.bytes(),
+        chunks: pinned.checkpoint.pointer.chunks,
+        bytes: pinned.checkpoint.pointer.stream_bytes + pinned.live.bytes(),
     }
 }
 
 impl<S: Environment> ShardContext<S> {
     pub(super) fn unpin(&mut self, key: PinKey) {
-        if let Some(kept) = self.pins.0.remove(&key).and_then(|pin| pin.kept) {
-            self.log.unpin_checkpoint(kept.checkpoint);
-            self.drop_live_set(kept.live);
+        if let Some(pinned) = self.pins.0.remove(&key).and_then(|pin| pin.pinned) {
+            self.log.unpin_checkpoint(pinned.checkpoint);
+            self.drop_live_set(pinned.live);
         }
     }
 }

@@ -7,9 +7,9 @@ use crate::limits::{BACKUP_REPAIR_TIMEOUT_NS, KEPT_IDS_MAX};
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::checkpoint::pins::{NOT_READY, PIN_GONE, PinKey};
 use crate::shard::replica::cleaning::id_of;
-use crate::shard::replica::cold::ForBackup;
-use crate::shard::replica::{ColdDone, Group, ShardContext};
-use crate::shard::stored::checkpoint_format::Opening;
+use crate::shard::replica::cold::BackupRead;
+use crate::shard::replica::{ColdResult, Group, ShardContext};
+use crate::shard::stored::checkpoint_format::CheckpointHeader;
 use crate::storage::{Disk, EntryId, Sequence};
 use margay_types::{Index, OperationId};
 use margay_wire::admin::backup::{BackupAnswer, BackupStep, Blob, HoldAnswer, HoldStep};
@@ -18,7 +18,7 @@ use margay_wire::refusal::Refusal;
 
 /// How far the reading of one pin is.
 #[derive(Debug, Default)]
-pub(super) struct Reader {
+pub(super) struct PinReader {
     /// One piece is read at a time.
     is_reading: bool,
     /// The entries that the last read lacked, until the members are asked for them.
@@ -26,24 +26,24 @@ pub(super) struct Reader {
     /// The first of them, and since when it is the first.
     awaited: Option<(EntryId, u64)>,
     /// Once that has arrived: the batch with its copy, which counts when it is covered.
-    copied: Option<Sequence>,
+    relocated: Option<Sequence>,
 }
 
 /// A piece of what is pinned.
 #[derive(Clone, Copy)]
-pub(super) enum Wanted {
+pub(super) enum BackupPiece {
     Chunk(u32),
     /// Those after this one.
     Entries(OperationId, Index),
 }
 
-impl Reader {
+impl PinReader {
     fn on_entries_read(&mut self, unreadable: &[EntryId], now_ns: u64) {
         let first = unreadable.iter().min().copied();
         if self.awaited.map(|(id, _)| id) != first {
             self.awaited = first.map(|id| (id, now_ns));
         }
-        (self.unreadable, self.copied) = (unreadable.to_vec(), None);
+        (self.unreadable, self.relocated) = (unreadable.to_vec(), None);
     }
 }
 
@@ -54,20 +54,20 @@ impl Group {
         context: &mut ShardContext<S>,
         run: u64,
         to: Requester,
-        wanted: Wanted,
+        piece: BackupPiece,
     ) -> Result<Option<BackupAnswer>, Refusal> {
         let (key, now_ns) = ((self.id(), run), context.now_ns);
-        let Some(pin) = context.pins.get_mut(key).filter(|it| it.kept.is_some()) else {
+        let Some(pin) = context.pins.get_mut(key).filter(|it| it.pinned.is_some()) else {
             return Ok(Some(BackupAnswer::Ended(PIN_GONE.to_owned())));
         };
-        pin.asked_ns = now_ns;
+        pin.last_request_ns = now_ns;
         if pin.reader.is_reading {
             return Err(NOT_READY);
         }
-        if let (Wanted::Entries(..), Some((id, since_ns))) = (wanted, pin.reader.awaited) {
+        if let (BackupPiece::Entries(..), Some((id, since_ns))) = (piece, pin.reader.awaited) {
             let unreadable = std::mem::take(&mut pin.reader.unreadable);
-            let is_lacking = !unreadable.is_empty() || self.lacks_kept(id);
-            if is_lacking && now_ns - since_ns > BACKUP_REPAIR_TIMEOUT_NS {
+            let is_missing = !unreadable.is_empty() || self.lacks_kept(id);
+            if is_missing && now_ns - since_ns > BACKUP_REPAIR_TIMEOUT_NS {
                 context.unpin(key);
                 let reason = format!(
                     "the kept entry {} cannot be read, and no member has sent it",
@@ -75,19 +75,19 @@ impl Group {
                 );
                 return Ok(Some(BackupAnswer::Ended(reason)));
             }
-            if is_lacking {
+            if is_missing {
                 self.fetch_unreadable(context, unreadable);
                 return Err(NOT_READY);
             }
-            let copied = pin
+            let relocated = pin
                 .reader
-                .copied
+                .relocated
                 .get_or_insert(context.log.newest_for_kept(key.0));
-            if *copied > context.log.covered() {
+            if *relocated > context.log.covered() {
                 return Err(NOT_READY);
             }
         }
-        begin_read(context, key, to, wanted).map(|()| None)
+        begin_read(context, key, to, piece).map(|()| None)
     }
 }
 
@@ -95,25 +95,28 @@ fn begin_read<S: Environment>(
     context: &mut ShardContext<S>,
     key: PinKey,
     to: Requester,
-    wanted: Wanted,
+    piece: BackupPiece,
 ) -> Result<(), Refusal> {
     let (inbox, log) = (context.cold.clone(), &context.log);
     let pin = context.pins.get_mut(key).ok_or(NOT_READY)?;
-    let kept = pin.readable(log.durable()).ok_or(NOT_READY)?;
-    let done = move |read| inbox.push(ColdDone::ForBackup { key, to, read });
-    match wanted {
-        Wanted::Chunk(number) if number >= kept.checkpoint.pointer.chunks => {
+    let pinned = pin.readable(log.durable()).ok_or(NOT_READY)?;
+    let done = move |read| inbox.push(ColdResult::BackupRead { key, to, read });
+    match piece {
+        BackupPiece::Chunk(number) if number >= pinned.checkpoint.pointer.chunks => {
             return Err(Refusal::BadRequest);
         }
-        Wanted::Chunk(number) => {
-            let load = log.load_pinned(&kept.checkpoint, number);
+        BackupPiece::Chunk(number) => {
+            let load = log.load_pinned(&pinned.checkpoint, number);
             log.disk().spawn(Box::pin(async move {
-                done(ForBackup::Chunk(number, load.await))
+                done(BackupRead::Chunk(number, load.await))
             }));
         }
-        Wanted::Entries(operation, index) => {
+        BackupPiece::Entries(operation, index) => {
             let mut bytes = 0;
-            let entries = kept.live.listed_after(operation, index).take(KEPT_IDS_MAX);
+            let entries = pinned
+                .live
+                .listed_after(operation, index)
+                .take(KEPT_IDS_MAX);
             let fitting = entries.take_while(|it| {
                 let is_first = bytes == 0;
                 bytes += it.bytes as usize;
@@ -121,7 +124,7 @@ fn begin_read<S: Environment>(
             });
             let load = log.load_kept(key.0, &fitting.map(id_of).collect::<Vec<_>>());
             log.disk().spawn(Box::pin(
-                async move { done(ForBackup::Entries(load.await)) },
+                async move { done(BackupRead::Entries(load.await)) },
             ));
         }
     }
@@ -134,27 +137,27 @@ pub(crate) fn on_read_for_backup<S: Environment>(
     context: &mut ShardContext<S>,
     key: PinKey,
     to: Requester,
-    read: ForBackup,
+    read: BackupRead,
 ) {
     let piece = match read {
-        ForBackup::Room(room) => {
-            if let Err(refusal) = context.send_answer::<HoldStep>(to, &HoldAnswer::Room(*room)) {
+        BackupRead::Space(space) => {
+            if let Err(refusal) = context.send_answer::<HoldStep>(to, &HoldAnswer::Room(*space)) {
                 context.refuse(to, ResponseHead::default(), &refusal);
             }
             return;
         }
-        ForBackup::Chunk(0, Ok(chunk)) => {
-            let opening = Opening::read(&mut std::iter::once(chunk));
-            let state = opening.map(|(_, state)| state);
+        BackupRead::Chunk(0, Ok(chunk)) => {
+            let header = CheckpointHeader::read(&mut std::iter::once(chunk));
+            let state = header.map(|(_, state)| state);
             Some(state.ok_or_else(|| "its options are too large".to_owned()))
         }
-        ForBackup::Chunk(_, Ok(chunk)) => Some(Ok(chunk)),
-        ForBackup::Chunk(_, Err(error)) | ForBackup::Entries(Err(error)) => {
-            context.on_unread(&error);
+        BackupRead::Chunk(_, Ok(chunk)) => Some(Ok(chunk)),
+        BackupRead::Chunk(_, Err(error)) | BackupRead::Entries(Err(error)) => {
+            context.on_read_error(&error);
             Some(Err(error.to_string()))
         }
-        ForBackup::Entries(Ok(loaded)) => {
-            context.doubt_segments(&loaded.damaged);
+        BackupRead::Entries(Ok(loaded)) => {
+            context.mark_damaged_segments(&loaded.damaged);
             if let Some(pin) = context.pins.get_mut(key) {
                 pin.reader.on_entries_read(&loaded.missing, context.now_ns);
             }

@@ -4,10 +4,12 @@ use crate::limits::{
     CHECKPOINT_CHUNK_BYTES, STREAM_NO_SPACE_TIMEOUT_NS, UNLOADED_FOR_REFILL_BYTES,
 };
 use crate::shard::parts::{Environment, Notice};
-use crate::shard::replica::checkpoint::decoding::{DecodedState, NotRead};
-use crate::shard::replica::checkpoint::fetching::Fetch;
-use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage, StreamNumber};
-use crate::shard::replica::{ColdDone, Group, ShardContext};
+use crate::shard::replica::checkpoint::decoding::{DecodeFailure, DecodedState};
+use crate::shard::replica::checkpoint::fetching::EntryFetch;
+use crate::shard::replica::checkpoint::incoming_stream::{
+    IncomingStream, ReceiveStage, StreamNumber, StreamSource,
+};
+use crate::shard::replica::{ColdResult, Group, ShardContext};
 use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
 use crate::storage::{SpaceLevel, memory_left_for_states, record};
 use margay_machine::StopReason;
@@ -17,17 +19,17 @@ use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 
 impl Group {
     /// A word about a stream arrived.
-    pub(crate) fn on_stream<S: Environment>(
+    pub(crate) fn on_stream_message<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        word: &StreamWord<'_>,
+        message: &StreamWord<'_>,
     ) {
         self.advance_ticks(context);
-        let (from, at) = (word.envelope.from, word.at);
-        if word.term != self.replica.term() {
+        let (from, at) = (message.envelope.from, message.at);
+        if message.term != self.replica.term() {
             return;
         }
-        match word.says {
+        match message.says {
             StreamSays::Offer(offer) => self.on_offer(context, from, at, offer),
             StreamSays::Ask { first, count } => {
                 if let Some(mut leader) = self.as_leader() {
@@ -40,7 +42,7 @@ impl Group {
 
     /// Does the state at `at` help this replica? Yes if its log lacks that entry. A replica whose machine has stopped
     /// needs a state that includes the entry that stopped it.
-    fn would_use(&self, at: Position) -> bool {
+    fn can_use_state_at(&self, at: Position) -> bool {
         let stopped = self.machine.state.stopped();
         // A new replica may wait for nothing but the state.
         let is_refused = self.machine.state.is_unsupported_by_binary() && !self.awaits_state();
@@ -48,9 +50,9 @@ impl Group {
         match self.replica.refill_mode_at(at) {
             Some(RefillMode::ReplacesLog) => !is_refused,
             Some(RefillMode::KeepsLog) => {
-                let is_behind = stopped.is_some_and(|stopped| at.index >= stopped.index);
+                let includes_stop = stopped.is_some_and(|stopped| at.index >= stopped.index);
                 !is_refused
-                    && is_behind
+                    && includes_stop
                     && !self.is_being_built()
                     && at.index >= self.checkpoints.newest
             }
@@ -93,15 +95,15 @@ impl Group {
         }
         if is_old {
             // In a quiet group nothing else would make this replica ask for one.
-            context.upkeep.add(self.id());
+            context.housekeeping.add(self.id());
         }
-        if !self.would_use(at) {
+        if !self.can_use_state_at(at) {
             return;
         }
         let now_ns = context.now_ns;
         // No chunk would find space, and a checkpoint of the present state may be about to free some.
         let is_full = context.log.space_level() >= SpaceLevel::Hard
-            && !self.may_shrink_by(context, offer.bytes);
+            && !self.may_use_reserve_for(context, offer.bytes);
         let is_refused = match &self.checkpoints.incoming {
             Some(it) if it.is_of(at, &offer) || !it.is_replaceable(now_ns) => false,
             None if is_full => true,
@@ -117,15 +119,15 @@ impl Group {
                 self.drop_incoming(context);
                 if self.is_writing_checkpoint() {
                     // The next offer finds the place free.
-                    return self.give_up_checkpoint(context);
+                    return self.cancel_checkpoint(context);
                 }
                 let number = context.workers.last_stream.advance();
                 self.checkpoints.incoming =
-                    Some(Box::new(Incoming::new(number, at, offer, now_ns)));
+                    Some(Box::new(IncomingStream::new(number, at, offer, now_ns)));
             }
         }
         self.ask_for_chunks(context);
-        context.upkeep.add(self.id());
+        context.housekeeping.add(self.id());
     }
 
     /// Returns whether a state of this size may fit. The present one goes first, so the node never needs both.
@@ -156,12 +158,12 @@ impl Group {
         }
         let may_fit = self.may_offered_state_fit(context, bytes);
         if must_unload {
-            context.news.push(match may_fit {
+            context.notices.push(match may_fit {
                 true => Notice::of_refill(self.id()),
                 false => Notice::of_state_not_fitting(self.id()),
             });
         }
-        if !may_fit && !self.unloading.has_begun() {
+        if !may_fit && !self.reload_state.has_begun() {
             // A new replica has nothing to drop, and its reason must say what it waits for.
             self.on_unloaded(context);
         }
@@ -171,7 +173,7 @@ impl Group {
     /// May a state of this size use the reserve of a full log? Such a log takes no entries, so only a state can tell it
     /// that its kept entries were released. Nor can a replica release entries that it cannot apply: it has no machine,
     /// or has not heard that they are committed.
-    pub(super) fn may_shrink_by<S: Environment>(
+    pub(super) fn may_use_reserve_for<S: Environment>(
         &self,
         context: &ShardContext<S>,
         bytes: u64,
@@ -215,21 +217,21 @@ impl Group {
     ) {
         let (group, now_ns) = (self.id(), context.now_ns);
         let offered = self.checkpoints.incoming.as_ref().map(|it| it.offer.bytes);
-        let may_shrink = offered.is_some_and(|bytes| self.may_shrink_by(context, bytes));
+        let may_use_reserve = offered.is_some_and(|bytes| self.may_use_reserve_for(context, bytes));
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
         let is_next = incoming.at == at && incoming.next == number;
-        let is_expected = is_next && matches!(incoming.stage, Stage::Receiving);
+        let is_expected = is_next && matches!(incoming.stage, ReceiveStage::Receiving);
         if !is_expected || bytes.len() > CHECKPOINT_CHUNK_BYTES {
             return;
         }
         let needed = record::record_bytes(CHUNK_HEADER_BYTES + bytes.len());
-        let has_room = match may_shrink {
+        let has_space = match may_use_reserve {
             true => context.log.make_space_for_repair(needed),
             false => context.log.space_level() < SpaceLevel::Hard && context.log.make_space(needed),
         };
-        if !has_room {
+        if !has_space {
             incoming.without_space_ns.get_or_insert(now_ns);
             return;
         }
@@ -254,7 +256,7 @@ impl Group {
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
-        if incoming.sender != Sender::Leader && self.replica.leader().is_some() {
+        if incoming.source != StreamSource::Leader && self.replica.leader().is_some() {
             // Another member has been restored, and may have gone on.
             return self.drop_incoming(context);
         }
@@ -265,7 +267,7 @@ impl Group {
             self.checkpoints.refill_after_ns = now_ns + STREAM_NO_SPACE_TIMEOUT_NS;
             return self.drop_incoming(context);
         }
-        if !matches!(incoming.stage, Stage::Receiving) && incoming.is_late(now_ns) {
+        if !matches!(incoming.stage, ReceiveStage::Receiving) && incoming.is_late(now_ns) {
             // The sender keeps the log behind the state as long as it hears of this one.
             let first = incoming.offer.chunks;
             incoming.ask_again(now_ns);
@@ -282,61 +284,61 @@ impl Group {
             return;
         };
         match incoming.stage {
-            Stage::Receiving if incoming.is_late(now_ns) => {
+            ReceiveStage::Receiving if incoming.is_late(now_ns) => {
                 incoming.ask_again(now_ns);
-                if self.would_use(at) {
+                if self.can_use_state_at(at) {
                     self.ask_for_chunks(context);
                 } else {
                     self.drop_incoming(context);
                 }
             }
-            Stage::Stored(batch) if batch <= context.log.durable() => {
-                incoming.stage = Stage::Reading;
+            ReceiveStage::Stored(batch) if batch <= context.log.durable() => {
+                incoming.stage = ReceiveStage::Decoding;
                 let stream = incoming.number;
-                incoming.room_bytes = memory_left_for_states(context.log.disk(), group);
+                incoming.free_memory_bytes = memory_left_for_states(context.log.disk(), group);
                 let chunks = context.log.read_unfinished(group);
                 let replica = self.replica.number();
-                context.decode_checkpoint(group, chunks, move |result| ColdDone::Arrived {
+                context.decode_checkpoint(group, chunks, move |result| ColdResult::StreamDecoded {
                     group,
                     replica,
                     stream,
                     result,
                 });
             }
-            Stage::Read(_) => self.try_install(context),
-            Stage::Receiving | Stage::Stored(_) | Stage::Reading => {}
+            ReceiveStage::Decoded(_) => self.try_install(context),
+            ReceiveStage::Receiving | ReceiveStage::Stored(_) | ReceiveStage::Decoding => {}
         }
     }
 
     /// The state of a stream was read back. That stream may have been dropped since, and another may have its place.
-    pub(crate) fn on_arrived<S: Environment>(
+    pub(crate) fn on_stream_decoded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         stream: StreamNumber,
-        result: Result<Box<DecodedState>, NotRead>,
+        result: Result<Box<DecodedState>, DecodeFailure>,
     ) {
         let incoming = self.checkpoints.incoming.as_mut();
         let Some(incoming) = incoming.filter(|it| it.number == stream) else {
             return;
         };
         match result {
-            Ok(arrived) if arrived.is_at(incoming.at.index) => {
-                incoming.fetch = Fetch::of(arrived.host.live(), context.now_ns);
-                incoming.stage = Stage::Read(arrived);
+            Ok(decoded) if decoded.is_at(incoming.at.index) => {
+                incoming.fetch = EntryFetch::of(decoded.host.live(), context.now_ns);
+                incoming.stage = ReceiveStage::Decoded(decoded);
                 self.try_install(context);
             }
             Ok(_) => self.drop_incoming(context),
-            Err(NotRead::Bad(reason)) => {
-                self.on_useless_state(context, &reason);
+            Err(DecodeFailure::Unreadable(reason)) => {
+                self.on_unusable_state(context, &reason);
                 self.drop_incoming(context);
             }
-            Err(NotRead::Unfit(error)) => {
-                self.on_useless_state(context, &error.to_string());
+            Err(DecodeFailure::Unsupported(error)) => {
+                self.on_unusable_state(context, &error.to_string());
                 self.drop_incoming(context);
             }
-            Err(NotRead::NoMemory) => self.on_state_too_large(context),
+            Err(DecodeFailure::NoMemory) => self.on_state_too_large(context),
             // No thread was free, or the shard stops.
-            Err(NotRead::GivenUp) => self.drop_incoming(context),
+            Err(DecodeFailure::Cancelled) => self.drop_incoming(context),
         }
     }
 
@@ -345,57 +347,65 @@ impl Group {
         let Some(incoming) = &self.checkpoints.incoming else {
             return;
         };
-        let sender = incoming.sender;
-        self.unloading
-            .on_offer_tried(incoming.offer.bytes, incoming.room_bytes, context.now_ns);
-        if sender != Sender::Leader {
-            self.checkpoints.useless =
+        let source = incoming.source;
+        self.reload_state.on_offer_tried(
+            incoming.offer.bytes,
+            incoming.free_memory_bytes,
+            context.now_ns,
+        );
+        if source != StreamSource::Leader {
+            self.checkpoints.unusable_reason =
                 Some("the state does not fit into the memory of the node".into());
         } else {
             if self.machine.state.is_running() {
                 self.unload(context);
             }
-            context.news.push(Notice::of_state_not_fitting(self.id()));
+            context
+                .notices
+                .push(Notice::of_state_not_fitting(self.id()));
         }
         self.drop_incoming(context);
     }
 
     /// This binary cannot run the state that has arrived.
-    pub(super) fn on_useless_state<S: Environment>(
+    pub(super) fn on_unusable_state<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         reason: &str,
     ) {
         context
-            .news
+            .notices
             .push(Notice::of_unusable_state(self.id(), reason));
-        self.checkpoints.useless = Some(reason.into());
+        self.checkpoints.unusable_reason = Some(reason.into());
         // The bytes of an operator may have been damaged. They say nothing about what a leader will send.
         let incoming = self.checkpoints.incoming.as_ref();
-        if incoming.is_none_or(|it| it.sender == Sender::Leader) {
+        if incoming.is_none_or(|it| it.source == StreamSource::Leader) {
             self.delay_refill(context);
         }
     }
 
     /// Takes the state if it can be installed now. Drops it if it is of no use any more.
-    pub(super) fn take_arrived<S: Environment>(
+    pub(super) fn take_decoded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-    ) -> Option<(Incoming, DecodedState)> {
+    ) -> Option<(IncomingStream, DecodedState)> {
         let incoming = self.checkpoints.incoming.as_ref();
-        let at = incoming.filter(|it| it.sender != Sender::Operator)?.at;
-        if !self.would_use(at) {
+        let at = incoming
+            .filter(|it| it.source != StreamSource::Operator)?
+            .at;
+        if !self.can_use_state_at(at) {
             self.drop_incoming(context);
             return None;
         }
         if self.checkpoints.incoming.as_ref()?.fetch.is_some() {
-            context.clean(self.id());
+            context.queue_cleaning(self.id());
             return None;
         }
         let mut incoming = self.checkpoints.incoming.take()?;
-        match std::mem::replace(&mut incoming.stage, Stage::Reading) {
-            Stage::Read(arrived) => Some((*incoming, *arrived)),
-            stage @ (Stage::Receiving | Stage::Stored(_) | Stage::Reading) => {
+        match std::mem::replace(&mut incoming.stage, ReceiveStage::Decoding) {
+            ReceiveStage::Decoded(decoded) => Some((*incoming, *decoded)),
+            stage
+            @ (ReceiveStage::Receiving | ReceiveStage::Stored(_) | ReceiveStage::Decoding) => {
                 incoming.stage = stage;
                 self.checkpoints.incoming = Some(incoming);
                 None

@@ -8,7 +8,7 @@ use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::Checkpoints;
 use crate::shard::replica::cleaning::{self, KeptEntries};
 use crate::shard::replica::pressure::headroom::Headroom;
-use crate::shard::replica::pressure::space::Space;
+use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
 use crate::storage::SpaceLevel;
 use margay_raft::Position;
@@ -39,12 +39,12 @@ impl Group {
         if covered <= floor.index {
             return;
         }
-        let waited_for = match covered > stable && self.stops_waiting(context) {
+        let waited_for = match covered > stable && self.stops_waiting_for_members(context) {
             true => covered,
             false => stable,
         };
         // What is everywhere may still be missing on a member that is new, and receives the state.
-        let streamed = self.streamed_from().unwrap_or(covered);
+        let streamed = self.oldest_streamed_index().unwrap_or(covered);
         let to = covered.min(waited_for).min(streamed);
         let to = to.min(self.machine.host.applied_index());
         if to <= floor.index {
@@ -61,7 +61,7 @@ impl Group {
 
     /// Does this replica no longer wait for members that lack old entries? The entries would take more space than the
     /// state that such a member gets instead, or there is no space left.
-    fn stops_waiting<S: Environment>(&self, context: &ShardContext<S>) -> bool {
+    fn stops_waiting_for_members<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if context.versions.rules() < Rules::HEALING {
             return false;
         }
@@ -74,14 +74,14 @@ impl Group {
 }
 
 /// Tells the groups that keep the log from freeing a segment, and returns them. Their next visit acts on it.
-pub(crate) fn mark_holders<S: Environment>(
+pub(crate) fn mark_segment_holders<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    (space, headroom): (&Space, &Headroom),
+    (space, headroom): (&SpaceStatus, &Headroom),
     has_tombstone: impl Fn(GroupId) -> bool,
 ) -> Vec<GroupId> {
-    let mut holders = holders(groups, context, space, has_tombstone);
-    holders.extend(cleaning::releasers(groups, context));
+    let mut holders = segment_holders(groups, context, space, has_tombstone);
+    holders.extend(cleaning::groups_with_garbage(groups, context));
     holders.extend(headroom.early_holders(groups, &context.log));
     for id in &holders {
         if let Some(group) = groups.get_mut(id) {
@@ -94,10 +94,10 @@ pub(crate) fn mark_holders<S: Environment>(
 /// The groups that prevent segments from being freed and should take a checkpoint, ordered by id. While the log has
 /// space, a checkpoint must not be larger than the entries in the log. Otherwise it must fit into the space that is
 /// left.
-fn holders<S: Environment>(
+fn segment_holders<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
-    space: &Space,
+    space: &SpaceStatus,
     has_tombstone: impl Fn(GroupId) -> bool,
 ) -> Vec<GroupId> {
     let log = &context.log;

@@ -2,7 +2,7 @@
 
 use crate::shard::replica::group::applying::keeping_entry;
 use crate::shard::stored::identity::is_tombstone;
-use crate::shard::stored::recovery::{Base, ReplicaError};
+use crate::shard::stored::recovery::{BaseState, ReplicaError};
 use crate::storage::payload::CreatedRecord;
 use crate::storage::record::RecordView;
 use margay_machine::{Answers, Host, HostError, Input, Registry, Stopped, Stream};
@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 /// What a replica has below its entries.
 pub struct StoredReplica {
-    base: Base,
+    base: BaseState,
     /// The host's part of its checkpoint.
     state: Option<Rc<VecDeque<Vec<u8>>>>,
 }
@@ -26,8 +26,8 @@ impl StoredReplica {
         checkpoint: Option<VecDeque<Vec<u8>>>,
     ) -> Result<Option<Self>, ReplicaError> {
         let mut base = match checkpoint {
-            Some(chunks) => Base::of_checkpoint(group, chunks)?,
-            None => Base::of_birth(group, created)?,
+            Some(chunks) => BaseState::of_checkpoint(group, chunks)?,
+            None => BaseState::of_creation(group, created)?,
         };
         let state = base.host.take().map(Rc::new);
         Ok((!is_tombstone(&base.created)).then_some(Self { base, state }))

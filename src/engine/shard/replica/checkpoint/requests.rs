@@ -11,7 +11,7 @@ use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 impl Group {
     /// Would a restart begin with other versions than those in force: older ones, or those of the binary that runs
     /// then? A new checkpoint prevents that.
-    pub(crate) fn replays_without_versions(&self) -> bool {
+    pub(crate) fn needs_versioned_checkpoint(&self) -> bool {
         self.machine.host.rules() > Rules::FIRST
             && !self.checkpoints.is_versioned
             && self.id() != GroupId::SYSTEM
@@ -27,7 +27,7 @@ impl Group {
         let is_due = self.machine.triggers.appended_bytes >= trigger_bytes
             || self.machine.triggers.has_skip
             || self.machine.triggers.has_shrunk
-            || self.replays_without_versions();
+            || self.needs_versioned_checkpoint();
         self.checkpoints.writing.is_none() && (holds_space || is_due)
     }
 
@@ -48,11 +48,11 @@ impl Group {
     /// Takes a checkpoint without an entry that requests it. This is needed if the log accepts no more entries and this
     /// group prevents it from freeing space: the request could not be stored either. The log has a reserve for this
     /// case.
-    pub(super) fn checkpoint_by_itself<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn force_local_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let applied = self.machine.host.applied_index();
-        let waits = self
-            .as_leader()
-            .is_some_and(|leader| leader.is_housekeeping() || leader.replica.is_transferring());
+        let waits = self.as_leader().is_some_and(|leader| {
+            leader.has_pending_housekeeping() || leader.replica.is_transferring()
+        });
         let helps = applied > self.checkpoints.newest || applied == self.replica.last_index();
         let waits = waits || (helps && self.replica.leader().is_none());
         let is_stuck = context.log.space_level() >= SpaceLevel::Hard
@@ -69,7 +69,7 @@ impl Group {
                 index: self.machine.host.applied_index(),
             };
             self.begin_checkpoint(context, at);
-            self.touch(context);
+            self.mark_ready(context);
         }
     }
 
@@ -110,7 +110,9 @@ impl Group {
 impl Leader<'_> {
     /// Proposes a checkpoint, unless another entry of the leader's upkeep is under way.
     pub(super) fn propose_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if !self.is_housekeeping() && self.has_applied_own_term() && self.machine.state.is_running()
+        if !self.has_pending_housekeeping()
+            && self.has_applied_own_term()
+            && self.machine.state.is_running()
         {
             self.append_housekeeping(context, EntryKind::Checkpoint, &[]);
         }
@@ -128,7 +130,7 @@ impl Leader<'_> {
         let newest = self.checkpoints.newest;
         let is_served = Some(round) <= self.state.streams.served_round;
         let mut streams = self.state.streams.outgoing.iter();
-        let awaits_offer = self.is_housekeeping()
+        let awaits_offer = self.has_pending_housekeeping()
             || self.checkpoints.writing.is_some()
             || streams.any(|it| it.to == member && !it.has_offered(newest, context.now_ns));
         let lacks_newest = |it: MemberProgress| {
@@ -141,7 +143,7 @@ impl Leader<'_> {
         };
         if !self.replica.progress().any(lacks_newest) {
             self.state.streams.is_checkpoint_wanted = true;
-            context.upkeep.add(self.id());
+            context.housekeeping.add(self.id());
         }
     }
 }

@@ -12,7 +12,9 @@
 use crate::codes::Code;
 use crate::limits::{NO_SPACE_RETRY_MS, NOT_READY_RETRY_MS};
 use crate::shard::parts::{Environment, Notice};
-use crate::shard::replica::checkpoint::incoming::{Incoming, Sender, Stage};
+use crate::shard::replica::checkpoint::incoming_stream::{
+    IncomingStream, ReceiveStage, StreamSource,
+};
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::checkpoint_format;
 use crate::storage::record::{self, RecordView};
@@ -32,16 +34,16 @@ impl Group {
     pub(crate) fn restore_step<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        asked: RestoreStep,
+        request: RestoreStep,
     ) -> Result<RestoreStage, Refusal> {
         let seed = self.identity.description().seed();
-        if seed.is_none_or(|seed| seed.state != asked.state) {
+        if seed.is_none_or(|seed| seed.state != request.state) {
             return Err(Refusal::BadRequest);
         }
         let stage = self.restore_stage();
         let is_empty = self.replica.lacks_first_state()
             && matches!(stage, RestoreStage::Empty | RestoreStage::Failed(_));
-        match asked.action {
+        match request.action {
             RestoreAction::Begin {
                 index,
                 term,
@@ -66,7 +68,9 @@ impl Group {
             {
                 self.end_restore(context, hash);
             }
-            RestoreAction::Open if stage == RestoreStage::Ready => self.open(context)?,
+            RestoreAction::Open if stage == RestoreStage::Ready => {
+                self.open_restored_group(context)?
+            }
             RestoreAction::Look
             | RestoreAction::Begin { .. }
             | RestoreAction::Chunk(..)
@@ -79,7 +83,7 @@ impl Group {
     }
 
     /// Tells the core and a new host that the group began with a backup, if it did.
-    pub(crate) fn follow_seed(&mut self) {
+    pub(crate) fn apply_seed(&mut self) {
         if let Some(seed) = self.identity.description().seed() {
             self.replica.begin_with_state();
             self.machine.host.close_until(seed.era);
@@ -89,7 +93,7 @@ impl Group {
     /// What clients are told by a replica that does not know of the opening. The leader may.
     #[cold]
     pub(crate) fn refusal_while_closed(&mut self) -> Refusal {
-        self.leading().err().unwrap_or(NOT_READY)
+        self.require_leader().err().unwrap_or(NOT_READY)
     }
 
     /// Was this replica created for a backup, and has neither its state nor a leader that could send it?
@@ -103,13 +107,13 @@ impl Group {
     }
 
     /// Says that the group serves nobody. A member that merely waits for its leader's state does not.
-    pub(crate) fn news_of_restore(&self) -> Option<Notice> {
+    pub(crate) fn restore_notice(&self) -> Option<Notice> {
         let description = self.identity.description();
-        let is_meant = match self.replica.lacks_first_state() {
+        let is_restoring = match self.replica.lacks_first_state() {
             true => self.awaits_backup(),
             false => self.machine.host.is_closed() && self.machine.state.is_running(),
         };
-        (is_meant && !self.is_set_aside()).then(|| Notice {
+        (is_restoring && !self.is_set_aside()).then(|| Notice {
             code: Code::BeingRestored,
             group: Some(self.id()),
             text: format!(
@@ -131,21 +135,24 @@ impl Group {
         }
         let incoming = self.checkpoints.incoming.as_deref();
         match (
-            incoming.map(|it| (it.sender, &it.stage, it.next)),
-            &self.checkpoints.useless,
+            incoming.map(|it| (it.source, &it.stage, it.next)),
+            &self.checkpoints.unusable_reason,
         ) {
             (None, Some(reason)) => RestoreStage::Failed(reason.to_string()),
             _ if self.replica.leader().is_some() => RestoreStage::Filled,
-            (None | Some((Sender::Leader, ..)), _) => RestoreStage::Empty,
-            (Some((Sender::OperatorDone, ..)), _) => RestoreStage::Filled,
+            (None | Some((StreamSource::Leader, ..)), _) => RestoreStage::Empty,
+            (Some((StreamSource::OperatorDone, ..)), _) => RestoreStage::Filled,
             // The first chunk in the log is the preamble.
-            (Some((Sender::Operator, Stage::Receiving, next)), _) => {
+            (Some((StreamSource::Operator, ReceiveStage::Receiving, next)), _) => {
                 RestoreStage::WantsChunk(next.saturating_sub(1))
             }
-            (Some((Sender::Operator, Stage::Stored(_) | Stage::Reading, _)), _) => {
-                RestoreStage::Reading
+            (
+                Some((StreamSource::Operator, ReceiveStage::Stored(_) | ReceiveStage::Decoding, _)),
+                _,
+            ) => RestoreStage::Reading,
+            (Some((StreamSource::Operator, ReceiveStage::Decoded(_), _)), _) => {
+                RestoreStage::WantsEntries
             }
-            (Some((Sender::Operator, Stage::Read(_), _)), _) => RestoreStage::WantsEntries,
         }
     }
 
@@ -183,11 +190,11 @@ impl Group {
             effect_chain: [0; 16],
         };
         let number = context.workers.last_stream.advance();
-        let mut incoming = Incoming::new(number, at, offer, context.now_ns);
-        incoming.sender = Sender::Operator;
+        let mut incoming = IncomingStream::new(number, at, offer, context.now_ns);
+        incoming.source = StreamSource::Operator;
         self.checkpoints.incoming = Some(Box::new(incoming));
-        self.checkpoints.useless = None;
-        context.upkeep.add(self.id());
+        self.checkpoints.unusable_reason = None;
+        context.housekeeping.add(self.id());
         self.store_restored_chunk(context, &preamble)
             .inspect_err(|_| self.drop_incoming(context))
     }
@@ -197,17 +204,17 @@ impl Group {
         context: &mut ShardContext<S>,
         chunk: &[u8],
     ) -> Result<(), Refusal> {
-        self.demand_space(context)?;
-        let place = |group: &Self| {
+        self.require_space(context)?;
+        let position = |group: &Self| {
             group
                 .checkpoints
                 .incoming
                 .as_ref()
                 .map(|it| (it.at, it.next))
         };
-        let (at, number) = place(self).ok_or(NOT_READY)?;
+        let (at, number) = position(self).ok_or(NOT_READY)?;
         self.on_chunk(context, at, number, chunk);
-        (place(self) != Some((at, number)))
+        (position(self) != Some((at, number)))
             .then_some(())
             .ok_or(NOT_READY)
     }
@@ -217,13 +224,13 @@ impl Group {
         context: &mut ShardContext<S>,
         records: &[u8],
     ) -> Result<(), Refusal> {
-        self.demand_space(context)?;
+        self.require_space(context)?;
         let group = self.id();
         let incoming = self.checkpoints.incoming.as_mut();
         let fetch = incoming
             .and_then(|it| it.fetch.as_mut())
             .ok_or(Refusal::BadRequest)?;
-        let is_listed = |it: &RecordView<'_>| it.group() == group && fetch.lists(it);
+        let is_listed = |it: &RecordView<'_>| it.group() == group && fetch.contains(it);
         let entries = record::records(records).map(|it| it.ok().filter(is_listed));
         let mut entries: Vec<_> = entries.collect::<Option<_>>().ok_or(Refusal::BadRequest)?;
         entries.retain(|it| {
@@ -240,7 +247,7 @@ impl Group {
         if count > 0 {
             fetch.stored = context.log.newest();
             // If the state is dropped, nothing needs these copies.
-            self.sweep_again(context);
+            self.request_sweep(context);
         }
         (count == entries.len()).then_some(()).ok_or(NOT_READY)
     }
@@ -252,7 +259,7 @@ impl Group {
                 // An earlier sender has left a chunk that it had read wrongly.
                 return self.drop_incoming(context);
             }
-            incoming.sender = Sender::OperatorDone;
+            incoming.source = StreamSource::OperatorDone;
             if let Some(fetch) = &mut incoming.fetch {
                 fetch.on_all_sent(context.now_ns);
             }
@@ -262,7 +269,7 @@ impl Group {
 
     /// A restore must not take the space that lets the other groups free some. If none comes, what has arrived is
     /// dropped, so that they can write again.
-    fn demand_space<S: Environment>(&mut self, context: &ShardContext<S>) -> Result<(), Refusal> {
+    fn require_space<S: Environment>(&mut self, context: &ShardContext<S>) -> Result<(), Refusal> {
         let has_space = context.log.space_level() == SpaceLevel::Free && !context.memory.is_full();
         if let Some(incoming) = &mut self.checkpoints.incoming {
             incoming.without_space_ns =
@@ -273,7 +280,10 @@ impl Group {
         })
     }
 
-    fn open<S: Environment>(&mut self, context: &mut ShardContext<S>) -> Result<(), Refusal> {
+    fn open_restored_group<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+    ) -> Result<(), Refusal> {
         // Other settings may be under way, which these would undo.
         if self.may_maintain() && context.format.request(Rules::RESTORING) {
             let settings = self
@@ -281,7 +291,7 @@ impl Group {
                 .host
                 .opening_settings()
                 .ok_or(Refusal::StoppedMachine)?;
-            self.serving()?
+            self.require_serving()?
                 .append_housekeeping(context, EntryKind::Settings, &settings);
         }
         Ok(())

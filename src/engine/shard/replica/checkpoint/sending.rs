@@ -5,11 +5,11 @@
 
 use crate::limits::STATE_CONFIRMATION_TIMEOUT_NS;
 use crate::shard::parts::Environment;
-use crate::shard::replica::checkpoint::outgoing::Outgoing;
+use crate::shard::replica::checkpoint::outgoing_stream::OutgoingStream;
 use crate::shard::replica::checkpoint::release::Lag;
-use crate::shard::replica::cold::LoadFor;
+use crate::shard::replica::cold::LoadPurpose;
 use crate::shard::replica::group::members::Routing;
-use crate::shard::replica::{ColdDone, Group, Leader, ShardContext};
+use crate::shard::replica::{ColdResult, Group, Leader, ShardContext};
 use crate::storage::{Disk, LoadedEntries, SpaceLevel, StorageError};
 use margay_machine::StopReason;
 use margay_raft::{Member, MemberProgress, Position, Replica, ReplicationMode};
@@ -19,12 +19,12 @@ use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 
 impl Group {
     /// Must the log behind this index stay for a member that receives the state, or has just received it?
-    pub(super) fn streamed_from(&self) -> Option<Index> {
+    pub(super) fn oldest_streamed_index(&self) -> Option<Index> {
         if mutant::is(Mutant::StreamedLogReleased) {
             return None;
         }
         let streams = self.leader_state()?.streams.outgoing.iter();
-        streams.map(Outgoing::needs_log_from).min()
+        streams.map(OutgoingStream::needs_log_from).min()
     }
 
     /// A chunk was read from disk for a member. If that failed, only another replica can send it.
@@ -65,7 +65,7 @@ impl Leader<'_> {
             .progress()
             .any(|it| it.number == member && needs_state(&it))
         {
-            context.upkeep.add(self.id());
+            context.housekeeping.add(self.id());
         }
     }
 
@@ -98,19 +98,20 @@ impl Leader<'_> {
             let is_costly =
                 stream.at.index < newest && context.log.space_level() > SpaceLevel::Free;
             let member = members.iter().find(|member| member.number == stream.to);
-            let is_over = member.is_none_or(|member| is_over(stream, member, commit, context));
+            let is_over =
+                member.is_none_or(|member| is_stream_over(stream, member, commit, context));
             let is_stuck = lag > Lag::Usual && stream.is_stuck(context.now_ns);
-            let is_late = !is_over && (is_stuck || (lag > Lag::Long && stream.is_losing_ground()));
+            let is_late = !is_over && (is_stuck || (lag > Lag::Long && stream.is_falling_behind()));
             if is_late {
                 late.push(stream.to);
             }
             is_costly || is_over || is_late
         });
         for member in late {
-            self.state.streams.latecomers.add(member, context.now_ns);
+            self.state.streams.backoffs.add(member, context.now_ns);
         }
         for member in members.iter().filter(|member| needs_state(member)) {
-            self.offer(context, member.number);
+            self.offer_checkpoint(context, member.number);
         }
     }
 
@@ -119,11 +120,11 @@ impl Leader<'_> {
         self.end_streams(context, |_, _| true);
     }
 
-    /// Ends the streams for which `is_over` holds, and gives back what was kept for them.
+    /// Ends the streams for which `is_stream_over` holds, and gives back what was kept for them.
     fn end_streams<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        mut is_over: impl FnMut(&mut Outgoing, &mut ShardContext<S>) -> bool,
+        mut is_over: impl FnMut(&mut OutgoingStream, &mut ShardContext<S>) -> bool,
     ) {
         for mut stream in std::mem::take(&mut self.state.streams.outgoing) {
             if !is_over(&mut stream, context) {
@@ -135,12 +136,17 @@ impl Leader<'_> {
     }
 
     /// Offers the checkpoint that is kept for a member, or the newest one.
-    fn offer<S: Environment>(&mut self, context: &mut ShardContext<S>, to: ReplicaNumber) {
+    fn offer_checkpoint<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+    ) {
         let (group, now_ns) = (self.id(), context.now_ns);
         let newest = self.checkpoints.newest;
         let mut begun_ns = now_ns;
         self.end_streams(context, |stream, _| {
-            let is_old = stream.to == to && stream.may_change(now_ns) && stream.at.index < newest;
+            let is_old =
+                stream.to == to && stream.is_replaceable(now_ns) && stream.at.index < newest;
             if is_old {
                 begun_ns = stream.begun_ns;
             }
@@ -154,13 +160,13 @@ impl Leader<'_> {
             .iter()
             .all(|stream| stream.to != to)
         {
-            if self.state.streams.latecomers.waits(to, now_ns) {
+            if self.state.streams.backoffs.must_wait(to, now_ns) {
                 return;
             }
             match context.log.pin_checkpoint(group) {
                 Some(checkpoint) => {
                     let live = self.kept.live_at_checkpoint().clone();
-                    let mut stream = Outgoing::new(to, checkpoint, live, now_ns);
+                    let mut stream = OutgoingStream::new(to, checkpoint, live, now_ns);
                     stream.begun_ns = begun_ns;
                     self.state.streams.outgoing.push(stream);
                 }
@@ -173,7 +179,7 @@ impl Leader<'_> {
         let Some((at, since_ns)) = stream.map(|stream| (stream.at.index, stream.begun_ns)) else {
             return;
         };
-        if !self.seek_vouchers(
+        if !self.confirm_checkpoint(
             context,
             to,
             at,
@@ -184,7 +190,7 @@ impl Leader<'_> {
         let Some(stream) = self.stream_to(to) else {
             return;
         };
-        if !stream.take_offer(now_ns) {
+        if !stream.take_due_offer(now_ns) {
             return;
         }
         let Some(checkpoint) = &stream.checkpoint else {
@@ -212,7 +218,7 @@ impl Leader<'_> {
     ) {
         let now_ns = context.now_ns;
         if let Some(stream) = self.stream_to(from).filter(|stream| stream.at == at) {
-            stream.ask(first, count, now_ns);
+            stream.on_request(first, count, now_ns);
             self.continue_stream(context, from);
         } else {
             self.check_need_of_state(context, from);
@@ -223,10 +229,10 @@ impl Leader<'_> {
     pub(crate) fn streamed_bytes(&self, to: ReplicaNumber) -> u64 {
         let mut streams = self.state.streams.outgoing.iter();
         let stream = streams.find(|stream| stream.to == to);
-        stream.and_then(Outgoing::sent_bytes).unwrap_or(0)
+        stream.and_then(OutgoingStream::sent_bytes).unwrap_or(0)
     }
 
-    fn stream_to(&mut self, to: ReplicaNumber) -> Option<&mut Outgoing> {
+    fn stream_to(&mut self, to: ReplicaNumber) -> Option<&mut OutgoingStream> {
         self.state
             .streams
             .outgoing
@@ -235,7 +241,7 @@ impl Leader<'_> {
     }
 
     /// A stream has got what it waited for: a turn, or a place to read.
-    pub(crate) fn on_stream_place<S: Environment>(
+    pub(crate) fn on_stream_slot<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -257,19 +263,21 @@ impl Leader<'_> {
         let is_reached = self.routing().route_for_append(context, to).is_some();
         let group = self.id();
         // Behind the state, the log is kept and grows.
-        let is_hurried = context.log.space_level() > SpaceLevel::Free
+        let is_urgent = context.log.space_level() > SpaceLevel::Free
             || self.lag(context) > Lag::Usual
             || waits_for_stream(&self.replica);
         let Some(stream) = self.stream_to(to).filter(|_| is_reached) else {
             return;
         };
-        let Some(number) = stream.next() else { return };
+        let Some(number) = stream.next_chunk() else {
+            return;
+        };
         let Some(checkpoint) = &stream.checkpoint else {
             return;
         };
         let now_ns = context.now_ns;
         context.pacer.on_durable(context.log.durable(), now_ns);
-        let is_free = is_hurried || context.pacer.is_idle(now_ns);
+        let is_free = is_urgent || context.pacer.is_idle(now_ns);
         stream.is_waiting = true;
         stream.is_paced = !is_free;
         if !is_free && !context.pacer.try_take(now_ns) {
@@ -284,8 +292,8 @@ impl Leader<'_> {
         let (inbox, replica) = (context.cold.clone(), self.replica.number());
         context.log.disk().spawn(Box::pin(async move {
             let result = load.await.map(|bytes| LoadedEntries { bytes, last });
-            let purpose = LoadFor::Stream { to, number };
-            inbox.push(ColdDone::Loaded {
+            let purpose = LoadPurpose::Stream { to, number };
+            inbox.push(ColdResult::Loaded {
                 group,
                 replica,
                 purpose,
@@ -306,7 +314,7 @@ impl Leader<'_> {
             return;
         };
         let at = stream.at;
-        if loaded.last == at.index && stream.next() == Some(number) {
+        if loaded.last == at.index && stream.next_chunk() == Some(number) {
             stream.on_sent(number);
             context.pacer.on_piece_sent();
             if stream.is_paced {
@@ -344,24 +352,24 @@ fn needs_state(member: &MemberProgress) -> bool {
 }
 
 /// Does a stream end here? Behind the checkpoint, the log is kept until the member has nearly all of it.
-fn is_over<S: Environment>(
-    stream: &mut Outgoing,
+fn is_stream_over<S: Environment>(
+    stream: &mut OutgoingStream,
     member: &MemberProgress,
     commit: Index,
     context: &mut ShardContext<S>,
 ) -> bool {
     if stream.checkpoint.is_none() && member.match_index == Index::ZERO && !needs_state(member) {
         // It has connected again, and has yet to prove that it still has the state.
-        return stream.is_given_up(context.now_ns);
+        return stream.has_timed_out(context.now_ns);
     }
     let is_up_to_date = stream.note_progress(member.match_index, commit, context.now_ns);
     let has_state = member.match_index >= stream.at.index && !needs_state(member);
     // It had the state, and needs another one.
-    let is_back = stream.checkpoint.is_none() && !has_state;
+    let needs_state_again = stream.checkpoint.is_none() && !has_state;
     if has_state && let Some(checkpoint) = stream.checkpoint.take() {
         context.log.unpin_checkpoint(checkpoint);
     }
-    (has_state && is_up_to_date) || is_back || stream.is_given_up(context.now_ns)
+    (has_state && is_up_to_date) || needs_state_again || stream.has_timed_out(context.now_ns)
 }
 
 impl Routing<'_> {
@@ -371,16 +379,18 @@ impl Routing<'_> {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
         at: Position,
-        says: StreamSays<'_>,
+        content: StreamSays<'_>,
     ) {
-        let word = StreamWord {
+        let message = StreamWord {
             envelope: self.envelope(to),
             term: self.term(),
             at,
-            says,
+            says: content,
         };
         if let Some(node) = self.node_of(to) {
-            context.peers.send_stream(node, &word, &mut context.outbox);
+            context
+                .peers
+                .send_stream(node, &message, &mut context.outbox);
         }
     }
 }

@@ -17,7 +17,7 @@
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_TRIGGER_BYTES};
 use crate::shard::parts::Environment;
 use crate::shard::replica::checkpoint::digest::Digest;
-use crate::shard::replica::checkpoint::encoding::{Encoding, Flow, Piece, deliver};
+use crate::shard::replica::checkpoint::encoding::{EncodeJob, EncodedPiece, FlowControl, deliver};
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::checkpoint_format;
 use crate::storage::payload::{
@@ -32,18 +32,18 @@ use std::rc::Rc;
 use xxhash_rust::xxh3::Xxh3;
 
 /// States up to this size are encoded on the shard's thread. That takes about a tenth of a millisecond.
-const ENCODED_HERE_BYTES_MAX: u64 = 64 << 10;
+const INLINE_ENCODE_BYTES_MAX: u64 = 64 << 10;
 
 /// How long a checkpoint waits for space on a full disk before it is given up.
 const WITHOUT_SPACE_NS_MAX: u64 = 5_000_000_000;
 
 /// A checkpoint that is being written to the log.
-pub(super) struct Writing {
+pub(super) struct CheckpointWrite {
     pub(super) at: Position,
     pub(super) effect_chain: [u8; 16],
     pub(super) configuration: Index,
-    pub(super) pieces: VecDeque<Piece>,
-    pub(super) flow: Rc<Flow>,
+    pub(super) pieces: VecDeque<EncodedPiece>,
+    pub(super) flow: Rc<FlowControl>,
     pub(super) stream_hash: Xxh3,
     pub(super) stream_bytes: u64,
     chunks_written: u32,
@@ -80,15 +80,15 @@ impl Group {
     /// Does the machine tell that its state fits twice into so many bytes? If its size has misled before, it must have
     /// halved since.
     fn has_shrunk_to(&self, bytes_max: u64) -> bool {
-        let before = self.checkpoints.outgrown_state_bytes;
-        self.told_residual_bytes().is_some_and(|told| {
-            told.saturating_add(self.machine.host.cached_bytes()) <= bytes_max / 2
-                && before.is_none_or(|before| told < before / 2)
+        let before = self.checkpoints.abandoned_state_bytes;
+        self.reported_residual_bytes().is_some_and(|reported| {
+            reported.saturating_add(self.machine.host.cached_bytes()) <= bytes_max / 2
+                && before.is_none_or(|before| reported < before / 2)
         })
     }
 
     /// The size that the machine tells, without its kept entries.
-    fn told_residual_bytes(&self) -> Option<u64> {
+    fn reported_residual_bytes(&self) -> Option<u64> {
         let host = &self.machine.host;
         let kept_bytes = host.live().map_or(0, LiveSet::bytes);
         Some(host.fullness()?.state_bytes.saturating_sub(kept_bytes))
@@ -103,10 +103,12 @@ impl Group {
         }
         let known_bytes = self.checkpoints.bytes();
         // A machine tells the memory that it takes, which is several times the bytes of small values.
-        self.told_residual_bytes().map_or(known_bytes, |told| {
-            told.saturating_add(self.machine.host.cached_bytes())
-                .min(known_bytes + self.bytes_since_checkpoint())
-        })
+        self.reported_residual_bytes()
+            .map_or(known_bytes, |reported| {
+                reported
+                    .saturating_add(self.machine.host.cached_bytes())
+                    .min(known_bytes + self.bytes_since_checkpoint())
+            })
     }
 
     /// Starts a checkpoint of the current state, unless one is being written.
@@ -129,7 +131,7 @@ impl Group {
             Ok(frozen) => frozen,
             Err(stopped) => return self.on_checkpoint_failed(context, stopped.message),
         };
-        let encoding = Encoding {
+        let job = EncodeJob {
             preamble: checkpoint_format::preamble(
                 self.machine.host.rules(),
                 self.identity.created(),
@@ -141,10 +143,10 @@ impl Group {
         };
         let digest = context.pins.awaits(self.id(), at).then(|| {
             let history = self.machine.applied_configuration.1.history.clone();
-            Digest::new(at, history, encoding.preamble.len())
+            Digest::new(at, history, job.preamble.len())
         });
-        let flow = Rc::new(Flow::default());
-        let mut writing = Writing {
+        let flow = Rc::new(FlowControl::default());
+        let mut writing = CheckpointWrite {
             at,
             effect_chain: self.machine.host.chain(),
             configuration: self.machine.applied_configuration.0,
@@ -154,7 +156,7 @@ impl Group {
             stream_bytes: 0,
             chunks_written: 0,
             expected_bytes,
-            state_bytes: self.told_residual_bytes().unwrap_or(0),
+            state_bytes: self.reported_residual_bytes().unwrap_or(0),
             kept: (
                 self.machine.host.live().cloned().unwrap_or_default(),
                 self.machine.host.released_bytes(),
@@ -164,15 +166,15 @@ impl Group {
             is_versioned: self.machine.host.rules() > Rules::FIRST,
         };
         let encoded = match S::Disk::HAS_THREADS {
-            true if self.checkpoints.newest_bytes > ENCODED_HERE_BYTES_MAX => None,
-            true => encoding.run_here(ENCODED_HERE_BYTES_MAX),
-            false => encoding.run_here(u64::MAX),
+            true if self.checkpoints.newest_bytes > INLINE_ENCODE_BYTES_MAX => None,
+            true => job.run_inline(INLINE_ENCODE_BYTES_MAX),
+            false => job.run_inline(u64::MAX),
         };
         match encoded {
             Some(pieces) => writing.pieces = pieces.into(),
             None => {
                 let (group, replica) = (self.id(), self.replica.number());
-                let task = deliver::<S>(context, group, replica, encoding, flow);
+                let task = deliver::<S>(context, group, replica, job, flow);
                 context.log.disk().spawn(Box::pin(task));
             }
         }
@@ -191,23 +193,27 @@ impl Group {
         if self.machine.state.is_running() {
             let stopped = self.machine.host.stop_by(StopReason::Unkept, message);
             self.on_stopped(context, stopped);
-            self.touch(context);
+            self.mark_ready(context);
         }
     }
 
     /// The encoder has delivered the next piece.
-    pub(crate) fn on_piece<S: Environment>(&mut self, context: &mut ShardContext<S>, piece: Piece) {
+    pub(crate) fn on_encoded_piece<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        piece: EncodedPiece,
+    ) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
-        if writing.flow.is_given_up.get() {
-            if !matches!(piece, Piece::Bytes(_)) {
+        if writing.flow.is_cancelled.get() {
+            if !matches!(piece, EncodedPiece::Bytes(_)) {
                 self.drop_checkpoint(context);
             }
             return;
         }
         writing.pieces.push_back(piece);
-        self.will_apply(context);
+        self.schedule_apply(context);
     }
 
     /// Discards the checkpoint that is being written, with its chunks.
@@ -220,7 +226,7 @@ impl Group {
     pub(super) fn continue_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let writing = self.checkpoints.writing.as_ref();
         if writing.is_some_and(|writing| !writing.pieces.is_empty()) {
-            self.will_apply(context);
+            self.schedule_apply(context);
         }
     }
 
@@ -231,9 +237,9 @@ impl Group {
             return;
         };
         let since_ns = *writing.without_space_ns.get_or_insert(context.now_ns);
-        let is_hopeless = context.now_ns.saturating_sub(since_ns) > WITHOUT_SPACE_NS_MAX;
-        if is_hopeless && context.log.space_level() > SpaceLevel::Free {
-            self.give_up_for_space(context);
+        let has_timed_out = context.now_ns.saturating_sub(since_ns) > WITHOUT_SPACE_NS_MAX;
+        if has_timed_out && context.log.space_level() > SpaceLevel::Free {
+            self.cancel_for_space(context);
         }
     }
 
@@ -242,36 +248,39 @@ impl Group {
     fn would_waste_reserve<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let (left_bytes, known) = (context.log.bytes_left_with_reserve(), &self.checkpoints);
         // Only an earlier large checkpoint shows what the size of the machine means in bytes.
-        let told_before = known
+        let reported_before = known
             .newest_state_bytes
             .filter(|it| *it > 0 && known.newest_bytes > left_bytes);
-        let (Some(writing), Some(told_before)) = (&known.writing, told_before) else {
+        let (Some(writing), Some(reported_before)) = (&known.writing, reported_before) else {
             return false;
         };
         let expected_bytes = u128::from(known.newest_bytes) * u128::from(writing.state_bytes)
-            / u128::from(told_before);
+            / u128::from(reported_before);
         context.log.space_level() > SpaceLevel::Free
-            && !matches!(writing.pieces.back(), Some(Piece::End(_)))
+            && !matches!(writing.pieces.back(), Some(EncodedPiece::End(_)))
             && expected_bytes > u128::from(writing.stream_bytes + left_bytes)
     }
 
-    fn give_up_for_space<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    fn cancel_for_space<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(writing) = &self.checkpoints.writing {
-            self.checkpoints.outgrew_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
+            self.checkpoints.abandoned_bytes = writing.stream_bytes + CHECKPOINT_CHUNK_BYTES as u64;
             if writing.stream_bytes > writing.state_bytes {
-                self.checkpoints.outgrown_state_bytes = Some(writing.state_bytes);
+                self.checkpoints.abandoned_state_bytes = Some(writing.state_bytes);
             }
         }
-        self.give_up_checkpoint(context);
+        self.cancel_checkpoint(context);
     }
 
     /// The checkpoint that is being written is not needed. It ends when its encoder has ended.
-    pub(crate) fn give_up_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn cancel_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
-        writing.flow.is_given_up.set(true);
-        let is_over = matches!(writing.pieces.back(), Some(Piece::End(_) | Piece::GivenUp));
+        writing.flow.is_cancelled.set(true);
+        let is_over = matches!(
+            writing.pieces.back(),
+            Some(EncodedPiece::End(_) | EncodedPiece::Cancelled)
+        );
         writing.pieces.clear();
         if is_over {
             self.drop_checkpoint(context);
@@ -282,14 +291,14 @@ impl Group {
     pub(crate) fn write_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         if self.would_waste_reserve(context) {
-            return self.give_up_for_space(context);
+            return self.cancel_for_space(context);
         }
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
         let piece_bytes = match writing.pieces.front() {
-            Some(Piece::Bytes(chunk)) => CHUNK_HEADER_BYTES + chunk.len(),
-            Some(Piece::End(_) | Piece::GivenUp) => POINTER_BYTES,
+            Some(EncodedPiece::Bytes(chunk)) => CHUNK_HEADER_BYTES + chunk.len(),
+            Some(EncodedPiece::End(_) | EncodedPiece::Cancelled) => POINTER_BYTES,
             None => return,
         };
         if !context
@@ -304,7 +313,7 @@ impl Group {
         writing.without_space_ns = None;
         writing.flow.is_full.set(!writing.pieces.is_empty());
         match piece {
-            Piece::Bytes(chunk) => {
+            EncodedPiece::Bytes(chunk) => {
                 let header = ChunkHeader {
                     stream_epoch: context.log.stream_epoch(group),
                     number: writing.chunks_written,
@@ -321,20 +330,20 @@ impl Group {
                 let is_ahead = self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
                 let is_short = context.log.space_level() > SpaceLevel::Free
                     || context.log.has_damaged_segments()
-                    || context.memory.hurries(group);
-                let is_hurried = is_ahead || is_short || context.workers.encoders.is_waited_for();
-                writing.flow.is_hurried.set(is_hurried);
+                    || context.memory.must_hurry(group);
+                let is_urgent = is_ahead || is_short || context.workers.encoders.has_waiters();
+                writing.flow.is_urgent.set(is_urgent);
                 context.fail_on_error(written);
                 self.continue_checkpoint(context);
             }
-            Piece::End(Ok(())) => {
+            EncodedPiece::End(Ok(())) => {
                 // This must come before the new pointer: while the old pointer is the newest, it alone records the term
                 // at its index.
                 self.release_entries(context);
                 self.write_pointer(context);
             }
-            Piece::End(Err(message)) => self.on_checkpoint_failed(context, message),
-            Piece::GivenUp => self.drop_checkpoint(context),
+            EncodedPiece::End(Err(message)) => self.on_checkpoint_failed(context, message),
+            EncodedPiece::Cancelled => self.drop_checkpoint(context),
         }
     }
 
@@ -363,8 +372,8 @@ impl Group {
         context.fail_on_error(written);
         self.checkpoints.newest = writing.at.index;
         self.checkpoints.newest_bytes = writing.stream_bytes;
-        self.checkpoints.outgrew_bytes = 0;
-        self.checkpoints.outgrown_state_bytes = None;
+        self.checkpoints.abandoned_bytes = 0;
+        self.checkpoints.abandoned_state_bytes = None;
         self.checkpoints.newest_state_bytes = Some(writing.state_bytes);
         self.checkpoints.is_versioned = writing.is_versioned;
         self.on_live_set_written(context, writing.kept.0, writing.kept.1);

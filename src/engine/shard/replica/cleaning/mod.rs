@@ -10,38 +10,38 @@
 //!
 //! All of this may concern millions of entries, so it goes in steps between which the shard serves its groups.
 
-mod copying;
-mod lacking;
-mod lending;
+mod kept_requests;
+mod missing_kept;
 mod progress;
 mod rebuilding;
+mod relocation;
 mod sweeping;
 
 use crate::limits::{DROPPED_VALUES_PER_STEP, REBUILDS_MAX};
 use crate::shard::parts::Environment;
-use crate::shard::replica::cold::Cleaned;
-use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
+use crate::shard::replica::cold::CleaningResult;
+use crate::shard::replica::{ColdResult, Group, Groups, ShardContext};
 use crate::storage::{Disk, EntryId};
-use copying::Copier;
-use lacking::Lacking;
-use lending::Lendings;
+use kept_requests::KeptRequests;
 use margay_machine::{Host, LiveEntry, Remains};
 use margay_types::GroupId;
+use missing_kept::MissingKept;
 use rebuilding::Rebuild;
+use relocation::Relocator;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use sweeping::Sweeps;
 
-pub(crate) use lending::on_kept_word;
+pub(crate) use kept_requests::on_kept_message;
 pub(crate) use progress::KeptProgress;
-pub(crate) use sweeping::{absent_entries, releasers};
+pub(crate) use sweeping::{absent_entries, groups_with_garbage};
 
 /// The pause between two steps that leave the disk and the processor to others.
 const STEP_PAUSE: Duration = Duration::from_millis(1);
 
 /// When some work wants its next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Next {
+pub(crate) enum StepTiming {
     /// It is done.
     Never,
     /// When something arrives, or with the next upkeep.
@@ -57,7 +57,7 @@ pub(crate) enum Next {
 pub(crate) struct KeptEntries {
     sweeps: Sweeps,
     rebuild: Option<Box<Rebuild>>,
-    lacking: Lacking,
+    missing: MissingKept,
 }
 
 /// The work of a shard on kept entries.
@@ -65,8 +65,8 @@ pub(crate) struct KeptEntries {
 pub(crate) struct Cleaner {
     /// The groups that have work.
     busy: BTreeSet<GroupId>,
-    copier: Copier,
-    lendings: Lendings,
+    relocator: Relocator,
+    requests: KeptRequests,
     /// What is left of machines that were thrown away.
     remains: Vec<Remains>,
     /// Counts the rebuilds, so that none takes what was read for an earlier one.
@@ -77,8 +77,8 @@ pub(crate) struct Cleaner {
 
 impl Cleaner {
     pub(crate) fn check_invariants(&self) {
-        self.copier.check_invariants();
-        self.lendings.check_invariants();
+        self.relocator.check_invariants();
+        self.requests.check_invariants();
     }
 }
 
@@ -92,54 +92,57 @@ pub(crate) fn id_of(entry: LiveEntry) -> EntryId {
 
 impl<S: Environment> ShardContext<S> {
     /// A group has work on its kept entries.
-    pub(crate) fn clean(&mut self, group: GroupId) {
+    pub(crate) fn queue_cleaning(&mut self, group: GroupId) {
         self.cleaner.busy.insert(group);
-        self.plan_cleaning(Next::Now);
+        self.schedule_cleaning(StepTiming::Now);
     }
 
     /// Throws a machine away, if it keeps entries. What takes long to drop is dropped in steps.
     pub(crate) fn dismantle(&mut self, host: &mut Host) {
         if let Some(remains) = host.dismantle() {
             self.cleaner.remains.push(remains);
-            self.plan_cleaning(Next::Soon);
+            self.schedule_cleaning(StepTiming::Soon);
         }
     }
 
-    fn plan_cleaning(&mut self, next: Next) {
+    fn schedule_cleaning(&mut self, next: StepTiming) {
         match next {
-            Next::Now if !std::mem::replace(&mut self.cleaner.is_step_queued, true) => {
-                self.cold.push(ColdDone::Cleaning(Cleaned::Step));
+            StepTiming::Now if !std::mem::replace(&mut self.cleaner.is_step_queued, true) => {
+                self.cold.push(ColdResult::Cleaning(CleaningResult::Step));
             }
-            Next::Soon if !std::mem::replace(&mut self.cleaner.is_pausing, true) => {
+            StepTiming::Soon if !std::mem::replace(&mut self.cleaner.is_pausing, true) => {
                 let disk = self.log.disk().clone();
-                self.for_cleaning(async move {
-                    disk.pause(STEP_PAUSE).await.ok().map(|()| Cleaned::Pause)
+                self.spawn_cleaning(async move {
+                    disk.pause(STEP_PAUSE)
+                        .await
+                        .ok()
+                        .map(|()| CleaningResult::Pause)
                 });
             }
-            Next::Never | Next::Later | Next::Soon | Next::Now => {}
+            StepTiming::Never | StepTiming::Later | StepTiming::Soon | StepTiming::Now => {}
         }
     }
 
     /// Runs a cold task. It has no result if the shard stops.
-    fn for_cleaning(&self, task: impl Future<Output = Option<Cleaned>> + 'static) {
+    fn spawn_cleaning(&self, task: impl Future<Output = Option<CleaningResult>> + 'static) {
         let inbox = self.cold.clone();
         self.log.disk().spawn(Box::pin(async move {
             if let Some(done) = task.await {
-                inbox.push(ColdDone::Cleaning(done));
+                inbox.push(ColdResult::Cleaning(done));
             }
         }));
     }
 }
 
 /// Periodic: looks for work that nothing else announces.
-pub(crate) fn look_at_kept_entries<S: Environment>(
+pub(crate) fn maintain_kept_entries<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
 ) {
     let keeping: Vec<GroupId> = context.log.keeping_groups().collect();
     for id in keeping {
         if let Some(group) = groups.get_mut(&id) {
-            group.look_at_pins(context);
+            group.sweep_if_unpinned(context);
         }
     }
     for id in context.cleaner.busy.clone() {
@@ -148,45 +151,47 @@ pub(crate) fn look_at_kept_entries<S: Environment>(
             group.report_rebuild(context);
         }
     }
-    copying::choose_source(groups, context);
+    relocation::choose_source(groups, context);
     step_cleaning(groups, context);
 }
 
 /// A cold task has ended.
-pub(crate) fn on_cleaned<S: Environment>(
+pub(crate) fn on_cleaning_result<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    done: Cleaned,
+    done: CleaningResult,
 ) {
     match done {
-        Cleaned::Step => {
+        CleaningResult::Step => {
             context.cleaner.is_step_queued = false;
             return step_cleaning(groups, context);
         }
-        Cleaned::Pause => context.cleaner.is_pausing = false,
-        Cleaned::ToCopy(loaded) => copying::on_source_read(groups, context, loaded),
-        Cleaned::ToLend(to, loaded) => lending::on_read_for_member(groups, context, to, loaded),
-        Cleaned::ToReinstate(group, piece, loaded) => {
-            context.doubt_segments(&loaded.damaged);
+        CleaningResult::Pause => context.cleaner.is_pausing = false,
+        CleaningResult::ToRelocate(loaded) => relocation::on_source_read(groups, context, loaded),
+        CleaningResult::ToSend(to, loaded) => {
+            kept_requests::on_read_for_member(groups, context, to, loaded)
+        }
+        CleaningResult::ToReinstate(group, piece, loaded) => {
+            context.mark_damaged_segments(&loaded.damaged);
             if let Some(group) = groups.get_mut(&group) {
                 group.on_piece_to_reinstate(piece, loaded);
             }
         }
     }
-    context.plan_cleaning(Next::Now);
+    context.schedule_cleaning(StepTiming::Now);
 }
 
 /// Takes one step of each kind of work.
 fn step_cleaning<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
-    let mut next =
-        copying::step_copying(groups, context).max(lending::step_lending(groups, context));
+    let mut next = relocation::step_relocation(groups, context)
+        .max(kept_requests::step_kept_requests(groups, context));
     let (mut rebuilds_left, mut may_sweep) = (REBUILDS_MAX, true);
     for id in std::mem::take(&mut context.cleaner.busy) {
         let Some(group) = groups.get_mut(&id).filter(|it| !it.is_set_aside()) else {
             continue;
         };
         let wanted = group.step_kept(context, &mut rebuilds_left, &mut may_sweep);
-        if wanted > Next::Never {
+        if wanted > StepTiming::Never {
             context.cleaner.busy.insert(id);
         }
         next = next.max(wanted);
@@ -194,9 +199,9 @@ fn step_cleaning<S: Environment>(groups: &mut Groups, context: &mut ShardContext
     let remains = &mut context.cleaner.remains;
     remains.pop_if(|last| !last.drop_some(DROPPED_VALUES_PER_STEP));
     if !remains.is_empty() {
-        next = next.max(Next::Soon);
+        next = next.max(StepTiming::Soon);
     }
-    context.plan_cleaning(next);
+    context.schedule_cleaning(next);
 }
 
 impl Group {
@@ -205,14 +210,14 @@ impl Group {
         context: &mut ShardContext<S>,
         rebuilds_left: &mut usize,
         may_sweep: &mut bool,
-    ) -> Next {
+    ) -> StepTiming {
         let fetch = self.step_fetch(context);
         let rebuild = self.step_rebuild(context, rebuilds_left);
         let sweep = self.step_sweep(context, may_sweep);
         fetch
             .max(rebuild)
             .max(sweep)
-            .max(self.ask_for_lacking(context))
+            .max(self.ask_for_missing_kept(context))
     }
 
     /// Work on kept entries is scheduled, and fits the checkpoint and the machine.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 const REPORT_VALID_NS: u64 = 3 * STREAM_REPEAT_NS;
 
 #[derive(Clone, Copy, Debug, Default)]
-struct OfMember {
+struct MemberKeptProgress {
     sent_bytes: u64,
     rebuilt_bytes: u64,
     rebuilds_until_ns: u64,
@@ -17,7 +17,7 @@ struct OfMember {
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(crate) struct KeptProgress(BTreeMap<ReplicaNumber, OfMember>);
+pub(crate) struct KeptProgress(BTreeMap<ReplicaNumber, MemberKeptProgress>);
 
 impl KeptProgress {
     pub(super) fn on_sent(&mut self, member: ReplicaNumber, bytes: usize) {

@@ -11,9 +11,9 @@
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, REBUILD_RETRY_NS, STREAM_REPEAT_NS};
 use crate::shard::parts::notice::describe_lost;
 use crate::shard::parts::{Clock, Environment};
-use crate::shard::replica::cleaning::lacking::Lacking;
-use crate::shard::replica::cleaning::{Next, id_of};
-use crate::shard::replica::cold::{Cleaned, PieceId};
+use crate::shard::replica::cleaning::missing_kept::MissingKept;
+use crate::shard::replica::cleaning::{StepTiming, id_of};
+use crate::shard::replica::cold::{CleaningResult, PieceId};
 use crate::shard::replica::group::applying::keeping_entry;
 use crate::shard::replica::group::machine_state::MachineState;
 use crate::shard::replica::{Group, ShardContext};
@@ -32,10 +32,10 @@ pub(super) struct Rebuild {
     /// Nothing is read before this batch is covered: the checkpoint, or copies that a member has sent.
     after: Sequence,
     /// Nor before this time, if entries were lacking.
-    again_ns: Option<u64>,
+    retry_ns: Option<u64>,
     /// The first entry that no piece has.
     unread: Index,
-    pieces: VecDeque<Piece>,
+    pieces: VecDeque<RebuildPiece>,
     /// Was the replica stopped because entries are lost?
     is_stopped: bool,
     /// The size of the entries that are reinstated.
@@ -43,7 +43,7 @@ pub(super) struct Rebuild {
     /// When the leader is told of that next.
     report_ns: u64,
     /// Does it go on without what cannot be read?
-    gives_up: bool,
+    skips_lost: bool,
 }
 
 impl Rebuild {
@@ -64,22 +64,22 @@ impl Rebuild {
 
 /// Consecutive entries of the live set.
 #[derive(Debug)]
-struct Piece {
+struct RebuildPiece {
     last: Index,
     /// `None` while they are read.
     loaded: Option<LoadedKeptEntries>,
     /// The offset of the first record that is not reinstated.
-    at: usize,
+    offset: usize,
 }
 
 /// Why a slice of a rebuild has ended.
-enum Pause {
+enum PauseReason {
     /// The turn has no more time.
     Budget,
     /// The next piece is not read yet, or there is none.
     Reading,
     /// The next entry is not in its piece.
-    Lacking(LoadedKeptEntries),
+    Missing(LoadedKeptEntries),
     Stopped(Stopped),
 }
 
@@ -92,17 +92,17 @@ impl Group {
     /// The replica has a machine that was just made. Begins a rebuild if that lacks its kept entries.
     pub(crate) fn on_new_machine<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.kept.sweeps.on_new_machine();
-        self.kept.lacking = Lacking::default();
+        self.kept.missing = MissingKept::default();
         context.cleaner.rebuilds += 1;
         self.kept.rebuild = self.machine.host.next_to_reinstate().map(|first| {
             Box::new(Rebuild {
                 number: context.cleaner.rebuilds,
                 after: context.log.pointer_sequence(self.id()),
-                again_ns: None,
+                retry_ns: None,
                 unread: first.index,
                 pieces: VecDeque::new(),
                 is_stopped: false,
-                gives_up: false,
+                skips_lost: false,
                 done_bytes: 0,
                 report_ns: 0,
             })
@@ -110,16 +110,16 @@ impl Group {
         self.suspend_applying(self.is_rebuilding());
         if self.is_rebuilding() {
             self.replica.set_applies(ApplyStatus::Stopped);
-            context.clean(self.id());
+            context.queue_cleaning(self.id());
         }
     }
 
     /// An operator accepts that entries are lost. The machine is rebuilt without them, and takes a checkpoint then.
     pub(crate) fn give_up_lost_entries<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(rebuild) = &mut self.kept.rebuild {
-            (rebuild.gives_up, rebuild.again_ns) = (true, None);
+            (rebuild.skips_lost, rebuild.retry_ns) = (true, None);
             self.machine.triggers.on_skip();
-            context.clean(self.id());
+            context.queue_cleaning(self.id());
         }
     }
 
@@ -129,15 +129,15 @@ impl Group {
         let rebuild = rebuild.filter(|it| !it.is_stopped && it.report_ns <= context.now_ns);
         if let (Some(rebuild), Some(leader)) = (rebuild, self.replica.leader()) {
             rebuild.report_ns = context.now_ns + STREAM_REPEAT_NS;
-            let says = KeptSays::Rebuilds(rebuild.done_bytes);
-            self.send_kept(context, leader, &says);
+            let content = KeptSays::Rebuilds(rebuild.done_bytes);
+            self.send_kept(context, leader, &content);
         }
     }
 
     /// A member has sent entries that were lacking.
     pub(super) fn retry_rebuild<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(rebuild) = &mut self.kept.rebuild {
-            (rebuild.after, rebuild.again_ns) = (context.log.newest(), None);
+            (rebuild.after, rebuild.retry_ns) = (context.log.newest(), None);
         }
     }
 
@@ -158,41 +158,41 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         rebuilds_left: &mut usize,
-    ) -> Next {
+    ) -> StepTiming {
         let Some(mut rebuild) = self.kept.rebuild.take() else {
-            return Next::Never;
+            return StepTiming::Never;
         };
-        let is_waiting = rebuild.again_ns.is_some_and(|at_ns| context.now_ns < at_ns);
+        let is_waiting = rebuild.retry_ns.is_some_and(|at_ns| context.now_ns < at_ns);
         let lacks_memory =
             context.memory.is_exhausted() && self.must_wait_for_memory(&context.memory);
         let next = if is_waiting || *rebuilds_left == 0 || lacks_memory {
-            Next::Later
+            StepTiming::Later
         } else if context.log.covered() < rebuild.after {
-            Next::Soon
+            StepTiming::Soon
         } else {
             *rebuilds_left -= 1;
-            self.go_on_rebuilding(context, &mut rebuild)
+            self.continue_rebuild(context, &mut rebuild)
         };
         if self.machine.host.next_to_reinstate().is_some() {
             self.kept.rebuild = Some(rebuild);
             return next;
         }
-        self.kept.lacking = Lacking::default();
+        self.kept.missing = MissingKept::default();
         self.suspend_applying(false);
         self.resume_log_time(context);
         if self.machine.state.is_running() {
             self.replica.set_applies(ApplyStatus::Running);
         }
-        self.touch(context);
+        self.mark_ready(context);
         // Another group may wait for its turn.
-        Next::Now
+        StepTiming::Now
     }
 
-    fn go_on_rebuilding<S: Environment>(
+    fn continue_rebuild<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         rebuild: &mut Rebuild,
-    ) -> Next {
+    ) -> StepTiming {
         let before = self.machine.host.next_to_reinstate();
         let pause = self.reinstate_some(context, rebuild);
         if self.machine.host.next_to_reinstate() != before
@@ -201,26 +201,26 @@ impl Group {
             self.machine.state = MachineState::Running;
         }
         match pause {
-            Pause::Budget => {
+            PauseReason::Budget => {
                 self.read_ahead(context, rebuild);
-                return Next::Now;
+                return StepTiming::Now;
             }
-            Pause::Reading => self.read_ahead(context, rebuild),
-            Pause::Lacking(loaded) => self.wait_for_members(context, rebuild, &loaded),
-            Pause::Stopped(stopped) => {
+            PauseReason::Reading => self.read_ahead(context, rebuild),
+            PauseReason::Missing(loaded) => self.wait_for_members(context, rebuild, &loaded),
+            PauseReason::Stopped(stopped) => {
                 // The same state of another replica would stop it again.
                 self.delay_refill(context);
                 self.on_stopped(context, stopped);
             }
         }
-        Next::Later
+        StepTiming::Later
     }
 
     fn reinstate_some<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         rebuild: &mut Rebuild,
-    ) -> Pause {
+    ) -> PauseReason {
         let mut since_ns = context.clock.now_ns();
         while let Some(next) = self.machine.host.next_to_reinstate() {
             let Some(piece) = rebuild.pieces.front_mut() else {
@@ -233,21 +233,23 @@ impl Group {
                 continue;
             }
             if context.budget.is_spent() {
-                return Pause::Budget;
+                return PauseReason::Budget;
             }
-            let record = record::trusted_records(&loaded.bytes[piece.at..]).next();
+            let record = record::trusted_records(&loaded.bytes[piece.offset..]).next();
             let record = record.filter(|it| it.index() == next.index);
             match record.as_ref().map(keeping_entry) {
                 Some(Ok(entry)) => {
                     if let Err(stopped) = self.machine.host.reinstate(&entry) {
-                        return Pause::Stopped(stopped);
+                        return PauseReason::Stopped(stopped);
                     }
-                    piece.at += entry.bytes as usize;
+                    piece.offset += entry.bytes as usize;
                     rebuild.done_bytes += u64::from(entry.bytes);
                 }
-                Some(Err(_)) => return Pause::Stopped(self.machine.host.stop_unfit(next.index)),
-                None if rebuild.gives_up => self.machine.host.give_up_entry(),
-                None => return Pause::Lacking(piece.loaded.take().unwrap_or_default()),
+                Some(Err(_)) => {
+                    return PauseReason::Stopped(self.machine.host.stop_unfit(next.index));
+                }
+                None if rebuild.skips_lost => self.machine.host.give_up_entry(),
+                None => return PauseReason::Missing(piece.loaded.take().unwrap_or_default()),
             }
             let now_ns = context.clock.now_ns();
             context
@@ -255,7 +257,7 @@ impl Group {
                 .spend(now_ns.saturating_sub(since_ns), next.bytes as usize);
             since_ns = now_ns;
         }
-        Pause::Reading
+        PauseReason::Reading
     }
 
     fn read_ahead<S: Environment>(&self, context: &ShardContext<S>, rebuild: &mut Rebuild) {
@@ -273,9 +275,9 @@ impl Group {
                 .from(rebuild.unread)
                 .take(KEPT_IDS_MAX)
                 .take_while(|it| {
-                    let has_room = bytes < context.log.kept_piece_bytes();
+                    let fits = bytes < context.log.kept_piece_bytes();
                     bytes += it.bytes as usize;
-                    has_room
+                    fits
                 });
             let ids: Vec<_> = entries.map(id_of).collect();
             let Some(last) = ids.last().map(|id| id.index) else {
@@ -283,15 +285,15 @@ impl Group {
             };
             rebuild.unread = last.next();
             let loaded = None;
-            rebuild.pieces.push_back(Piece {
+            rebuild.pieces.push_back(RebuildPiece {
                 last,
                 loaded,
-                at: 0,
+                offset: 0,
             });
             let (group, piece) = (self.id(), (rebuild.number, last));
             let load = context.log.load_kept(group, &ids);
-            context.for_cleaning(async move {
-                Some(Cleaned::ToReinstate(group, piece, load.await.ok()?))
+            context.spawn_cleaning(async move {
+                Some(CleaningResult::ToReinstate(group, piece, load.await.ok()?))
             });
         }
     }
@@ -310,7 +312,7 @@ impl Group {
         rebuild.pieces.clear();
         let next = self.machine.host.next_to_reinstate();
         rebuild.unread = next.map_or(rebuild.unread, |it| it.index);
-        rebuild.again_ns = Some(context.now_ns + REBUILD_RETRY_NS);
+        rebuild.retry_ns = Some(context.now_ns + REBUILD_RETRY_NS);
         let lost = self.lost_entries(context.now_ns);
         if !lost.is_empty() && self.machine.state.is_running() {
             rebuild.is_stopped = true;

@@ -5,7 +5,7 @@
 
 use crate::limits::{CHECKPOINT_TRIGGER_FACTOR, STREAM_RESUME_NS, SWEEP_PAGES_PER_STEP};
 use crate::shard::parts::Environment;
-use crate::shard::replica::cleaning::{KeptEntries, Next, id_of};
+use crate::shard::replica::cleaning::{KeptEntries, StepTiming, id_of};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::{EntryId, Sequence, SpaceLevel};
 use margay_machine::LiveSet;
@@ -77,7 +77,7 @@ impl Group {
         sweeps.is_unknown = live.is_none();
         sweeps.live = live.unwrap_or_default();
         sweeps.resume_until_ns = context.now_ns + STREAM_RESUME_NS;
-        self.sweep_again(context);
+        self.request_sweep(context);
     }
 
     /// The pointer of a checkpoint with this live set was written. The machine had released so many bytes then.
@@ -92,21 +92,21 @@ impl Group {
         (sweeps.is_unknown, sweeps.released_bytes) = (false, released_bytes);
         sweeps.resume_until_ns = 0;
         context.drop_live_set(before);
-        self.sweep_again(context);
+        self.request_sweep(context);
     }
 
     /// Asks for a sweep, once the checkpoint and the copies that are written now are covered.
-    pub(crate) fn sweep_again<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn request_sweep<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let has_any = context.log.last_kept(self.id()).is_some();
         if has_any || self.is_being_refilled() {
             self.kept.sweeps.after = Some(context.log.newest_for_kept(self.id()));
             self.kept.sweeps.is_wanted = true;
-            context.clean(self.id());
+            context.queue_cleaning(self.id());
         }
     }
 
     /// What only a pinned checkpoint needed can go when its pin has ended.
-    pub(super) fn look_at_pins<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn sweep_if_unpinned<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let newest = self.checkpoints.index();
         let pinned = self.pinned_live_sets(&context.pins).map(|(at, _)| at);
         let pinned: Vec<Index> = pinned.filter(|at| *at < newest).collect();
@@ -115,7 +115,7 @@ impl Group {
             .iter()
             .any(|at| !self.kept.sweeps.pinned.contains(at))
         {
-            self.sweep_again(context);
+            self.request_sweep(context);
         }
     }
 
@@ -124,34 +124,34 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         may_sweep: &mut bool,
-    ) -> Next {
+    ) -> StepTiming {
         let (group, log) = (self.id(), &context.log);
         let is_being_refilled = self.is_being_refilled();
         let sweeps = &mut self.kept.sweeps;
         if !sweeps.are_pending() {
-            return Next::Never;
+            return StepTiming::Never;
         }
         if is_being_refilled {
             sweeps.resume_until_ns = context.now_ns + STREAM_RESUME_NS;
-            return Next::Later;
+            return StepTiming::Later;
         }
         let may_resume = context.now_ns < sweeps.resume_until_ns
             && log.last_kept(group) > Some(log.last(group).index)
             && log.space_level() == SpaceLevel::Free;
         if may_resume {
-            return Next::Later;
+            return StepTiming::Later;
         }
         if sweeps.after <= Some(log.covered()) && std::mem::take(may_sweep) {
             let first = sweeps.next.unwrap_or_else(|| {
                 sweeps.is_wanted = false;
                 EntryId::default()
             });
-            self.look_at_pins(context);
+            self.sweep_if_unpinned(context);
             if self.kept.sweeps.after <= Some(context.log.covered()) {
                 self.kept.sweeps.next = self.sweep_from(context, first);
             }
         }
-        Next::Soon
+        StepTiming::Soon
     }
 
     fn sweep_from<S: Environment>(
@@ -195,13 +195,13 @@ impl<S: Environment> ShardContext<S> {
     /// Drops a live set, on another thread if it is large.
     pub(crate) fn drop_live_set(&self, live: LiveSet) {
         let bytes = live.count() * SET_BYTES_PER_ENTRY;
-        self.drop_aside(live, bytes);
+        self.drop_in_background(live, bytes);
     }
 }
 
 /// The groups that should take a checkpoint, because they have released much, or the last entry of a version. One
 /// small command can release gigabytes, so the bytes that were appended do not tell.
-pub(crate) fn releasers<S: Environment>(
+pub(crate) fn groups_with_garbage<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
 ) -> impl Iterator<Item = GroupId> {
@@ -216,7 +216,7 @@ pub(crate) fn releasers<S: Environment>(
             (group.is_leading() && bytes > log.segment_bytes().max(cost))
                 || (group.is_leading() && group.has_released_a_version())
                 || (is_short && bytes >= log.segment_bytes() / 4)
-                || (bytes > 0 && context.cleaner.copier.waits_for(*id))
+                || (bytes > 0 && context.cleaner.relocator.waits_for(*id))
         })
     })
 }

@@ -3,10 +3,10 @@
 use margay_types::{Index, ReplicaNumber};
 
 /// How long a leader waits for missing reports before it decides with those that it has.
-const PATIENCE_NS: u64 = 10_000_000_000;
+const REPORT_TIMEOUT_NS: u64 = 10_000_000_000;
 
 /// How long it waits before it asks for them again.
-const ASKING_PAUSE_NS: u64 = 50_000_000;
+const REQUEST_INTERVAL_NS: u64 = 50_000_000;
 
 /// A hash over everything that applying produced.
 pub(crate) type Chain = [u8; 16];
@@ -20,7 +20,7 @@ pub(crate) struct ChainReports {
     equal: Vec<(ReplicaNumber, Index)>,
     pub(super) difference: Option<Difference>,
     /// The index whose chains were last asked for, and when.
-    asked: Option<(Index, u64)>,
+    last_request: Option<(Index, u64)>,
 }
 
 /// A difference between replicas that is not decided yet.
@@ -38,15 +38,15 @@ pub(super) enum Verdict {
     /// Too few chains are known.
     Wait,
     /// A majority has this chain. Replicas with another one must stop.
-    Most(Chain),
+    Majority(Chain),
     /// No chain has a majority.
-    Nobody,
+    NoMajority,
 }
 
 /// Replaces the previous report of a member.
-fn set<T>(words: &mut Vec<(ReplicaNumber, T)>, from: ReplicaNumber, word: T) {
-    words.retain(|(member, _)| *member != from);
-    words.push((from, word));
+fn set<T>(reports: &mut Vec<(ReplicaNumber, T)>, from: ReplicaNumber, report: T) {
+    reports.retain(|(member, _)| *member != from);
+    reports.push((from, report));
 }
 
 impl ChainReports {
@@ -94,13 +94,13 @@ impl ChainReports {
 
     /// Is it time to ask for the chains of the difference? If each answer led to new questions for all members, they
     /// would multiply without end.
-    pub(super) fn take_turn_to_ask(&mut self, now_ns: u64) -> bool {
+    pub(super) fn take_due_request(&mut self, now_ns: u64) -> bool {
         let index = self.difference.as_ref().map(|it| it.index);
-        let is_recent = |(at, at_ns)| Some(at) == index && now_ns < at_ns + ASKING_PAUSE_NS;
-        if self.asked.is_some_and(is_recent) {
+        let is_recent = |(at, at_ns)| Some(at) == index && now_ns < at_ns + REQUEST_INTERVAL_NS;
+        if self.last_request.is_some_and(is_recent) {
             return false;
         }
-        self.asked = index.map(|index| (index, now_ns));
+        self.last_request = index.map(|index| (index, now_ns));
         true
     }
 
@@ -111,7 +111,7 @@ impl ChainReports {
     }
 
     /// Decides which chain is right, by a majority of the voters.
-    pub(super) fn judge(
+    pub(super) fn decide(
         &self,
         own: ReplicaNumber,
         voters: &[ReplicaNumber],
@@ -130,14 +130,14 @@ impl ChainReports {
                 .or(is_own.then_some(known.own))
         };
         let chains: Vec<Chain> = voters.iter().filter_map(chain).collect();
-        let has_most = |chain: &&Chain| {
+        let has_majority = |chain: &&Chain| {
             let same = chains.iter().filter(|other| other == chain);
             same.count() > voters.len() / 2
         };
-        let is_patience_over = now_ns.saturating_sub(known.since_ns) > PATIENCE_NS;
-        match chains.iter().find(has_most) {
-            Some(most) => Verdict::Most(*most),
-            None if chains.len() >= voters.len() || is_patience_over => Verdict::Nobody,
+        let has_timed_out = now_ns.saturating_sub(known.since_ns) > REPORT_TIMEOUT_NS;
+        match chains.iter().find(has_majority) {
+            Some(majority) => Verdict::Majority(*majority),
+            None if chains.len() >= voters.len() || has_timed_out => Verdict::NoMajority,
             None => Verdict::Wait,
         }
     }
@@ -157,10 +157,10 @@ mod tests {
     fn answers_that_decide_nothing_cause_no_new_questions() {
         let (mut reports, index) = (ChainReports::default(), Index::new(64));
         reports.compare(ReplicaNumber::new(2), index, [2; 16], [1; 16], 0);
-        assert!(reports.take_turn_to_ask(0));
+        assert!(reports.take_due_request(0));
         reports.compare(ReplicaNumber::new(3), index, [1; 16], [1; 16], 1);
-        assert!(!reports.take_turn_to_ask(1));
-        assert!(reports.take_turn_to_ask(ASKING_PAUSE_NS));
+        assert!(!reports.take_due_request(1));
+        assert!(reports.take_due_request(REQUEST_INTERVAL_NS));
     }
 
     const A: Chain = [1; 16];
@@ -170,13 +170,13 @@ mod tests {
     const LEADER: ReplicaNumber = ReplicaNumber::new(1);
 
     /// The verdict of a leader that has the chain `A` at every index, `after_ns` after it received these reports.
-    fn judged(voters: u16, words: &[(u16, u64, Chain)], after_ns: u64) -> Verdict {
+    fn judged(voters: u16, reports: &[(u16, u64, Chain)], after_ns: u64) -> Verdict {
         let mut chains = ChainReports::default();
-        for (from, index, chain) in words {
+        for (from, index, chain) in reports {
             chains.compare(ReplicaNumber::new(*from), Index::new(*index), *chain, A, 0);
         }
         let voters: Vec<ReplicaNumber> = (1..=voters).map(ReplicaNumber::new).collect();
-        chains.judge(LEADER, &voters, after_ns)
+        chains.decide(LEADER, &voters, after_ns)
     }
 
     #[test]
@@ -187,41 +187,41 @@ mod tests {
             Verdict::Wait,
             "the third may know"
         );
-        assert_eq!(judged(3, &[(2, 7, B), (3, 7, A)], 0), Verdict::Most(A));
+        assert_eq!(judged(3, &[(2, 7, B), (3, 7, A)], 0), Verdict::Majority(A));
         let is_leader_wrong = judged(3, &[(2, 7, B), (3, 7, B)], 0);
-        assert_eq!(is_leader_wrong, Verdict::Most(B));
+        assert_eq!(is_leader_wrong, Verdict::Majority(B));
     }
 
     #[test]
     fn without_a_majority_nobody_is_right() {
-        assert_eq!(judged(2, &[(2, 7, B)], 0), Verdict::Nobody);
-        assert_eq!(judged(3, &[(2, 7, B), (3, 7, C)], 0), Verdict::Nobody);
-        let third_is_away = judged(3, &[(2, 7, B)], PATIENCE_NS + 1);
-        assert_eq!(third_is_away, Verdict::Nobody);
-        let one_of_five = judged(5, &[(2, 7, A), (3, 7, B)], PATIENCE_NS + 1);
-        assert_eq!(one_of_five, Verdict::Nobody);
+        assert_eq!(judged(2, &[(2, 7, B)], 0), Verdict::NoMajority);
+        assert_eq!(judged(3, &[(2, 7, B), (3, 7, C)], 0), Verdict::NoMajority);
+        let third_is_away = judged(3, &[(2, 7, B)], REPORT_TIMEOUT_NS + 1);
+        assert_eq!(third_is_away, Verdict::NoMajority);
+        let one_of_five = judged(5, &[(2, 7, A), (3, 7, B)], REPORT_TIMEOUT_NS + 1);
+        assert_eq!(one_of_five, Verdict::NoMajority);
     }
 
     /// A member that keeps up reports only later entries.
     #[test]
     fn whoever_is_equal_later_was_so_before() {
         let later = judged(3, &[(3, 9_000, A), (2, 4_096, B)], 0);
-        assert_eq!(later, Verdict::Most(A));
+        assert_eq!(later, Verdict::Majority(A));
         let earlier = judged(3, &[(3, 4_000, A), (2, 4_096, B)], 0);
         assert_eq!(earlier, Verdict::Wait);
     }
 
     #[test]
     fn two_that_differ_are_compared_at_the_later_entry() {
-        let mut words = vec![(2, 4_096, B), (3, 8_192, C)];
-        assert_eq!(judged(3, &words, 0), Verdict::Wait);
-        words.push((2, 8_192, C));
-        assert_eq!(judged(3, &words, 0), Verdict::Most(C));
+        let mut reports = vec![(2, 4_096, B), (3, 8_192, C)];
+        assert_eq!(judged(3, &reports, 0), Verdict::Wait);
+        reports.push((2, 8_192, C));
+        assert_eq!(judged(3, &reports, 0), Verdict::Majority(C));
     }
 
     #[test]
     fn a_replica_that_was_made_anew_differs_no_more() {
-        let words = [(2, 7, B), (2, 9, A)];
-        assert_eq!(judged(2, &words, 0), Verdict::Most(A));
+        let reports = [(2, 7, B), (2, 9, A)];
+        assert_eq!(judged(2, &reports, 0), Verdict::Majority(A));
     }
 }

@@ -31,7 +31,7 @@ pub(crate) use chains::ChainReports;
 
 /// A group with a trickle of entries is far from the next multiple of 4,096, and its leader has moved on before a
 /// report of the last entry arrives. So a multiple of 64 is reported this often.
-const TRICKLE_NS: u64 = 10_000_000_000;
+const SAMPLE_INTERVAL_NS: u64 = 10_000_000_000;
 
 /// What a replica knows about the effect chain of its machine.
 #[derive(Debug, Default)]
@@ -57,9 +57,9 @@ impl OwnChain {
 /// A follower reports its chain, and a leader decides about the differences that it has heard of.
 impl Task for OwnChain {
     fn is_due<S: Environment>(group: &Group, context: &ShardContext<S>) -> bool {
-        group.owes_chain()
+        group.must_report_chain()
             || group.must_save_witnesses()
-            || group.reaches_witness(context)
+            || group.can_reach_witness(context)
             || group.has_divergence()
             || group.must_split(context)
     }
@@ -74,7 +74,7 @@ impl Task for OwnChain {
 
 impl Group {
     /// Has this follower applied entries that it has not reported to its leader?
-    fn owes_chain(&self) -> bool {
+    fn must_report_chain(&self) -> bool {
         !self.is_leading()
             && !self.awaits_witness()
             && self.machine.state.is_running()
@@ -86,7 +86,7 @@ impl Group {
     /// group is idle. Entries in between are not reported, because the leader moves on and would not remember its
     /// own chain there.
     fn report_chain<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if !self.owes_chain() {
+        if !self.must_report_chain() {
             return;
         }
         let applied = self.machine.host.applied_index();
@@ -94,7 +94,7 @@ impl Group {
             applied == self.replica.commit_index() && applied == self.machine.chain.checked;
         self.machine.chain.checked = applied;
         let leader = self.replica.leader();
-        if context.now_ns >= self.machine.chain.sampled_ns + TRICKLE_NS
+        if context.now_ns >= self.machine.chain.sampled_ns + SAMPLE_INTERVAL_NS
             && let Some((to, (index, chain))) = leader.zip(self.machine.host.recent_chains().last())
         {
             self.machine.chain.sampled_ns = context.now_ns;
@@ -134,7 +134,7 @@ impl Group {
     }
 
     /// After a restart, it is not known who had confirmed which checkpoint. So the newest one needs a whole majority.
-    fn recall_witnesses(&mut self) {
+    fn restore_witnesses(&mut self) {
         if self.machine.chain.witnesses.is_none()
             && let Some(copied_to) = self.replica.hard_state().copied_to
         {
@@ -154,7 +154,7 @@ impl Group {
     }
 
     /// Is there a witness to ask, or one to forget?
-    fn reaches_witness<S: Environment>(&self, context: &ShardContext<S>) -> bool {
+    fn can_reach_witness<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let is_reached = |voter: &ReplicaNumber| {
             let node = self.routing().node_of(*voter);
             node.is_none_or(|node| context.peers.is_up(node, self.id()))
@@ -166,7 +166,7 @@ impl Group {
     fn ask_witnesses<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_running = self.machine.state.is_running();
         if is_running {
-            self.recall_witnesses();
+            self.restore_witnesses();
         }
         let Some(witnesses) = &mut self.machine.chain.witnesses else {
             return;
@@ -202,28 +202,32 @@ impl Group {
             (self.machine.chain.reported, self.machine.chain.checked) = (Index::ZERO, Index::ZERO);
         }
         if self.routing().leader_node() == Some(node) || self.awaits_witness() {
-            self.arrange_upkeep(context);
+            self.schedule_housekeeping(context);
         }
     }
 
     /// Another member sent a message about its chain, or about this replica's.
-    fn on_chain<S: Environment>(&mut self, context: &mut ShardContext<S>, word: &ChainWord) {
-        let from = word.envelope.from;
-        let own = chain_at(context, self.id(), &self.machine.host, word.index);
-        self.recall_witnesses();
+    fn on_chain_message<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        message: &ChainWord,
+    ) {
+        let from = message.envelope.from;
+        let own = chain_at(context, self.id(), &self.machine.host, message.index);
+        self.restore_witnesses();
         let is_witness = self.machine.chain.awaited().contains(&from);
-        match word.says {
+        match message.says {
             ChainSays::Mine if is_witness => match own {
-                Some(own) if own == word.chain => {
+                Some(own) if own == message.chain => {
                     if let Some(witnesses) = &mut self.machine.chain.witnesses {
-                        witnesses.confirm(from, word.index);
+                        witnesses.confirm(from, message.index);
                     }
                     if let Some(mut leader) = self.as_leader() {
-                        leader.on_report(word, Some(own), context.now_ns);
+                        leader.on_chain_report(message, Some(own), context.now_ns);
                     }
                 }
                 Some(_) => {
-                    self.stop_with_others(context, word.index);
+                    self.stop_without_majority(context, message.index);
                     self.hand_over_if_stopped(context);
                 }
                 None => {}
@@ -232,12 +236,12 @@ impl Group {
                 let Some(mut leader) = self.as_leader() else {
                     return;
                 };
-                leader.on_report(word, own, context.now_ns);
+                leader.on_chain_report(message, own, context.now_ns);
                 self.settle_divergence(context);
             }
             ChainSays::WhatIsYours => {
                 let newest = || self.machine.host.chain_history().last();
-                let known = own.map(|own| (word.index, own)).or_else(newest);
+                let known = own.map(|own| (message.index, own)).or_else(newest);
                 let has_vote = self.machine.state.is_running() && !self.awaits_witness();
                 if let Some((index, chain)) = known.filter(|_| has_vote) {
                     self.routing()
@@ -245,14 +249,14 @@ impl Group {
                 }
             }
             ChainSays::NotYours => {
-                if own != Some(word.chain) {
-                    self.stop_outvoted(context, word.index);
+                if own != Some(message.chain) {
+                    self.stop_outvoted(context, message.index);
                 }
             }
-            ChainSays::Nobodys => self.stop_with_others(context, word.index),
+            ChainSays::Nobodys => self.stop_without_majority(context, message.index),
         }
         // Other members may still have to be asked, although nothing more is applied.
-        self.arrange_upkeep(context);
+        self.schedule_housekeeping(context);
     }
 
     /// Are there chains to compare, or is a difference not decided yet?
@@ -266,13 +270,18 @@ impl Group {
         if !self.has_divergence() {
             return;
         }
-        let Some((verdict, known)) = self.as_leader().and_then(|mut it| it.judge(context)) else {
+        let Some((verdict, known)) = self
+            .as_leader()
+            .and_then(|mut it| it.decide_divergence(context))
+        else {
             return;
         };
         match verdict {
-            Verdict::Most(right) if right != known.own => self.stop_outvoted(context, known.index),
-            Verdict::Nobody => self.stop_with_others(context, known.index),
-            Verdict::Most(_) | Verdict::Wait => {}
+            Verdict::Majority(right) if right != known.own => {
+                self.stop_outvoted(context, known.index)
+            }
+            Verdict::NoMajority => self.stop_without_majority(context, known.index),
+            Verdict::Majority(_) | Verdict::Wait => {}
         }
         self.hand_over_if_stopped(context);
     }
@@ -284,7 +293,11 @@ impl Group {
     }
 
     /// One of the replicas may be right, but it is not known which.
-    fn stop_with_others<S: Environment>(&mut self, context: &mut ShardContext<S>, index: Index) {
+    fn stop_without_majority<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        index: Index,
+    ) {
         let message = format!(
             "the results up to entry {index} differ between the replicas, and none has a majority"
         );
@@ -297,7 +310,7 @@ impl Group {
         }
         let stopped = self.machine.host.stop_by(StopReason::Diverged, message);
         self.on_stopped(context, stopped);
-        self.touch(context);
+        self.mark_ready(context);
     }
 }
 
@@ -308,14 +321,14 @@ pub(crate) fn on_chains<S: Environment>(
     peer: PeerId,
     body: &[u8],
 ) {
-    let Ok(words) = chains(body) else { return };
-    for word in words {
-        let id = word.envelope.group;
+    let Ok(messages) = chains(body) else { return };
+    for message in messages {
+        let id = message.envelope.group;
         let Some(group) = groups.get_mut(&id) else {
             continue;
         };
-        if group.accepts(&word.envelope, peer.node) {
-            group.on_chain(context, &word);
+        if group.accepts(&message.envelope, peer.node) {
+            group.on_chain_message(context, &message);
         }
     }
     end_if_outvoted(groups, context);
@@ -332,34 +345,34 @@ pub(crate) fn end_if_outvoted<S: Environment>(groups: &Groups, context: &mut Sha
 
 impl Leader<'_> {
     /// A member reported its chain. `own` is the chain here at the same index, if it is known.
-    fn on_report(&mut self, word: &ChainWord, own: Option<Chain>, now_ns: u64) {
-        let (from, chains) = (word.envelope.from, &mut self.state.chains);
+    fn on_chain_report(&mut self, message: &ChainWord, own: Option<Chain>, now_ns: u64) {
+        let (from, chains) = (message.envelope.from, &mut self.state.chains);
         if let Some(own) = own {
-            chains.compare(from, word.index, word.chain, own, now_ns);
-        } else if word.index > self.machine.host.applied_index() {
+            chains.compare(from, message.index, message.chain, own, now_ns);
+        } else if message.index > self.machine.host.applied_index() {
             chains.early.retain(|(member, ..)| *member != from);
-            chains.early.push((from, word.index, word.chain));
+            chains.early.push((from, message.index, message.chain));
         }
     }
 
     /// Decides about a difference, and tells the members that must stop. If too few chains are known, it asks for the
     /// others and returns `None`.
-    fn judge<S: Environment>(
+    fn decide_divergence<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
     ) -> Option<(Verdict, Difference)> {
         self.compare_early(context);
         let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
         let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
-        let verdict = self.state.chains.judge(own, &voters, context.now_ns);
-        if verdict == Verdict::Wait && !self.state.chains.take_turn_to_ask(context.now_ns) {
+        let verdict = self.state.chains.decide(own, &voters, context.now_ns);
+        if verdict == Verdict::Wait && !self.state.chains.take_due_request(context.now_ns) {
             return None;
         }
         let known = self.state.chains.difference.as_ref()?;
         let others = voters.into_iter().filter(|voter| *voter != own);
-        let mut send_chain = |to, chain, says| {
+        let mut send_chain = |to, chain, kind| {
             self.routing()
-                .send_chain(context, to, known.index, chain, says);
+                .send_chain(context, to, known.index, chain, kind);
         };
         match verdict {
             Verdict::Wait => {
@@ -368,12 +381,12 @@ impl Leader<'_> {
                 }
                 return None;
             }
-            Verdict::Most(right) => {
+            Verdict::Majority(right) => {
                 for (member, _) in known.others.iter().filter(|(_, chain)| *chain != right) {
                     send_chain(*member, right, ChainSays::NotYours);
                 }
             }
-            Verdict::Nobody => {
+            Verdict::NoMajority => {
                 others.for_each(|voter| send_chain(voter, known.own, ChainSays::Nobodys))
             }
         }
@@ -399,7 +412,7 @@ impl Leader<'_> {
     /// Returns whether the checkpoint `at` may be sent to a member. Most voters must have the results that led to it:
     /// if this machine is wrong, it would soon have a majority. If they are overdue, the state goes without their word,
     /// and this replica gives up its vote until they have spoken.
-    pub(crate) fn seek_vouchers<S: Environment>(
+    pub(crate) fn confirm_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -428,7 +441,7 @@ impl Leader<'_> {
             witnesses.copied_to().is_none() || self.replica.durable_copied_to().is_some();
         self.machine.chain.witnesses = Some(witnesses);
         if !is_saved {
-            context.upkeep.add(self.id());
+            context.housekeeping.add(self.id());
         }
         is_saved
     }
@@ -442,16 +455,16 @@ impl Routing<'_> {
         to: ReplicaNumber,
         index: Index,
         chain: Chain,
-        says: ChainSays,
+        kind: ChainSays,
     ) -> bool {
-        let word = ChainWord {
+        let message = ChainWord {
             envelope: self.envelope(to),
             index,
             chain,
-            says,
+            says: kind,
         };
         let node = self.node_of(to);
-        node.is_some_and(|node| context.peers.send_chain(node, word, &mut context.outbox))
+        node.is_some_and(|node| context.peers.send_chain(node, message, &mut context.outbox))
     }
 }
 

@@ -22,14 +22,14 @@ use margay_wire::refusal::Refusal;
 
 /// Would a command of `payload_bytes` put more than `bytes_max` under way, or is the oldest command too old?
 /// `age_ns_max` is asked only when the usual limit is passed.
-fn is_behind(
-    under_way: &Waiters,
+fn is_queue_full(
+    in_flight: &Waiters,
     (payload_bytes, bytes_max): (usize, usize),
     now_ns: u64,
     age_ns_max: impl Fn() -> u64,
 ) -> bool {
-    let age_ns = now_ns.saturating_sub(under_way.oldest_ns().unwrap_or(now_ns));
-    under_way.bytes() + payload_bytes > bytes_max
+    let age_ns = now_ns.saturating_sub(in_flight.oldest_ns().unwrap_or(now_ns));
+    in_flight.bytes() + payload_bytes > bytes_max
         || (age_ns > PROPOSAL_MS_MAX * 1_000_000 && age_ns > age_ns_max())
 }
 
@@ -51,24 +51,26 @@ impl Leader<'_> {
                     retry_after_ms: NO_SPACE_RETRY_MS,
                 });
             }
-            self.state.freeing.on_deletion(context.log.segment_bytes());
-        } else if context.memory.slows(self.id())
+            self.state
+                .cleanup_budget
+                .on_deletion(context.log.segment_bytes());
+        } else if context.memory.is_slowed(self.id())
             && !self.may_pass_soft_mark(context, command)
             && !context
                 .memory
-                .take_slowed(self.id(), payload_bytes, context.now_ns)
+                .admit_slowed(self.id(), payload_bytes, context.now_ns)
         {
             return Err(self.overloaded(context.now_ns));
         }
         let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
-        let sizes = (payload_bytes, context.memory.under_way_bytes_max());
+        let sizes = (payload_bytes, context.memory.in_flight_bytes_max());
         // A group with nothing under way goes on: others may be what overdraws the disk.
-        if is_behind(&self.state.waiters, sizes, context.now_ns, age_ns_max)
+        if is_queue_full(&self.state.waiters, sizes, context.now_ns, age_ns_max)
             || (context.write_pacer.is_overdrawn(context.now_ns) && self.state.waiters.bytes() > 0)
-            || self.admit_upkeep(context, payload_bytes).is_err()
+            || self.admit_housekeeping(context, payload_bytes).is_err()
         {
             return Err(self
-                .lack_of_space(context)
+                .no_space_refusal(context)
                 .unwrap_or_else(|| self.overloaded(context.now_ns)));
         }
         Ok(())
@@ -77,7 +79,7 @@ impl Leader<'_> {
     /// The refusal of a leader that is not busy, but waits for space: in its own log, or in those of members that have
     /// stored nothing for a while.
     #[cold]
-    fn lack_of_space<S: Environment>(&self, context: &ShardContext<S>) -> Option<Refusal> {
+    fn no_space_refusal<S: Environment>(&self, context: &ShardContext<S>) -> Option<Refusal> {
         let is_old =
             |at_ns: u64| context.now_ns.saturating_sub(at_ns) > PROPOSAL_MS_MAX * 1_000_000;
         // Such members store an entry now and then, which may not be applied yet.
@@ -120,13 +122,13 @@ impl Leader<'_> {
 
     /// Is there room for one more entry about sessions, or of the leader's own upkeep? Ordinary commands are refused
     /// earlier, so that these entries have room.
-    pub(crate) fn admit_upkeep<S: Environment>(
+    pub(crate) fn admit_housekeeping<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
-        let has_room = context.log.make_space(record::record_bytes(payload_bytes));
-        self.admit_if(context, has_room)
+        let has_space = context.log.make_space(record::record_bytes(payload_bytes));
+        self.admit_if(context, has_space)
     }
 
     /// Is there room for one more entry that will free space? It may use the reserve of the log.
@@ -136,22 +138,25 @@ impl Leader<'_> {
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
         let bytes = record::record_bytes(payload_bytes);
-        let has_room = context.log.make_space(bytes) || context.log.make_space_using_reserve(bytes);
-        self.admit_if(context, has_room)
+        let has_space =
+            context.log.make_space(bytes) || context.log.make_space_using_reserve(bytes);
+        self.admit_if(context, has_space)
     }
 
     fn admit_if<S: Environment>(
         &self,
         context: &ShardContext<S>,
-        has_room: bool,
+        has_space: bool,
     ) -> Result<(), Refusal> {
         let unapplied = self.tail.last.since(self.machine.host.applied_index());
-        if has_room && unapplied < PROPOSALS_MAX as u64 {
+        if has_space && unapplied < PROPOSALS_MAX as u64 {
             return Ok(());
         }
-        Err(self.lack_of_space(context).unwrap_or(Refusal::Overloaded {
-            retry_after_ms: OVERLOADED_RETRY_MS,
-        }))
+        Err(self
+            .no_space_refusal(context)
+            .unwrap_or(Refusal::Overloaded {
+                retry_after_ms: OVERLOADED_RETRY_MS,
+            }))
     }
 
     /// Does the command's output fit into the caches of its session and of the group, whatever the commands under way
@@ -177,17 +182,17 @@ impl Leader<'_> {
                     .kept_bytes(session, command.acknowledged_below)
         };
         let fits = |bytes: u64, bytes_max| bytes <= bytes_max || bytes - freed() <= bytes_max;
-        let promised = self.state.sequencing.reserved_bytes(session, view.applied);
-        let held_bytes = view.cached_bytes + promised;
+        let reserved = self.state.sequencing.reserved_bytes(session, view.applied);
+        let held_bytes = view.cached_bytes + reserved;
         let session_bytes = held_bytes.saturating_add(command.cached_bytes_max);
         if !fits(session_bytes, limits.session_cache_bytes_max) {
             return Err(Refusal::WindowFull);
         }
-        let promised = self
+        let reserved = self
             .state
             .sequencing
             .reserved_bytes_of_all(self.machine.host.applied_index(), self.tail.last);
-        let group_bytes = self.machine.host.cached_bytes() + promised + command.cached_bytes_max;
+        let group_bytes = self.machine.host.cached_bytes() + reserved + command.cached_bytes_max;
         // Outputs that are kept for clients that are gone must not block sessions that use hardly any cache.
         let is_small = fits(
             held_bytes,
@@ -208,7 +213,7 @@ impl Leader<'_> {
 
     /// The refusal of an overloaded leader, with the delay after which the client should retry.
     pub(super) fn overloaded(&mut self, now_ns: u64) -> Refusal {
-        let retry_after_ms = self.state.door.on_refused(now_ns);
+        let retry_after_ms = self.state.backoff.on_refused(now_ns);
         Refusal::Overloaded { retry_after_ms }
     }
 }
@@ -225,7 +230,7 @@ mod tests {
     #[test]
     fn what_is_under_way_has_a_bound_in_bytes() {
         const COMMAND_BYTES: usize = 1 << 20;
-        let mut under_way = Waiters::default();
+        let mut in_flight = Waiters::default();
         let requester = Requester {
             connection: ConnectionId {
                 shard: ShardId::FIRST,
@@ -235,14 +240,14 @@ mod tests {
             purpose: Purpose::Output,
         };
         let mut taken = 0;
-        while !is_behind(&under_way, (COMMAND_BYTES, PROPOSAL_BYTES_MAX), 5, || 0) {
+        while !is_queue_full(&in_flight, (COMMAND_BYTES, PROPOSAL_BYTES_MAX), 5, || 0) {
             taken += 1;
-            under_way.push(Index::new(taken), requester, COMMAND_BYTES, 5);
+            in_flight.push(Index::new(taken), requester, COMMAND_BYTES, 5);
         }
         assert_eq!(taken, (PROPOSAL_BYTES_MAX / COMMAND_BYTES) as u64);
-        under_way.take_appended(Index::new(1), |_| {});
-        assert!(!is_behind(
-            &under_way,
+        in_flight.take_appended(Index::new(1), |_| {});
+        assert!(!is_queue_full(
+            &in_flight,
             (COMMAND_BYTES, PROPOSAL_BYTES_MAX),
             5,
             || 0

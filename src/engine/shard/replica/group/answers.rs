@@ -13,7 +13,7 @@ use margay_wire::refusal::Refusal;
 
 /// Was the command not applied when its turn came, so that its sequence number must be sent again? Then the numbers
 /// that were counted when it and the later commands were appended are wrong.
-fn leaves_number_free(code: Code) -> bool {
+fn leaves_sequence_unused(code: Code) -> bool {
     match code {
         Code::NotNext | Code::WindowFull | Code::CacheFull => true,
         Code::Output
@@ -73,7 +73,7 @@ pub(crate) fn refusal_of(code: Code, output: &[u8]) -> Option<Refusal> {
 
 /// What a client receives when an entry has opened its session. The attachment number is set later, when the session is
 /// attached to the connection.
-fn opened(host: &Host, session: SessionId, incarnation: u32) -> Attached {
+fn open_response(host: &Host, session: SessionId, incarnation: u32) -> Attached {
     let applied = host.session(session).map(|view| view.applied);
     Attached {
         session,
@@ -115,21 +115,21 @@ impl Leader<'_> {
                 Recipient::Command { session, sequence } => {
                     let may_wait = !answers.events().is_empty() || answer.index != index;
                     let waits = may_wait && self.machine.host.awaited(session, sequence).is_some();
-                    let name = (session, sequence);
+                    let command_key = (session, sequence);
                     match requester {
-                        Some(to) if waits => self.answer_when_received(context, to, name),
+                        Some(to) if waits => self.answer_when_received(context, to, command_key),
                         Some(to) => respond(context, to, head, &answer),
                         None => {}
                     }
-                    for (to, digest) in self.state.waiters.take_attached(name) {
-                        match self.machine.host.has_applied_another(name, digest) {
+                    for (to, digest) in self.state.waiters.take_attached(command_key) {
+                        match self.machine.host.has_applied_another(command_key, digest) {
                             true => context.refuse(to, head, &Refusal::UnknownSession),
-                            false if waits => self.answer_when_received(context, to, name),
+                            false if waits => self.answer_when_received(context, to, command_key),
                             false => respond(context, to, head, &answer),
                         }
                     }
-                    if leaves_number_free(answer.code) {
-                        self.forget_numbers(context, session, head);
+                    if leaves_sequence_unused(answer.code) {
+                        self.reset_sequencing(context, session, head);
                     }
                 }
                 Recipient::WithoutSession => {
@@ -145,7 +145,7 @@ impl Leader<'_> {
                         respond(context, to, head, &answer);
                         continue;
                     };
-                    if self.is_of_another(context, to, session) {
+                    if self.is_owned_by_other(context, to, session) {
                         context.refuse(to, head, &Refusal::DENIED);
                         continue;
                     }
@@ -177,7 +177,7 @@ impl Leader<'_> {
             client,
         };
         let incarnation = self.identity.created().recovery_number;
-        let attached = opened(&self.machine.host, session, incarnation);
+        let attached = open_response(&self.machine.host, session, incarnation);
         context.attach(to, head, attachment, attached);
     }
 
@@ -185,7 +185,7 @@ impl Leader<'_> {
     /// either, and some may be in no log.
     #[cold]
     #[inline(never)]
-    fn forget_numbers<S: Environment>(
+    fn reset_sequencing<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,

@@ -8,10 +8,10 @@
 
 use crate::limits::APPLY_BYTES_PER_TURN;
 use crate::shard::parts::{Clock, Environment};
-use crate::shard::replica::cold::LoadFor;
+use crate::shard::replica::cold::LoadPurpose;
 use crate::shard::replica::group::backlog::Backlog;
 use crate::shard::replica::slow_machine::BUDGET_NS;
-use crate::shard::replica::{ColdDone, Group, ShardContext};
+use crate::shard::replica::{ColdResult, Group, ShardContext};
 use crate::storage::record::{self, RecordKind, RecordView};
 use crate::storage::{Disk, EntryLookup, LoadedEntries, StorageError};
 use margay_machine::{
@@ -24,9 +24,9 @@ use std::cell::Cell;
 
 /// Whether a read of committed entries from disk is under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Loading {
+pub(super) enum LoadState {
     /// No: the next entries are in memory, or there is nothing to apply.
-    No,
+    Idle,
     /// Yes, or it waits for a place. Applying continues when the entries arrive.
     UnderWay,
     /// No, and nothing is applied until there is memory again.
@@ -42,13 +42,13 @@ impl<S: Environment> ShardContext<S> {
         (group, replica): (GroupId, ReplicaNumber),
         first: Index,
         last: Index,
-        purpose: LoadFor,
+        purpose: LoadPurpose,
     ) {
         let load = self.log.load(group, first, last, APPLY_BYTES_PER_TURN);
         let inbox = self.cold.clone();
         self.log.disk().spawn(Box::pin(async move {
             let result = load.await;
-            inbox.push(ColdDone::Loaded {
+            inbox.push(ColdResult::Loaded {
                 group,
                 replica,
                 purpose,
@@ -62,7 +62,7 @@ impl Group {
     /// Are there committed entries that the machine has not applied, and can it apply them now?
     pub(super) fn can_apply(&self) -> bool {
         self.machine.state.is_running()
-            && self.loading == Loading::No
+            && self.load_state == LoadState::Idle
             && self.machine.host.applied_index() < self.replica.commit_index()
     }
 
@@ -70,10 +70,10 @@ impl Group {
     pub(crate) fn apply_committed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let memory = &context.memory;
         if ((memory.is_exhausted() && self.must_wait_for_memory(memory))
-            || (memory.slows(self.id) && !self.is_leading()))
+            || (memory.is_slowed(self.id) && !self.is_leading()))
             && self.can_apply()
         {
-            self.loading = Loading::Paused;
+            self.load_state = LoadState::Paused;
         }
         if self.can_apply() {
             self.apply_some(context);
@@ -83,17 +83,17 @@ impl Group {
             }
         }
         if self.machine.backlog != Backlog::None {
-            self.follow_backlog(context);
+            self.update_backlog(context);
         }
         if self.listeners.has_readers() {
-            self.tend_readers(context);
+            self.maintain_readers(context);
         }
         let term = self.replica.term();
         let are_answered =
             self.is_being_built() || self.reads.answer_ready(&self.machine.host, term, context);
         context.deferred.note_blocked(self.id);
         if self.can_apply() || !are_answered {
-            self.will_apply(context);
+            self.schedule_apply(context);
         }
     }
 
@@ -109,8 +109,8 @@ impl Group {
             .log
             .entries(self.id(), first, last, APPLY_BYTES_PER_TURN)
         {
-            EntryLookup::Memory(lent) => {
-                for piece in lent.pieces() {
+            EntryLookup::Memory(cached) => {
+                for piece in cached.pieces() {
                     if self.apply_records(context, piece) < piece.len() {
                         break;
                     }
@@ -127,7 +127,7 @@ impl Group {
         first: Index,
         last: Index,
     ) {
-        self.loading = Loading::UnderWay;
+        self.load_state = LoadState::UnderWay;
         if !context.loads.try_begin() {
             context.loads.wait(self.id());
             return;
@@ -136,20 +136,20 @@ impl Group {
             (self.id(), self.replica.number()),
             first,
             last,
-            LoadFor::Apply,
+            LoadPurpose::Apply,
         );
     }
 
     /// A place for a read may be free now, so the machine tries again.
-    pub(crate) fn on_load_place<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        self.loading = Loading::No;
-        self.touch(context);
+    pub(crate) fn on_load_slot<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        self.load_state = LoadState::Idle;
+        self.mark_ready(context);
     }
 
     /// There is memory again.
     pub(crate) fn resume_applying<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if self.loading == Loading::Paused {
-            self.on_load_place(context);
+        if self.load_state == LoadState::Paused {
+            self.on_load_slot(context);
         }
     }
 
@@ -157,24 +157,24 @@ impl Group {
     pub(crate) fn on_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        purpose: LoadFor,
+        purpose: LoadPurpose,
         result: Result<LoadedEntries, StorageError>,
     ) {
         match (purpose, result) {
-            (LoadFor::Skips, result) => self.on_skips_loaded(context, result),
-            (LoadFor::Apply, Ok(records)) => {
+            (LoadPurpose::Skips, result) => self.on_skips_loaded(context, result),
+            (LoadPurpose::Apply, Ok(records)) => {
                 self.on_committed_loaded(context, records.bytes);
             }
-            (LoadFor::Append { to, append }, Ok(records)) => {
+            (LoadPurpose::Append { to, append }, Ok(records)) => {
                 if let Some(mut leader) = self.as_leader() {
                     leader.on_piece_loaded(context, to, append, &records);
                 }
             }
-            (LoadFor::Stream { to, number }, result) => {
+            (LoadPurpose::Stream { to, number }, result) => {
                 self.on_chunk_loaded(context, to, number, result);
             }
-            (LoadFor::Apply, Err(error)) => self.on_unreadable(context, &error),
-            (LoadFor::Append { to, append }, Err(_)) => {
+            (LoadPurpose::Apply, Err(error)) => self.on_unreadable(context, &error),
+            (LoadPurpose::Append { to, append }, Err(_)) => {
                 self.on_piece_unreadable(context, to, &append);
             }
         }
@@ -186,9 +186,9 @@ impl Group {
         context: &mut ShardContext<S>,
         records: Vec<u8>,
     ) {
-        self.loading = Loading::No;
+        self.load_state = LoadState::Idle;
         self.apply_loaded(context, (records, 0));
-        self.touch(context);
+        self.mark_ready(context);
     }
 
     /// Applies entries that were read from disk, starting at the offset `from`. If the turn has no time for all of
@@ -213,7 +213,7 @@ impl Group {
     ) -> usize {
         let mut answers = context.answers.take().unwrap_or_default();
         let (mut applied_bytes, mut since_ns) = (0, context.budget.begin_timing(&context.clock));
-        let mut shown_bytes = 0;
+        let mut previewed_bytes = 0;
         for entry in record::trusted_records(bytes) {
             if entry.index() > self.replica.commit_index()
                 || !self.machine.state.is_running()
@@ -222,8 +222,8 @@ impl Group {
                 break;
             }
             if entry.index() > self.machine.host.applied_index() {
-                if applied_bytes >= shown_bytes && entry.index() < self.replica.commit_index() {
-                    shown_bytes = look_ahead(&self.machine.host, bytes, applied_bytes);
+                if applied_bytes >= previewed_bytes && entry.index() < self.replica.commit_index() {
+                    previewed_bytes = look_ahead(&self.machine.host, bytes, applied_bytes);
                 }
                 answers.clear();
                 self.apply_one(context, &entry, &mut answers);
@@ -233,7 +233,7 @@ impl Group {
                 context.meters.on_applied(took_ns);
                 context.budget.ns_left = context.budget.ns_left.saturating_sub(took_ns);
                 if took_ns >= BUDGET_NS {
-                    self.on_applied_in(context, &entry, took_ns);
+                    self.on_apply_over_budget(context, &entry, took_ns);
                     since_ns = context.budget.measured_ns;
                 }
                 if self.machine.host.is_paused() {
@@ -276,7 +276,7 @@ impl Group {
             Err(_) => apply_keeping(&mut self.machine.host, entry, answers),
         };
         if was_paused || self.machine.host.is_paused() {
-            self.time_pause(context);
+            self.sync_log_clock(context);
         }
         match applied {
             Ok(()) if self.machine.host.is_paused() => {}
@@ -299,9 +299,9 @@ impl Group {
 
     /// Log time stands still while an entry or a backlog takes several turns, so that no lease or session ends for it.
     #[cold]
-    pub(super) fn time_pause<S: Environment>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn sync_log_clock<S: Environment>(&mut self, context: &ShardContext<S>) {
         let is_paused = self.machine.host.is_paused() && self.machine.state.is_running();
-        let is_paused = is_paused || self.applies_backlog();
+        let is_paused = is_paused || self.is_applying_backlog();
         self.machine.are_sessions_dirty = true;
         if let Some(leader) = self.as_leader() {
             leader.state.clock.set_stopped(is_paused, context.observed);
@@ -346,7 +346,7 @@ impl Group {
             }
             EntryKind::Open | EntryKind::Close | EntryKind::Tick => {}
             EntryKind::Settings => {
-                self.checkpoints.on_raised();
+                self.checkpoints.on_versions_raised();
                 self.note_versions(context, at.index);
             }
         }
@@ -407,11 +407,11 @@ pub(crate) fn keeping_entry<'a>(record: &RecordView<'a>) -> Result<KeepingEntry<
     let time = record
         .log_time()
         .filter(|_| kind == RecordKind::Entry(EntryKind::CommandKeeping));
-    let place = (
+    let position = (
         record.index(),
         time.ok_or(InputError::Kind(kind.number()))?,
         record.term(),
     );
     let bytes = u32::try_from(record.bytes().len()).expect("a record is small");
-    KeepingEntry::decode(place, (record.checksum(), bytes), record.payload())
+    KeepingEntry::decode(position, (record.checksum(), bytes), record.payload())
 }

@@ -5,7 +5,7 @@
 
 use crate::codes::Code;
 use crate::shard::parts::{Environment, Notice};
-use crate::shard::replica::group::applying::Loading;
+use crate::shard::replica::group::applying::LoadState;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::MemberProgress;
 use margay_types::{Index, Rules};
@@ -40,27 +40,27 @@ impl Backlog {
 
 impl Group {
     /// Is the machine at work on its backlog?
-    pub(super) fn applies_backlog(&self) -> bool {
+    pub(super) fn is_applying_backlog(&self) -> bool {
         self.machine.backlog != Backlog::None
             && self.machine.state.is_running()
-            && matches!(self.loading, Loading::No | Loading::UnderWay)
+            && matches!(self.load_state, LoadState::Idle | LoadState::UnderWay)
             && self.machine.host.applied_index() < self.replica.commit_index()
     }
 
     pub(crate) fn is_replaying(&self) -> bool {
-        matches!(self.machine.backlog, Backlog::Replay(_)) && self.applies_backlog()
+        matches!(self.machine.backlog, Backlog::Replay(_)) && self.is_applying_backlog()
     }
 
     /// Called after the machine has had its turn. A follower must also work off what has come meanwhile.
     #[cold]
-    pub(super) fn follow_backlog<S: Environment>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn update_backlog<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Backlog::Replay(end) | Backlog::Term(end) = self.machine.backlog
             && self.machine.host.applied_index() >= end.min(self.tail.last)
             && (self.is_leading() || !self.is_far_behind(self.replica.commit_index()))
         {
             self.machine.backlog = Backlog::None;
         }
-        self.time_pause(context);
+        self.sync_log_clock(context);
     }
 
     /// Periodic: keeps leadership away from a replica that replays, or writes a lost segment again.
@@ -88,7 +88,7 @@ impl Group {
         member.applies && state.is_some_and(|it| !it.kept.is_rebuilding(member.number, now_ns))
     }
 
-    pub(crate) fn news_of_replay(&self) -> Option<Notice> {
+    pub(crate) fn replay_notice(&self) -> Option<Notice> {
         self.is_replaying().then(|| Notice {
             code: Code::MemberBehind,
             group: Some(self.id()),

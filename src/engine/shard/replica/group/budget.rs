@@ -11,7 +11,7 @@ const APPLY_NS_PER_TURN: u64 = 2_000_000;
 
 /// What is left of a turn for applying entries and answering queries.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub(crate) struct ApplyBudget {
     /// The time that machines may still use, in nanoseconds.
     pub(super) ns_left: u64,
     /// Bytes of entries that machines may still apply.
@@ -24,7 +24,7 @@ pub(crate) struct Budget {
     thread: Option<(Option<ThreadTime>, u64)>,
 }
 
-impl Default for Budget {
+impl Default for ApplyBudget {
     fn default() -> Self {
         Self {
             ns_left: 0,
@@ -36,7 +36,7 @@ impl Default for Budget {
     }
 }
 
-impl Budget {
+impl ApplyBudget {
     /// Resets the limits in bytes and time.
     pub(crate) fn renew(&mut self) {
         self.bytes_left = SHARD_APPLY_BYTES_PER_TURN;
@@ -68,7 +68,7 @@ impl Budget {
         }
         match self.thread {
             Some(_) => now_ns,
-            None => self.read_thread(clock),
+            None => self.read_thread_time(clock),
         }
     }
 
@@ -80,14 +80,14 @@ impl Budget {
             clock.thread_time()?.lost_ns(before, passed_ns)
         });
         let before_ns = std::mem::replace(&mut self.waited_ns, clock.waited_ns());
-        self.measured_ns = self.read_thread(clock);
+        self.measured_ns = self.read_thread_time(clock);
         let waited_ns = self.waited_ns.saturating_sub(before_ns);
         waited_ns.max(lost_ns.unwrap_or(0))
     }
 
     /// Returns the time afterwards: the thread often loses its processor in a system call, and the next entry must not
     /// be charged for it.
-    fn read_thread(&mut self, clock: &impl Clock) -> u64 {
+    fn read_thread_time(&mut self, clock: &impl Clock) -> u64 {
         let (thread, now_ns) = (clock.thread_time(), clock.now_ns());
         self.thread = Some((thread, now_ns));
         now_ns

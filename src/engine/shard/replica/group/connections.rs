@@ -12,27 +12,32 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         node: NodeId,
-        life: ProcessLife,
+        boot_id: ProcessLife,
     ) {
         self.stamps.forget(node);
         let numbers = self.members_at(node);
         if let Some(mut leader) = self.as_leader() {
-            leader.on_followers_back(&numbers, context.now_ns);
+            leader.on_followers_reconnected(&numbers, context.now_ns);
         }
-        self.on_members_back(context, &numbers);
+        self.on_members_reconnected(context, &numbers);
         self.report_chain_again(context, node);
-        let is_new_life = self.peer_lives.insert(node, life) != Some(life);
+        let has_restarted = self.peer_boot_ids.insert(node, boot_id) != Some(boot_id);
         for number in numbers {
-            if is_new_life {
-                self.on_new_life(context, number);
+            if has_restarted {
+                self.on_member_restart(context, number);
             }
             self.on_connected(context, number);
         }
     }
 
     /// Gathers the reminders for the members on a node. It does not step the core, whose ticks could send first.
-    pub(crate) fn remind(&mut self, peers: &mut Peers, node: NodeId, life: ProcessLife) {
-        if mutant::is(Mutant::SameLifeTrusted) && self.peer_lives.get(&node) == Some(&life) {
+    pub(crate) fn queue_reminders(
+        &mut self,
+        peers: &mut Peers,
+        node: NodeId,
+        boot_id: ProcessLife,
+    ) {
+        if mutant::is(Mutant::SameLifeTrusted) && self.peer_boot_ids.get(&node) == Some(&boot_id) {
             return;
         }
         for number in self.members_at(node) {
@@ -49,7 +54,7 @@ impl Group {
     }
 
     /// The process of that member's node was restarted.
-    fn on_new_life<S: Environment>(
+    fn on_member_restart<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         member: ReplicaNumber,
@@ -59,7 +64,7 @@ impl Group {
         if self.preferred_leader(context) == Some(member) {
             self.tenure.restart(context.alarms.tick());
         }
-        self.touch(context);
+        self.mark_ready(context);
     }
 
     /// There is a new connection to the node of that member.

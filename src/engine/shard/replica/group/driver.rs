@@ -22,9 +22,9 @@ const DEFERRED_BYTES_MAX: usize = 64 << 10;
 
 /// Entries that the log lent for a request to one member. The next member gets the same ones if it needs the same
 /// range.
-struct LentEntries {
+struct BorrowedEntries {
     /// First index, last index and maximum size in bytes.
-    asked: (Index, Index, usize),
+    range: (Index, Index, usize),
     entries: CachedEntries,
 }
 
@@ -48,22 +48,22 @@ impl Group {
         self.advance_ticks(context);
         let mut effects = std::mem::take(&mut context.effects);
         let answer = input(&mut self.replica, &mut effects);
-        self.execute_and_see(context, effects, records);
+        self.execute_and_schedule(context, effects, records);
         answer
     }
 
     /// Calls the core for something other than a message. The group is always put on the agenda, so the end of the turn
     /// sends and applies what follows.
-    pub(crate) fn ask_core<S: Environment, T>(
+    pub(crate) fn call_core<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
-        question: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
+        call: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> T {
         self.advance_ticks(context);
         let mut effects = std::mem::take(&mut context.effects);
-        let answer = question(&mut self.replica, &mut effects);
+        let answer = call(&mut self.replica, &mut effects);
         self.execute(context, effects, &[]);
-        self.touch(context);
+        self.mark_ready(context);
         answer
     }
 
@@ -109,10 +109,10 @@ impl Group {
 
     /// The core has been told nothing since this tick, and need not count the ticks before it.
     pub(crate) fn count_ticks_from(&mut self, tick: u64) {
-        let rested = tick.saturating_sub(self.counted_tick);
+        let quiescent_ticks = tick.saturating_sub(self.counted_tick);
         self.replica
-            .count_quiescent_ticks(rested.try_into().unwrap_or(u32::MAX));
-        self.counted_tick += rested;
+            .count_quiescent_ticks(quiescent_ticks.try_into().unwrap_or(u32::MAX));
+        self.counted_tick += quiescent_ticks;
     }
 
     /// No alarm rings for this group until the next one is set.
@@ -121,7 +121,7 @@ impl Group {
     }
 
     /// All nodes know how to find out who forgot something. They do from now on.
-    pub(crate) fn begin_healing<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn enable_healing<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.versions.rules() >= Rules::MEMBERS {
             self.step(context, Replica::enable_lineages);
         } else if context.versions.rules() >= Rules::HEALING {
@@ -137,14 +137,14 @@ impl Group {
         message: Message,
     ) {
         self.restart_round(&message, context.now_ns);
-        let may_prove = matches!(&message, Message::Recollection(_));
-        let was_whole = may_prove && self.replica.standing() == Standing::Intact;
+        let may_reveal_rollback = matches!(&message, Message::Recollection(_));
+        let was_intact = may_reveal_rollback && self.replica.standing() == Standing::Intact;
         if let Message::Heartbeat(heartbeat) = &message {
             self.on_leader_commit(context, heartbeat.commit_index);
         }
         self.step(context, |core, effects| core.step(from, message, effects));
-        if may_prove && self.replica.has_lost_promises() {
-            context.older_disk.on_proof(was_whole);
+        if may_reveal_rollback && self.replica.has_lost_promises() {
+            context.rollback.on_rollback_detected(was_intact);
         }
         if let Message::HeartbeatResponse(answer) = message
             && let Some(mut leader) = self.as_leader()
@@ -171,8 +171,8 @@ impl Group {
             return;
         }
         self.advance_ticks(context);
-        let has_room = context.make_space_for_append(self.id(), records);
-        self.step_with(context, records, |core, effects| match has_room {
+        let has_space = context.make_space_for_append(self.id(), records);
+        self.step_with(context, records, |core, effects| match has_space {
             true => core.on_append(from, append, &entries, effects),
             false => core.on_append_without_room(from, append, &entries, effects),
         });
@@ -183,14 +183,14 @@ impl Group {
         }
     }
 
-    /// The disk has completed no write of any group for `silent`.
-    pub(crate) fn on_silent_disk<S: Environment>(
+    /// The disk has completed no write of any group for `stalled`.
+    pub(crate) fn on_stalled_disk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        silent: Ticks,
+        stalled: Ticks,
     ) {
         self.step(context, |core, effects| {
-            core.on_stalled_disk(silent, effects)
+            core.on_stalled_disk(stalled, effects)
         });
     }
 
@@ -220,21 +220,22 @@ impl Group {
     }
 
     /// Executes the effects of an input. Puts the group on the agenda if the end of the turn has work for it.
-    pub(super) fn execute_and_see<S: Environment>(
+    pub(super) fn execute_and_schedule<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         effects: Vec<Effect>,
         received: &[RecordView<'_>],
     ) {
-        let sends = self.enter_agenda(context, &effects);
+        let sends = self.schedule_for_effects(context, &effects);
         if effects.is_empty() {
             context.effects = effects;
         } else {
             self.execute(context, effects, received);
         }
         // If the role changed earlier in this turn, the alarm may not be set yet.
-        let may_be_nearer = self.on_agenda.sends() || !self.replica.inputs_only_postpone_due();
-        if !sends && may_be_nearer {
+        let may_be_due_sooner =
+            self.ready_flags.sends() || !self.replica.inputs_only_postpone_due();
+        if !sends && may_be_due_sooner {
             self.set_alarm(context);
         }
         debug_assert!(
@@ -261,16 +262,16 @@ impl Group {
         };
         let has_change = effects.iter().any(is_change);
         if has_change {
-            self.follow_role(context);
-            self.members.follow(self.replica.configuration());
+            self.sync_leader_state(context);
+            self.members.update(self.replica.configuration());
             self.on_members_changed(context);
         }
-        let mut lent = None;
+        let mut cached = None;
         for effect in &effects {
-            self.execute_one(context, effect, received, &mut lent);
+            self.execute_one(context, effect, received, &mut cached);
         }
         if has_change {
-            self.follow_history(context);
+            self.sync_history(context);
             self.note_leader(context);
         }
         effects.clear();
@@ -284,7 +285,7 @@ impl Group {
         context: &mut ShardContext<S>,
         effect: &Effect,
         received: &[RecordView<'_>],
-        lent: &mut Option<LentEntries>,
+        cached: &mut Option<BorrowedEntries>,
     ) {
         let group = self.id();
         match *effect {
@@ -325,13 +326,13 @@ impl Group {
                         .send(node, self.routing().envelope(to), message);
                 }
             }
-            Effect::SendAppend { to, append } => self.send_append(context, to, append, lent),
+            Effect::SendAppend { to, append } => self.send_append(context, to, append, cached),
             Effect::SendLineage { to, ref message } => self.send_lineage(context, to, message),
             Effect::ReadReady { read, index } => self.reads.on_ready(read, index),
             Effect::ReadRefused { read, .. } => self.on_read_refused(context, read),
             Effect::StandingChanged { .. } => {
-                if let Some(news) = self.news_of_standing() {
-                    context.news.push(news);
+                if let Some(notice) = self.standing_notice() {
+                    context.notices.push(notice);
                 }
             }
             Effect::Commit { index } => {
@@ -385,7 +386,7 @@ impl Group {
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
         append: AppendEntries,
-        lent: &mut Option<LentEntries>,
+        cached: &mut Option<BorrowedEntries>,
     ) {
         let Some(route) = self.routing().route_for_append(context, to) else {
             return;
@@ -405,9 +406,9 @@ impl Group {
         } else {
             GROUP_WINDOW_BYTES
         };
-        let asked = (first, append.last, bytes_max);
-        let entries = match lent {
-            Some(before) if before.asked == asked => &before.entries,
+        let range = (first, append.last, bytes_max);
+        let entries = match cached {
+            Some(before) if before.range == range => &before.entries,
             Some(_) | None => {
                 let (last, log) = (append.last, &context.log);
                 let entries = match log.entries(self.id(), first, last, bytes_max) {
@@ -417,7 +418,7 @@ impl Group {
                         unreachable!("entry {first} is sent, although it was released")
                     }
                 };
-                &lent.insert(LentEntries { asked, entries }).entries
+                &cached.insert(BorrowedEntries { range, entries }).entries
             }
         };
         context

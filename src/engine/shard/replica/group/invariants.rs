@@ -2,7 +2,7 @@
 
 use crate::limits::{WAITERS_MAX, WAITING_READS_MAX};
 use crate::shard::parts::Environment;
-use crate::shard::replica::group::applying::Loading;
+use crate::shard::replica::group::applying::LoadState;
 use crate::shard::replica::{Group, ShardContext};
 
 impl Group {
@@ -11,9 +11,9 @@ impl Group {
         self.machine.host.check();
         self.check_indexes();
         self.check_leader();
-        self.check_agenda(context);
+        self.check_ready_list(context);
         self.check_alarm(context);
-        self.check_upkeep(context);
+        self.check_housekeeping(context);
         self.check_lease(context);
         self.check_lineage();
         self.check_stamps();
@@ -98,10 +98,10 @@ impl Group {
     }
 
     /// Work that can continue is on the agenda.
-    fn check_agenda<S: Environment>(&self, context: &ShardContext<S>) {
+    fn check_ready_list<S: Environment>(&self, context: &ShardContext<S>) {
         let group = self.id();
         assert!(
-            !self.can_apply() || self.on_agenda.applies(),
+            !self.can_apply() || self.ready_flags.applies(),
             "group {group} has committed entries, and nobody applies them"
         );
         assert!(
@@ -109,22 +109,22 @@ impl Group {
             "group {group} waits for entries that nobody reads"
         );
         assert!(
-            (self.loading == Loading::Rebuilding) == self.is_rebuilding(),
+            (self.load_state == LoadState::Rebuilding) == self.is_rebuilding(),
             "group {group} is {:?}, and its rebuild says otherwise",
-            self.loading
+            self.load_state
         );
     }
 
     /// The alarm rings no later than the core is due.
     fn check_alarm<S: Environment>(&self, context: &ShardContext<S>) {
-        if self.on_agenda.sends() || self.is_set_aside() {
+        if self.ready_flags.sends() || self.is_set_aside() {
             return;
         }
         let (group, now) = (self.id(), context.alarms.tick());
         if self.quiescence.is_quiescent() {
-            let is_calm = self.replica.last_index() == self.replica.commit_index();
+            let is_all_committed = self.replica.last_index() == self.replica.commit_index();
             assert!(
-                is_calm,
+                is_all_committed,
                 "group {group} is quiescent, and has entries to commit"
             );
             return;
@@ -143,19 +143,19 @@ impl Group {
     }
 
     /// Upkeep that is due is scheduled.
-    fn check_upkeep<S: Environment>(&self, context: &ShardContext<S>) {
-        if self.on_agenda.applies() || self.machine.host.applied_index() < self.tail.last {
+    fn check_housekeeping<S: Environment>(&self, context: &ShardContext<S>) {
+        if self.ready_flags.applies() || self.machine.host.applied_index() < self.tail.last {
             return;
         }
         let group = self.id();
         let due_ns = self.sessions_due(context.observed.ns());
         assert!(
-            self.upkeep_ns <= due_ns,
+            self.sessions_due_ns <= due_ns,
             "sessions of group {group} are due at {due_ns} ns, and looked at {}",
-            self.upkeep_ns
+            self.sessions_due_ns
         );
         assert!(
-            !self.needs_upkeep(context) || context.upkeep.contains(group),
+            !self.needs_housekeeping(context) || context.housekeeping.contains(group),
             "group {group} has a due task, and is not visited"
         );
     }

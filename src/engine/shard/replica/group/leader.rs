@@ -17,21 +17,21 @@ use crate::shard::parts::requests::sequencing::Sequencing;
 use crate::shard::parts::requests::waiters::Waiters;
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::catch_up::CatchUps;
-use crate::shard::replica::checkpoint::{Checkpoints, Hold, Streams};
+use crate::shard::replica::checkpoint::{BackupHold, Checkpoints, OutgoingStreams};
 use crate::shard::replica::cleaning::{KeptEntries, KeptProgress};
 use crate::shard::replica::divergence::ChainReports;
 use crate::shard::replica::group::LogTail;
-use crate::shard::replica::group::agenda::OnAgenda;
-use crate::shard::replica::group::applying::Loading;
-use crate::shard::replica::group::committed::Committed;
-use crate::shard::replica::group::events::listeners::{Listeners, Way};
+use crate::shard::replica::group::applying::LoadState;
+use crate::shard::replica::group::commit_progress::CommitProgress;
+use crate::shard::replica::group::events::listeners::{EventRoute, Listeners};
 use crate::shard::replica::group::lease::RoundStarts;
 use crate::shard::replica::group::machine::MachineInstance;
 use crate::shard::replica::group::members::{Members, Routing};
+use crate::shard::replica::group::ready_list::ReadyFlags;
 use crate::shard::replica::group::renewals::Renewals;
 use crate::shard::replica::members::reconfiguration::Reconfiguration;
 use crate::shard::replica::members::stamps::PeerStamps;
-use crate::shard::replica::pressure::memory::Holders;
+use crate::shard::replica::pressure::memory::StateHolders;
 use crate::shard::replica::skip::AppendedSkips;
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::identity::Identity;
@@ -57,7 +57,7 @@ pub(crate) struct Leader<'a> {
     stamps: &'a PeerStamps,
     pub(super) tail: &'a mut LogTail,
     pub(super) listeners: &'a mut Listeners,
-    pub(super) on_agenda: &'a mut OnAgenda,
+    pub(super) ready_flags: &'a mut ReadyFlags,
 }
 
 /// The core of a leader. It can be read and take proposals, but not be stepped: a step might end the leadership.
@@ -89,14 +89,14 @@ impl LeadingCore<'_> {
 pub(crate) struct LeaderState {
     /// The term in which this replica leads.
     pub(super) term: Term,
-    pub(crate) hold: Hold,
-    pub(crate) holders: Holders,
+    pub(crate) hold: BackupHold,
+    pub(crate) holders: StateHolders,
     /// Provides the log time of new entries.
     pub(super) clock: LogClock,
     /// Requests that wait for outputs.
     pub(super) waiters: Waiters,
     /// Counts accepted and refused commands, and decides when refused clients should retry.
-    pub(super) door: RetryBackoff,
+    pub(super) backoff: RetryBackoff,
     /// The next sequence number of every session.
     pub(super) sequencing: Sequencing,
     /// Keep-alives of idle sessions since the last refresh entry.
@@ -109,27 +109,27 @@ pub(crate) struct LeaderState {
     /// The last refresh entry, for the same reason.
     pub(super) refresh: Index,
     /// When this leader began to hear sessions, if that was long after its first entry. The time before does not count.
-    pub(super) hears_since: Option<LogTime>,
+    pub(super) serving_since: Option<LogTime>,
     /// No session is expired before this time.
     pub(super) expires_from: LogTime,
     pub(super) renewals: Renewals,
     /// The commit index that the replicas with readers were told.
-    pub(super) told_commit: Index,
+    pub(super) notified_commit: Index,
     /// An earlier commit index, to find members that are behind.
-    committed: Committed,
+    commit_progress: CommitProgress,
     pub(crate) catch_ups: CatchUps,
-    pub(crate) streams: Streams,
+    pub(crate) streams: OutgoingStreams,
     pub(crate) kept: KeptProgress,
     pub(crate) chains: ChainReports,
     pub(crate) skips: AppendedSkips,
     pub(crate) reconfiguration: Reconfiguration,
     pub(super) round_starts: RoundStarts,
-    pub(super) freeing: CleanupBudget,
+    pub(super) cleanup_budget: CleanupBudget,
 }
 
 impl Group {
     /// The view of a leader. Otherwise the refusal that sends a client to the leader.
-    pub(crate) fn leading(&mut self) -> Result<Leader<'_>, Refusal> {
+    pub(crate) fn require_leader(&mut self) -> Result<Leader<'_>, Refusal> {
         match self.leader {
             Some(ref mut state) => Ok(Leader {
                 id: self.id,
@@ -142,7 +142,7 @@ impl Group {
                 stamps: &self.stamps,
                 tail: &mut self.tail,
                 listeners: &mut self.listeners,
-                on_agenda: &mut self.on_agenda,
+                ready_flags: &mut self.ready_flags,
                 kept: &self.kept,
             }),
             None => Err(self.routing().not_leader()),
@@ -150,15 +150,15 @@ impl Group {
     }
 
     /// The view of a leader that can serve commands: its machine applies.
-    pub(crate) fn serving(&mut self) -> Result<Leader<'_>, Refusal> {
-        let loading = self.loading;
-        let leader = self.leading()?;
-        leader.machine.state.demand_running()?;
-        match loading {
-            Loading::Rebuilding | Loading::Paused => Err(Refusal::NotReady {
+    pub(crate) fn require_serving(&mut self) -> Result<Leader<'_>, Refusal> {
+        let load_state = self.load_state;
+        let leader = self.require_leader()?;
+        leader.machine.state.require_running()?;
+        match load_state {
+            LoadState::Rebuilding | LoadState::Paused => Err(Refusal::NotReady {
                 retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
             }),
-            Loading::No | Loading::UnderWay => Ok(leader),
+            LoadState::Idle | LoadState::UnderWay => Ok(leader),
         }
     }
 
@@ -171,7 +171,7 @@ impl Group {
 
     /// The view of a leader, if this replica is one.
     pub(crate) fn as_leader(&mut self) -> Option<Leader<'_>> {
-        self.is_leading().then(|| self.leading().ok())?
+        self.is_leading().then(|| self.require_leader().ok())?
     }
 
     /// The state of a leader, for questions that change nothing.
@@ -191,7 +191,7 @@ impl Group {
 
     /// Is there no other change of leader or members under way in this group, and no backup that it would spoil?
     pub(crate) fn is_settled(&self) -> bool {
-        self.is_steady() && !self.leader_state().is_some_and(|it| it.hold.is_begun())
+        self.is_steady() && !self.leader_state().is_some_and(|it| it.hold.is_active())
     }
 
     /// Does this replica lead and apply, with no change of leader or members under way?
@@ -205,7 +205,7 @@ impl Group {
 
     /// Makes the leader's state match the role. It must exist before the first effect of the term is executed, because
     /// it stamps entries. It ends as soon as this replica no longer leads.
-    pub(super) fn follow_role<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn sync_leader_state<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let led = self.replica.is_leader().then(|| self.replica.term());
         if self.leader_state().map(|state| state.term) == led {
             return;
@@ -226,7 +226,7 @@ impl Group {
             ));
             self.review_memory_as_leader(context);
             self.machine.backlog.on_elected(self.replica.last_index());
-            self.time_pause(context);
+            self.sync_log_clock(context);
         }
     }
 
@@ -246,7 +246,7 @@ impl Group {
         leader.end_all_streams(context);
         leader.refuse_all(context, &refusal);
         self.leader = None;
-        self.send_away(context, &refusal, |way| way != Way::Reader);
+        self.evict_listeners(context, &refusal, |route| route != EventRoute::Reader);
     }
 
     /// Counts the commands in the unapplied part of the log.
@@ -260,18 +260,18 @@ impl Group {
         if applied >= last {
             return Sequencing::from_tail(std::iter::empty());
         }
-        let EntryLookup::Memory(lent) =
+        let EntryLookup::Memory(cached) =
             context
                 .log
                 .entries(self.id(), applied.next(), last, usize::MAX)
         else {
             return Sequencing::waiting(last);
         };
-        if lent.last < last {
+        if cached.last < last {
             return Sequencing::waiting(last);
         }
         let mut commands: Vec<(SessionId, SequenceNumber)> = Vec::new();
-        for piece in lent.pieces() {
+        for piece in cached.pieces() {
             for entry in record::trusted_records(piece) {
                 let Some(view) = entry.entry() else { continue };
                 if !view.kind.is_command() {
@@ -319,7 +319,7 @@ impl Group {
         };
         self.tick_before_hand_over(context);
         // The result does not matter: it fails only if a transfer is already under way or leadership is lost.
-        let _ = self.ask_core(context, |core, effects| core.transfer(to, effects));
+        let _ = self.call_core(context, |core, effects| core.transfer(to, effects));
     }
 }
 
@@ -351,7 +351,7 @@ impl Leader<'_> {
     }
 
     /// Is an entry of the leader's own upkeep not applied yet? The next one waits for it.
-    pub(crate) fn is_housekeeping(&self) -> bool {
+    pub(crate) fn has_pending_housekeeping(&self) -> bool {
         self.state.housekeeping > self.machine.host.applied_index()
     }
 
@@ -370,7 +370,7 @@ impl Leader<'_> {
     /// Remembers the commit index. After the next call, members that still lack it count as behind.
     pub(crate) fn note_commit(&mut self) {
         self.state
-            .committed
+            .commit_progress
             .note_commit(self.replica.commit_index(), self.tail.last);
     }
 
@@ -420,24 +420,24 @@ impl LeaderState {
     ) -> Self {
         Self {
             term,
-            hold: Hold::default(),
-            holders: Holders::default(),
+            hold: BackupHold::default(),
+            holders: StateHolders::default(),
             clock: LogClock::new(inherited, observed),
             sequencing,
             waiters: Waiters::default(),
-            door: RetryBackoff::default(),
+            backoff: RetryBackoff::default(),
             keep_alives: KeepAlives::new(),
             housekeeping: Index::ZERO,
             tick: Index::ZERO,
-            freeing: CleanupBudget::default(),
+            cleanup_budget: CleanupBudget::default(),
             refresh: Index::ZERO,
-            hears_since: None,
+            serving_since: None,
             expires_from: inherited,
             renewals: Renewals::default(),
-            told_commit: Index::ZERO,
-            committed: Committed::new(commit),
+            notified_commit: Index::ZERO,
+            commit_progress: CommitProgress::new(commit),
             catch_ups: CatchUps::default(),
-            streams: Streams::default(),
+            streams: OutgoingStreams::default(),
             kept: KeptProgress::default(),
             chains: ChainReports::default(),
             skips: AppendedSkips::default(),
@@ -446,14 +446,15 @@ impl LeaderState {
         }
     }
 
-    /// Does a member lack entries that were committed a while ago? `proved` is the last entry that it is known to have.
-    pub(crate) fn is_behind(&self, proved: Index) -> bool {
-        self.committed.is_missed_by(proved)
+    /// Does a member lack entries that were committed a while ago? `match_index` is the last entry that it is known to
+    /// have.
+    pub(crate) fn is_behind(&self, match_index: Index) -> bool {
+        self.commit_progress.is_missed_by(match_index)
     }
 
     /// Has the commit index stood here for seconds, although entries wait?
     pub(crate) fn is_stalled_at(&self, commit: Index) -> bool {
-        self.committed.is_stalled_at(commit)
+        self.commit_progress.is_stalled_at(commit)
     }
 
     /// The number of requests that wait for an entry.

@@ -47,9 +47,9 @@ impl RoundStarts {
     }
 
     /// Until when a member that confirmed `round` elects nobody else; 0 if the start of the round is not known.
-    fn promise_end_ns(&self, round: Round, honoured: Ticks) -> u64 {
+    fn sticky_until_ns(&self, round: Round, sticky_ticks: Ticks) -> u64 {
         let start = self.starts.iter().rfind(|(first, _)| *first <= round);
-        let ticks = u64::from(honoured.number().saturating_sub(LEASE_EARLY_TICKS));
+        let ticks = u64::from(sticky_ticks.number().saturating_sub(LEASE_EARLY_TICKS));
         start.map_or(0, |(_, at_ns)| {
             at_ns + ticks * TICK_NS / 100 * LEASE_PERCENT
         })
@@ -67,8 +67,8 @@ impl Group {
         }
         self.note_round_start(context);
         let starts = &self.leader.as_ref()?.round_starts;
-        let promise_end_ns = |round, honoured| starts.promise_end_ns(round, honoured);
-        let end_ns = self.replica.lease_end(promise_end_ns);
+        let sticky_until_ns = |round, sticky_ticks| starts.sticky_until_ns(round, sticky_ticks);
+        let end_ns = self.replica.lease_end(sticky_until_ns);
         let now_ns = context.clock.now_ns();
         let now_ns = match mutant::is(Mutant::LeaseByOldClock) {
             true => context.now_ns,
@@ -145,7 +145,7 @@ mod tests {
         let mut starts = RoundStarts::default();
         starts.note(Round(4), 1_000 * MS, MS);
         for (round, ticks, end_ms) in [(3, 30, 0), (4, 30, 1_243), (9, 5, 1_018), (4, 2, 1_000)] {
-            let end_ns = starts.promise_end_ns(Round(round), Ticks::new(ticks));
+            let end_ns = starts.sticky_until_ns(Round(round), Ticks::new(ticks));
             assert_eq!(end_ns, end_ms * MS);
         }
     }
@@ -158,7 +158,7 @@ mod tests {
         }
         assert_eq!(starts.starts.len(), LEASE_STARTS_MAX);
         for round in 1..=1_000 {
-            let start_ms = starts.promise_end_ns(Round(round), Ticks::new(0)) / MS;
+            let start_ms = starts.sticky_until_ns(Round(round), Ticks::new(0)) / MS;
             assert!(start_ms <= round && (round < 700 || round < start_ms + 10));
         }
     }

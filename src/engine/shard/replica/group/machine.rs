@@ -5,12 +5,12 @@
 
 use crate::limits::INLINE_DROP_BYTES_MAX;
 use crate::shard::parts::Environment;
-use crate::shard::replica::checkpoint::Triggers;
+use crate::shard::replica::checkpoint::CheckpointTriggers;
 use crate::shard::replica::divergence::OwnChain;
 use crate::shard::replica::group::answers::refusal_of;
-use crate::shard::replica::group::applying::Loading;
+use crate::shard::replica::group::applying::LoadState;
 use crate::shard::replica::group::backlog::Backlog;
-use crate::shard::replica::group::events::listeners::Way;
+use crate::shard::replica::group::events::listeners::EventRoute;
 use crate::shard::replica::group::machine_state::MachineState;
 use crate::shard::replica::slow_machine::SlowEntries;
 use crate::shard::replica::{Group, ShardContext, Task};
@@ -28,7 +28,7 @@ use margay_wire::refusal::Refusal;
 pub(crate) struct MachineInstance {
     /// Did anything change that may make the session upkeep due earlier?
     pub(super) are_sessions_dirty: bool,
-    pub(crate) triggers: Triggers,
+    pub(crate) triggers: CheckpointTriggers,
     pub(crate) state: MachineState,
     pub(super) backlog: Backlog,
     /// Committed entries read from disk, and the offset of the first one that is not applied.
@@ -50,7 +50,7 @@ impl MachineInstance {
     ) -> Self {
         Self {
             are_sessions_dirty: true,
-            triggers: Triggers::default(),
+            triggers: CheckpointTriggers::default(),
             state: MachineState::Running,
             backlog: Backlog::of_new_machine(host.applied_index(), last),
             host,
@@ -76,7 +76,7 @@ impl MachineInstance {
     }
 
     /// The refusal that says why a session does not exist.
-    pub(super) fn why_missing(&self, session: SessionId) -> Refusal {
+    pub(super) fn no_session_refusal(&self, session: SessionId) -> Refusal {
         if self
             .host
             .listed_session(session)
@@ -122,16 +122,16 @@ impl Group {
         let bytes_before = self.state_bytes();
         let machine = MachineInstance::new(host, configuration, self.replica.last_index());
         let before = std::mem::replace(&mut self.machine, machine);
-        self.follow_seed();
+        self.apply_seed();
         let is_open = |session| self.machine.host.session(session).is_some();
         context.attachments.keep_open(self.id, is_open);
-        self.look_at_listeners(context);
+        self.recheck_listeners(context);
         self.skips.announce(&mut self.machine.host);
         self.replica.set_applies(ApplyStatus::Running);
         self.on_new_machine(context);
         context.memory.on_new_machine(self);
-        self.time_pause(context);
-        context.drop_apart(before.host, bytes_before);
+        self.sync_log_clock(context);
+        context.drop_host(before.host, bytes_before);
     }
 
     /// The machine has stopped. All waiting requests are refused with that reason. Their entries may still be applied
@@ -150,8 +150,8 @@ impl Group {
         context: &mut ShardContext<S>,
         state: MachineState,
     ) {
-        if let Some(news) = state.news(self.id()).filter(|_| state.needs_help()) {
-            context.news.push(news);
+        if let Some(notice) = state.notice(self.id()).filter(|_| state.needs_attention()) {
+            context.notices.push(notice);
         }
         self.stop_serving(context, state);
     }
@@ -167,18 +167,20 @@ impl Group {
             self.on_unloaded(context);
         }
         if matches!(&state, MachineState::Failed(it) if it.reason == StopReason::SkipCameLate) {
-            self.give_up_checkpoint(context);
+            self.cancel_checkpoint(context);
         }
         if self.machine.host.stopped().is_some() {
             context.dismantle(&mut self.machine.host);
         }
         self.machine.state = state;
-        self.time_pause(context);
+        self.sync_log_clock(context);
         self.replica.set_applies(ApplyStatus::Stopped);
         if let Some(mut leader) = self.as_leader() {
             leader.refuse_all(context, &Refusal::StoppedMachine);
         }
-        self.send_away(context, &Refusal::StoppedMachine, |way| way == Way::Reader);
+        self.evict_listeners(context, &Refusal::StoppedMachine, |route| {
+            route == EventRoute::Reader
+        });
     }
 
     /// Committed entries cannot be read from disk. The machine stops, and `status` names the group. If the read was
@@ -197,9 +199,9 @@ impl Group {
             reason: StopReason::Unreadable,
             message: error.to_string(),
         };
-        self.loading = Loading::No;
+        self.load_state = LoadState::Idle;
         self.on_stopped(context, stopped);
-        self.touch(context);
+        self.mark_ready(context);
     }
 
     /// Transfers leadership to a replica whose machine still applies, if this one has stopped: otherwise the group
@@ -213,16 +215,16 @@ impl Group {
 
 impl<S: Environment> ShardContext<S> {
     /// Drops a state. A frozen copy shares its data, so a large state can be freed on another thread.
-    pub(crate) fn drop_apart(&mut self, mut host: Host, bytes: u64) {
+    pub(crate) fn drop_host(&mut self, mut host: Host, bytes: u64) {
         let frozen =
             (bytes >= INLINE_DROP_BYTES_MAX).then(|| (host.freeze(), host.live().cloned()));
         self.dismantle(&mut host);
         drop(host);
-        self.drop_aside(frozen, bytes);
+        self.drop_in_background(frozen, bytes);
     }
 
     /// Drops a value of about this size, on another thread if it is large.
-    pub(crate) fn drop_aside(&self, value: impl Send + 'static, bytes: u64) {
+    pub(crate) fn drop_in_background(&self, value: impl Send + 'static, bytes: u64) {
         if bytes >= INLINE_DROP_BYTES_MAX {
             let disk = self.log.disk().clone();
             self.log.disk().spawn(Box::pin(async move {

@@ -51,7 +51,7 @@ impl MachineState {
     }
 
     /// Does it neither run, nor begin to by itself?
-    pub(crate) const fn needs_help(&self) -> bool {
+    pub(crate) const fn needs_attention(&self) -> bool {
         matches!(
             self,
             Self::Unloaded(_) | Self::EntriesLost(_) | Self::Failed(_)
@@ -74,7 +74,7 @@ impl MachineState {
     }
 
     /// What a client is told unless the machine runs.
-    pub(crate) const fn demand_running(&self) -> Result<(), Refusal> {
+    pub(crate) const fn require_running(&self) -> Result<(), Refusal> {
         match self {
             Self::Running => Ok(()),
             Self::BeingBuilt(_) => Err(Refusal::NotReady {
@@ -87,7 +87,7 @@ impl MachineState {
     }
 
     /// What operators are told.
-    pub(crate) fn news(&self, group: GroupId) -> Option<Notice> {
+    pub(crate) fn notice(&self, group: GroupId) -> Option<Notice> {
         let (code, text) = match self {
             Self::Running => return None,
             Self::AwaitingState(it) | Self::BeingBuilt(it) => {

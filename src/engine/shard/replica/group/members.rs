@@ -15,18 +15,18 @@ use margay_wire::peer::Envelope;
 use margay_wire::refusal::Refusal;
 
 /// The number of members that are stored in the replica itself. Few groups have more.
-const NEAR_MAX: usize = 8;
+const INLINE_MAX: usize = 8;
 
 /// Members and their nodes. The replica number 0 marks a free place.
-type Places<const COUNT: usize> = [(ReplicaNumber, NodeId); COUNT];
+type MemberSlots<const COUNT: usize> = [(ReplicaNumber, NodeId); COUNT];
 
 /// The members of one group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Members {
-    near: Places<NEAR_MAX>,
-    others: Option<Box<Places<{ MEMBERS_MAX - NEAR_MAX }>>>,
+    inline: MemberSlots<INLINE_MAX>,
+    overflow: Option<Box<MemberSlots<{ MEMBERS_MAX - INLINE_MAX }>>>,
     /// A sender that no configuration here has, and its node: a member that was added later than the last entry here.
-    stranger: Option<(ReplicaNumber, NodeId)>,
+    unknown_sender: Option<(ReplicaNumber, NodeId)>,
 }
 
 impl Members {
@@ -35,42 +35,42 @@ impl Members {
         let mut members = configuration
             .members()
             .map(|member| (member.number, member.node));
-        let near = std::array::from_fn(|_| members.next().unwrap_or_default());
+        let inline = std::array::from_fn(|_| members.next().unwrap_or_default());
         let mut members = members.peekable();
-        let others = members.peek().is_some().then(|| {
-            let others = std::array::from_fn(|_| members.next().unwrap_or_default());
-            Box::new(others)
+        let overflow = members.peek().is_some().then(|| {
+            let overflow = std::array::from_fn(|_| members.next().unwrap_or_default());
+            Box::new(overflow)
         });
         assert!(
             members.next().is_none(),
             "more members than a configuration may have"
         );
         Self {
-            near,
-            others,
-            stranger: None,
+            inline,
+            overflow,
+            unknown_sender: None,
         }
     }
 
     /// Another configuration is in force.
-    pub(super) fn follow(&mut self, configuration: &Configuration) {
+    pub(super) fn update(&mut self, configuration: &Configuration) {
         *self = Self {
-            stranger: self.stranger,
+            unknown_sender: self.unknown_sender,
             ..Self::of(configuration)
         };
     }
 
     /// The node that holds a member.
     pub(crate) fn node_of(&self, number: ReplicaNumber) -> Option<NodeId> {
-        find(&self.near, number).or_else(|| find(self.others.as_deref()?, number))
+        find(&self.inline, number).or_else(|| find(self.overflow.as_deref()?, number))
     }
 }
 
-fn find(places: &[(ReplicaNumber, NodeId)], number: ReplicaNumber) -> Option<NodeId> {
-    let is_somebody = number != ReplicaNumber::new(0);
-    let mut places = places.iter();
-    let place = places.find(|(known, _)| *known == number);
-    place.filter(|_| is_somebody).map(|(_, node)| *node)
+fn find(slots: &[(ReplicaNumber, NodeId)], number: ReplicaNumber) -> Option<NodeId> {
+    let is_valid = number != ReplicaNumber::new(0);
+    let mut slots = slots.iter();
+    let slot = slots.find(|(known, _)| *known == number);
+    slot.filter(|_| is_valid).map(|(_, node)| *node)
 }
 
 /// Addresses the other members of a group. A replica and a [`Leader`] both have one.
@@ -105,8 +105,12 @@ impl Routing<'_> {
         }
         let node = self.members.node_of(number);
         debug_assert_eq!(node, self.replica.configuration().node_of(number));
-        let stranger = || self.members.stranger.filter(|(known, _)| *known == number);
-        node.or_else(|| stranger().map(|(_, node)| node))
+        let unknown_sender = || {
+            self.members
+                .unknown_sender
+                .filter(|(known, _)| *known == number)
+        };
+        node.or_else(|| unknown_sender().map(|(_, node)| node))
     }
 
     /// The node of the leader, if it is known.
@@ -154,7 +158,7 @@ impl Group {
         }
         let known = self.members.node_of(envelope.from);
         if known.is_none() {
-            self.members.stranger = Some((envelope.from, node));
+            self.members.unknown_sender = Some((envelope.from, node));
         }
         known.is_none_or(|known| known == node)
     }

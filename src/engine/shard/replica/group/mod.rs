@@ -11,16 +11,15 @@
 //! This folder is the path of commands, queries and events. What only a leader may do is on [`leader::Leader`].
 
 pub(crate) mod admission;
-pub(crate) mod agenda;
 pub(crate) mod answers;
 pub(crate) mod applying;
 mod backlog;
 pub(crate) mod budget;
-mod committed;
+pub(crate) mod cleanup;
+mod commit_progress;
 mod connections;
 pub(crate) mod driver;
 pub(crate) mod events;
-pub(crate) mod freeing;
 pub(crate) mod invariants;
 pub(crate) mod leader;
 mod lease;
@@ -32,6 +31,7 @@ pub(crate) mod proposals;
 pub(crate) mod queries;
 pub(crate) mod readers;
 pub(crate) mod reads;
+pub(crate) mod ready_list;
 pub(crate) mod renewals;
 mod session_list;
 pub(crate) mod sessions;
@@ -44,17 +44,16 @@ use crate::shard::replica::ShardContext;
 use crate::shard::replica::checkpoint::Checkpoints;
 use crate::shard::replica::cleaning::KeptEntries;
 use crate::shard::replica::group::events::listeners::Listeners;
+use crate::shard::replica::housekeeping::{self, NextVisit};
 use crate::shard::replica::journal::GroupJournal;
 use crate::shard::replica::leader_balance::Tenure;
 use crate::shard::replica::members::stamps::PeerStamps;
-use crate::shard::replica::pressure::memory::Unloading;
+use crate::shard::replica::pressure::memory::ReloadState;
 use crate::shard::replica::quiescence::Quiescence;
 use crate::shard::replica::skip::Skips;
 use crate::shard::replica::slow_machine::Overruns;
-use crate::shard::replica::upkeep::{self, NextVisit};
 use crate::shard::stored::identity::Identity;
-use agenda::OnAgenda;
-use applying::Loading;
+use applying::LoadState;
 use leader::LeaderState;
 use machine::MachineInstance;
 use margay_machine::Host;
@@ -64,6 +63,7 @@ use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
 use members::Members;
 use reads::Reads;
+use ready_list::ReadyFlags;
 use std::collections::BTreeMap;
 
 pub(crate) use table::Groups;
@@ -75,8 +75,8 @@ pub(crate) use table::Groups;
 #[repr(C, align(64))]
 pub(crate) struct Group {
     id: GroupId,
-    on_agenda: OnAgenda,
-    loading: Loading,
+    ready_flags: ReadyFlags,
+    load_state: LoadState,
     pub(super) next_visit: NextVisit,
     /// The last tick that the core has counted.
     counted_tick: u64,
@@ -91,7 +91,7 @@ pub(crate) struct Group {
     tail: LogTail,
     reads: Reads,
     /// When the session upkeep is due, in observed time.
-    upkeep_ns: u64,
+    sessions_due_ns: u64,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) machine: MachineInstance,
     /// Only while this replica leads.
@@ -99,13 +99,13 @@ pub(crate) struct Group {
     pub(super) tenure: Tenure,
     /// The last known process life of each node with a member. A different one means that the node's process was
     /// restarted.
-    peer_lives: BTreeMap<NodeId, ProcessLife>,
+    peer_boot_ids: BTreeMap<NodeId, ProcessLife>,
     pub(crate) identity: Identity,
     pub(super) overruns: Overruns,
     pub(super) skips: Skips,
     pub(super) kept: KeptEntries,
     pub(super) journal: GroupJournal,
-    pub(super) unloading: Unloading,
+    pub(super) reload_state: ReloadState,
 }
 
 /// The end of the group's log on this shard.
@@ -127,8 +127,8 @@ impl Group {
     ) -> Self {
         Self {
             id: identity.group(),
-            on_agenda: OnAgenda::default(),
-            loading: Loading::No,
+            ready_flags: ReadyFlags::default(),
+            load_state: LoadState::Idle,
             next_visit: NextVisit::default(),
             counted_tick: 0,
             alarm_tick: u64::MAX,
@@ -140,18 +140,18 @@ impl Group {
                 last: replica.last_index(),
                 time_max: log_time_max.max(host.log_time()),
             },
-            upkeep_ns: upkeep::NEVER,
+            sessions_due_ns: housekeeping::NEVER,
             machine: MachineInstance::new(host, applied_configuration, replica.last_index()),
             leader: None,
             tenure: Tenure::default(),
-            peer_lives: BTreeMap::new(),
+            peer_boot_ids: BTreeMap::new(),
             overruns: Overruns::default(),
             quiescence: Quiescence::default(),
             listeners: Listeners::default(),
             skips: Skips::default(),
             kept: KeptEntries::default(),
             journal: GroupJournal::new(&replica),
-            unloading: Unloading::default(),
+            reload_state: ReloadState::default(),
             replica,
             identity,
         }
@@ -159,21 +159,21 @@ impl Group {
 
     /// Another replica takes the place of this one, or its group is deleted.
     pub(crate) fn end<S: Environment>(mut self, context: &mut ShardContext<S>) {
-        self.leave(context);
+        self.deactivate(context);
         let bytes = self.state_bytes();
-        context.drop_apart(self.machine.host, bytes);
+        context.drop_host(self.machine.host, bytes);
     }
 
     /// Takes part in nothing any more. Everybody who waits here is told.
-    fn leave<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    fn deactivate<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         self.end_leadership(context, None);
         self.end_reads(context);
-        self.send_away(context, &Refusal::UnknownAttachment, |_| true);
+        self.evict_listeners(context, &Refusal::UnknownAttachment, |_| true);
         self.checkpoints.stop_encoder();
         context.attachments.on_replica_ended(group);
-        context.agenda.forget(group);
-        context.upkeep.forget(group, self.upkeep_ns);
+        context.ready_list.forget(group);
+        context.housekeeping.forget(group, self.sessions_due_ns);
         self.next_visit = NextVisit::default();
         context.loads.forget(group);
         context.deferred.forget(group);
@@ -184,12 +184,12 @@ impl Group {
         if self.replica.leader().is_some() {
             self.step(context, Replica::resign);
         }
-        self.leave(context);
+        self.deactivate(context);
         self.drop_checkpoint_work(context);
-        self.on_agenda = OnAgenda::default();
+        self.ready_flags = ReadyFlags::default();
         self.suspend_applying(self.is_rebuilding());
 
-        self.upkeep_ns = upkeep::NEVER;
+        self.sessions_due_ns = housekeeping::NEVER;
         self.stamps.set_aside();
     }
 
@@ -219,14 +219,14 @@ impl Group {
 
     /// Are committed entries being read from disk for the machine?
     pub(crate) fn is_loading(&self) -> bool {
-        self.loading == Loading::UnderWay
+        self.load_state == LoadState::UnderWay
     }
 
     /// A new machine applies nothing for as long as it is rebuilt.
     pub(crate) fn suspend_applying(&mut self, is_rebuilding: bool) {
-        self.loading = match is_rebuilding {
-            true => Loading::Rebuilding,
-            false => Loading::No,
+        self.load_state = match is_rebuilding {
+            true => LoadState::Rebuilding,
+            false => LoadState::Idle,
         };
     }
 

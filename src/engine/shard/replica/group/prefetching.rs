@@ -71,7 +71,7 @@ impl Groups {
         let groups = || ids.iter().filter_map(|id| Some((*id, self.get(id)?)));
         for (id, group) in groups() {
             prefetch_ends(&group.reads);
-            prefetch_ends(&group.upkeep_ns);
+            prefetch_ends(&group.sessions_due_ns);
             prefetch_log(context, id, group);
         }
         for step in 0..Host::PREFETCH_STEPS {

@@ -33,7 +33,7 @@ impl Group {
         payload: &[u8],
     ) {
         if let Err(refusal) = self.try_command(context, to, attachment, payload) {
-            self.on_heard(context, attachment.session);
+            self.note_session_activity(context, attachment.session);
             context.refuse(to, self.head(), &refusal);
         }
     }
@@ -45,20 +45,21 @@ impl Group {
         attachment: &Attachment,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        let mut leader = self.serving()?;
+        let mut leader = self.require_serving()?;
         let header = header_of(payload)?;
         if header.session != Some(attachment.session) {
             return Err(Refusal::BadRequest);
         }
         let (session, sequence) = (attachment.session, header.sequence);
-        match leader.place_of(session, sequence)? {
+        match leader.classify_sequence(session, sequence)? {
             SequencePosition::Earlier if mutant::is(Mutant::DuplicateExecuted) => {
                 leader.append_command(context, to, session, &header, payload)
             }
             SequencePosition::Next => leader.append_command(context, to, session, &header, payload),
             SequencePosition::Earlier => {
-                self.on_heard(context, session);
-                self.serving()?.on_duplicate(context, to, session, &header)
+                self.note_session_activity(context, session);
+                self.require_serving()?
+                    .on_duplicate(context, to, session, &header)
             }
             SequencePosition::Gap { next } => Err(Refusal::NextIs { sequence: next }),
         }
@@ -67,7 +68,7 @@ impl Group {
 
 impl Leader<'_> {
     /// A command of level `None`. It is appended as often as it arrives.
-    pub(crate) fn try_loose_command<S: Environment>(
+    pub(crate) fn try_sessionless_command<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -82,14 +83,14 @@ impl Leader<'_> {
         let (_, growth_bytes) = checked
             .filter(|_| self.machine.host.takes_loose_commands())
             .ok_or(Refusal::BadOperation)?;
-        self.append_growing(context, to, self.kind_of(&header)?, (payload, growth_bytes))?;
-        self.state.door.on_accepted();
+        self.append_with_growth(context, to, self.kind_of(&header)?, (payload, growth_bytes))?;
+        self.state.backoff.on_accepted();
 
         Ok(())
     }
 
     #[inline(always)]
-    fn place_of(
+    fn classify_sequence(
         &mut self,
         session: SessionId,
         sequence: SequenceNumber,
@@ -104,12 +105,12 @@ impl Leader<'_> {
         if !self.state.sequencing.is_ready(applied) {
             return Err(not_ready);
         }
-        let place = self.state.sequencing.position(session, sequence, || {
+        let position = self.state.sequencing.position(session, sequence, || {
             host.session(session).map(|view| view.applied)
         });
-        match place {
-            Some(place) => Ok(place),
-            None if has_applied_own_term => Err(self.machine.why_missing(session)),
+        match position {
+            Some(position) => Ok(position),
+            None if has_applied_own_term => Err(self.machine.no_session_refusal(session)),
             None => Err(not_ready),
         }
     }
@@ -125,7 +126,7 @@ impl Leader<'_> {
         // Admission comes before the machine decodes the command: an overloaded leader must not do that work, too. A
         // skip is admitted like upkeep, because it releases the commands that wait after it.
         if header.operation == SKIP {
-            self.admit_upkeep(context, payload.len())?;
+            self.admit_housekeeping(context, payload.len())?;
         } else {
             self.admit(context, header, payload.len())?;
         }
@@ -139,12 +140,12 @@ impl Leader<'_> {
             return Err(Refusal::WindowFull);
         }
         self.admit_output(session, &command, context.now_ns)?;
-        self.append_growing(context, to, self.kind_of(header)?, (payload, growth_bytes))?;
+        self.append_with_growth(context, to, self.kind_of(header)?, (payload, growth_bytes))?;
         let output_bytes_max = command.cached_bytes_max;
         self.state
             .sequencing
             .count(session, command.sequence, output_bytes_max);
-        self.state.door.on_accepted();
+        self.state.backoff.on_accepted();
 
         Ok(())
     }
@@ -168,12 +169,12 @@ impl Leader<'_> {
         kind: EntryKind,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        self.append_growing(context, to, kind, (payload, 0))
+        self.append_with_growth(context, to, kind, (payload, 0))
     }
 
     /// The same for a command that counts as so much larger while it is under way.
     #[inline(always)]
-    fn append_growing<S: Environment>(
+    fn append_with_growth<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -181,14 +182,14 @@ impl Leader<'_> {
         (payload, growth_bytes): (&[u8], usize),
     ) -> Result<(), Refusal> {
         if growth_bytes > GROWTH_UNCHECKED_BYTES_MAX
-            && !context.memory.has_room_for(growth_bytes as u64)
+            && !context.memory.has_space_for(growth_bytes as u64)
         {
             return Err(Refusal::NoSpace {
                 retry_after_ms: crate::limits::NO_SPACE_RETRY_MS,
             });
         }
         let growth_bytes = growth_bytes.min(PROPOSAL_BYTES_MAX);
-        if growth_bytes > 0 && !context.memory.take_growth(growth_bytes as u64) {
+        if growth_bytes > 0 && !context.memory.admit_growth(growth_bytes as u64) {
             return Err(self.overloaded(context.now_ns));
         }
         let index = self.append(context, kind, payload)?;
@@ -205,7 +206,7 @@ impl Leader<'_> {
         kind: EntryKind,
         payload: &[u8],
     ) -> Result<Index, Refusal> {
-        if self.state.hold.bars_entries(context.now_ns) {
+        if self.state.hold.blocks_appends(context.now_ns) {
             return Err(Refusal::NotReady {
                 retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
             });
@@ -223,7 +224,8 @@ impl Leader<'_> {
             })?;
         self.store(context, proposed, kind, &[payload]);
         let group = self.id();
-        self.on_agenda.will_send(group, &mut context.agenda);
+        self.ready_flags
+            .schedule_send(group, &mut context.ready_list);
         Ok(proposed.position.index)
     }
 
@@ -238,13 +240,13 @@ impl Leader<'_> {
         command: &CommandView<'_>,
     ) -> Result<(), Refusal> {
         let (has_applied_own_term, sequence) = (self.has_applied_own_term(), command.sequence);
-        let (name, digest) = ((session, sequence), CommandDigest::of(command));
-        if self.machine.host.has_applied_another(name, digest) {
+        let (command_key, digest) = ((session, sequence), CommandDigest::of(command));
+        if self.machine.host.has_applied_another(command_key, digest) {
             return Err(Refusal::UnknownSession);
         }
         match self.machine.host.outcome(session, sequence) {
             Outcome::Decided { .. } => {
-                self.answer_when_received(context, to, name);
+                self.answer_when_received(context, to, command_key);
                 Ok(())
             }
             Outcome::Gone if has_applied_own_term => Err(Refusal::OutputGone),
@@ -254,10 +256,12 @@ impl Leader<'_> {
                         retry_after_ms: OVERLOADED_RETRY_MS,
                     });
                 }
-                self.state.waiters.attach(name, to, digest);
+                self.state.waiters.attach(command_key, to, digest);
                 Ok(())
             }
-            Outcome::NoSession(_) if has_applied_own_term => Err(self.machine.why_missing(session)),
+            Outcome::NoSession(_) if has_applied_own_term => {
+                Err(self.machine.no_session_refusal(session))
+            }
             Outcome::Gone | Outcome::NoSession(_) => {
                 self.refuse_not_ready(context, to);
                 Ok(())

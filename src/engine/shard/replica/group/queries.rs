@@ -21,7 +21,7 @@ use crate::limits::{
 };
 use crate::shard::parts::requests::requester::Purpose;
 use crate::shard::parts::{Clock, Environment, Requester};
-use crate::shard::replica::group::reads::Question;
+use crate::shard::replica::group::reads::PendingQuery;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::{ReadId, Standing};
 use margay_types::mutant::{self, Mutant};
@@ -34,12 +34,12 @@ const AGE_NS_PER_MS: u64 = 900_000;
 
 /// What a query wants of the state, besides its level.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Wish {
-    Nothing,
+pub(crate) enum QueryOption {
+    Plain,
     /// It must have all that was committed so many milliseconds ago.
-    Recent(u32),
+    MaxAge(u32),
     /// It should have an entry after this one.
-    Later(Index),
+    After(Index),
 }
 
 impl Group {
@@ -50,9 +50,9 @@ impl Group {
         to: Requester,
         session: Option<SessionId>,
         query: &Query<'_>,
-        wish: Wish,
+        option: QueryOption,
     ) {
-        if !self.reads.has_room(query.payload.len()) {
+        if !self.reads.has_capacity(query.payload.len()) {
             let refusal = Refusal::Overloaded {
                 retry_after_ms: OVERLOADED_RETRY_MS,
             };
@@ -78,12 +78,12 @@ impl Group {
             seen
         };
         let wait_ms = context.timing.wait_ms(WAITING_READ_MS);
-        let (age_ms_max, after, wait_ms) = match wish {
-            Wish::Nothing => (None, None, wait_ms),
-            Wish::Recent(age_ms) => (Some(age_ms), None, wait_ms),
-            Wish::Later(index) => (None, Some(index), LATER_QUERY_MS),
+        let (age_ms_max, after, wait_ms) = match option {
+            QueryOption::Plain => (None, None, wait_ms),
+            QueryOption::MaxAge(age_ms) => (Some(age_ms), None, wait_ms),
+            QueryOption::After(index) => (None, Some(index), LATER_QUERY_MS),
         };
-        let question = Question {
+        let pending = PendingQuery {
             to,
             session,
             operation: query.operation,
@@ -99,19 +99,19 @@ impl Group {
             arrived_ns: context.now_ns,
             deadline_ns: context.now_ns + wait_ms * 1_000_000,
         };
-        self.reads.bytes += question.payload.len();
+        self.reads.bytes += pending.payload.len();
         match query.level {
             QueryLevel::Causal | QueryLevel::Sequential => {
-                self.answer_locally(context, question, age_ms_max);
+                self.answer_locally(context, pending, age_ms_max);
             }
             QueryLevel::BoundedLinearizable => match self.index_by_lease(context) {
                 Some(index) => {
-                    let index = index.max(question.index);
-                    self.answer_locally(context, Question { index, ..question }, None);
+                    let index = index.max(pending.index);
+                    self.answer_locally(context, PendingQuery { index, ..pending }, None);
                 }
-                None => self.ask_index(context, question),
+                None => self.request_read_index(context, pending),
             },
-            QueryLevel::Linearizable => self.ask_index(context, question),
+            QueryLevel::Linearizable => self.request_read_index(context, pending),
         }
     }
 
@@ -119,7 +119,7 @@ impl Group {
     fn answer_locally<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        mut question: Question,
+        mut pending: PendingQuery,
         age_ms_max: Option<u32>,
     ) {
         if let Some(age_ms) = age_ms_max {
@@ -127,24 +127,24 @@ impl Group {
             let now_ns = context.clock.now_ns();
             let since_ns = now_ns.saturating_sub(u64::from(age_ms) * AGE_NS_PER_MS);
             match self.reads.index_at(since_ns) {
-                Some(index) => question.index = question.index.max(index),
-                None => return self.ask_index(context, question),
+                Some(index) => pending.index = pending.index.max(index),
+                None => return self.request_read_index(context, pending),
             }
         }
-        if question.session.is_none() && question.index > self.replica.commit_index() {
+        if pending.session.is_none() && pending.index > self.replica.commit_index() {
             self.fetch_commit(context);
         }
         let read = self.reads.next_id();
         self.reads
             .confirmed
-            .insert((question.first_index(), read), question);
-        self.touch(context);
+            .insert((pending.first_index(), read), pending);
+        self.mark_ready(context);
     }
 
     /// Asks the leader what is committed. It tells that by itself only to replicas at which sessions listen.
     pub(super) fn fetch_commit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let read = self.reads.next_id();
-        self.ask_core(context, |core, effects| core.read(read, effects));
+        self.call_core(context, |core, effects| core.read(read, effects));
     }
 
     /// A client asks to which history this replica belongs, and whether that has reached an index.
@@ -157,26 +157,21 @@ impl Group {
         let (_, stamp) = self.identity.description().origin();
         let host = &self.machine.host;
         let payload = Identity::new(stamp, self.recovery_number(), host.type_name()).encode();
-        self.machine.state.demand_running()?;
+        self.machine.state.require_running()?;
         if index <= host.applied_index() {
             context.answer(to, self.head(), &payload);
             return Ok(());
         }
-        if !self.reads.has_room(payload.len()) {
+        if !self.reads.has_capacity(payload.len()) {
             let retry_after_ms = OVERLOADED_RETRY_MS;
             return Err(Refusal::Overloaded { retry_after_ms });
         }
         self.reads.bytes += payload.len();
         let purpose = Purpose::Identity;
         let to = Requester { purpose, ..to };
-        let question = Question::plain(to, context.now_ns, context.timing.wait_ms(WAITING_READ_MS));
-        self.ask_index(
-            context,
-            Question {
-                payload,
-                ..question
-            },
-        );
+        let pending =
+            PendingQuery::plain(to, context.now_ns, context.timing.wait_ms(WAITING_READ_MS));
+        self.request_read_index(context, PendingQuery { payload, ..pending });
         Ok(())
     }
 
@@ -187,37 +182,41 @@ impl Group {
         context: &mut ShardContext<S>,
         to: Requester,
     ) {
-        if !self.reads.has_room(0) {
+        if !self.reads.has_capacity(0) {
             context.deferred.maps.push(to);
             return;
         }
         let wait_ms = context.timing.wait_ms(MAP_CONFIRMATION_MS);
-        let question = Question::plain(to, context.now_ns, wait_ms.min(MAP_CONFIRMATION_MS_MAX));
-        self.ask_index(context, question);
+        let pending = PendingQuery::plain(to, context.now_ns, wait_ms.min(MAP_CONFIRMATION_MS_MAX));
+        self.request_read_index(context, pending);
     }
 
     /// Asks the core for the index that the answer must reflect.
-    fn ask_index<S: Environment>(&mut self, context: &mut ShardContext<S>, question: Question) {
+    fn request_read_index<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        pending: PendingQuery,
+    ) {
         let read = self.reads.next_id();
-        self.reads.unconfirmed.insert(read, question);
-        self.ask_core(context, |core, effects| core.read(read, effects));
+        self.reads.unconfirmed.insert(read, pending);
+        self.call_core(context, |core, effects| core.read(read, effects));
     }
 
     /// Asks again for the maps that found no leader. A node that has just started knows no leader yet, and its map may
     /// be old.
-    pub(super) fn ask_for_maps<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn retry_map_requests<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let waiting = std::mem::take(&mut self.reads.leaderless);
         if waiting.is_empty() {
             return;
         }
-        for question in waiting {
-            if question.deadline_ns <= context.now_ns {
-                context.deferred.maps.push(question.to);
+        for pending in waiting {
+            if pending.deadline_ns <= context.now_ns {
+                context.deferred.maps.push(pending.to);
                 continue;
             }
-            self.ask_index(context, question);
+            self.request_read_index(context, pending);
         }
-        self.touch(context);
+        self.mark_ready(context);
     }
 
     /// Refuses all queries that wait, because the replica or its machine ends.
@@ -231,12 +230,12 @@ impl Group {
         context: &mut ShardContext<S>,
         read: ReadId,
     ) {
-        if let Some(question) = self.reads.unconfirmed.remove(&read) {
-            if question.to.purpose.is_map() {
-                self.reads.leaderless.push(question);
+        if let Some(pending) = self.reads.unconfirmed.remove(&read) {
+            if pending.to.purpose.is_map() {
+                self.reads.leaderless.push(pending);
                 return;
             }
-            self.reads.bytes -= question.payload.len();
+            self.reads.bytes -= pending.payload.len();
             // A leader refuses a read only if too many wait. It must not redirect the client to itself.
             let refusal = match self.leader {
                 Some(_) => Refusal::Overloaded {
@@ -244,7 +243,7 @@ impl Group {
                 },
                 None => self.routing().not_leader(),
             };
-            context.refuse(question.to, self.head(), &refusal);
+            context.refuse(pending.to, self.head(), &refusal);
         }
     }
 }

@@ -10,7 +10,7 @@
 
 use crate::limits::{NOT_READY_RETRY_MS, READER_LAG_ENTRIES_MAX};
 use crate::shard::parts::{Environment, Requester};
-use crate::shard::replica::group::events::listeners::Way;
+use crate::shard::replica::group::events::listeners::EventRoute;
 use crate::shard::replica::{Group, ShardContext};
 use margay_raft::Standing;
 use margay_types::{Index, ReplicaNumber};
@@ -51,7 +51,7 @@ impl Group {
 
     /// Whether sessions may read and listen here.
     pub(super) fn check_readers(&self) -> Result<(), Refusal> {
-        self.machine.state.demand_running()?;
+        self.machine.state.require_running()?;
         if self.replica.standing() != Standing::Intact || self.replica.leader().is_none() {
             return Err(self.routing().not_leader());
         }
@@ -84,23 +84,27 @@ impl Group {
     ) {
         self.reads.leader_commit = commit;
         if commit > self.replica.commit_index() {
-            self.will_apply(context);
+            self.schedule_apply(context);
         }
     }
 
     /// Sends the readers away if this replica cannot serve them. A leader tells the replicas that have readers what is
     /// committed.
-    pub(super) fn tend_readers<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn maintain_readers<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Err(refusal) = self.check_readers() {
-            self.send_away(context, &refusal, |way| way == Way::Reader);
+            self.evict_listeners(context, &refusal, |route| route == EventRoute::Reader);
         }
         let commit = self.replica.commit_index();
-        let Some(state) = self.leader.as_mut().filter(|it| it.told_commit < commit) else {
+        let Some(state) = self
+            .leader
+            .as_mut()
+            .filter(|it| it.notified_commit < commit)
+        else {
             return;
         };
-        state.told_commit = commit;
+        state.notified_commit = commit;
         let members = self.replica.configuration().members();
-        let members = members.filter(|member| self.listeners.are_at(member.node));
+        let members = members.filter(|member| self.listeners.has_any_at(member.node));
         for to in members.map(|it| it.number).collect::<Vec<ReplicaNumber>>() {
             self.step(context, |core, effects| core.send_commit_index(to, effects));
         }

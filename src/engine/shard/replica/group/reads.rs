@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 /// A query and its requester.
 #[derive(Debug)]
-pub(crate) struct Question {
+pub(crate) struct PendingQuery {
     pub(super) to: Requester,
     pub(super) session: Option<SessionId>,
     pub(super) operation: OperationId,
@@ -32,7 +32,7 @@ pub(crate) struct Question {
     pub(super) deadline_ns: u64,
 }
 
-impl Question {
+impl PendingQuery {
     /// A question that is not for the machine, and waits for at most `wait_ms`.
     pub(super) fn plain(to: Requester, now_ns: u64, wait_ms: u64) -> Self {
         Self {
@@ -79,11 +79,11 @@ impl Question {
 #[repr(C)]
 pub(crate) struct Reads {
     /// Queries that wait until their index is applied, ordered by that index.
-    pub(super) confirmed: BTreeMap<(Index, ReadId), Question>,
+    pub(super) confirmed: BTreeMap<(Index, ReadId), PendingQuery>,
     /// Queries that wait until a round of heartbeats confirms their index.
-    pub(super) unconfirmed: BTreeMap<ReadId, Question>,
+    pub(super) unconfirmed: BTreeMap<ReadId, PendingQuery>,
     /// Requests for the map that wait for a leader.
-    pub(super) leaderless: Vec<Question>,
+    pub(super) leaderless: Vec<PendingQuery>,
     /// Payload bytes of all waiting queries.
     pub(super) bytes: usize,
     last: u64,
@@ -108,7 +108,7 @@ impl Reads {
     }
 
     /// Is there room for a query with a payload of `bytes`?
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+    pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
         self.count() < WAITING_READS_MAX && self.bytes + bytes <= WAITING_READ_BYTES_MAX
     }
 
@@ -120,11 +120,11 @@ impl Reads {
     /// The core has confirmed an index for a read.
     pub(super) fn on_ready(&mut self, read: ReadId, index: Index) {
         self.last_ready = self.last_ready.max(read.0);
-        if let Some(mut question) = self.unconfirmed.remove(&read) {
-            self.confirmed_last = self.confirmed_last.max(Some((question.arrived_ns, index)));
-            question.index = question.index.max(index);
+        if let Some(mut pending) = self.unconfirmed.remove(&read) {
+            self.confirmed_last = self.confirmed_last.max(Some((pending.arrived_ns, index)));
+            pending.index = pending.index.max(index);
             self.confirmed
-                .insert((question.first_index(), read), question);
+                .insert((pending.first_index(), read), pending);
         }
     }
 
@@ -144,28 +144,28 @@ impl Reads {
         if self.confirmed.is_empty() || host.is_paused() || host.next_to_reinstate().is_some() {
             return true;
         }
-        let behind = (host.applied_index().next(), ReadId(0));
+        let end = (host.applied_index().next(), ReadId(0));
         let mut since_ns = context.clock.now_ns();
         let mut next = (Index::ZERO, ReadId(0));
-        while let Some((&key, question)) = self.confirmed.range(next..behind).next() {
+        while let Some((&key, pending)) = self.confirmed.range(next..end).next() {
             next = (key.0, ReadId(key.1.0 + 1));
-            if !question.is_due(host) {
+            if !pending.is_due(host) {
                 continue;
             }
             // Without room for the answer the client would have to ask again, and each time the answer would be
             // computed again. So the query waits instead.
             if !context
                 .outbox
-                .has_capacity(question.to.connection, OUTPUT_BYTES_MAX)
+                .has_capacity(pending.to.connection, OUTPUT_BYTES_MAX)
             {
                 context.deferred.is_blocked = true;
                 continue;
             }
-            let Some(question) = self.confirmed.remove(&key) else {
+            let Some(pending) = self.confirmed.remove(&key) else {
                 continue;
             };
-            self.bytes -= question.payload.len();
-            answer(host, term, context, &question);
+            self.bytes -= pending.payload.len();
+            answer(host, term, context, &pending);
             let now_ns = context.clock.now_ns();
             let took_ns = now_ns.saturating_sub(since_ns);
             since_ns = now_ns;
@@ -179,17 +179,17 @@ impl Reads {
 
     /// Queries that have waited in vain for a later entry become plain ones. Returns whether there were any.
     fn end_waits(&mut self, now_ns: u64, deadline_ns: u64) -> bool {
-        let is_over = |it: &Question| it.after.is_some() && it.deadline_ns <= now_ns;
-        let plain = |it: &mut Question| (it.after, it.deadline_ns) = (None, deadline_ns);
+        let is_over = |it: &PendingQuery| it.after.is_some() && it.deadline_ns <= now_ns;
+        let plain = |it: &mut PendingQuery| (it.after, it.deadline_ns) = (None, deadline_ns);
         self.unconfirmed
             .values_mut()
             .filter(|it| is_over(it))
             .for_each(plain);
         let ended: Vec<_> = self.confirmed.extract_if(.., |_, it| is_over(it)).collect();
         let has_any = !ended.is_empty();
-        for ((_, read), mut question) in ended {
-            plain(&mut question);
-            self.confirmed.insert((question.index, read), question);
+        for ((_, read), mut pending) in ended {
+            plain(&mut pending);
+            self.confirmed.insert((pending.index, read), pending);
         }
         has_any
     }
@@ -222,18 +222,15 @@ impl Reads {
         let refusal = Refusal::NotReady {
             retry_after_ms: NOT_READY_RETRY_MS,
         };
-        let is_late = |question: &Question| question.deadline_ns <= until_ns;
+        let is_late = |pending: &PendingQuery| pending.deadline_ns <= until_ns;
         for (_, late) in self
             .unconfirmed
-            .extract_if(.., |_, question| is_late(question))
+            .extract_if(.., |_, pending| is_late(pending))
         {
             self.bytes -= late.payload.len();
             refuse(context, late.to, head, &refusal);
         }
-        for (_, late) in self
-            .confirmed
-            .extract_if(.., |_, question| is_late(question))
-        {
+        for (_, late) in self.confirmed.extract_if(.., |_, pending| is_late(pending)) {
             self.bytes -= late.payload.len();
             refuse(context, late.to, head, &refusal);
         }
@@ -247,7 +244,7 @@ impl Group {
         context: &mut ShardContext<S>,
     ) -> ReadId {
         let read = self.reads.next_id();
-        self.ask_core(context, |core, effects| core.read(read, effects));
+        self.call_core(context, |core, effects| core.read(read, effects));
         read
     }
 
@@ -269,16 +266,16 @@ impl Task for Reads {
             .reads
             .end_waits(context.now_ns, context.now_ns + wait_ns)
         {
-            group.touch(context);
+            group.mark_ready(context);
         }
         group.reads.expire(group.head(), context);
-        group.ask_for_maps(context);
+        group.retry_map_requests(context);
     }
 }
 
 /// The queries of all groups whose answers are known, and leave later.
 #[derive(Debug, Default)]
-pub(crate) struct Deferred {
+pub(crate) struct DeferredReads {
     /// Requests for the map. They are answered together, at the end of the turn.
     pub(super) maps: Vec<Requester>,
     /// Did the group that is being served have a query whose connection has no room for the answer?
@@ -287,7 +284,7 @@ pub(crate) struct Deferred {
     blocked: Vec<GroupId>,
 }
 
-impl Deferred {
+impl DeferredReads {
     pub(crate) fn take_maps(&mut self) -> Vec<Requester> {
         std::mem::take(&mut self.maps)
     }
@@ -327,33 +324,35 @@ fn answer<S: Environment>(
     host: &Host,
     term: Term,
     context: &mut ShardContext<S>,
-    question: &Question,
+    pending: &PendingQuery,
 ) {
-    if let Purpose::Map(fields, _) = question.to.purpose {
-        let (purpose, to) = (Purpose::Map(fields, Freshness::Confirmed), question.to);
+    if let Purpose::Map(fields, _) = pending.to.purpose {
+        let (purpose, to) = (Purpose::Map(fields, Freshness::Confirmed), pending.to);
         context.deferred.maps.push(Requester { purpose, ..to });
         return;
     }
-    if question.to.purpose == Purpose::Identity {
+    if pending.to.purpose == Purpose::Identity {
         let (index, events) = (host.applied_index(), 0);
         let head = ResponseHead {
             term,
             index,
             events,
         };
-        return context.answer(question.to, head, &question.payload);
+        return context.answer(pending.to, head, &pending.payload);
     }
-    let gone = question.session.and_then(|id| how_it_ended(host, id));
+    let gone = pending
+        .session
+        .and_then(|id| ended_session_refusal(host, id));
     if let Some(refusal) = gone {
         let head = ResponseHead {
             term,
             index: host.applied_index(),
             events: 0,
         };
-        context.refuse(question.to, head, &refusal);
+        context.refuse(pending.to, head, &refusal);
         return;
     }
-    let events = question
+    let events = pending
         .session
         .and_then(|id| host.session(id))
         .map_or(0, |it| it.event_counter);
@@ -364,21 +363,21 @@ fn answer<S: Environment>(
     };
     let mut output = context.responses.take_output();
     match host.answer(
-        question.operation,
-        &question.payload,
-        question.session,
+        pending.operation,
+        &pending.payload,
+        pending.session,
         &mut output,
     ) {
         Ok(()) if output.len() > OUTPUT_BYTES_MAX => {
-            context.refuse(question.to, head, &Refusal::OutputTooLarge);
+            context.refuse(pending.to, head, &Refusal::OutputTooLarge);
         }
-        Ok(()) => context.answer(question.to, head, &output),
+        Ok(()) => context.answer(pending.to, head, &output),
         Err(error) => {
             if let QueryError::Panicked { message } = &error {
-                let news = Notice::of_query_panic(host.machine().0, question.operation, message);
-                context.news.push_transient(news, context.now_ns);
+                let notice = Notice::of_query_panic(host.machine().0, pending.operation, message);
+                context.notices.push_transient(notice, context.now_ns);
             }
-            context.refuse(question.to, head, &refusal_of(&error));
+            context.refuse(pending.to, head, &refusal_of(&error));
         }
     }
     context.responses.keep_output(output);
@@ -386,7 +385,7 @@ fn answer<S: Environment>(
 
 /// A query is refused once its session has ended. The session was open when it was attached, so a missing one has
 /// ended.
-fn how_it_ended(host: &Host, session: SessionId) -> Option<Refusal> {
+fn ended_session_refusal(host: &Host, session: SessionId) -> Option<Refusal> {
     match host.outcome(session, SequenceNumber::new(0)) {
         Outcome::NoSession(code) => answers::refusal_of(code, &[]),
         Outcome::Decided { .. } | Outcome::Gone | Outcome::NotYet => None,

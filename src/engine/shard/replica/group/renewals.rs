@@ -56,7 +56,7 @@ impl Group {
         session: SessionId,
         renew: Renew,
     ) -> Result<(), Refusal> {
-        let leader = self.serving()?;
+        let leader = self.require_serving()?;
         let (state, host) = (leader.state, &leader.machine.host);
         // The attachments of a session end with it.
         let view = host.session(session).ok_or(Refusal::UnknownAttachment)?;
@@ -71,7 +71,7 @@ impl Group {
         state.keep_alives.hasten(due.max(since));
         state.renewals.wait(session, since, to);
         self.machine.are_sessions_dirty = true;
-        self.arrange_upkeep(context);
+        self.schedule_housekeeping(context);
         Ok(())
     }
 }
@@ -83,7 +83,7 @@ impl Leader<'_> {
         self.state.renewals.waiting.retain(|session, requests| {
             let Some(view) = machine.host.session(*session) else {
                 if let Some((_, to)) = requests.last() {
-                    context.refuse(*to, head, &machine.why_missing(*session));
+                    context.refuse(*to, head, &machine.no_session_refusal(*session));
                 }
                 return false;
             };

@@ -18,11 +18,11 @@ impl Leader<'_> {
     pub(crate) fn list_sessions<S: Environment>(
         &self,
         context: &ShardContext<S>,
-        asked: &SessionListRequest,
+        request: &SessionListRequest,
     ) -> Result<SessionPage, Refusal> {
-        self.demand_all_sessions()?;
-        let count = (asked.count_max as usize).clamp(1, SESSIONS_PER_PAGE_MAX);
-        let mut sessions = self.machine.host.sessions_from(asked.from);
+        self.require_all_sessions()?;
+        let count = (request.count_max as usize).clamp(1, SESSIONS_PER_PAGE_MAX);
+        let mut sessions = self.machine.host.sessions_from(request.from);
         let rows = sessions.by_ref().take(count);
         let rows = rows.map(|it| self.row_of(context, &it)).collect();
         let next = sessions.next().map(|it| it.id);
@@ -34,27 +34,27 @@ impl Leader<'_> {
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
-        asked: &SessionExpire,
+        request: &SessionExpire,
     ) -> Result<(), Refusal> {
-        self.demand_all_sessions()?;
+        self.require_all_sessions()?;
         if self.machine.host.rules() < Rules::RESTORING {
             return Err(Refusal::BadRequest);
         }
-        match self.machine.host.listed_session(asked.session) {
-            Some(known) if known.view.client == asked.client => {}
+        match self.machine.host.listed_session(request.session) {
+            Some(known) if known.view.client == request.client => {}
             Some(_) => return Err(Refusal::UnknownSession),
-            None => return Err(self.machine.why_missing(asked.session)),
+            None => return Err(self.machine.no_session_refusal(request.session)),
         }
         let to = Requester {
             purpose: Purpose::Close,
             ..to
         };
-        let payload = SessionNumber::revocation(asked.session);
+        let payload = SessionNumber::revocation(request.session);
         self.append_for_session(context, to, EntryKind::Expire, payload.as_bytes())
     }
 
     /// A new leader may not have applied all openings yet.
-    fn demand_all_sessions(&self) -> Result<(), Refusal> {
+    fn require_all_sessions(&self) -> Result<(), Refusal> {
         let retry_after_ms = NOT_READY_RETRY_MS;
         self.has_applied_own_term()
             .then_some(())

@@ -7,7 +7,7 @@
 use crate::shard::parts::requests::attachments::Attachment;
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::group::leader::LeaderState;
-use crate::shard::replica::{Group, Leader, ShardContext, upkeep};
+use crate::shard::replica::{Group, Leader, ShardContext, housekeeping};
 use crate::storage::record;
 use margay_machine::{
     EXPIRIES_PER_ENTRY_MAX, Open, REFRESHES_PER_ENTRY_MAX, Refresh, SESSION_TIMEOUT_MS_MAX,
@@ -53,19 +53,19 @@ impl Group {
         open: &margay_wire::client::Open,
         overflow: Overflow,
     ) -> Result<(), Refusal> {
-        self.serving()?.check_open(open, overflow)?;
+        self.require_serving()?.check_open(open, overflow)?;
         let owner = self.check_owner(context, to.connection, open.client)?;
         if let Some(owner) = owner {
-            self.serving()?.check_share(open.client, owner)?;
+            self.require_serving()?.check_share(open.client, owner)?;
         }
         if self.machine.host.rules() == Rules::FIRST
             && let Some(session) = self.machine.host.session_of(open.client)
         {
             // Under later rules, the entry itself keeps the session alive.
-            self.on_heard(context, session);
+            self.note_session_activity(context, session);
         }
         let payload = Open::new(open.client, open.attempt, open.timeout_ms).with_overflow(overflow);
-        let mut leader = self.serving()?;
+        let mut leader = self.require_serving()?;
         leader.append_for_session(context, to, EntryKind::Open, payload.as_bytes())?;
         // A higher attempt replaces the session, and so needs an owner, too.
         if let Some(principal) = context.origins.principal(to.connection).map(|it| it.id)
@@ -86,7 +86,7 @@ impl Group {
     ) {
         match self.try_attach(context, to, attach) {
             Ok((attachment, attached)) => {
-                self.on_heard(context, attachment.session);
+                self.note_session_activity(context, attachment.session);
                 context.attach(to, self.head(), attachment, attached);
             }
             Err(refusal) => context.refuse(to, self.head(), &refusal),
@@ -99,19 +99,19 @@ impl Group {
         to: Requester,
         attach: &Attach,
     ) -> Result<(Attachment, Attached), Refusal> {
-        self.serving()?;
+        self.require_serving()?;
         let (attachment, applied) = self.bind(attach)?;
         if let Some(owner) = self.check_owner(context, to.connection, attach.client)? {
             // The log says which principal was the first.
-            self.on_heard(context, attachment.session);
-            self.serving()?
+            self.note_session_activity(context, attachment.session);
+            self.require_serving()?
                 .append_ownership(context, attach.client, owner)?;
             return Err(NOT_READY);
         }
         let session = attachment.session;
         let attached = Attached {
             session,
-            next: self.serving()?.next_to_write(session, applied)?,
+            next: self.require_serving()?.next_sequence(session, applied)?,
             attachment: AttachmentNumber::NONE,
             incarnation: self.recovery_number(),
             window: u32::from(self.machine.host.limits().window),
@@ -131,9 +131,9 @@ impl Group {
             // A session's number is the index of the entry that opened it. If that index is applied here and the
             // session does not exist, it has ended. Above the applied index it may exist, even if this replica does not
             // know it: a newer leader may have opened it.
-            let is_behind = session.number() <= self.machine.host.applied_index().number();
-            return Err(if self.has_applied_own_term() && is_behind {
-                self.machine.why_missing(session)
+            let is_applied = session.number() <= self.machine.host.applied_index().number();
+            return Err(if self.has_applied_own_term() && is_applied {
+                self.machine.no_session_refusal(session)
             } else {
                 NOT_READY
             });
@@ -162,12 +162,12 @@ impl Group {
         let mut leader = self.as_leader().ok_or(Code::NotLeader)?;
         leader.note_keep_alive(context, attachment.session, item)?;
         self.machine.are_sessions_dirty = true;
-        self.arrange_upkeep(context);
+        self.schedule_housekeeping(context);
         Ok(())
     }
 
     /// The client of a session sent something that leaves no entry in the log. It keeps the session alive.
-    pub(crate) fn on_heard<S: Environment>(
+    pub(crate) fn note_session_activity<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
@@ -178,7 +178,7 @@ impl Group {
         let now = state.clock.now(context.observed);
         if state.keep_alives.on_heard(&self.machine.host, session, now) {
             self.machine.are_sessions_dirty = true;
-            self.arrange_upkeep(context);
+            self.schedule_housekeeping(context);
         }
     }
 
@@ -198,21 +198,23 @@ impl Group {
         let close = |mut leader: Leader<'_>| {
             leader.append_for_session(context, to, EntryKind::Close, payload.as_bytes())
         };
-        if let Err(refusal) = self.serving().and_then(close) {
+        if let Err(refusal) = self.require_serving().and_then(close) {
             context.refuse(to, self.head(), &refusal);
         }
     }
 
     /// Schedules the next upkeep of the group.
-    pub(crate) fn arrange_upkeep<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn schedule_housekeeping<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if std::mem::take(&mut self.machine.are_sessions_dirty) {
             let at = self.sessions_due(context.observed.ns());
-            if at < self.upkeep_ns {
-                context.upkeep.set_time(self.id(), self.upkeep_ns, at);
-                self.upkeep_ns = at;
+            if at < self.sessions_due_ns {
+                context
+                    .housekeeping
+                    .set_time(self.id(), self.sessions_due_ns, at);
+                self.sessions_due_ns = at;
             }
         }
-        self.arrange_visit(context);
+        self.schedule_visit(context);
     }
 
     /// May this leader write entries about its sessions now? Not while an earlier one is unapplied, because its outcome
@@ -229,7 +231,7 @@ impl Group {
     /// When the next refresh, expiry or tick is due, in observed time. Always later than this turn.
     pub(super) fn sessions_due(&self, observed_ns: u64) -> u64 {
         let Some(state) = &self.leader else {
-            return upkeep::NEVER;
+            return housekeeping::NEVER;
         };
         let expiry = self.machine.host.next_due();
         let due = [
@@ -238,7 +240,7 @@ impl Group {
         ];
         let due = due.into_iter().flatten().filter(|_| self.may_maintain());
         let due = due.chain(self.tick_due()).min();
-        due.map_or(upkeep::NEVER, |due| {
+        due.map_or(housekeeping::NEVER, |due| {
             state.clock.observed_at(due).max(observed_ns + 1)
         })
     }
@@ -246,16 +248,16 @@ impl Group {
     /// Writes the refreshes that are due, and proposes to expire sessions whose clients were silent for too long.
     /// Called after all input of the turn was handled, so that no session expires whose keep-alive has already arrived.
     pub(crate) fn maintain_sessions<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        self.upkeep_ns = upkeep::NEVER;
+        self.sessions_due_ns = housekeeping::NEVER;
         if self.may_maintain() && !self.is_holding(context) {
             self.advance_ticks(context);
             if let Some(mut leader) = self.as_leader() {
-                leader.keep_sessions(context);
+                leader.refresh_and_expire(context);
             }
         }
         self.append_due_tick(context);
         self.machine.are_sessions_dirty = true;
-        self.arrange_upkeep(context);
+        self.schedule_housekeeping(context);
     }
 }
 
@@ -313,12 +315,12 @@ impl Leader<'_> {
         kind: EntryKind,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        self.admit_upkeep(context, payload.len())?;
+        self.admit_housekeeping(context, payload.len())?;
         self.append_for(context, to, kind, payload)
     }
 
     /// The number of a session's next command.
-    fn next_to_write(
+    fn next_sequence(
         &mut self,
         session: SessionId,
         applied: SequenceNumber,
@@ -342,7 +344,7 @@ impl Leader<'_> {
     ) -> Result<(), Code> {
         let Some(view) = self.machine.host.session(session) else {
             return Err(match self.has_applied_own_term() {
-                true => self.machine.why_missing(session).code(),
+                true => self.machine.no_session_refusal(session).code(),
                 false => Code::NotReady,
             });
         };
@@ -361,14 +363,14 @@ impl Leader<'_> {
     pub(super) fn on_term_applied<S: Environment>(&mut self, context: &ShardContext<S>) {
         let now = self.state.clock.now(context.observed);
         let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
-        self.state.hears_since = is_late.then_some(now);
+        self.state.serving_since = is_late.then_some(now);
         if self.machine.host.rules() >= Rules::READERS {
             self.state.keep_alives.hasten(now);
             self.state.expires_from = now.plus_ns(TERM_GRACE_NS);
         }
     }
 
-    fn keep_sessions<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    fn refresh_and_expire<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(callback) = self.state.skips.take_repeat() {
             return self.append_housekeeping(context, EntryKind::Skip, callback.as_bytes());
         }
@@ -384,7 +386,7 @@ impl Leader<'_> {
             &self.state.keep_alives,
             &mut due,
         );
-        if let Some(since) = self.state.hears_since {
+        if let Some(since) = self.state.serving_since {
             // Only the time in which nobody was heard is added, or slow elections could put an expiry off for ever.
             let elected = self.state.clock.inherited();
             due.retain(|session| {
@@ -434,8 +436,8 @@ impl Leader<'_> {
     fn can_refresh<S: Environment>(&self, context: &mut ShardContext<S>) -> bool {
         let bytes_max = REFRESHES_PER_ENTRY_MAX * size_of::<Refresh>();
         !self.replica.is_transferring()
-            && !self.state.hold.bars_entries(context.now_ns)
-            && self.admit_upkeep(context, bytes_max).is_ok()
+            && !self.state.hold.blocks_appends(context.now_ns)
+            && self.admit_housekeeping(context, bytes_max).is_ok()
     }
 
     /// Appends an entry for the leader's own upkeep. If that fails, the entry is due again at the next tick.

@@ -14,7 +14,7 @@ impl Groups {
     /// The group of a request, with the context. The group first catches up with the time, which may already send
     /// messages.
     #[inline(always)]
-    pub(crate) fn enter<'a, S: Environment>(
+    pub(crate) fn for_request<'a, S: Environment>(
         &'a mut self,
         context: &'a mut ShardContext<S>,
         id: GroupId,
@@ -38,7 +38,7 @@ impl Groups {
         envelope: &Envelope,
     ) -> Option<&mut Group> {
         let group = self.get_mut(&envelope.group)?.as_mut();
-        let is_its_way = context.peers.peer_of(peer.node, envelope.group) == peer;
-        (is_its_way && group.accepts(envelope, peer.node)).then_some(group)
+        let is_right_connection = context.peers.peer_of(peer.node, envelope.group) == peer;
+        (is_right_connection && group.accepts(envelope, peer.node)).then_some(group)
     }
 }

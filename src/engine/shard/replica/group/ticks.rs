@@ -35,7 +35,7 @@ impl Group {
             // Nothing was due, so the alarm is still right.
             context.effects = effects;
         } else {
-            self.execute_and_see(context, effects, &[]);
+            self.execute_and_schedule(context, effects, &[]);
         }
     }
 }

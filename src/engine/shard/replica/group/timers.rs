@@ -43,8 +43,8 @@ impl Group {
     fn time_due(&self) -> Option<LogTime> {
         let (host, last) = (&self.machine.host, self.tail.time_max);
         let led_ns = last.since_ns(self.leader_state()?.clock.inherited());
-        let do_sessions_wait = host.rules() >= Rules::READERS && host.session_count() > 0;
-        (do_sessions_wait || host.tick_due().is_some())
+        let are_sessions_waiting = host.rules() >= Rules::READERS && host.session_count() > 0;
+        (are_sessions_waiting || host.tick_due().is_some())
             .then(|| last.plus_ns(led_ns.clamp(TICK_PAUSE_NS_MIN, TICK_PAUSE_NS_MAX)))
     }
 
@@ -81,7 +81,7 @@ impl Group {
 
 impl Leader<'_> {
     fn append_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if self.admit_upkeep(context, 0).is_ok()
+        if self.admit_housekeeping(context, 0).is_ok()
             && let Ok(index) = self.append(context, EntryKind::Tick, &[])
         {
             self.state.tick = index;

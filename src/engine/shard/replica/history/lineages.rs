@@ -27,7 +27,9 @@ pub(crate) fn on_lineage<S: Environment>(
     });
     let deleted = group.replica.possible_losses().tail_deleted;
     if let Some(from) = deleted.filter(|_| deleted != before) {
-        context.news.push(Notice::of_deleted_tail(group.id(), from));
+        context
+            .notices
+            .push(Notice::of_deleted_tail(group.id(), from));
     }
 }
 

@@ -14,7 +14,7 @@ impl Group {
     ) -> bool {
         let had_any = self.replica.possible_losses() != PossibleLosses::default();
         self.step(context, Replica::acknowledge_losses);
-        context.older_disk.acknowledge(self.id()) || had_any
+        context.rollback.acknowledge(self.id()) || had_any
     }
 
     /// The state of the others is about to replace the machine's. That is no news if the machine runs or never began,
@@ -29,7 +29,7 @@ impl Group {
         }
         let index = stopped.index;
         context
-            .news
+            .notices
             .push(Notice::of_replaced_state(self.id(), index));
         self.step(context, |core, effects| {
             core.note_state_replaced(index, effects);
@@ -37,7 +37,7 @@ impl Group {
     }
 
     /// What no operator has acknowledged yet.
-    pub(crate) fn news_of_losses(&self) -> impl Iterator<Item = Notice> {
+    pub(crate) fn loss_notices(&self) -> impl Iterator<Item = Notice> {
         let (group, losses) = (self.id(), self.replica.possible_losses());
         let replaced = losses.state_replaced;
         let replaced = replaced.map(|index| Notice::of_replaced_state(group, index));

@@ -17,7 +17,7 @@ use margay_wire::admin::RecoverStep;
 impl Group {
     /// May this replica take a step by which the entry is given up? Not if it has the entry or its effect, or leads a
     /// member that may have them. The replica whose log is kept must have asked all members for the entry in vain.
-    pub(crate) fn may_lose<S: Environment>(
+    pub(crate) fn may_give_up_entry<S: Environment>(
         &self,
         context: &ShardContext<S>,
         entry: Index,
@@ -29,14 +29,14 @@ impl Group {
             is_heard && member.applies && member.match_index >= entry
         };
         let is_lost = || self.is_rebuilding() && self.lost_entries(context.now_ns).contains(&entry);
-        !self.holds(context, entry)
+        !self.has_entry_or_effect(context, entry)
             && !self.replica.progress().any(runs)
             && (!matches!(step, RecoverStep::TakeOver { .. }) || is_lost())
     }
 
     /// Goes on without the entry and all others that are lost. Returns whether there is nothing left to wait for: a
     /// restart would not need it, or the machine has stopped for another reason.
-    pub(crate) fn go_on_without<S: Environment>(
+    pub(crate) fn continue_without_entry<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         entry: Index,

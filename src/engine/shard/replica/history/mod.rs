@@ -28,13 +28,13 @@ impl Group {
     }
 
     /// The history of this replica, even if it lacks the list.
-    pub(crate) fn whole_history(&self) -> History {
+    pub(crate) fn full_history(&self) -> History {
         let last = self.entry_at(self.replica.last_index());
-        whole_history(self.history(), self.history_number(), last)
+        full_history(self.history(), self.history_number(), last)
     }
 
     /// A configuration is in force. If its history is a descendant, this replica has taken over.
-    pub(crate) fn follow_history<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn sync_history<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         // The configuration says the same at the next start, so this record may be lost.
         if self.adopt_history()
             && context
@@ -72,8 +72,8 @@ impl Group {
 }
 
 /// The history with this number. If only a prefix is known, one recovery stands for all that are missing.
-pub(crate) fn whole_history(known: &History, number: u32, last: LogEnd) -> History {
+pub(crate) fn full_history(known: &History, number: u32, last: LogEnd) -> History {
     let missing = known.recoveries_since(number).is_none();
-    let whole = known.and_at(Ballot::new(number.into()), last.term, last.index);
-    whole.filter(|_| missing).unwrap_or_else(|| known.clone())
+    let full = known.and_at(Ballot::new(number.into()), last.term, last.index);
+    full.filter(|_| missing).unwrap_or_else(|| known.clone())
 }

@@ -10,7 +10,7 @@ use crate::limits::{
 use crate::shard::parts::links::taps::TappedRequest;
 use crate::shard::parts::{Clock, Environment, Requester};
 use crate::shard::replica::ShardContext;
-use crate::shard::replica::journal::Moment;
+use crate::shard::replica::journal::FlushMode;
 use crate::shard::replica::journal::wording::{Wording, wording_of};
 use margay_wire::admin::OperatorRequest;
 use margay_wire::admin::audit::AuditRecord;
@@ -18,7 +18,7 @@ use margay_wire::refusal::Refusal;
 
 /// A command that has no line yet.
 #[derive(Debug)]
-struct Waiting {
+struct PendingCommand {
     request: TappedRequest,
     from: String,
     principal: Option<String>,
@@ -29,7 +29,7 @@ struct Waiting {
     is_under_way: bool,
 }
 
-impl Waiting {
+impl PendingCommand {
     fn is_repeated_by(&self, other: &Self) -> bool {
         self.principal == other.principal && self.wording.to_string() == other.wording.to_string()
     }
@@ -39,10 +39,10 @@ const UNANSWERED: &str = "no answer yet; it may still take effect";
 
 /// The commands that wait for their outcomes, the oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Commands {
-    waiting: Vec<Waiting>,
+pub(super) struct CommandJournal {
+    waiting: Vec<PendingCommand>,
     /// Those that are in the log, but were refused as not ready. Their repetitions have the outcomes, if they come.
-    proposed: Vec<Waiting>,
+    proposed: Vec<PendingCommand>,
     /// The last line, without the port, and its time. A verb that waits repeats its request, on new connections.
     last: Option<(String, u64)>,
 }
@@ -57,11 +57,11 @@ pub(crate) fn note_command<S: Environment>(
     let Some(wording) = wording_of(request, &context.nodes) else {
         return;
     };
-    tell_commands(context, records, Moment::Running);
+    record_commands(context, records, FlushMode::Periodic);
     let waiting = &mut context.journal.commands.waiting;
     if waiting.len() >= JOURNAL_COMMANDS_MAX {
         let oldest = waiting.remove(0);
-        tell_command(context, records, &oldest);
+        record_command(context, records, &oldest);
     }
     let request = (to.connection, to.request);
     let from = context
@@ -69,7 +69,7 @@ pub(crate) fn note_command<S: Environment>(
         .of(to.connection)
         .unwrap_or("an unknown address");
     context.outbox.taps.add(request);
-    context.journal.commands.waiting.push(Waiting {
+    context.journal.commands.waiting.push(PendingCommand {
         request,
         from: from.to_owned(),
         principal: context
@@ -110,7 +110,7 @@ pub(crate) fn note_proposed<S: Environment>(context: &mut ShardContext<S>) {
 }
 
 /// A request comes with the number of a command that waits. Its answer must not pass for that of the command.
-pub(crate) fn note_number<S: Environment>(
+pub(crate) fn note_request_id<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
     request: TappedRequest,
@@ -118,12 +118,12 @@ pub(crate) fn note_number<S: Environment>(
     let waiting = &mut context.journal.commands.waiting;
     if let Some(at) = waiting.iter().position(|it| it.request == request) {
         let command = waiting.remove(at);
-        tell_command(context, records, &command);
+        record_command(context, records, &command);
     }
 }
 
 /// Is there a command with its answer, and without its record?
-pub(crate) fn has_commands_to_tell<S: Environment>(context: &ShardContext<S>) -> bool {
+pub(crate) fn has_commands_to_record<S: Environment>(context: &ShardContext<S>) -> bool {
     let mut waiting = context.journal.commands.waiting.iter();
     waiting.any(|it| it.date_ms.is_some() && context.outbox.taps.is_answered(it.request))
 }
@@ -131,41 +131,41 @@ pub(crate) fn has_commands_to_tell<S: Environment>(context: &ShardContext<S>) ->
 /// Have commands taken half of the lines that the journal has for them at present?
 pub(crate) fn has_many_commands<S: Environment>(context: &ShardContext<S>) -> bool {
     let journal = &context.journal;
-    let told = journal.lines.told(Code::OperatorCommand);
-    told + journal.commands.waiting.len() >= JOURNAL_LINES_MAX as usize / 2
+    let written = journal.lines.written(Code::OperatorCommand);
+    written + journal.commands.waiting.len() >= JOURNAL_LINES_MAX as usize / 2
 }
 
 /// Writes down the commands that are answered, or have waited long enough.
-pub(super) fn tell_commands<S: Environment>(
+pub(super) fn record_commands<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
-    moment: Moment,
+    mode: FlushMode,
 ) {
     let (taps, now_ns) = (&context.outbox.taps, context.now_ns);
-    let is_late = |it: &mut Waiting| {
-        now_ns - it.since_ns >= JOURNAL_OUTCOME_TIMEOUT_NS || moment == Moment::Last
+    let is_late = |it: &mut PendingCommand| {
+        now_ns - it.since_ns >= JOURNAL_OUTCOME_TIMEOUT_NS || mode == FlushMode::Final
     };
-    let is_over = |it: &mut Waiting| taps.is_answered(it.request) || is_late(it);
+    let is_over = |it: &mut PendingCommand| taps.is_answered(it.request) || is_late(it);
     let waiting = &mut context.journal.commands.waiting;
-    let over: Vec<Waiting> = waiting.extract_if(.., is_over).collect();
+    let over: Vec<PendingCommand> = waiting.extract_if(.., is_over).collect();
     // A command that a later one has followed into the log must be told before it.
     let proposed = &mut context.journal.commands.proposed;
     let followed = Vec::from_iter(proposed.drain(..proposed.len().saturating_sub(1)));
     for command in &followed {
-        write_down(context, records, command, UNANSWERED.to_owned());
+        write_line(context, records, command, UNANSWERED.to_owned());
     }
     for command in &over {
-        tell_command(context, records, command);
+        record_command(context, records, command);
     }
     if let Some(command) = context.journal.commands.proposed.pop_if(is_late) {
-        write_down(context, records, &command, UNANSWERED.to_owned());
+        write_line(context, records, &command, UNANSWERED.to_owned());
     }
 }
 
-fn tell_command<S: Environment>(
+fn record_command<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
-    command: &Waiting,
+    command: &PendingCommand,
 ) {
     let outcome = match context.outbox.taps.remove(command.request) {
         Some(Ok(output)) => command.wording.outcome(&output),
@@ -187,25 +187,25 @@ fn tell_command<S: Environment>(
         .commands
         .proposed
         .retain(|it| !it.is_repeated_by(command));
-    write_down(context, records, command, outcome);
+    write_line(context, records, command, outcome);
 }
 
-fn write_down<S: Environment>(
+fn write_line<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
-    command: &Waiting,
+    command: &PendingCommand,
     outcome: String,
 ) {
     let (from, wording) = (&command.from, &command.wording);
     let host = from.rsplit_once(':').map_or("", |(host, _)| host);
     let who = command.principal.as_deref().unwrap_or("operator");
-    let gist = format!("{who} {host} {wording} {outcome}");
+    let summary = format!("{who} {host} {wording} {outcome}");
     let (journal, now_ns) = (&mut context.journal, context.now_ns);
     let last = journal.commands.last.as_ref();
-    if last.is_some_and(|(last, at_ns)| *last == gist && now_ns < at_ns + JOURNAL_WINDOW_NS) {
+    if last.is_some_and(|(last, at_ns)| *last == summary && now_ns < at_ns + JOURNAL_WINDOW_NS) {
         return journal.lines.leave_out(Code::OperatorCommand);
     }
-    journal.commands.last = Some((gist, now_ns));
+    journal.commands.last = Some((summary, now_ns));
     context.record(
         Code::OperatorCommand,
         &format!("{who} at {from}: {wording}: {outcome}"),

@@ -8,7 +8,7 @@ use crate::codes::Code;
 use crate::limits::JOURNAL_SUMMARIES_MAX;
 use crate::shard::parts::Environment;
 use crate::shard::replica::journal::wording::listed;
-use crate::shard::replica::journal::{Journal, Moment};
+use crate::shard::replica::journal::{FlushMode, Journal};
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_raft::{Configuration, Member, Replica};
 use margay_types::{GroupId, Index, NodeId, Term};
@@ -41,7 +41,7 @@ impl GroupJournal {
 
 /// One thing that has happened to some groups.
 #[derive(Debug)]
-struct Sum {
+struct Summary {
     code: Code,
     text: String,
     /// Each with the term in which it happened.
@@ -50,30 +50,30 @@ struct Sum {
 
 /// What has happened since the last lines, in the order in which it began.
 #[derive(Debug, Default)]
-pub(super) struct Sums {
-    open: Vec<Sum>,
+pub(super) struct Summaries {
+    open: Vec<Summary>,
     due_ns: u64,
 }
 
 /// The groups whose replicas here know no leader.
 #[derive(Debug, Default)]
-pub(super) struct Leaderless {
+pub(super) struct LeaderlessGroups {
     since_ns: BTreeMap<GroupId, u64>,
     /// Those that have not had their line.
-    untold: BTreeSet<GroupId>,
+    unreported: BTreeSet<GroupId>,
 }
 
 impl Journal {
     fn add(&mut self, code: Code, text: String, group: &Group) {
-        let (id, term, open) = (group.id(), group.replica.term(), &mut self.sums.open);
+        let (id, term, open) = (group.id(), group.replica.term(), &mut self.summaries.open);
         // What happens to one group stays in its order.
-        let behind = open.iter().rposition(|it| it.groups.contains_key(&id));
-        let mut later = open.iter_mut().skip(behind.map_or(0, |it| it + 1));
-        if let Some(sum) = later.find(|it| it.code == code && it.text == text) {
-            sum.groups.insert(id, term);
+        let last_position = open.iter().rposition(|it| it.groups.contains_key(&id));
+        let mut later = open.iter_mut().skip(last_position.map_or(0, |it| it + 1));
+        if let Some(summary) = later.find(|it| it.code == code && it.text == text) {
+            summary.groups.insert(id, term);
         } else if open.len() < JOURNAL_SUMMARIES_MAX {
             let groups = BTreeMap::from([(id, term)]);
-            open.push(Sum { code, text, groups });
+            open.push(Summary { code, text, groups });
         } else {
             self.lines.leave_out(code);
         }
@@ -87,14 +87,14 @@ impl Group {
         let (id, journal) = (self.id(), &mut context.journal);
         let leaderless = &mut journal.leaderless;
         if self.replica.leader().is_none() {
-            if let Entry::Vacant(place) = leaderless.since_ns.entry(id) {
-                place.insert(context.now_ns);
-                leaderless.untold.insert(id);
+            if let Entry::Vacant(slot) = leaderless.since_ns.entry(id) {
+                slot.insert(context.now_ns);
+                leaderless.unreported.insert(id);
             }
             return;
         }
         let since_ns = leaderless.since_ns.remove(&id);
-        if let Some(since_ns) = since_ns.filter(|_| !leaderless.untold.remove(&id)) {
+        if let Some(since_ns) = since_ns.filter(|_| !leaderless.unreported.remove(&id)) {
             let seconds = (context.now_ns - since_ns) / SECOND_NS;
             journal.add(
                 Code::LeaderAgain,
@@ -126,7 +126,7 @@ impl Group {
         let before = &self.machine.applied_configuration.1;
         let is_same =
             !before.is_joint() && before.voters == now.voters && before.learners == now.learners;
-        if !self.is_to_tell(index) || now.is_joint() || is_same {
+        if !self.must_journal(index) || now.is_joint() || is_same {
             return;
         }
         let nodes = |members: &[Member]| {
@@ -147,7 +147,7 @@ impl Group {
         context: &mut ShardContext<S>,
         index: Index,
     ) {
-        if self.is_to_tell(index) && self.machine.host.was_raised_at(index) {
+        if self.must_journal(index) && self.machine.host.was_raised_at(index) {
             let (rules, (machine, version)) =
                 (self.machine.host.rules(), self.machine.host.machine());
             let text =
@@ -156,15 +156,18 @@ impl Group {
         }
     }
 
-    fn is_to_tell(&self, index: Index) -> bool {
+    fn must_journal(&self, index: Index) -> bool {
         self.is_leading() && index > self.journal.last_at_start
     }
 }
 
 /// Finds the groups that have been without a leader for a while, and forgets those that are gone.
-pub(super) fn look_at_leaderless<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(super) fn check_leaderless<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let (journal, now_ns) = (&mut context.journal, context.now_ns);
-    let Leaderless { since_ns, untold } = &mut journal.leaderless;
+    let LeaderlessGroups {
+        since_ns,
+        unreported,
+    } = &mut journal.leaderless;
     let here = |id: &GroupId| groups.get(id).filter(|it| !it.is_set_aside());
     since_ns.retain(|id, _| {
         here(id).is_some_and(|it| it.replica.leader().is_none() && !it.awaits_backup())
@@ -174,7 +177,7 @@ pub(super) fn look_at_leaderless<S: Environment>(groups: &Groups, context: &mut 
             .get(id)
             .is_none_or(|it| now_ns - it >= LEADERLESS_NS)
     };
-    let over = untold.extract_if(.., is_over);
+    let over = unreported.extract_if(.., is_over);
     let over: Vec<GroupId> = over.filter(|id| since_ns.contains_key(id)).collect();
     for group in over.iter().filter_map(here) {
         let text = format!(
@@ -185,19 +188,23 @@ pub(super) fn look_at_leaderless<S: Environment>(groups: &Groups, context: &mut 
     }
 }
 
-pub(super) fn tell_sums<S: Environment>(context: &mut ShardContext<S>, moment: Moment) {
-    let Journal { sums, lines, .. } = &mut context.journal;
-    if sums.open.is_empty() || (context.now_ns < sums.due_ns && moment == Moment::Running) {
+pub(super) fn write_summaries<S: Environment>(context: &mut ShardContext<S>, mode: FlushMode) {
+    let Journal {
+        summaries, lines, ..
+    } = &mut context.journal;
+    if summaries.open.is_empty()
+        || (context.now_ns < summaries.due_ns && mode == FlushMode::Periodic)
+    {
         return;
     }
-    sums.due_ns = context.now_ns + GATHERING_NS;
-    for Sum { code, text, groups } in sums.open.drain(..) {
+    summaries.due_ns = context.now_ns + GATHERING_NS;
+    for Summary { code, text, groups } in summaries.open.drain(..) {
         let named = listed("group", groups.keys());
         let only = groups.first_key_value().filter(|_| groups.len() == 1);
         let term = only
             .map(|(_, term)| format!(" (term {term})"))
             .unwrap_or_default();
         let text = format!("{named}: {text}{term}");
-        lines.tell(code, only.map(|(id, _)| *id), &text, &mut context.news);
+        lines.write(code, only.map(|(id, _)| *id), &text, &mut context.notices);
     }
 }

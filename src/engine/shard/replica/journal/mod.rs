@@ -10,38 +10,39 @@
 
 mod commands;
 mod groups;
-mod lines;
+mod line_limiter;
 mod wording;
 
 use crate::codes::Code;
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Groups, ShardContext};
-use commands::Commands;
-use groups::{Leaderless, Sums};
-use lines::Lines;
+use commands::CommandJournal;
+use groups::{LeaderlessGroups, Summaries};
+use line_limiter::LineLimiter;
 use margay_wire::admin::NodeRow;
 use margay_wire::admin::audit::AuditRecord;
 
 pub(crate) use commands::{
-    has_commands_to_tell, has_many_commands, note_command, note_handled, note_number, note_proposed,
+    has_commands_to_record, has_many_commands, note_command, note_handled, note_proposed,
+    note_request_id,
 };
 pub(crate) use groups::GroupJournal;
 
 /// What a shard has to tell, and has told lately.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
-    lines: Lines,
-    sums: Sums,
-    leaderless: Leaderless,
-    commands: Commands,
+    lines: LineLimiter,
+    summaries: Summaries,
+    leaderless: LeaderlessGroups,
+    commands: CommandJournal,
 }
 
 /// Is it worth waiting for more to say in the same line?
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Moment {
-    Running,
+pub(crate) enum FlushMode {
+    Periodic,
     /// The shard ends after this turn.
-    Last,
+    Final,
 }
 
 /// Periodic: writes the lines that are due.
@@ -49,27 +50,29 @@ pub(crate) fn write<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
-    moment: Moment,
+    mode: FlushMode,
 ) {
-    commands::tell_commands(context, records, moment);
-    groups::look_at_leaderless(groups, context);
-    groups::tell_sums(context, moment);
+    commands::record_commands(context, records, mode);
+    groups::check_leaderless(groups, context);
+    groups::write_summaries(context, mode);
     context
         .journal
         .lines
-        .end_window(context.now_ns, moment, &mut context.news);
+        .end_window(context.now_ns, mode, &mut context.notices);
 }
 
 impl<S: Environment> ShardContext<S> {
     /// Writes a line, unless there were too many of its code.
     pub(crate) fn record(&mut self, code: Code, text: &str) {
-        self.journal.lines.tell(code, None, text, &mut self.news);
+        self.journal
+            .lines
+            .write(code, None, text, &mut self.notices);
     }
 }
 
 /// What has changed between two lists of nodes. One that came and went unseen is old history.
 pub(crate) fn node_changes(before: &[NodeRow], after: &[NodeRow]) -> Vec<String> {
-    let in_words = |row: &NodeRow| {
+    let describe = |row: &NodeRow| {
         let end = row.end.map(|end| format!(": {end}")).unwrap_or_default();
         let (node, address, incarnation) = (row.node, &row.address, row.incarnation);
         format!(
@@ -81,5 +84,5 @@ pub(crate) fn node_changes(before: &[NodeRow], after: &[NodeRow]) -> Vec<String>
         Some(known) => (&known.address, known.state) != (&row.address, row.state),
         None => !row.is_gone(),
     };
-    after.iter().filter(is_new).map(in_words).collect()
+    after.iter().filter(is_new).map(describe).collect()
 }

@@ -27,7 +27,7 @@ pub(super) struct Wording {
 impl Wording {
     /// For a request whose answer is an enum: the names of its variants say what happened.
     fn of<R: Request<Answer: Debug>>(_: &R, text: String) -> Self {
-        let outcome = |output: &[u8]| Some(variant_in_words(&read_answer::<R>(output).ok()?));
+        let outcome = |output: &[u8]| Some(variant_label(&read_answer::<R>(output).ok()?));
         Self { text, outcome }
     }
 
@@ -51,167 +51,169 @@ impl Display for Wording {
 /// `None` if the request changes nothing.
 #[expect(clippy::too_many_lines, reason = "a table: one arm for each request")]
 pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Option<Wording> {
-    use OperatorRequest as Asked;
+    use OperatorRequest as Operation;
     let group = request.group();
     let unless_planned = |intent: Intent| (intent == Intent::Begin).then_some(());
     Some(match request {
-        Asked::Map(_)
-        | Asked::NodeInfo(_)
-        | Asked::Claim(_)
-        | Asked::KeyspaceDetails(_)
-        | Asked::KeyspaceList(_)
-        | Asked::Status(_)
-        | Asked::KnownNodes(_)
-        | Asked::ChangeList(_)
-        | Asked::Timing(_)
-        | Asked::Io(_)
-        | Asked::Tuning(_)
-        | Asked::Services(_)
-        | Asked::ServiceState(_)
-        | Asked::Logs(_)
-        | Asked::Kept(_)
-        | Asked::Chain(_)
-        | Asked::RestoreStep(_)
-        | Asked::AccessList(_)
-        | Asked::Audit(_)
-        | Asked::Security(_)
-        | Asked::Callers(_)
-        | Asked::BackupTimes(_)
-        | Asked::Diagnosis(_)
-        | Asked::Quorums(_)
-        | Asked::Usage(_)
-        | Asked::Types(_)
-        | Asked::MovesConfirm(_)
-        | Asked::HoldStep(_)
-        | Asked::SessionList(_) => return None,
-        Asked::AccessChange(it) => Wording::of(
+        Operation::Map(_)
+        | Operation::NodeInfo(_)
+        | Operation::Claim(_)
+        | Operation::KeyspaceDetails(_)
+        | Operation::KeyspaceList(_)
+        | Operation::Status(_)
+        | Operation::KnownNodes(_)
+        | Operation::ChangeList(_)
+        | Operation::Timing(_)
+        | Operation::Io(_)
+        | Operation::Tuning(_)
+        | Operation::Services(_)
+        | Operation::ServiceState(_)
+        | Operation::Logs(_)
+        | Operation::Kept(_)
+        | Operation::Chain(_)
+        | Operation::RestoreStep(_)
+        | Operation::AccessList(_)
+        | Operation::Audit(_)
+        | Operation::Security(_)
+        | Operation::Callers(_)
+        | Operation::BackupTimes(_)
+        | Operation::Diagnosis(_)
+        | Operation::Quorums(_)
+        | Operation::Usage(_)
+        | Operation::Types(_)
+        | Operation::MovesConfirm(_)
+        | Operation::HoldStep(_)
+        | Operation::SessionList(_) => return None,
+        Operation::AccessChange(it) => Wording::of(
             it,
             match it.role {
                 Some(role) => format!("grant {role} on {} to {}", it.keyspaces, it.principal),
                 None => format!("revoke the role of {} on {}", it.principal, it.keyspaces),
             },
         ),
-        Asked::Bootstrap(it) => {
+        Operation::Bootstrap(it) => {
             let genesis = Genesis::decode(&it.genesis);
             let name = genesis.as_ref().map_or("?", Genesis::name);
             Wording::of(it, format!("bootstrap cluster {name}"))
         }
-        Asked::KeyspaceCreate(it) => Wording::of(it, creation(it)),
-        Asked::KeyspaceCreateSpread(it) => Wording::of(it, creation(&it.asked)),
-        Asked::KeyspaceRestore(it) => {
+        Operation::KeyspaceCreate(it) => Wording::of(it, creation(it)),
+        Operation::KeyspaceCreateSpread(it) => Wording::of(it, creation(&it.asked)),
+        Operation::KeyspaceRestore(it) => {
             unless_planned(it.intent)?;
             Wording::of(it, format!("restore keyspace {}", it.asked.name))
         }
-        Asked::BackupStep(it) => {
+        Operation::BackupStep(it) => {
             // A backup begins with a pin of group 0. It asks for that many times, and releases it once.
             (it.group == GroupId::SYSTEM && it.action == BackupAction::Release).then_some(())?;
             // Without the run, two backups would pass for a request that is repeated.
             Wording::plain(format!("begin a backup, run {:x}", it.run >> 40))
         }
-        Asked::BackupFinished(it) => {
+        Operation::BackupFinished(it) => {
             let keyspaces = listed("keyspace", it.keyspaces.iter().map(|(name, _)| name));
             Wording::plain(format!("finish a backup of {keyspaces}"))
         }
-        Asked::KeyspaceDelete(it) => Wording::of(it, format!("delete keyspace {}", it.name)),
-        Asked::Upgrade(it) => raise(it)?,
-        Asked::NodeReplace(it) => Wording::of(it, replacement(it)),
-        Asked::NodeChange(it) => {
+        Operation::KeyspaceDelete(it) => Wording::of(it, format!("delete keyspace {}", it.name)),
+        Operation::Upgrade(it) => raise(it)?,
+        Operation::NodeReplace(it) => Wording::of(it, replacement(it)),
+        Operation::NodeChange(it) => {
             let NodeChangeRequest::Make(change) = it else {
                 return None;
             };
             Wording::of(it, node_change(change, nodes))
         }
-        Asked::AddressesSet(it) => Wording::of(it, addresses(&it.0)),
-        Asked::ChangeOrder(it) => {
+        Operation::AddressesSet(it) => Wording::of(it, addresses(&it.0)),
+        Operation::ChangeOrder(it) => {
             unless_planned(it.intent)?;
             Wording::of(it, order(&it.order))
         }
-        Asked::Settings(it) => match it.put.as_ref()? {
+        Operation::Settings(it) => match it.put.as_ref()? {
             (name, Some(value)) => {
                 Wording::of(it, format!("set {name} to {}", setting(name, *value)))
             }
             (name, None) => Wording::of(it, format!("set {name} to its default")),
         },
-        Asked::GroupTransfer(it) => {
+        Operation::GroupTransfer(it) => {
             unless_planned(it.intent)?;
             Wording::of(it, format!("transfer group {group} to node {}", it.to))
         }
-        Asked::ReplicaReplace(it) => {
+        Operation::ReplicaReplace(it) => {
             unless_planned(it.intent)?;
             Wording::of(
                 it,
                 format!("replace the replica of group {group} on node {}", it.node),
             )
         }
-        Asked::GroupSkip(it) => {
+        Operation::GroupSkip(it) => {
             unless_planned(it.intent)?;
             Wording::of(
                 it,
                 format!("skip a call at entry {} of group {group}", it.callback.0),
             )
         }
-        Asked::Options(it) => {
+        Operation::Options(it) => {
             it.change.as_ref().filter(|it| !it.is_plan)?;
             Wording::of(it, format!("alter the options of group {group}"))
         }
-        Asked::GroupAcknowledge(_) => {
+        Operation::GroupAcknowledge(_) => {
             Wording::plain(format!("acknowledge the losses of group {group}"))
         }
-        Asked::ReplicaRecover(it) => {
+        Operation::ReplicaRecover(it) => {
             Wording::of(it, format!("recover group {group}, {}", step(&it.step)?))
         }
-        Asked::RecoveryStep(it) => {
-            let action = if let RecoveryAction::Step(asked)
-            | RecoveryAction::StepWithout(_, asked) = &it.action
+        Operation::RecoveryStep(it) => {
+            let action = if let RecoveryAction::Step(recover_step)
+            | RecoveryAction::StepWithout(_, recover_step) = &it.action
             {
-                step(asked)?
+                step(recover_step)?
             } else {
-                variant_in_words(&it.action)
+                variant_label(&it.action)
             };
             Wording::of(it, format!("recover group {group}, {action}"))
         }
-        Asked::RecoveryPromise(_) => Wording {
+        Operation::RecoveryPromise(_) => Wording {
             text: "begin a forced recovery".to_owned(),
             outcome: |_| None,
         },
-        Asked::RecoveryRestart(it) => Wording::of(it, format!("start group {} again, empty", it.1)),
-        Asked::GroupsCountOn(it) => Wording::plain(format!("number new groups above {}", it.1)),
-        Asked::SessionExpire(it) => Wording::plain(format!(
+        Operation::RecoveryRestart(it) => {
+            Wording::of(it, format!("start group {} again, empty", it.1))
+        }
+        Operation::GroupsCountOn(it) => Wording::plain(format!("number new groups above {}", it.1)),
+        Operation::SessionExpire(it) => Wording::plain(format!(
             "expire session {group}/{} of client {}",
             it.session, it.client
         )),
         // Clippy names a request that has no arm.
         _ => Wording {
-            text: variant_in_words(request),
+            text: variant_label(request),
             outcome: |_| None,
         },
     })
 }
 
-fn creation(asked: &KeyspaceCreate) -> String {
+fn creation(request: &KeyspaceCreate) -> String {
     format!(
         "create keyspace {} with machine {}",
-        asked.name, asked.machine
+        request.name, request.machine
     )
 }
 
 fn setting(name: &str, value: u64) -> String {
     match ClusterSetting::named(name).and_then(|it| it.word(value)) {
-        Some(word) => word.to_owned(),
+        Some(label) => label.to_owned(),
         None if value == ClusterSetting::NEVER => "never".to_owned(),
         None => format!("{value} ms"),
     }
 }
 
-fn replacement(asked: &NodeReplace) -> String {
-    match asked {
+fn replacement(request: &NodeReplace) -> String {
+    match request {
         NodeReplace::Replace { new, .. } => format!("replace node {} by {}", new.node, new.address),
         NodeReplace::Join(it) => format!("become node {} of cluster {}", it.node, it.name),
     }
 }
 
-fn raise(asked: &UpgradeRequest) -> Option<Wording> {
-    let raise = asked.raise.as_ref()?;
+fn raise(request: &UpgradeRequest) -> Option<Wording> {
+    let raise = request.raise.as_ref()?;
     let machines = raise
         .machines
         .iter()
@@ -247,9 +249,9 @@ fn node_change(change: &NodeChange, nodes: &NodeStates) -> String {
         | NodeChange::Undrain(node)
         | NodeChange::Leave(node)
         | NodeChange::Release(node)
-        | NodeChange::Remove(node) => format!("{} {}", variant_in_words(change), name(node)),
+        | NodeChange::Remove(node) => format!("{} {}", variant_label(change), name(node)),
         NodeChange::Merge { .. } => "settle the nodes after a recovery".to_owned(),
-        _ => variant_in_words(change),
+        _ => variant_label(change),
     }
 }
 
@@ -277,17 +279,17 @@ fn order(order: &Order) -> String {
         }
         Order::Rebalance => "rebalance".to_owned(),
         Order::Cancel(cause) => format!("cancel the change {cause}"),
-        _ => variant_in_words(order),
+        _ => variant_label(order),
     }
 }
 
 fn step(step: &RecoverStep) -> Option<String> {
-    (*step != RecoverStep::Look).then(|| variant_in_words(step))
+    (*step != RecoverStep::Look).then(|| variant_label(step))
 }
 
 /// The name of a variant, and nothing of its fields: `refused: bad name` for `Refused(BadName)`.
-fn variant_in_words(value: &impl Debug) -> String {
-    let mut words = String::new();
+fn variant_label(value: &impl Debug) -> String {
+    let mut label = String::new();
     for part in format!("{value:?}").split('(') {
         match part
             .split(|it: char| !it.is_ascii_alphanumeric())
@@ -295,18 +297,18 @@ fn variant_in_words(value: &impl Debug) -> String {
             .unwrap_or_default()
         {
             "Answered" | "Step" => {}
-            "Err" | "Refused" => words.push_str("refused: "),
+            "Err" | "Refused" => label.push_str("refused: "),
             "Ok" => return "accepted".to_owned(),
             name => {
-                for (at, letter) in name.char_indices() {
-                    words.extend((at > 0 && letter.is_uppercase()).then_some(' '));
-                    words.push(letter.to_ascii_lowercase());
+                for (at, character) in name.char_indices() {
+                    label.extend((at > 0 && character.is_uppercase()).then_some(' '));
+                    label.push(character.to_ascii_lowercase());
                 }
                 break;
             }
         }
     }
-    words
+    label
 }
 
 /// `group 1`, `groups 1 2 3`, or the first few and how many more there are.
@@ -329,11 +331,11 @@ mod tests {
     fn an_answer_is_told_by_its_names_alone() {
         let refused = KeyspaceCreated::Refused(KeyspaceRefusal::BadGroupCount { max: 3 });
         assert_eq!(
-            variant_in_words(&SpreadCreated::Answered(refused)),
+            variant_label(&SpreadCreated::Answered(refused)),
             "refused: bad group count"
         );
         let refused: Result<u8, _> = Err(ChangeRefusal::NoSuchKeyspace("a(b".to_owned()));
-        assert_eq!(variant_in_words(&refused), "refused: no such keyspace");
-        assert_eq!(variant_in_words(&Ok::<_, ()>(["secret"])), "accepted");
+        assert_eq!(variant_label(&refused), "refused: no such keyspace");
+        assert_eq!(variant_label(&Ok::<_, ()>(["secret"])), "accepted");
     }
 }

@@ -28,7 +28,7 @@ pub(super) enum Fitness {
 
 /// What a leader does next.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum NextStep {
     /// Nothing: the members are as wanted.
     Done,
     /// Nothing yet. With a reason if that may not pass by itself.
@@ -40,17 +40,17 @@ pub(super) enum Next {
 }
 
 /// A group whose configuration is committed, and not joint.
-pub(super) struct Situation<'a> {
+pub(super) struct StepPlanner<'a> {
     pub(super) configuration: &'a Configuration,
     pub(super) leader: ReplicaNumber,
     pub(super) fitness: &'a dyn Fn(Member) -> Fitness,
 }
 
 /// Could a group have these members?
-pub(super) fn are_valid(wishes: &Wishes) -> bool {
-    let mut nodes = [&wishes.voters[..], &wishes.passive].concat();
+pub(super) fn are_valid(request: &Wishes) -> bool {
+    let mut nodes = [&request.voters[..], &request.passive].concat();
     nodes.sort_unstable();
-    (1..=VOTERS_MAX).contains(&wishes.voters.len())
+    (1..=VOTERS_MAX).contains(&request.voters.len())
         && nodes.len() <= MEMBERS_MAX
         && nodes.is_sorted_by(|a, b| a < b)
 }
@@ -60,16 +60,20 @@ pub(super) fn number_after(greatest: ReplicaNumber) -> Option<ReplicaNumber> {
     greatest.number().checked_add(1).map(ReplicaNumber::new)
 }
 
-impl Situation<'_> {
+impl StepPlanner<'_> {
     /// Without wishes, only replacements go on.
-    pub(super) fn next_step(&self, wishes: Option<&Wishes>) -> Next {
-        let Some(wishes) = wishes else {
-            return self.replacement().unwrap_or(Next::Done);
+    pub(super) fn next_step(&self, request: Option<&Wishes>) -> NextStep {
+        let Some(request) = request else {
+            return self.replacement_step().unwrap_or(NextStep::Done);
         };
-        match self.with_learners_for(wishes) {
-            Err(hold) => Next::Wait(Some(hold)),
-            Ok(target) if target != TargetMembers::of(self.configuration) => Next::Change(target),
-            Ok(_) => self.replacement().unwrap_or_else(|| self.voters(wishes)),
+        match self.with_learners_for(request) {
+            Err(hold) => NextStep::Wait(Some(hold)),
+            Ok(target) if target != TargetMembers::of(self.configuration) => {
+                NextStep::Change(target)
+            }
+            Ok(_) => self
+                .replacement_step()
+                .unwrap_or_else(|| self.voter_step(request)),
         }
     }
 
@@ -83,12 +87,12 @@ impl Situation<'_> {
         learners.find(|learner| learner.node == node)
     }
 
-    fn is(&self, member: Member, fitness: Fitness) -> bool {
+    fn has_fitness(&self, member: Member, fitness: Fitness) -> bool {
         (self.fitness)(member) == fitness
     }
 
     /// The member on a node that has made promises. Unlike other learners, it cannot be created again.
-    fn promiser_at(&self, node: NodeId) -> Option<Member> {
+    fn voter_or_demoted_at(&self, node: NodeId) -> Option<Member> {
         let has_voted =
             |it: &Member| self.configuration.intent_of(it.number) == Some(LearnerIntent::Demoted);
         match self.learner_at(node) {
@@ -97,14 +101,14 @@ impl Situation<'_> {
         }
     }
 
-    fn with_learners_for(&self, wishes: &Wishes) -> Result<TargetMembers, Hold> {
+    fn with_learners_for(&self, request: &Wishes) -> Result<TargetMembers, Hold> {
         let mut target = TargetMembers::of(self.configuration);
-        target.wanted_at = wishes.wanted_at.clone();
-        let voting = wishes
+        target.wanted_at = request.wanted_at.clone();
+        let voting = request
             .voters
             .iter()
             .map(|node| (*node, LearnerIntent::Vote));
-        let passive = wishes
+        let passive = request
             .passive
             .iter()
             .map(|node| (*node, LearnerIntent::Passive));
@@ -117,9 +121,10 @@ impl Situation<'_> {
         let mut greatest = self.configuration.greatest_number();
         for (node, intent) in wanted {
             let (voter, learner) = (self.voter_at(node), self.learner_at(node));
-            let is_lost =
-                |it: &Member| wishes.renew.contains(&node) && self.is(*it, Fitness::Silent);
-            let lost = self.promiser_at(node).filter(is_lost);
+            let is_lost = |it: &Member| {
+                request.renew.contains(&node) && self.has_fitness(*it, Fitness::Silent)
+            };
+            let lost = self.voter_or_demoted_at(node).filter(is_lost);
             if lost.is_some() || (voter, learner) == (None, None) {
                 greatest = number_after(greatest).ok_or(Hold::NoNumbers)?;
                 if let Some(lost) = learner {
@@ -141,104 +146,118 @@ impl Situation<'_> {
         }
     }
 
-    fn replacement(&self) -> Option<Next> {
+    fn replacement_step(&self) -> Option<NextStep> {
         let learners = self.configuration.learners.iter().copied();
         let mut new = learners.filter(|it| self.configuration.intent_of(it.number).is_none());
         let newest = new.clone().next_back()?;
         if self.voter_at(newest.node).map(|it| it.number) == Some(self.leader) {
             let voters = self.configuration.voters.iter();
-            return Some(Next::HandOver(voters.map(|it| it.number).collect()));
+            return Some(NextStep::HandOver(voters.map(|it| it.number).collect()));
         }
-        let ready = new.find(|it| self.is(*it, Fitness::UpToDate))?;
+        let ready = new.find(|it| self.has_fitness(*it, Fitness::UpToDate))?;
         let mut target = TargetMembers::of(self.configuration);
         if let Some(old) = self.voter_at(ready.node) {
             target.remove(old.number);
         }
         target.set_voter(ready);
         // A forced recovery in the middle of a change may leave more successors than can vote.
-        (target.voters.len() <= VOTERS_MAX).then_some(Next::Change(target))
+        (target.voters.len() <= VOTERS_MAX).then_some(NextStep::Change(target))
     }
 
-    fn voters(&self, wishes: &Wishes) -> Next {
+    fn voter_step(&self, request: &Wishes) -> NextStep {
         let Configuration {
             voters, learners, ..
         } = self.configuration;
         // Its node may end such a voter at any moment, so no other change can count on it.
-        let may_end =
-            |it: &Member| self.learner_at(it.node).is_some() && !self.is(*it, Fitness::Silent);
+        let may_end = |it: &Member| {
+            self.learner_at(it.node).is_some() && !self.has_fitness(*it, Fitness::Silent)
+        };
         if voters.iter().any(may_end) {
-            return self.wait(wishes);
+            return self.wait_step(request);
         }
-        let is_wanted = |it: &Member| wishes.voters.contains(&it.node);
+        let is_wanted = |it: &Member| request.voters.contains(&it.node);
         let joining = learners.iter().copied();
         let joining = joining.filter(|it| is_wanted(it) && self.voter_at(it.node).is_none());
         let (ready, unready): (Vec<_>, Vec<_>) =
-            joining.partition(|it| self.is(*it, Fitness::UpToDate));
+            joining.partition(|it| self.has_fitness(*it, Fitness::UpToDate));
         let mut leaving: Vec<Member> = voters.iter().copied().filter(|it| !is_wanted(it)).collect();
         leaving.sort_by_key(|it| ((self.fitness)(*it), it.number == self.leader));
-        let silent = leaving.partition_point(|it| self.is(*it, Fitness::Silent));
+        let silent = leaving.partition_point(|it| self.has_fitness(*it, Fitness::Silent));
         if !unready.is_empty() {
             // A group that has lost a voter does not wait for all.
             let count = ready.len().min(silent);
-            return self.exchange(wishes, &ready[..count], &leaving[..count]);
+            return self.joint_step(request, &ready[..count], &leaving[..count]);
         }
-        match self.exchange(wishes, &ready, &leaving) {
+        match self.joint_step(request, &ready, &leaving) {
             // A voter that forgot counts again only when it has heard all voters, so the silent ones must go first.
-            Next::Wait(Some(Hold::NoQuorum { .. })) if silent > 0 => {
-                self.exchange(wishes, &[], &leaving[..silent])
+            NextStep::Wait(Some(Hold::NoQuorum { .. })) if silent > 0 => {
+                self.joint_step(request, &[], &leaving[..silent])
             }
-            next @ (Next::Done | Next::Wait(_) | Next::Change(_) | Next::HandOver(_)) => next,
+            next @ (NextStep::Done
+            | NextStep::Wait(_)
+            | NextStep::Change(_)
+            | NextStep::HandOver(_)) => next,
         }
     }
 
     /// One joint step. If the leader is among those that leave, it is the last of them.
-    fn exchange(&self, wishes: &Wishes, joining: &[Member], leaving: &[Member]) -> Next {
+    fn joint_step(&self, request: &Wishes, joining: &[Member], leaving: &[Member]) -> NextStep {
         if joining.is_empty() && leaving.is_empty() {
-            return self.wait(wishes);
+            return self.wait_step(request);
         }
         let mut target = TargetMembers::of(self.configuration);
         for member in leaving {
             target.remove(member.number);
-            if wishes.passive.contains(&member.node) && self.learner_at(member.node).is_none() {
+            if request.passive.contains(&member.node) && self.learner_at(member.node).is_none() {
                 target.set_learner(*member, Some(LearnerIntent::Demoted));
             }
         }
         let fit = target.voters.iter();
-        let fit = fit.filter(|it| self.is(**it, Fitness::UpToDate));
+        let fit = fit.filter(|it| self.has_fitness(**it, Fitness::UpToDate));
         let fit: Vec<ReplicaNumber> = fit.map(|it| it.number).collect();
         joining.iter().for_each(|it| target.set_voter(*it));
         let (up_to_date, needed) = (fit.len() + joining.len(), target.voters.len() / 2 + 1);
         if up_to_date < needed {
             let count = |count| u16::try_from(count).expect("a group has few voters");
             let (up_to_date, needed) = (count(up_to_date), count(needed));
-            return Next::Wait(Some(Hold::NoQuorum { up_to_date, needed }));
+            return NextStep::Wait(Some(Hold::NoQuorum { up_to_date, needed }));
         }
         match leaving.split_last() {
-            Some((last, _)) if last.number == self.leader && !fit.is_empty() => Next::HandOver(fit),
+            Some((last, _)) if last.number == self.leader && !fit.is_empty() => {
+                NextStep::HandOver(fit)
+            }
             // Only a voter can take over, so the leader stays for one more step.
             Some((last, others)) if last.number == self.leader => {
-                let room = VOTERS_MAX + others.len() - self.configuration.voters.len();
-                match (room, others) {
-                    (0, []) => Next::Change(target),
-                    _ => self.exchange(wishes, &joining[..joining.len().min(room)], others),
+                let free_slots = VOTERS_MAX + others.len() - self.configuration.voters.len();
+                match (free_slots, others) {
+                    (0, []) => NextStep::Change(target),
+                    _ => {
+                        self.joint_step(request, &joining[..joining.len().min(free_slots)], others)
+                    }
                 }
             }
-            Some(_) | None => Next::Change(target),
+            Some(_) | None => NextStep::Change(target),
         }
     }
 
     /// No step is possible.
-    fn wait(&self, wishes: &Wishes) -> Next {
+    fn wait_step(&self, request: &Wishes) -> NextStep {
         let learners = self.configuration.learners.iter().copied();
         let awaited = learners.filter(|it| {
-            wishes.voters.contains(&it.node) || !self.configuration.is_passive(it.number)
+            request.voters.contains(&it.node) || !self.configuration.is_passive(it.number)
         });
-        let doubted = wishes.renew.iter().filter_map(|it| self.promiser_at(*it));
-        let doubted = doubted.filter(|it| !self.is(*it, Fitness::UpToDate));
-        match awaited.chain(doubted).min_by_key(|it| (self.fitness)(*it)) {
-            None => Next::Done,
-            Some(it) => Next::Wait(
-                self.is(it, Fitness::Silent)
+        let suspected = request
+            .renew
+            .iter()
+            .filter_map(|it| self.voter_or_demoted_at(*it));
+        let suspected = suspected.filter(|it| !self.has_fitness(*it, Fitness::UpToDate));
+        match awaited
+            .chain(suspected)
+            .min_by_key(|it| (self.fitness)(*it))
+        {
+            None => NextStep::Done,
+            Some(it) => NextStep::Wait(
+                self.has_fitness(it, Fitness::Silent)
                     .then_some(Hold::Silent(it.node)),
             ),
         }

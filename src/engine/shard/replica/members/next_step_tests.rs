@@ -8,10 +8,10 @@ fn nodes(numbers: &[u16]) -> Vec<NodeId> {
     numbers.iter().copied().map(NodeId::new).collect()
 }
 
-fn wishes(voters: &[u16], passive: &[u16]) -> Wishes {
-    let mut wishes = Wishes::new(Revision::default(), Revision::default(), nodes(voters));
-    wishes.passive = nodes(passive);
-    wishes
+fn request(voters: &[u16], passive: &[u16]) -> Wishes {
+    let mut request = Wishes::new(Revision::default(), Revision::default(), nodes(voters));
+    request.passive = nodes(passive);
+    request
 }
 
 struct Walk {
@@ -40,28 +40,28 @@ impl Walk {
     }
 
     /// Returns the nodes of voters and learners after each step, and why it ended.
-    fn towards(&mut self, wishes: &Wishes) -> (Vec<String>, Next) {
-        let mut way = Vec::new();
-        while way.len() < 9 {
+    fn towards(&mut self, request: &Wishes) -> (Vec<String>, NextStep) {
+        let mut route = Vec::new();
+        while route.len() < 9 {
             let fitness = |member: Member| {
                 let found = self.unfit.iter().find(|it| it.0 == member.node.number());
                 found.map_or(Fitness::UpToDate, |it| it.1)
             };
-            let situation = Situation {
+            let situation = StepPlanner {
                 configuration: &self.configuration,
                 leader: self.leader,
                 fitness: &fitness,
             };
-            match situation.next_step(Some(wishes)) {
-                Next::Change(target) => way.push(self.change(target)),
-                Next::HandOver(fit) => {
+            match situation.next_step(Some(request)) {
+                NextStep::Change(target) => route.push(self.change(target)),
+                NextStep::HandOver(fit) => {
                     self.leader = fit[0];
-                    way.push("hands over".to_owned());
+                    route.push("hands over".to_owned());
                 }
-                end @ (Next::Done | Next::Wait(_)) => return (way, end),
+                end @ (NextStep::Done | NextStep::Wait(_)) => return (route, end),
             }
         }
-        panic!("it goes in circles: {way:?}");
+        panic!("it goes in circles: {route:?}");
     }
 
     fn change(&mut self, target: TargetMembers) -> String {
@@ -88,42 +88,46 @@ impl Walk {
     }
 
     #[track_caller]
-    fn demand(&mut self, wishes: &Wishes, way: &[&str], end: Next) {
-        let way = way.iter().map(ToString::to_string).collect();
-        assert_eq!(self.towards(wishes), (way, end));
+    fn demand(&mut self, request: &Wishes, route: &[&str], end: NextStep) {
+        let route = route.iter().map(ToString::to_string).collect();
+        assert_eq!(self.towards(request), (route, end));
     }
 }
 
 #[test]
 fn a_move_fills_first_and_then_takes_one_joint_step() {
     let mut walk = Walk::of(3);
-    let moved = wishes(&[1, 2, 4], &[]);
+    let moved = request(&[1, 2, 4], &[]);
     walk.unfit = vec![(4, Fitness::Behind)];
-    walk.demand(&moved, &["123|4"], Next::Wait(None));
+    walk.demand(&moved, &["123|4"], NextStep::Wait(None));
     walk.unfit = vec![(4, Fitness::Silent)];
-    walk.demand(&moved, &[], Next::Wait(Some(Hold::Silent(NodeId::new(4)))));
+    walk.demand(
+        &moved,
+        &[],
+        NextStep::Wait(Some(Hold::Silent(NodeId::new(4)))),
+    );
     walk.unfit.clear();
-    walk.demand(&moved, &["124|"], Next::Done);
+    walk.demand(&moved, &["124|"], NextStep::Done);
 }
 
 #[test]
 fn a_leader_that_is_to_go_hands_over_to_one_that_stays() {
-    let way = ["123|4", "hands over", "234|"];
-    Walk::of(3).demand(&wishes(&[2, 3, 4], &[]), &way, Next::Done);
-    let way = ["1|2", "12|", "hands over", "2|"];
-    Walk::of(1).demand(&wishes(&[2], &[]), &way, Next::Done);
-    let way = ["1234567|89abcde", "189abcd|e", "hands over", "89abcde|"];
-    let others = wishes(&[8, 9, 10, 11, 12, 13, 14], &[]);
-    Walk::of(7).demand(&others, &way, Next::Done);
+    let route = ["123|4", "hands over", "234|"];
+    Walk::of(3).demand(&request(&[2, 3, 4], &[]), &route, NextStep::Done);
+    let route = ["1|2", "12|", "hands over", "2|"];
+    Walk::of(1).demand(&request(&[2], &[]), &route, NextStep::Done);
+    let route = ["1234567|89abcde", "189abcd|e", "hands over", "89abcde|"];
+    let others = request(&[8, 9, 10, 11, 12, 13, 14], &[]);
+    Walk::of(7).demand(&others, &route, NextStep::Done);
 }
 
 #[test]
 fn a_cancelled_move_drops_its_learner_and_its_number() {
     let mut walk = Walk::of(3);
     walk.unfit = vec![(4, Fitness::Behind)];
-    walk.towards(&wishes(&[1, 2, 4], &[]));
-    walk.demand(&wishes(&[1, 2, 3], &[]), &["123|"], Next::Done);
-    walk.towards(&wishes(&[1, 2, 4], &[]));
+    walk.towards(&request(&[1, 2, 4], &[]));
+    walk.demand(&request(&[1, 2, 3], &[]), &["123|"], NextStep::Done);
+    walk.towards(&request(&[1, 2, 4], &[]));
     assert_eq!(walk.configuration.learners[0].number, ReplicaNumber::new(5));
 }
 
@@ -131,8 +135,12 @@ fn a_cancelled_move_drops_its_learner_and_its_number() {
 fn voters_become_passive_and_vote_again_without_a_new_replica() {
     let mut walk = Walk::of(3);
     walk.unfit = vec![(4, Fitness::Silent)];
-    walk.demand(&wishes(&[1], &[2, 3, 4]), &["123|4", "1|234"], Next::Done);
-    walk.demand(&wishes(&[1, 2, 3], &[]), &["1|23", "123|"], Next::Done);
+    walk.demand(
+        &request(&[1], &[2, 3, 4]),
+        &["123|4", "1|234"],
+        NextStep::Done,
+    );
+    walk.demand(&request(&[1, 2, 3], &[]), &["1|23", "123|"], NextStep::Done);
     assert_eq!(walk.configuration.voters, Walk::of(3).configuration.voters);
 }
 
@@ -142,42 +150,46 @@ fn voters_that_are_up_to_date_are_counted() {
     walk.unfit = vec![(3, Fitness::Silent)];
     let (up_to_date, needed) = (1, 2);
     let hold = Some(Hold::NoQuorum { up_to_date, needed });
-    walk.demand(&wishes(&[1, 3], &[]), &[], Next::Wait(hold));
-    walk.demand(&wishes(&[1, 3, 4], &[]), &["123|4", "134|"], Next::Done);
+    walk.demand(&request(&[1, 3], &[]), &[], NextStep::Wait(hold));
+    walk.demand(
+        &request(&[1, 3, 4], &[]),
+        &["123|4", "134|"],
+        NextStep::Done,
+    );
 }
 
 #[test]
 fn a_dead_voter_goes_first() {
     let mut walk = Walk::of(3);
     walk.unfit = vec![(3, Fitness::Silent), (5, Fitness::Behind)];
-    let way = ["123|45", "124|5"];
-    walk.demand(&wishes(&[1, 4, 5], &[]), &way, Next::Wait(None));
+    let route = ["123|45", "124|5"];
+    walk.demand(&request(&[1, 4, 5], &[]), &route, NextStep::Wait(None));
     // Node 4 forgot, and waits to hear node 5.
     let mut walk = Walk::of(5);
     walk.unfit = vec![(4, Fitness::Behind), (5, Fitness::Silent)];
-    assert_eq!(walk.towards(&wishes(&[1, 4], &[])).0, ["1234|"]);
+    assert_eq!(walk.towards(&request(&[1, 4], &[])).0, ["1234|"]);
 }
 
 #[test]
 fn only_a_silent_member_is_renewed() {
     let mut walk = Walk::of(4);
-    let mut renewed = wishes(&[1, 2, 3], &[4]);
+    let mut renewed = request(&[1, 2, 3], &[4]);
     renewed.renew = nodes(&[3, 4]);
-    walk.demand(&renewed, &["123|4"], Next::Done);
+    walk.demand(&renewed, &["123|4"], NextStep::Done);
     walk.unfit = vec![(3, Fitness::Silent), (4, Fitness::Silent)];
     assert_eq!(walk.towards(&renewed).0, ["123|34"]);
     assert_eq!(walk.configuration.greatest_number(), ReplicaNumber::new(6));
     walk.unfit.clear();
-    walk.demand(&renewed, &["123|4"], Next::Done);
+    walk.demand(&renewed, &["123|4"], NextStep::Done);
 }
 
 #[test]
 fn what_cannot_be_is_named() {
     let eight = [1, 2, 3, 4, 5, 6, 7, 8];
     for it in [
-        wishes(&[], &[1]),
-        wishes(&[1, 2], &[2]),
-        wishes(&eight, &[]),
+        request(&[], &[1]),
+        request(&[1, 2], &[2]),
+        request(&eight, &[]),
     ] {
         assert!(!are_valid(&it), "{it:?}");
     }
@@ -186,6 +198,6 @@ fn what_cannot_be_is_named() {
         greatest_number: ReplicaNumber::new(u16::MAX),
         ..Plan::default()
     });
-    let end = Next::Wait(Some(Hold::NoNumbers));
-    walk.demand(&wishes(&[1, 2], &[]), &[], end);
+    let end = NextStep::Wait(Some(Hold::NoNumbers));
+    walk.demand(&request(&[1, 2], &[]), &[], end);
 }

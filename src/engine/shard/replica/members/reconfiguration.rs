@@ -10,7 +10,7 @@
 
 use crate::limits::{INVITATION_PAUSE_NS, TICK_NS};
 use crate::shard::parts::Environment;
-use crate::shard::replica::members::next_step::{Fitness, Next, Situation, are_valid};
+use crate::shard::replica::members::next_step::{Fitness, NextStep, StepPlanner, are_valid};
 use crate::shard::replica::{Group, Leader, ShardContext, Task};
 use margay_raft::{ChangeError, LearnerIntent, Member, MemberProgress, TargetMembers};
 use margay_types::mutant::{self, Mutant};
@@ -18,7 +18,7 @@ use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Revision, Rules};
 use margay_wire::peer::{Filling, Hold, Report, StepWord, Wishes};
 
 /// For this long after an invitation, a leader calls the new replica in each tick instead of with its heartbeats.
-const NEWBORN_HURRY_NS: u64 = 20 * TICK_NS;
+const NEW_REPLICA_HURRY_NS: u64 = 20 * TICK_NS;
 /// For this many ticks after a step, a leader looks in each tick whether the next one is possible.
 /// Test: `an_empty_group_moves_in_a_few_round_trips`.
 const CHANGE_HURRY_TICKS: u64 = 100;
@@ -31,15 +31,15 @@ const ENTRY_BYTES_GUESSED: u64 = 256;
 
 /// What a leader has to do about its members. Most have nothing.
 #[derive(Debug, Default)]
-pub(crate) struct Reconfiguration(Option<Box<Change>>);
+pub(crate) struct Reconfiguration(Option<Box<MembershipChange>>);
 
 #[derive(Debug, Default)]
-struct Change {
-    wishes: Option<Wishes>,
+struct MembershipChange {
+    request: Option<Wishes>,
     /// When they came. Earlier answers of a renewed node may be from its lost data directory.
-    wished_tick: u64,
+    requested_tick: u64,
     /// Group 0 may lack the configuration in force.
-    is_unnoted: bool,
+    is_unacknowledged: bool,
     /// The configuration that was last reported, and when.
     reported: Option<(Index, u64)>,
     /// When nodes were last asked to create the learners of this configuration.
@@ -50,7 +50,7 @@ struct Change {
 
 /// How far the wishes are.
 #[derive(Default)]
-struct Outcome {
+struct ChangeOutcome {
     /// Their version, if they are fulfilled.
     settled: Option<Revision>,
     hold: Option<Hold>,
@@ -89,7 +89,7 @@ impl Group {
         let id = leader.id();
         let change = leader.change(context);
         change.former.extend(former);
-        change.is_unnoted = is_known && id != GroupId::SYSTEM;
+        change.is_unacknowledged = is_known && id != GroupId::SYSTEM;
         change.invited_ns = None;
         context
             .steps
@@ -97,7 +97,7 @@ impl Group {
     }
 
     /// A node with these members is connected again. A passive one may have to be created there.
-    pub(crate) fn on_members_back<S: Environment>(
+    pub(crate) fn on_members_reconnected<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         members: &[ReplicaNumber],
@@ -116,29 +116,31 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         from: NodeId,
-        wishes: Option<Wishes>,
+        request: Option<Wishes>,
     ) {
         let leader = self.as_leader();
         let Some(mut leader) = leader.filter(|it| it.replica.has_committed_in_term()) else {
             return;
         };
-        match wishes.map_or(Ok(()), |wishes| leader.take_wishes(context, from, wishes)) {
+        match request.map_or(Ok(()), |request| {
+            leader.accept_request(context, from, request)
+        }) {
             Ok(()) => self.advance_change(context, Some(from)),
             Err(hold) => {
                 let (settled, hold) = (None, Some(hold));
-                leader.report(context, Some(from), Outcome { settled, hold });
+                leader.report(context, Some(from), ChangeOutcome { settled, hold });
             }
         }
     }
 
     /// Group 0 has this configuration.
-    pub(crate) fn on_noted(&mut self, actual: &Revision) {
+    pub(crate) fn on_report_acknowledged(&mut self, actual: &Revision) {
         if let Some(leader) = self.as_leader()
             && *actual == leader.actual()
             && actual.index == leader.replica.configuration_index()
             && let Some(change) = &mut leader.state.reconfiguration.0
         {
-            change.is_unnoted = false;
+            change.is_unacknowledged = false;
         }
     }
 
@@ -149,50 +151,51 @@ impl Group {
         let Some(change) = state.and_then(|it| it.reconfiguration.0.as_deref()) else {
             return false;
         };
-        let (has_wishes, invited_ns) = (change.wishes.is_some(), change.invited_ns);
+        let (has_request, invited_ns) = (change.request.is_some(), change.invited_ns);
         let index = self.replica.configuration_index();
-        let is_unreported = change.is_unnoted && change.reported.is_none_or(|it| it.0 != index);
+        let is_unreported =
+            change.is_unacknowledged && change.reported.is_none_or(|it| it.0 != index);
         self.advance_ticks(context);
-        if has_wishes {
-            if invited_ns.is_some_and(|it| context.now_ns < it + NEWBORN_HURRY_NS) {
-                self.ask_core(context, margay_raft::Replica::probe_new_learners);
+        if has_request {
+            if invited_ns.is_some_and(|it| context.now_ns < it + NEW_REPLICA_HURRY_NS) {
+                self.call_core(context, margay_raft::Replica::probe_new_learners);
             }
             self.advance_change(context, None);
         } else if let Some(mut leader) = self.as_leader().filter(|it| it.is_report_due(context)) {
-            leader.report(context, None, Outcome::default());
+            leader.report(context, None, ChangeOutcome::default());
         }
-        has_wishes || is_unreported
+        has_request || is_unreported
     }
 
     /// Takes the next step if the last one is committed. Reports if somebody has asked, or there is news.
     fn advance_change<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        asker: Option<NodeId>,
+        requester: Option<NodeId>,
     ) {
         let Some(mut leader) = self.as_leader() else {
             return;
         };
-        let mut outcome = Outcome::default();
+        let mut outcome = ChangeOutcome::default();
         match leader.next_step(context) {
             None => {}
-            Some(Next::Done) => {
-                outcome.settled = leader.change(context).wishes.take().map(|it| it.wanted_at);
+            Some(NextStep::Done) => {
+                outcome.settled = leader.change(context).request.take().map(|it| it.wanted_at);
                 leader.invite_if_due(context);
             }
-            Some(Next::Wait(hold)) => {
+            Some(NextStep::Wait(hold)) => {
                 outcome.hold = hold;
                 leader.invite_if_due(context);
             }
             // If the change cannot begin now, the next visit tries again.
-            Some(Next::Change(target)) => drop(self.change_to(context, target)),
-            Some(Next::HandOver(fit)) => self.make_way(context, |it| fit.contains(&it)),
+            Some(NextStep::Change(target)) => drop(self.change_members_to(context, target)),
+            Some(NextStep::HandOver(fit)) => self.hand_over_to_any(context, |it| fit.contains(&it)),
         }
         let Some(mut leader) = self.as_leader() else {
             return;
         };
-        if asker.is_some() || outcome.settled.is_some() || leader.is_report_due(context) {
-            leader.report(context, asker, outcome);
+        if requester.is_some() || outcome.settled.is_some() || leader.is_report_due(context) {
+            leader.report(context, requester, outcome);
         }
         if !leader.has_change_left(context) {
             leader.state.reconfiguration.0 = None;
@@ -200,7 +203,7 @@ impl Group {
     }
 
     /// Lets one of these lead. If the machine here has stopped, any of them leads as well as this replica does.
-    pub(super) fn make_way<S: Environment>(
+    pub(super) fn hand_over_to_any<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         is_fit: impl Fn(ReplicaNumber) -> bool,
@@ -210,7 +213,7 @@ impl Group {
         self.hand_over(context, |it| is_stopped && is_fit(it.number));
     }
 
-    pub(super) fn change_to<S: Environment>(
+    pub(super) fn change_members_to<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         target: TargetMembers,
@@ -224,7 +227,7 @@ impl Group {
             return Err(ChangeError::TooEarly);
         }
         let expected = self.replica.configuration_index();
-        let changed = self.ask_core(context, |core, effects| {
+        let changed = self.call_core(context, |core, effects| {
             core.change_members(expected, target, effects)
         });
         changed.map(|_| ())
@@ -233,13 +236,13 @@ impl Group {
 
 impl Leader<'_> {
     /// The state of the change, which has the group visited from now on.
-    fn change<S: Environment>(&mut self, context: &mut ShardContext<S>) -> &mut Change {
-        context.upkeep.add(self.id());
+    fn change<S: Environment>(&mut self, context: &mut ShardContext<S>) -> &mut MembershipChange {
+        context.housekeeping.add(self.id());
         self.state.reconfiguration.0.get_or_insert_default()
     }
 
-    fn wishes(&self) -> Option<&Wishes> {
-        self.state.reconfiguration.0.as_ref()?.wishes.as_ref()
+    fn change_request(&self) -> Option<&Wishes> {
+        self.state.reconfiguration.0.as_ref()?.request.as_ref()
     }
 
     fn actual(&self) -> Revision {
@@ -254,24 +257,24 @@ impl Leader<'_> {
             && !self.replica.configuration().is_joint()
     }
 
-    fn take_wishes<S: Environment>(
+    fn accept_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         from: NodeId,
-        wishes: Wishes,
+        request: Wishes,
     ) -> Result<(), Hold> {
         let written = &self.replica.configuration().plan().wanted_at;
-        let taken = self.wishes().map_or(written, |it| &it.wanted_at);
+        let taken = self.change_request().map_or(written, |it| &it.wanted_at);
         let own = context.nodes.revision().history.number();
         let is_current = match self.id() {
             // Whoever else believes that it leads group 0 is wrong.
             GroupId::SYSTEM => from == context.node,
             // A node obeys only its own history of group 0, or a descendant.
-            _ if wishes.wanted_at.history.recoveries_since(own).is_none() => false,
-            _ => match wishes.wanted_at.partial_cmp(taken) {
+            _ if request.wanted_at.history.recoveries_since(own).is_none() => false,
+            _ => match request.wanted_at.partial_cmp(taken) {
                 Some(order) => order.is_ge(),
                 // Forks of group 0 have no order, and the one that wished before may be gone for good.
-                None => wishes.expected == self.actual(),
+                None => request.expected == self.actual(),
             },
         };
         let is_current = is_current || mutant::is(Mutant::OlderStepTaken);
@@ -279,59 +282,60 @@ impl Leader<'_> {
             return Err(Hold::Outdated);
         }
         let actual = self.actual();
-        let is_repeated = wishes.wanted_at == *taken && wishes.expected.history == actual.history;
+        let is_repeated = request.wanted_at == *taken && request.expected.history == actual.history;
         let (id, tick) = (self.id(), context.alarms.tick());
         let change = self.change(context);
         // What was wanted before is not wanted any more, whatever becomes of these.
-        let before = change.wishes.take();
-        if !are_valid(&wishes) {
+        let before = change.request.take();
+        if !are_valid(&request) {
             return Err(Hold::Invalid);
         }
-        if wishes.expected != actual && !is_repeated {
+        if request.expected != actual && !is_repeated {
             return Err(Hold::Unexpected);
         }
-        if before.is_none_or(|before| before.renew != wishes.renew) {
-            change.wished_tick = tick;
+        if before.is_none_or(|before| before.renew != request.renew) {
+            change.requested_tick = tick;
         }
-        if !is_repeated || change.wished_tick == tick {
+        if !is_repeated || change.requested_tick == tick {
             context.steps.hurry(id, tick + CHANGE_HURRY_TICKS);
         }
-        change.wishes = Some(wishes);
+        change.request = Some(request);
         Ok(())
     }
 
     /// `None` while the last step is under way.
-    fn next_step<S: Environment>(&mut self, context: &mut ShardContext<S>) -> Option<Next> {
-        let mut wishes = self.wishes().cloned();
-        let is_allowed = wishes.is_none() || context.format.request(Rules::MEMBERS);
+    fn next_step<S: Environment>(&mut self, context: &mut ShardContext<S>) -> Option<NextStep> {
+        let mut request = self.change_request().cloned();
+        let is_allowed = request.is_none() || context.format.request(Rules::MEMBERS);
         if !self.is_between_steps() || !is_allowed {
             return None;
         }
         let change = self.change(context);
-        let (mut former, wished_tick) = (std::mem::take(&mut change.former), change.wished_tick);
+        let (mut former, requested_tick) =
+            (std::mem::take(&mut change.former), change.requested_tick);
         former.sort_unstable();
         former.dedup();
         former.iter().for_each(|it| self.send_proof(context, *it));
         let configuration = self.replica.configuration();
         // No step for group 0 is late, and an entry of its own would make the next wishes newer still.
-        if let Some(wishes) = wishes.as_mut().filter(|_| self.id() == GroupId::SYSTEM) {
-            wishes.wanted_at = configuration.plan().wanted_at.clone();
+        if let Some(request) = request.as_mut().filter(|_| self.id() == GroupId::SYSTEM) {
+            request.wanted_at = configuration.plan().wanted_at.clone();
         }
-        let renew = wishes.as_ref().map_or(&[][..], |it| &it.renew);
-        let since_ticks = context.alarms.tick() - wished_tick;
+        let renew = request.as_ref().map_or(&[][..], |it| &it.renew);
+        let since_ticks = context.alarms.tick() - requested_tick;
         let fitness = |member: Member| {
-            let is_doubted = renew.contains(&member.node);
+            let is_suspected = renew.contains(&member.node);
             self.fitness_of(
                 member.number,
-                if is_doubted { since_ticks } else { u64::MAX },
+                if is_suspected { since_ticks } else { u64::MAX },
             )
         };
-        let situation = Situation {
+        let planner = StepPlanner {
             configuration,
             leader: self.replica.number(),
             fitness: &fitness,
         };
-        Some(situation.next_step(wishes.as_ref()))
+        Some(planner.next_step(request.as_ref()))
     }
 
     /// Only answers of the last `since_ticks` make a member up to date.
@@ -383,7 +387,9 @@ impl Leader<'_> {
                     && self.replica.progress().any(is_unproven)
             }
         };
-        let is_open = |it: &Change| it.wishes.is_some() || it.is_unnoted || !it.former.is_empty();
+        let is_open = |it: &MembershipChange| {
+            it.request.is_some() || it.is_unacknowledged || !it.former.is_empty()
+        };
         self.state.reconfiguration.0.as_deref().is_some_and(is_open)
             || !self.is_between_steps()
             || configuration.learners.iter().any(is_awaited)
@@ -394,7 +400,8 @@ impl Leader<'_> {
             index == self.replica.configuration_index()
                 && context.alarms.tick() < tick + REPORT_PAUSE_TICKS
         };
-        let is_due = |it: &Change| it.is_unnoted && !it.reported.is_some_and(is_recent);
+        let is_due =
+            |it: &MembershipChange| it.is_unacknowledged && !it.reported.is_some_and(is_recent);
         self.state.reconfiguration.0.as_deref().is_some_and(is_due) && self.is_between_steps()
     }
 
@@ -403,7 +410,7 @@ impl Leader<'_> {
         &mut self,
         context: &mut ShardContext<S>,
         to: Option<NodeId>,
-        outcome: Outcome,
+        outcome: ChangeOutcome,
     ) {
         let configuration = self.replica.committed_configuration();
         let mut report = Report::default();

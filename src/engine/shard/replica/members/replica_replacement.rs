@@ -83,12 +83,12 @@ enum Plan {
 
 impl Group {
     /// An operator wants the replica on a node replaced, or asks how far that is.
-    pub(crate) fn replace<S: Environment>(
+    pub(crate) fn replace_replica<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        asked: &ReplicaReplace,
+        request: &ReplicaReplace,
     ) -> Result<Replacement, Refusal> {
-        match self.leading()?.plan_replacement(context, asked)? {
+        match self.require_leader()?.plan_replacement(context, request)? {
             Plan::Answer(answer) => Ok(answer),
             Plan::Begin(exchange) => self.begin_replacing(context, exchange),
         }
@@ -109,13 +109,13 @@ impl Group {
             // The number in a damaged log may be out of date. Only a learner keeps its number as long as it exists.
             let learners = &self.replica.configuration().learners;
             let replica = replica.filter(|it| learners.iter().any(|learner| learner.number == *it));
-            let asked = ReplicaReplace {
+            let request = ReplicaReplace {
                 group: self.id(),
                 node,
                 replica,
                 intent: Intent::Begin,
             };
-            let _ = self.replace(context, &asked);
+            let _ = self.replace_replica(context, &request);
         }
     }
 
@@ -125,7 +125,7 @@ impl Group {
         exchange: Exchange,
     ) -> Result<Replacement, Refusal> {
         if exchange.old_number() == self.replica.number() {
-            self.make_way(context, |_| true);
+            self.hand_over_to_any(context, |_| true);
             return Err(NOT_READY);
         }
         let configuration = self.replica.configuration();
@@ -138,8 +138,8 @@ impl Group {
             Purpose::Passive | Purpose::Demoted => Purpose::Passive,
         });
         target.set_learner(exchange.new, purpose);
-        match self.change_to(context, target) {
-            Ok(()) => Ok(self.leading()?.progress_of(exchange)),
+        match self.change_members_to(context, target) {
+            Ok(()) => Ok(self.require_leader()?.progress_of(exchange)),
             Err(ChangeError::Invalid(_)) => {
                 Ok(Replacement::Refused(ReplaceRefusal::TooManyMembers))
             }
@@ -152,22 +152,22 @@ impl Leader<'_> {
     fn plan_replacement<S: Environment>(
         &self,
         context: &ShardContext<S>,
-        asked: &ReplicaReplace,
+        request: &ReplicaReplace,
     ) -> Result<Plan, Refusal> {
         let configuration = self.replica.configuration();
-        let exchange = Exchange::at(configuration, asked.node);
+        let exchange = Exchange::at(configuration, request.node);
         // The new one may need to be replaced, too.
-        let is_meant = |exchange: &Exchange| match asked.replica {
+        let is_requested = |exchange: &Exchange| match request.replica {
             Some(replica) => replica < exchange.new.number,
             None => !self.must_go_first(exchange),
         };
-        if let Some(exchange) = exchange.filter(is_meant) {
+        if let Some(exchange) = exchange.filter(is_requested) {
             return Ok(Plan::Answer(self.progress_of(exchange)));
         }
         let last = exchange.map(|exchange| exchange.new);
-        let member = || configuration.members().find(|it| it.node == asked.node);
+        let member = || configuration.members().find(|it| it.node == request.node);
         let old = last.or_else(member);
-        let old = match old.map(|old| (old, asked.replica.unwrap_or(old.number))) {
+        let old = match old.map(|old| (old, request.replica.unwrap_or(old.number))) {
             Some((old, wanted)) if wanted == old.number => old,
             Some((old, wanted)) if wanted < old.number => {
                 let replica = old.number;
@@ -179,7 +179,7 @@ impl Leader<'_> {
                 )));
             }
         };
-        if let Err(refusal) = self.check_replaceable(context, asked.node)? {
+        if let Err(refusal) = self.check_replaceable(context, request.node)? {
             return Ok(Plan::Answer(Replacement::Refused(refusal)));
         }
         let Some(number) = number_after(configuration.greatest_number()) else {
@@ -191,7 +191,7 @@ impl Leader<'_> {
             number,
             node: old.node,
         };
-        if asked.intent == Intent::Plan {
+        if request.intent == Intent::Plan {
             let (old, new) = (old.number, number);
             return Ok(Plan::Answer(Replacement::Possible { old, new }));
         }
@@ -201,7 +201,7 @@ impl Leader<'_> {
 
     /// Does it wait for a newer one, although its own voter is lost by now? Then it needs the newest number.
     fn must_go_first(&self, exchange: &Exchange) -> bool {
-        let is_lost = |old: Member| !self.is_counted(&old, Index::ZERO);
+        let is_lost = |old: Member| !self.counts_for_quorum(&old, Index::ZERO);
         is_overtaken(self.replica.configuration(), exchange.new.number)
             && self.step_of(*exchange) == ReplaceStep::Birth
             && exchange.old.is_some_and(is_lost)
@@ -228,7 +228,8 @@ impl Leader<'_> {
         let can_wait = |learner: &Member| {
             let mut voters = configuration.voters.iter();
             self.is_silent_at(node)
-                && voters.any(|it| it.node == learner.node && self.is_counted(it, Index::ZERO))
+                && voters
+                    .any(|it| it.node == learner.node && self.counts_for_quorum(it, Index::ZERO))
         };
         let has_purpose = |it: &&Member| configuration.intent_of(it.number).is_some();
         let mut learners = configuration.learners.iter().filter(has_purpose);
@@ -275,7 +276,7 @@ impl Leader<'_> {
     }
 
     /// Does this voter answer, is it up to date, and has it the entry at `index`?
-    fn is_counted(&self, voter: &Member, index: Index) -> bool {
+    fn counts_for_quorum(&self, voter: &Member, index: Index) -> bool {
         let mut progress = self.replica.progress();
         let found = progress.find(|it| it.number == voter.number && !it.is_fenced);
         voter.number == self.replica.number()
@@ -288,7 +289,11 @@ impl Leader<'_> {
         let others = voters.iter().filter(|voter| voter.node != node);
         let count = |count: usize| u16::try_from(count).expect("a group has few voters");
         (
-            count(others.filter(|it| self.is_counted(it, index)).count()),
+            count(
+                others
+                    .filter(|it| self.counts_for_quorum(it, index))
+                    .count(),
+            ),
             count(voters.len() / 2 + 1),
         )
     }
@@ -314,7 +319,7 @@ impl Leader<'_> {
     }
 
     /// How far a replacement is, if there is one.
-    pub(crate) fn replacement_in_words(&self) -> Option<String> {
+    pub(crate) fn describe_replacement(&self) -> Option<String> {
         let all = Exchange::all_of(self.replica.configuration());
         let exchange = *all.first()?;
         let Exchange { old, new } = exchange;

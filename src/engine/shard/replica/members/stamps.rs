@@ -75,7 +75,7 @@ impl PeerStamps {
     }
 
     /// Whether a node has yet to tell the stamp of its group.
-    fn is_untold(&self, node: NodeId) -> bool {
+    fn is_unreported(&self, node: NodeId) -> bool {
         !self.is_same(node) && self.others.iter().all(|(other, _)| *other != node)
     }
 
@@ -87,7 +87,7 @@ impl PeerStamps {
     }
 
     /// A node told the stamp and the history of its group. Returns whether they differ, and that was not known.
-    fn on_told(&mut self, node: NodeId, stamp: Stamp, history: u32) -> bool {
+    fn on_reported(&mut self, node: NodeId, stamp: Stamp, history: u32) -> bool {
         let known = self
             .others
             .iter()
@@ -135,7 +135,7 @@ impl Group {
     pub(crate) fn must_ask(&self, envelope: &Envelope, node: NodeId) -> bool {
         let stamps = &self.stamps;
         let is_for_this = envelope.to == self.replica.number() && stamps.history != 0;
-        stamps.is_untold(node) || is_for_this && !stamps.is_same(node)
+        stamps.is_unreported(node) || is_for_this && !stamps.is_same(node)
     }
 
     /// The replica tells peers its own stamp and history, and has one opinion of each peer.
@@ -239,28 +239,28 @@ fn send_stamps<S: Environment>(
     if context.peers.offer_of(peer.node) < Some(Rules::HEALING) {
         return;
     }
-    let (mut words, mut frames) = (Vec::new(), Vec::new());
+    let (mut stamps, mut frames) = (Vec::new(), Vec::new());
     for id in ids {
         match groups.get(id) {
             Some(group) if group.stamps.history != 0 => {
-                let _ = write_history(&mut frames, &history_word(group, asks));
+                let _ = write_history(&mut frames, &history_message(group, asks));
             }
-            Some(group) => words.push((*id, group.stamps.stamp())),
+            Some(group) => stamps.push((*id, group.stamps.stamp())),
             // A damaged replica asks for the history of a leader that would replace it.
             None => {
                 let origin = damaged
                     .iter()
                     .find(|it| it.group == *id)
                     .and_then(|damaged| damaged.origin);
-                words.push((*id, origin.unwrap_or_default().1));
+                stamps.push((*id, origin.unwrap_or_default().1));
             }
         }
     }
-    for words in words.chunks(STAMPS_PER_FRAME_MAX) {
-        let words = words
+    for stamps in stamps.chunks(STAMPS_PER_FRAME_MAX) {
+        let stamps = stamps
             .iter()
             .map(|&(group, stamp)| StampWord { group, stamp, asks });
-        write_stamps(&mut frames, &words.collect::<Vec<_>>());
+        write_stamps(&mut frames, &stamps.collect::<Vec<_>>());
     }
     if !frames.is_empty() {
         context.outbox.send_peer(peer, &frames);
@@ -275,9 +275,10 @@ pub(crate) fn on_peer_stamps<S: Environment>(
     peer: PeerId,
     body: &[u8],
 ) {
-    let Ok(told) = stamps(body) else { return };
-    let told = told.filter(|told| on_stamp(groups, context, peer, *told, History::FIRST.number()));
-    let answered: Vec<GroupId> = told.map(|told| told.group).collect();
+    let Ok(reported) = stamps(body) else { return };
+    let reported = reported
+        .filter(|reported| on_stamp(groups, context, peer, *reported, History::FIRST.number()));
+    let answered: Vec<GroupId> = reported.map(|reported| reported.group).collect();
     send_stamps(groups, context, damaged, peer, &answered, false);
 }
 
@@ -290,14 +291,14 @@ pub(crate) fn on_peer_history<S: Environment>(
     peer: PeerId,
     body: &[u8],
 ) -> Option<HistoryWord> {
-    let told = history(body).ok()?;
-    let (group, stamp, asks) = (told.group, told.stamp, told.asks);
+    let reported = history(body).ok()?;
+    let (group, stamp, asks) = (reported.group, reported.stamp, reported.asks);
     if on_stamp(
         groups,
         context,
         peer,
         StampWord { group, stamp, asks },
-        told.number,
+        reported.number,
     ) {
         send_stamps(groups, context, damaged, peer, &[group], false);
     }
@@ -308,8 +309,8 @@ pub(crate) fn on_peer_history<S: Environment>(
             .find(|it| it.group == group)
             .and_then(|it| Some(it.origin?.1)),
     };
-    let is_its_way = context.peers.peer_of(peer.node, group) == peer;
-    (is_its_way && own.is_none_or(|own| own == stamp)).then_some(told)
+    let is_right_connection = context.peers.peer_of(peer.node, group) == peer;
+    (is_right_connection && own.is_none_or(|own| own == stamp)).then_some(reported)
 }
 
 /// Returns whether the peer gets an answer.
@@ -317,31 +318,34 @@ fn on_stamp<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
-    told: StampWord,
+    reported: StampWord,
     history: u32,
 ) -> bool {
-    let is_its_way = context.peers.peer_of(peer.node, told.group) == peer;
-    let Some(group) = groups.get_mut(&told.group).filter(|_| is_its_way) else {
+    let is_right_connection = context.peers.peer_of(peer.node, reported.group) == peer;
+    let Some(group) = groups
+        .get_mut(&reported.group)
+        .filter(|_| is_right_connection)
+    else {
         return false;
     };
-    let is_news = group.stamps.on_told(peer.node, told.stamp, history);
+    let is_new_mismatch = group.stamps.on_reported(peer.node, reported.stamp, history);
     let own = group.stamps.stamp();
-    if is_news && own != told.stamp {
-        let news = Notice::of_other_group(told.group, own, (peer.node, told.stamp));
-        context.news.push(news);
+    if is_new_mismatch && own != reported.stamp {
+        let notice = Notice::of_other_group(reported.group, own, (peer.node, reported.stamp));
+        context.notices.push(notice);
     }
-    told.asks || is_news
+    reported.asks || is_new_mismatch
 }
 
-fn history_word(group: &Group, asks: bool) -> HistoryWord {
-    let mut word = HistoryWord::default();
-    word.group = group.id();
-    word.stamp = group.stamps.stamp();
-    word.asks = asks;
-    word.number = group.stamps.history;
-    word.history = group.history().clone();
-    word.lineage = group.replica.lineage().encode();
-    word
+fn history_message(group: &Group, asks: bool) -> HistoryWord {
+    let mut message = HistoryWord::default();
+    message.group = group.id();
+    message.stamp = group.stamps.stamp();
+    message.asks = asks;
+    message.number = group.stamps.history;
+    message.history = group.history().clone();
+    message.lineage = group.replica.lineage().encode();
+    message
 }
 
 fn has_member_at(group: &Group, node: NodeId) -> bool {
@@ -359,10 +363,10 @@ mod tests {
     #[test]
     fn a_stamped_group_hears_only_who_told_the_same_stamp() {
         let mut stamps = PeerStamps::new(Stamp::new(7));
-        assert!(!stamps.is_same(ONE) && stamps.is_untold(ONE));
-        assert!(!stamps.on_told(ONE, Stamp::new(7), 0));
-        assert!(stamps.on_told(TWO, Stamp::new(8), 0));
-        assert!(!stamps.on_told(TWO, Stamp::new(8), 0), "it is known");
+        assert!(!stamps.is_same(ONE) && stamps.is_unreported(ONE));
+        assert!(!stamps.on_reported(ONE, Stamp::new(7), 0));
+        assert!(stamps.on_reported(TWO, Stamp::new(8), 0));
+        assert!(!stamps.on_reported(TWO, Stamp::new(8), 0), "it is known");
         assert!(stamps.is_same(ONE) && !stamps.is_same(TWO));
         assert_eq!(stamps.others().collect::<Vec<_>>(), [&(TWO, Stamp::new(8))]);
         stamps.forget(ONE);
@@ -373,7 +377,7 @@ mod tests {
     fn a_group_older_than_stamps_hears_everybody_but_another_group() {
         let mut stamps = PeerStamps::new(Stamp::new(0));
         assert!(stamps.is_same(ONE));
-        assert!(stamps.on_told(ONE, Stamp::new(7), 0));
+        assert!(stamps.on_reported(ONE, Stamp::new(7), 0));
         assert!(!stamps.is_same(ONE) && stamps.is_same(TWO));
         stamps.set_aside();
         assert!(!stamps.is_same(TWO));

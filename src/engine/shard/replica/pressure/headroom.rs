@@ -13,7 +13,7 @@ use crate::limits::HEADROOM_POLL_TICKS;
 use crate::shard::capacity::disk;
 use crate::shard::parts::Environment;
 use crate::shard::parts::reason::reason;
-use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
+use crate::shard::replica::{ColdResult, Group, Groups, ShardContext};
 use crate::storage::{Disk, Log, SpaceLevel};
 use margay_types::{GroupId, Index};
 use margay_wire::admin::HealthReason;
@@ -26,19 +26,23 @@ pub(crate) struct Headroom {
     /// By how much the log could grow when the disk was last asked.
     free_bytes: Option<u64>,
     /// The tick of the last look, and the bytes that the log had written then.
-    looked: (u64, u64),
+    last_update: (u64, u64),
 }
 
 impl Headroom {
     /// Periodic: weighs the states again, when the log has grown or some time has passed.
-    pub(crate) fn look<S: Environment>(&mut self, groups: &Groups, context: &mut ShardContext<S>) {
+    pub(crate) fn update<S: Environment>(
+        &mut self,
+        groups: &Groups,
+        context: &mut ShardContext<S>,
+    ) {
         let (log, tick) = (&mut context.log, context.alarms.tick());
-        let grown_bytes = log.written_bytes() - self.looked.1;
+        let grown_bytes = log.written_bytes() - self.last_update.1;
         let has_grown = grown_bytes >= log.segment_bytes() / 2;
-        if !has_grown && tick - self.looked.0 < HEADROOM_POLL_TICKS {
+        if !has_grown && tick - self.last_update.0 < HEADROOM_POLL_TICKS {
             return;
         }
-        self.looked = (tick, log.written_bytes());
+        self.last_update = (tick, log.written_bytes());
         self.needed_bytes = groups.values().map(|it| it.next_checkpoint_bytes()).sum();
         log.reserve_for_checkpoints(disk::reserve_bytes(self.needed_bytes, grown_bytes));
         // Smaller ones fit into the reserve that each log has.
@@ -56,29 +60,29 @@ impl Headroom {
 
     /// The bytes that checkpoints can take before the log refuses commands, if that is less than `percent` of what
     /// they need.
-    fn room_below<D: Disk>(&self, log: &Log<D>, percent: u64) -> Option<u64> {
-        let room_bytes =
+    fn space_below<D: Disk>(&self, log: &Log<D>, percent: u64) -> Option<u64> {
+        let space_bytes =
             disk::usable_bytes(self.free_bytes? + log.spare_bytes(), log.segment_bytes());
         let is_large = self.needed_bytes > log.segment_bytes();
         (is_large
             && log.space_level() == SpaceLevel::Free
-            && room_bytes < self.needed_bytes / 100 * percent)
-            .then_some(room_bytes)
+            && space_bytes < self.needed_bytes / 100 * percent)
+            .then_some(space_bytes)
     }
 
     /// Is there room for checkpoints that the log does not need?
     pub(crate) fn is_ample<D: Disk>(&self, log: &Log<D>) -> bool {
-        log.space_level() == SpaceLevel::Free && self.room_below(log, 125).is_none()
+        log.space_level() == SpaceLevel::Free && self.space_below(log, 125).is_none()
     }
 
     /// The groups that should take a checkpoint now, because a later one may not fit.
     pub(crate) fn early_holders<D: Disk>(&self, groups: &Groups, log: &Log<D>) -> Vec<GroupId> {
-        let Some(room_bytes) = self.room_below(log, 150) else {
+        let Some(space_bytes) = self.space_below(log, 150) else {
             return Vec::new();
         };
         let is_worth = |group: &Group| {
             let bytes = group.next_checkpoint_bytes();
-            disk::is_early_checkpoint_useful(bytes, group.bytes_since_checkpoint(), room_bytes)
+            disk::is_early_checkpoint_useful(bytes, group.bytes_since_checkpoint(), space_bytes)
                 && !group.is_writing_checkpoint()
                 && group.can_take_checkpoint(u64::MAX)
         };
@@ -90,11 +94,11 @@ impl Headroom {
 
     /// That the states have nearly outgrown the disk.
     pub(crate) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
-        let room_bytes = self.room_below(&context.log, 125)?;
+        let space_bytes = self.space_below(&context.log, 125)?;
         let text = format!(
             "the next checkpoints need about {} MiB, and there is room for {} MiB",
             self.needed_bytes >> 20,
-            room_bytes >> 20
+            space_bytes >> 20
         );
         Some(reason(
             context.facts.shard,
@@ -110,7 +114,7 @@ pub(crate) fn ask_for_free_bytes<S: Environment>(context: &ShardContext<S>) {
     let (free, inbox) = (context.log.free_bytes(), context.cold.clone());
     context.log.disk().spawn(Box::pin(async move {
         if let Ok(bytes) = free.await {
-            inbox.push(ColdDone::Free(bytes));
+            inbox.push(ColdResult::FreeBytes(bytes));
         }
     }));
 }

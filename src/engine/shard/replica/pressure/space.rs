@@ -22,14 +22,14 @@ use margay_wire::peer::room;
 
 /// What a shard has last told its peers about its log.
 #[derive(Debug)]
-pub(crate) struct Space {
+pub(crate) struct SpaceStatus {
     is_free: bool,
     has_memory: bool,
     /// When that last changed.
     changed_ns: Option<u64>,
 }
 
-impl Default for Space {
+impl Default for SpaceStatus {
     fn default() -> Self {
         Self {
             is_free: true,
@@ -39,7 +39,7 @@ impl Default for Space {
     }
 }
 
-impl Space {
+impl SpaceStatus {
     /// Did the log accept commands at the last check?
     pub(crate) fn is_free(&self) -> bool {
         self.is_free
@@ -66,10 +66,10 @@ impl Space {
             self.send(context, None);
         }
         if has_space != before.0 {
-            context.news.push(Notice {
+            context.notices.push(Notice {
                 code: Code::LittleSpace,
                 group: None,
-                text: match little_space(groups, context, damaged) {
+                text: match little_space_reason(groups, context, damaged) {
                     Some(reason) => reason.text,
                     None => "there is enough space again: commands are accepted".to_owned(),
                 },
@@ -120,7 +120,7 @@ impl Group {
     fn hand_over_if_full<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let lacks_state = |number| {
             self.leader_state()
-                .is_some_and(|it| it.holders.lack(&self.replica, number))
+                .is_some_and(|it| it.holders.has_dropped(&self.replica, number))
         };
         let has_space: Vec<ReplicaNumber> = self
             .replica
@@ -199,14 +199,14 @@ impl Leader<'_> {
             let is_up = context.peers.is_up(node, self.id());
             is_up
                 && context.peers.has_space(node, self.id()) != Some(false)
-                && !self.state.holders.lack(&self.replica, number)
+                && !self.state.holders.has_dropped(&self.replica, number)
         })
     }
 }
 
 /// Why the log has no space: the groups that hold its oldest segment, and the member that each of them waits for.
 /// While a group is damaged, no segment is freed, whatever the other groups need.
-pub(crate) fn little_space<S: Environment>(
+pub(crate) fn little_space_reason<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
     damaged: &[DamagedGroup],

@@ -79,7 +79,7 @@ impl DiskWatch {
         }
         for group in groups.values_mut() {
             if group.is_leading() {
-                group.on_silent_disk(context, silent);
+                group.on_stalled_disk(context, silent);
             }
         }
     }

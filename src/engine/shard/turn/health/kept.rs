@@ -2,7 +2,7 @@
 
 use crate::limits::KEPT_IDS_MAX;
 use crate::shard::parts::Environment;
-use crate::shard::replica::pressure::space::Space;
+use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::{Groups, ShardContext};
 use margay_machine::LiveOperation;
 use margay_types::GroupId;
@@ -28,7 +28,9 @@ pub(crate) fn report_kept<S: Environment>(
     report.lost = group.lost_entries(context.now_ns);
     report.may_lack_more = report.lost.len() >= KEPT_IDS_MAX;
     report.held = request.sought;
-    report.held.retain(|index| group.holds(context, *index));
+    report
+        .held
+        .retain(|index| group.has_entry_or_effect(context, *index));
     report.written_bytes = context.log.written_bytes();
     report.copied_bytes = context.log.relocated_bytes();
     Ok(report)
@@ -38,7 +40,7 @@ pub(crate) fn report_kept<S: Environment>(
 pub(super) fn logs_part<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
-    space: &Space,
+    space: &SpaceStatus,
 ) -> LogsReport {
     let mut part = LogsReport::default();
     if space.was_lately_full(context) {

@@ -93,7 +93,7 @@ impl Health {
         if !self.laggards.lags.is_empty() {
             lasting.extend(self.laggards.reasons(groups, context));
         }
-        context.news.push_lasting(&lasting);
+        context.notices.push_lasting(&lasting);
     }
 }
 

@@ -25,9 +25,9 @@ use crate::limits::FULL_RATIO;
 use crate::shard::parts::reason::reason;
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::journal::{self, Moment};
+use crate::shard::replica::journal::{self, FlushMode};
 use crate::shard::replica::pressure::headroom::Headroom;
-use crate::shard::replica::pressure::space::little_space;
+use crate::shard::replica::pressure::space::little_space_reason;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::shard::turn::shard::Shard;
 use crate::storage::{Disk, Log};
@@ -85,7 +85,7 @@ impl Health {
         context: &mut ShardContext<S>,
         repairs: &Repairs,
     ) {
-        self.headroom.look(groups, context);
+        self.headroom.update(groups, context);
         self.disk_watch.check(groups, context);
         if context.log.disk().budget().is_some()
             && let Some(text) = self.write_delays.check(&mut context.meters, context.now_ns)
@@ -108,9 +108,9 @@ impl<S: Environment> Shard<S> {
         let own = self.context.facts.shard;
         let stopped = self.groups.iter().filter_map(|(id, group)| {
             group
-                .news_of_memory(&self.context)
-                .or_else(|| group.news_of_restore())
-                .or_else(|| group.machine.state.news(id))
+                .unloaded_notice(&self.context)
+                .or_else(|| group.restore_notice())
+                .or_else(|| group.machine.state.notice(id))
         });
         let now_ns = self.context.now_ns;
         let slow = self.groups.values();
@@ -118,22 +118,22 @@ impl<S: Environment> Shard<S> {
         let damaged = self.repairs.damaged().iter().map(Notice::of_damaged);
         let damaged = damaged.chain(self.history_problems());
         let forgot = self.groups.values();
-        let forgot = forgot.filter_map(|group| group.news_of_standing());
-        let forgot = forgot.chain(self.groups.values().flat_map(|it| it.news_of_losses()));
-        let forgot = forgot.chain(self.context.older_disk.news(&self.groups));
+        let forgot = forgot.filter_map(|group| group.standing_notice());
+        let forgot = forgot.chain(self.groups.values().flat_map(|it| it.loss_notices()));
+        let forgot = forgot.chain(self.context.rollback.notices(&self.groups));
         let lost = self.groups.values().filter_map(|it| {
-            it.news_of_lost_entries(now_ns)
-                .or_else(|| it.news_of_rebuilding())
-                .or_else(|| it.news_of_replay())
+            it.lost_entries_notice(now_ns)
+                .or_else(|| it.rebuild_notice())
+                .or_else(|| it.replay_notice())
         });
         for notice in damaged
             .chain(lost)
             .chain(stopped)
             .chain(slow)
             .chain(forgot)
-            .chain(self.context.memory.news(own))
+            .chain(self.context.memory.notice(own))
             .chain(self.repacking.advice(self.context.memory.usage()))
-            .chain(self.context.news.transient(now_ns))
+            .chain(self.context.notices.transient(now_ns))
         {
             reasons.push(reason(own, notice.code, notice.group, notice.text));
         }
@@ -148,7 +148,7 @@ impl<S: Environment> Shard<S> {
         }
         reasons.extend(self.health.disk_watch.reason(&self.context));
         reasons.extend(
-            little_space(&self.groups, &self.context, self.repairs.damaged())
+            little_space_reason(&self.groups, &self.context, self.repairs.damaged())
                 .or_else(|| self.health.forecast.reason(&self.context)),
         );
         reasons.extend(self.health.headroom.reason(&self.context));
@@ -175,7 +175,7 @@ impl<S: Environment> Shard<S> {
                 .map(|(code, text)| reason(own, code, None, text)),
         );
         for (id, group) in self.groups.iter_mut() {
-            let text = group.as_leader().and_then(|it| it.replacement_in_words());
+            let text = group.as_leader().and_then(|it| it.describe_replacement());
             reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));
         }
         reasons
@@ -220,9 +220,9 @@ impl<S: Environment> Shard<S> {
     pub fn take_notices(&mut self) -> Vec<Notice> {
         if self.has_failed() || self.is_ready_to_stop() {
             self.audit.collect(&mut self.context, |context, records| {
-                journal::write(&self.groups, context, records, Moment::Last);
+                journal::write(&self.groups, context, records, FlushMode::Final);
             });
         }
-        self.context.news.take()
+        self.context.notices.take()
     }
 }

@@ -122,7 +122,7 @@ impl Inventory {
         let (replica, host) = (&group.replica, &group.machine.host);
         let mut sessions = 0;
         self.replicas += 1;
-        self.stopped += u64::from(group.machine.state.needs_help());
+        self.stopped += u64::from(group.machine.state.needs_attention());
         let commit = replica.commit_index().number();
         self.apply_lag += commit.saturating_sub(host.applied_index().number());
         if let Some(state) = group.leader_state() {
@@ -183,7 +183,7 @@ impl<S: Environment> Shard<S> {
             is_stopping: self.is_stopping(),
             is_disk_hung: self.health.disk_watch.reason(&self.context).is_some(),
             is_rewriting: self.repairs.is_rewriting(context),
-            unbuilt: self.builds.count(&self.groups),
+            unbuilt: self.builds.starting_count(&self.groups),
             peers: peers.collect(),
             counts: context.meters.counts().clone(),
             turns: self.turns,

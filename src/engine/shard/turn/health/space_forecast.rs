@@ -109,7 +109,7 @@ impl SpaceForecast {
         // A machine that waits for its state keeps no entries. The log grows by that state, and then no more.
         let stopped = groups
             .iter()
-            .filter_map(|(id, group)| group.machine.state.needs_help().then_some(id));
+            .filter_map(|(id, group)| group.machine.state.needs_attention().then_some(id));
         let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
         let kept = damaged.chain(stopped).map(LogHolder::Group);
         self.holders = kept

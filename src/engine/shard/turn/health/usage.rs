@@ -3,7 +3,7 @@
 use super::Health;
 use crate::shard::parts::links::gather_query::GatherQuery;
 use crate::shard::parts::{Environment, Requester};
-use crate::shard::replica::{ColdDone, Group, Groups, ShardContext};
+use crate::shard::replica::{ColdResult, Group, Groups, ShardContext};
 use crate::storage::Disk;
 use margay_types::GroupId;
 use margay_wire::admin::{GroupUsage, UsageReport};
@@ -22,7 +22,7 @@ impl Health {
         let (space, inbox) = (context.log.bytes_before_soft_mark(), context.cold.clone());
         context.log.disk().spawn(Box::pin(async move {
             let (in_log, on_disk) = space.await;
-            inbox.push(ColdDone::DiskRoom(to, in_log.saturating_add(on_disk)));
+            inbox.push(ColdResult::DiskSpace(to, in_log.saturating_add(on_disk)));
         }));
         None
     }

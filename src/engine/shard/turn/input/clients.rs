@@ -5,8 +5,8 @@ use crate::shard::parts::requests::attachments::Attachment;
 use crate::shard::parts::requests::requester::Purpose;
 use crate::shard::parts::requests::requester_kind::DecodedRequest;
 use crate::shard::parts::{ConnectionId, Environment, Requester};
-use crate::shard::replica::group::events::listeners::Way;
-use crate::shard::replica::group::queries::Wish;
+use crate::shard::replica::group::events::listeners::EventRoute;
+use crate::shard::replica::group::queries::QueryOption;
 use crate::shard::replica::{Group, ShardContext, journal};
 use crate::shard::turn::shard::Shard;
 use margay_types::{GroupId, Overflow, Term};
@@ -68,7 +68,7 @@ impl<S: Environment> Shard<S> {
                 purpose: Purpose::Output,
             };
             self.audit.collect(&mut self.context, |context, records| {
-                journal::note_number(context, records, (connection, frame.request));
+                journal::note_request_id(context, records, (connection, frame.request));
             });
             self.context.refuse(to, ResponseHead::default(), &refusal);
         }
@@ -129,7 +129,7 @@ impl<S: Environment> Shard<S> {
         };
         if self.context.origins.has_limited() {
             self.audit.collect(&mut self.context, |context, records| {
-                journal::note_number(context, records, (connection, frame.request));
+                journal::note_request_id(context, records, (connection, frame.request));
             });
             if let Err(refusal) =
                 self.access
@@ -141,25 +141,29 @@ impl<S: Environment> Shard<S> {
         let taken = match decoded {
             DecodedRequest::Client(request) => match request {
                 ClientRequest::Command(command) => self.on_command(to, command),
-                ClientRequest::Listen(listen) => self.on_listen(to, Way::Leader, listen),
+                ClientRequest::Listen(listen) => self.on_listen(to, EventRoute::Leader, listen),
                 ClientRequest::LooseCommand(command) => {
                     let group = command.group;
                     let taken = self.on_loose_command(to, command);
                     taken.map_err(|refusal| self.tombstones.redirect_refusal(group, refusal))
                 }
-                ClientRequest::Query(query) => self.on_query(to, query, Wish::Nothing),
+                ClientRequest::Query(query) => self.on_query(to, query, QueryOption::Plain),
                 ClientRequest::Open(open, overflow) => self.on_open(to, open, overflow),
                 ClientRequest::Attach(attach) => self.on_attach(to, attach),
                 ClientRequest::KeepAlive(items) => self.on_keep_alive(to, items),
                 ClientRequest::Close(close) => self.on_close(to, close),
                 ClientRequest::Renew(renew) => self.on_renew(to, renew),
                 ClientRequest::ReaderAttach(attach) => self.on_reader_attach(to, attach),
-                ClientRequest::ReaderListen(listen) => self.on_listen(to, Way::Reader, listen),
+                ClientRequest::ReaderListen(listen) => {
+                    self.on_listen(to, EventRoute::Reader, listen)
+                }
                 ClientRequest::Receipt(receipt) => self.on_receipt(to, receipt),
                 ClientRequest::RecentQuery(it) => {
-                    self.on_query(to, it.query, Wish::Recent(it.age_ms_max))
+                    self.on_query(to, it.query, QueryOption::MaxAge(it.age_ms_max))
                 }
-                ClientRequest::LaterQuery(it) => self.on_query(to, it.query, Wish::Later(it.after)),
+                ClientRequest::LaterQuery(it) => {
+                    self.on_query(to, it.query, QueryOption::After(it.after))
+                }
                 ClientRequest::Identify(identify) => self.on_identify(to, identify),
                 // Clippy names a request that has no arm.
                 _ => Err(Refusal::BadRequest),
@@ -197,11 +201,16 @@ impl<S: Environment> Shard<S> {
     ) -> Result<(), Refusal> {
         let (group, context) = self.client_group(command.group)?;
         group
-            .serving()?
-            .try_loose_command(context, to, command.payload)
+            .require_serving()?
+            .try_sessionless_command(context, to, command.payload)
     }
 
-    fn on_listen(&mut self, to: Requester, route: Way, listen: Listen) -> Result<(), Refusal> {
+    fn on_listen(
+        &mut self,
+        to: Requester,
+        route: EventRoute,
+        listen: Listen,
+    ) -> Result<(), Refusal> {
         let attachment = self.attached(to, listen.attachment)?;
         let (group, context) = self.enter(attachment.group)?;
         group.on_listen(context, to, route, attachment.session, &listen)
@@ -229,12 +238,22 @@ impl<S: Environment> Shard<S> {
         group.on_identify(context, to, identify.index)
     }
 
-    fn on_query(&mut self, to: Requester, query: Query<'_>, option: Wish) -> Result<(), Refusal> {
+    fn on_query(
+        &mut self,
+        to: Requester,
+        query: Query<'_>,
+        option: QueryOption,
+    ) -> Result<(), Refusal> {
         let taken = self.try_query(to, query, option);
         taken.map_err(|refusal| self.tombstones.redirect_refusal(query.group, refusal))
     }
 
-    fn try_query(&mut self, to: Requester, query: Query<'_>, option: Wish) -> Result<(), Refusal> {
+    fn try_query(
+        &mut self,
+        to: Requester,
+        query: Query<'_>,
+        option: QueryOption,
+    ) -> Result<(), Refusal> {
         let session = if query.attachment == AttachmentNumber::NONE {
             None
         } else {
@@ -247,7 +266,7 @@ impl<S: Environment> Shard<S> {
         context.meters.on_query();
         group.on_query(context, to, session, &query, option);
         if let Some(session) = session {
-            group.on_heard(context, session);
+            group.note_session_activity(context, session);
         }
         Ok(())
     }

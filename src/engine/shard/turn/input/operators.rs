@@ -153,11 +153,11 @@ impl<S: Environment> Shard<S> {
             }),
             Operation::ReplicaReplace(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
-                group.replace(context, &it)
+                group.replace_replica(context, &it)
             }),
             Operation::GroupTransfer(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
-                group.transfer(context, it)
+                group.on_transfer_request(context, it)
             }),
             Operation::Options(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
@@ -169,15 +169,17 @@ impl<S: Environment> Shard<S> {
             }),
             Operation::GroupSkip(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
-                group.leading()?.skip(context, &it)
+                group.require_leader()?.on_skip_request(context, &it)
             }),
             Operation::SessionList(request) => answer(to, request, |it| {
                 let (group, context) = self.enter(it.group)?;
-                group.serving()?.list_sessions(context, &it)
+                group.require_serving()?.list_sessions(context, &it)
             }),
             Operation::SessionExpire(request) => {
                 let (group, context) = self.enter(request.group)?;
-                return group.serving()?.expire_session(context, to, &request);
+                return group
+                    .require_serving()?
+                    .expire_session(context, to, &request);
             }
             // Forced recovery
             Operation::RecoveryPromise(request) => answer(to, request, |it| {
@@ -263,7 +265,7 @@ impl<S: Environment> Shard<S> {
 
     /// Shard 0 has the first replica of a lost group created, on the shard that the group belongs to.
     fn restart_lost_group(&mut self, request: RecoveryRestart) -> Result<RecoveryAnswer, Refusal> {
-        let owner = self.context.home_of(request.1);
+        let owner = self.context.owning_shard(request.1);
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         let planned = lost_groups::plan_restart(system, &mut self.recovery_ballot, request);
         // The same run may just have had the replica of group 0 here replaced, which then knows no group yet.

@@ -78,7 +78,7 @@ impl<S: Environment> Shard<S> {
         self.tombstones.restart_leader_queries();
         for (id, group) in groups.iter_mut() {
             if context.peers.peer_of(peer.node, id) == peer && !group.is_set_aside() {
-                group.remind(&mut context.peers, peer.node, boot_id);
+                group.queue_reminders(&mut context.peers, peer.node, boot_id);
             }
         }
         // Any other message could teach a member the term that it has forgotten, and so hide the proof.
@@ -147,7 +147,7 @@ impl<S: Environment> Shard<S> {
             }
             PeerFrame::Chains(body) => divergence::on_chains(groups, context, peer, body),
             PeerFrame::Room(body) => space::on_peer_space(context, peer, body),
-            PeerFrame::Rest(body) => quiescence::on_peer_beat(groups, context, peer, body),
+            PeerFrame::Rest(body) => quiescence::on_shard_heartbeat(groups, context, peer, body),
             PeerFrame::Invitation(body) => self.on_invitation(peer, body),
             PeerFrame::Stamps(body) => {
                 stamps::on_peer_stamps(groups, context, repairs.damaged(), peer, body)
@@ -166,8 +166,8 @@ impl<S: Environment> Shard<S> {
             PeerFrame::Lineage(body) => lineages::on_lineage(groups, context, peer, body),
             PeerFrame::Missing(body) => repairs.on_missing(groups, context, peer, body),
             PeerFrame::Kept(body) => {
-                if let Some(message) = cleaning::on_kept_word(groups, context, peer, body) {
-                    self.repacking.on_word(groups, context, message);
+                if let Some(message) = cleaning::on_kept_message(groups, context, peer, body) {
+                    self.repacking.on_message(groups, context, message);
                 }
             }
             PeerFrame::Audit(body) => {
@@ -278,7 +278,7 @@ fn on_peer_stream<S: Environment>(
         && group.accepts(&message.envelope, peer.node)
         && context.peers.peer_of(peer.node, id) == peer
     {
-        group.on_stream(context, message);
+        group.on_stream_message(context, message);
     }
 }
 

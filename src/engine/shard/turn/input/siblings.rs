@@ -73,7 +73,7 @@ impl<S: Environment> Shard<S> {
             SiblingPayload::ReplicasHeld { revision, count } => {
                 self.leaving.on_held(from, revision, count)
             }
-            SiblingPayload::Versions(versions) => versions::follow(
+            SiblingPayload::Versions(versions) => versions::adopt(
                 groups,
                 context,
                 &self.space,
@@ -84,8 +84,8 @@ impl<S: Environment> Shard<S> {
             SiblingPayload::LargestStates(largest) => {
                 context.memory.on_largest_states(from, largest)
             }
-            SiblingPayload::DiskRollback => context.older_disk.on_proof_of_sibling(),
-            SiblingPayload::CreationsDoubted(up_to) => context.older_disk.doubt_up_to(up_to),
+            SiblingPayload::DiskRollback => context.rollback.on_rollback_reported_by_sibling(),
+            SiblingPayload::CreationsDoubted(up_to) => context.rollback.doubt_up_to(up_to),
             SiblingPayload::Access(table) => self.access.follow(context, table),
             SiblingPayload::Audit(record) => self.audit.record(context, *record),
             SiblingPayload::Timing(order) => timeouts::on_order(groups, context, order),
@@ -210,9 +210,11 @@ impl<S: Environment> Shard<S> {
             }
             DecodedRequest::Client(request) => match request.attachment() {
                 Some(number) => self.owner_of_attachment(number),
-                None => request.group().map(|group| self.context.home_of(group)),
+                None => request
+                    .group()
+                    .map(|group| self.context.owning_shard(group)),
             },
-            DecodedRequest::Operator(request) => Some(self.context.home_of(request.group())),
+            DecodedRequest::Operator(request) => Some(self.context.owning_shard(request.group())),
             DecodedRequest::Malformed => {
                 OperatorRequest::is_for_cluster(kind).then_some(ShardId::FIRST)
             }

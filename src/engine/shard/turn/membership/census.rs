@@ -43,7 +43,7 @@ impl<S: Environment> Shard<S> {
             .compare_history(&mut self.context, &self.manifest, &census);
         let census = Arc::new(census);
         self.context
-            .tell_siblings(|| SiblingPayload::Census(Arc::clone(&census), last_group));
+            .notify_siblings(|| SiblingPayload::Census(Arc::clone(&census), last_group));
         self.follow_census(census, last_group);
     }
 
@@ -118,7 +118,7 @@ impl<S: Environment> Shard<S> {
             Some(Standing::Unknown) if group.is_set_aside() => {}
             Some(Standing::Unknown) => {
                 group.set_aside(&mut self.context);
-                self.context.news.push(Notice::of_set_aside(id));
+                self.context.notices.push(Notice::of_set_aside(id));
             }
         }
     }
@@ -197,7 +197,7 @@ impl Membership {
         }
         let text = format!("entry {created} is another one than when this node carried it out");
         if self.history_conflict.is_none() {
-            context.news.push(Notice::of_other_history(text.clone()));
+            context.notices.push(Notice::of_other_history(text.clone()));
         }
         self.history_conflict = Some(text);
     }
@@ -205,7 +205,7 @@ impl Membership {
     fn report_deleted<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let deleted = std::mem::take(&mut self.deleted);
         if deleted > 0 {
-            context.news.push(Notice {
+            context.notices.push(Notice {
                 code: Code::GroupsDeleted,
                 group: None,
                 text: format!("replicas of deleted keyspaces that were removed here: {deleted}"),

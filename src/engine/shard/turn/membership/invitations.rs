@@ -72,7 +72,7 @@ impl<S: Environment> Shard<S> {
             succession @ (Succession::Same | Succession::Descendant) => {
                 return self.is_replaced_by(invited, succession);
             }
-            Succession::Namesake => _ = self.discard_replica(invited.group),
+            Succession::SameReplicaNumber => _ = self.discard_replica(invited.group),
             Succession::Unknown => {
                 ask_for_stamp(groups, context, repairs.damaged(), peer, invited.group)
             }

@@ -27,7 +27,7 @@ impl Membership {
         let here = self.created_here(system);
         let mut reasons = Vec::new();
         for (group, created) in here.iter().copied() {
-            let owner = system.context.home_of(group);
+            let owner = system.context.owning_shard(group);
             let is_lost = created <= taken_up_to
                 && answered.contains(&owner)
                 && !self.pending.has(group)

@@ -117,7 +117,7 @@ impl<S: Environment> Shard<S> {
         let has_system =
             self.groups.contains_key(&GroupId::SYSTEM) || self.repairs.is_damaged(GroupId::SYSTEM);
         if self.manifest.can_write() && self.membership().is_some() && !has_system {
-            self.context.news.push(Notice::of_lost_system());
+            self.context.notices.push(Notice::of_lost_system());
         }
     }
 

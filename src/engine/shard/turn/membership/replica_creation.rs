@@ -14,7 +14,7 @@ use crate::codes::Code;
 use crate::shard::control::SystemGroup;
 use crate::shard::parts::error::ShardError;
 use crate::shard::parts::{Environment, SiblingPayload};
-use crate::shard::replica::{Group, older_disk};
+use crate::shard::replica::{Group, disk_rollback};
 use crate::shard::stored::NewReplica;
 use crate::shard::turn::shard::Shard;
 use crate::storage::manifest::ManifestFiles;
@@ -101,15 +101,15 @@ impl<S: Environment> Shard<S> {
             }
             let keyspace = creation.keyspace;
             match &settings {
-                Some((known, settings)) if *known == keyspace => new_replica.put_in_force(settings),
+                Some((known, settings)) if *known == keyspace => new_replica.set_settings(settings),
                 Some(_) | None => {
                     let request = BirthSettings { keyspace };
                     let found = self.system().ask(&request).unwrap_or_default();
-                    new_replica.put_in_force(&found);
+                    new_replica.set_settings(&found);
                     settings = Some((request.keyspace, found));
                 }
             }
-            if self.context.home_of(new_replica.group) != self.context.facts.shard {
+            if self.context.owning_shard(new_replica.group) != self.context.facts.shard {
                 elsewhere.push(new_replica);
             } else if self.make_space_for(&new_replica) {
                 self.log_creation(new_replica);
@@ -224,7 +224,7 @@ impl<S: Environment> Shard<S> {
         if description.is_first_member(new_replica.created.replica)
             && let Some(group) = self.groups.get_mut(&id)
         {
-            older_disk::on_created(group, &mut self.context, description.created);
+            disk_rollback::on_created(group, &mut self.context, description.created);
         }
         Ok(())
     }
@@ -296,7 +296,7 @@ impl<S: Environment> Shard<S> {
         };
         if self.context.format.on_written(written) {
             self.context
-                .tell_siblings(|| SiblingPayload::FormatRaised(written));
+                .notify_siblings(|| SiblingPayload::FormatRaised(written));
             self.continue_bootstrap();
         }
     }

@@ -2,10 +2,10 @@
 
 use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::cleaning::id_of;
-use crate::shard::replica::{Group, Groups, ShardContext, older_disk};
+use crate::shard::replica::{Group, Groups, ShardContext, disk_rollback};
 use crate::shard::stored::NewReplica;
 use crate::shard::stored::identity::{Description, Identity, is_tombstone};
-use crate::shard::stored::recovery::{Base, RecoveredReplica, ReplicaError};
+use crate::shard::stored::recovery::{BaseState, RecoveredReplica, ReplicaError};
 use crate::shard::turn::shard::Shard;
 use crate::storage::payload::CreatedRecord;
 use crate::storage::{EntryId, memory_left_for_states};
@@ -75,7 +75,7 @@ impl<S: Environment> Shard<S> {
 
     /// Adds a replica to the shard, and starts its time and its upkeep.
     pub(super) fn add_group(&mut self, mut group: Group) {
-        group.follow_seed();
+        group.apply_seed();
         group.adopt_history();
         self.histories.forget(group.id());
         if let Some(stopped) = group.machine.host.stopped().cloned() {
@@ -85,12 +85,12 @@ impl<S: Environment> Shard<S> {
         if let Some(preferred) = group.preferred_leader(&self.context) {
             group.replica.set_preferred_leader(preferred);
         }
-        group.begin_healing(&mut self.context);
+        group.enable_healing(&mut self.context);
         group.set_alarm(&mut self.context);
         if group.replica.commit_index() > group.machine.host.applied_index() {
-            group.touch(&mut self.context);
+            group.mark_ready(&mut self.context);
         }
-        group.arrange_upkeep(&mut self.context);
+        group.schedule_housekeeping(&mut self.context);
         self.context.memory.on_new_machine(&group);
         self.membership.started.push(group.id());
         self.groups.insert(group.id(), Box::new(group));
@@ -105,7 +105,7 @@ impl<S: Environment> Shard<S> {
         if !self.repairs.end_reading(id) {
             return;
         }
-        let take_over = self.take_overs.taken_over(id);
+        let take_over = self.take_overs.pending_take_over(id);
         self.take_overs.forget(id);
         let found = match result {
             Ok(found) => found,
@@ -113,7 +113,7 @@ impl<S: Environment> Shard<S> {
         };
         self.repairs.forget(id);
         if take_over.is_none() {
-            self.context.news.push(Notice::of_repaired(id));
+            self.context.notices.push(Notice::of_repaired(id));
         }
         self.add_recovered(*found);
         if let Some(take_over) = take_over {
@@ -122,7 +122,7 @@ impl<S: Environment> Shard<S> {
                 .take_overs
                 .take_over(&mut self.groups, &mut self.context, id, take_over);
         } else if let Some(group) = self.groups.get_mut(&id) {
-            older_disk::on_repaired(group, &mut self.context);
+            disk_rollback::on_repaired(group, &mut self.context);
         }
         connect_members(&mut self.groups, &mut self.context, id);
     }
@@ -145,7 +145,10 @@ fn recovered_host<S: Environment>(
         .filter(|_| context.log.last_kept(id).is_some())
         .cloned();
     // How much a state needs shows only while it is read, so the reading ends at the mark.
-    let (is_cut, disk) = (Rc::new(Cell::new(found.is_cut)), context.log.disk().clone());
+    let (is_cut, disk) = (
+        Rc::new(Cell::new(found.is_truncated)),
+        context.log.disk().clone(),
+    );
     let was_cut = Rc::clone(&is_cut);
     let has_memory = move |_: &Vec<u8>| {
         is_cut.set(is_cut.get() || memory_left_for_states(&disk, id) == 0);
@@ -196,8 +199,8 @@ pub fn trial_restore(
     checkpoint: Option<VecDeque<Vec<u8>>>,
 ) -> (Option<String>, Vec<EntryId>) {
     let base = match checkpoint {
-        Some(chunks) => Base::of_checkpoint(group, chunks),
-        None => Base::of_birth(group, created),
+        Some(chunks) => BaseState::of_checkpoint(group, chunks),
+        None => BaseState::of_creation(group, created),
     };
     let base = match base {
         Ok(base) if is_tombstone(&base.created) => return (None, Vec::new()),

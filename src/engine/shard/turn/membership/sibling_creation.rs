@@ -75,7 +75,7 @@ impl Membership {
                 .sent
                 .insert(new_replica.group, created);
             by_shard
-                .entry(context.home_of(new_replica.group))
+                .entry(context.owning_shard(new_replica.group))
                 .or_default()
                 .push(new_replica);
         }
@@ -100,7 +100,7 @@ impl Membership {
         let mut by_shard: BTreeMap<ShardId, Vec<GroupId>> = BTreeMap::new();
         for group in std::mem::take(&mut self.pending.siblings.recording) {
             by_shard
-                .entry(context.home_of(group))
+                .entry(context.owning_shard(group))
                 .or_default()
                 .push(group);
         }

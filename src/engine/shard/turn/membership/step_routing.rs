@@ -68,9 +68,9 @@ impl<S: Environment> Shard<S> {
     fn on_step_message(&mut self, from: NodeId, message: StepWord) {
         match message {
             StepWord::Step(Step { group, .. }) | StepWord::Noted(group, _)
-                if self.context.home_of(group) != self.context.facts.shard =>
+                if self.context.owning_shard(group) != self.context.facts.shard =>
             {
-                let owner = self.context.home_of(group);
+                let owner = self.context.owning_shard(group);
                 self.siblings
                     .forward_step_message(&mut self.context, owner, Some(from), message);
             }
@@ -82,7 +82,7 @@ impl<S: Environment> Shard<S> {
                     .is_kept_for_its_entries(&self.groups, &self.context, id)
                     && let Some(group) = self.groups.get_mut(&id)
                 {
-                    group.on_noted(&actual);
+                    group.on_report_acknowledged(&actual);
                 }
             }
             StepWord::Report(report)

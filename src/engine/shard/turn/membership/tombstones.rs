@@ -19,7 +19,7 @@ use crate::codes::Code;
 use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::repair::forced_recovery::{self, OtherHistories};
-use crate::shard::replica::members::proofs::send;
+use crate::shard::replica::members::removal_proofs::send_removal_message;
 use crate::shard::replica::{Groups, ShardContext};
 use crate::shard::stored::NewReplica;
 use crate::shard::turn::shard::Shard;
@@ -144,7 +144,7 @@ impl Tombstones {
             };
             let there: Vec<GroupId> = queried.iter().copied().filter(is_there).collect();
             if !there.is_empty() {
-                send(context, peer, &RemovalWord::Doubts(there));
+                send_removal_message(context, peer, &RemovalWord::Doubts(there));
             }
         }
     }
@@ -152,7 +152,7 @@ impl Tombstones {
     fn report_removed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let count = std::mem::take(&mut self.unreported_count);
         if count > 0 {
-            context.news.push(Notice {
+            context.notices.push(Notice {
                 code: Code::ReplicasLeft,
                 group: None,
                 text: format!("replicas that left their groups and were removed here: {count}"),
@@ -237,7 +237,7 @@ impl<S: Environment> Shard<S> {
                 let groups = groups.iter().take(REMOVAL_QUERY_GROUPS_MAX);
                 let proofs: Vec<Proof> = groups.filter_map(proof_of).collect();
                 if !proofs.is_empty() {
-                    send(&mut self.context, peer, &RemovalWord::Proofs(proofs));
+                    send_removal_message(&mut self.context, peer, &RemovalWord::Proofs(proofs));
                 }
             }
             Ok(RemovalWord::Proofs(proofs)) => proofs.iter().for_each(|it| self.on_proof(it)),
@@ -264,7 +264,7 @@ impl<S: Environment> Shard<S> {
             .is_covered_by(&self.groups, id, &proof.history);
         if let Some(group) = self.groups.get_mut(&id)
             && !is_covered
-            && group.went_on_beside(proof)
+            && group.has_committed_separately(proof)
         {
             group.step(&mut self.context, Replica::on_mixed_histories);
         }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Where a session gets its events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Way {
+pub(crate) enum EventRoute {
     /// Here, as long as this replica leads.
     Leader,
     /// Here, as long as this replica keeps up.
@@ -26,7 +26,7 @@ pub(crate) enum Way {
 pub(crate) struct Listener {
     /// The request that began the binding. It is refused when the binding ends.
     pub(super) to: Requester,
-    pub(super) way: Way,
+    pub(super) route: EventRoute,
     pub(super) attachment: Attachment,
     binding: u32,
     /// The last event that was sent this way, or need not be.
@@ -34,14 +34,14 @@ pub(crate) struct Listener {
     /// The last event that the client has acknowledged.
     pub(super) received: u64,
     /// About the size of the events between these two.
-    pub(super) under_way_bytes: u64,
+    pub(super) in_flight_bytes: u64,
     /// The client was told of lost events that may be of entries up to this one. It acknowledges them like others.
     pub(super) lost: Index,
 }
 
 /// A command of level `Linearizable` that is applied. It waits for one receiver after the other.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wait {
+pub(crate) struct ReceiptWait {
     pub(super) to: Requester,
     pub(super) command: (SessionId, SequenceNumber),
     /// The number of its receivers that it is done with.
@@ -58,12 +58,12 @@ pub(crate) struct Wait {
 pub(crate) struct Listeners {
     pub(super) sessions: BTreeMap<SessionId, Listener>,
     /// Sessions whose connections had no room for their next event.
-    pub(super) behind: BTreeSet<SessionId>,
+    pub(super) blocked: BTreeSet<SessionId>,
     /// By the receiver and the event that they wait for, and a count; each with the time at which it gives that up.
-    waits: BTreeMap<(SessionId, u64, u64), (Wait, LogTime)>,
+    waits: BTreeMap<(SessionId, u64, u64), (ReceiptWait, LogTime)>,
     wait_count: u64,
     /// The number of sessions for each way but the usual one, at the leader.
-    readers: BTreeMap<Way, usize>,
+    readers: BTreeMap<EventRoute, usize>,
 }
 
 impl Listeners {
@@ -71,18 +71,18 @@ impl Listeners {
     pub(crate) fn on_listen(
         &mut self,
         to: Requester,
-        way: Way,
+        route: EventRoute,
         session: SessionId,
         listen: &Listen,
     ) {
         let new = Listener {
             to,
-            way,
+            route,
             attachment: listen.attachment,
             binding: listen.binding,
             sent: listen.received,
             received: listen.received,
-            under_way_bytes: 0,
+            in_flight_bytes: 0,
             lost: self.lost_by(session),
         };
         let known = self.sessions.get(&session);
@@ -95,8 +95,8 @@ impl Listeners {
                 None => new,
             };
             self.forget(session);
-            if way != Way::Leader {
-                *self.readers.entry(way).or_default() += 1;
+            if route != EventRoute::Leader {
+                *self.readers.entry(route).or_default() += 1;
             }
             self.sessions.insert(session, new);
         }
@@ -104,16 +104,16 @@ impl Listeners {
         let before = known.sent.saturating_sub(known.received);
         known.received = known.received.max(listen.received);
         let left = known.sent.saturating_sub(known.received);
-        known.under_way_bytes = known.under_way_bytes.saturating_mul(left) / before.max(1);
+        known.in_flight_bytes = known.in_flight_bytes.saturating_mul(left) / before.max(1);
     }
 
     /// The session has ended, or listens here no more.
     pub(crate) fn forget(&mut self, session: SessionId) {
-        if let Some(Listener { way, .. }) = self.sessions.remove(&session)
-            && let Some(count) = self.readers.remove(&way)
+        if let Some(Listener { route, .. }) = self.sessions.remove(&session)
+            && let Some(count) = self.readers.remove(&route)
             && count > 1
         {
-            self.readers.insert(way, count - 1);
+            self.readers.insert(route, count - 1);
         }
     }
 
@@ -138,8 +138,8 @@ impl Listeners {
     }
 
     /// Does any session listen at this other node?
-    pub(crate) fn are_at(&self, node: NodeId) -> bool {
-        self.readers.contains_key(&Way::Elsewhere(node))
+    pub(crate) fn has_any_at(&self, node: NodeId) -> bool {
+        self.readers.contains_key(&EventRoute::Elsewhere(node))
     }
 
     /// The last event that a session has acknowledged here.
@@ -163,21 +163,26 @@ impl Listeners {
     }
 
     /// Lets a command wait until a session has received an event.
-    pub(crate) fn wait(&mut self, (session, number): (SessionId, u64), wait: Wait, until: LogTime) {
+    pub(crate) fn wait(
+        &mut self,
+        (session, number): (SessionId, u64),
+        wait: ReceiptWait,
+        until: LogTime,
+    ) {
         self.wait_count += 1;
         self.waits
             .insert((session, number, self.wait_count), (wait, until));
     }
 
     /// Takes the commands that wait for events of a session up to this one.
-    pub(crate) fn take_waits_for(&mut self, session: SessionId, number: u64) -> Vec<Wait> {
+    pub(crate) fn take_waits_for(&mut self, session: SessionId, number: u64) -> Vec<ReceiptWait> {
         let range = (session, 0, 0)..=(session, number, u64::MAX);
         let over = self.waits.extract_if(range, |_, _| true);
         over.map(|(_, (wait, _))| wait).collect()
     }
 
     /// Takes the commands that have waited long enough for their present receiver.
-    pub(crate) fn take_late_waits(&mut self, now: LogTime) -> Vec<Wait> {
+    pub(crate) fn take_late_waits(&mut self, now: LogTime) -> Vec<ReceiptWait> {
         let late = self.waits.extract_if(.., |_, (_, until)| *until <= now);
         late.map(|(_, (wait, _))| wait).collect()
     }
@@ -186,11 +191,11 @@ impl Listeners {
 /// Events go on where a connection was full, and commands give up the receivers that take too long.
 impl Task for Listeners {
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
-        group.listeners.waiting_count() > 0 || !group.listeners.behind.is_empty()
+        group.listeners.waiting_count() > 0 || !group.listeners.blocked.is_empty()
     }
 
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
-        group.send_events_behind(context);
+        group.resume_blocked_events(context);
         if let Some(mut leader) = group.as_leader() {
             leader.end_late_waits(context);
         }

@@ -4,7 +4,7 @@
 use crate::limits::WAITERS_MAX;
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::group::answers::refusal_of;
-use crate::shard::replica::group::events::listeners::Wait;
+use crate::shard::replica::group::events::listeners::ReceiptWait;
 use crate::shard::replica::{Group, Leader, ShardContext};
 use margay_machine::Outcome;
 use margay_types::{LogTime, SequenceNumber, SessionId};
@@ -26,7 +26,7 @@ impl Group {
         if received > 0 {
             leader.note_receipt(context, session, received);
             self.machine.are_sessions_dirty = true;
-            self.arrange_upkeep(context);
+            self.schedule_housekeeping(context);
         }
     }
 }
@@ -58,9 +58,9 @@ impl Leader<'_> {
         to: Requester,
         command: (SessionId, SequenceNumber),
     ) {
-        self.go_on_waiting(
+        self.wait_or_answer(
             context,
-            Wait {
+            ReceiptWait {
                 to,
                 command,
                 passed: 0,
@@ -77,7 +77,7 @@ impl Leader<'_> {
         number: u64,
     ) {
         for wait in self.listeners.take_waits_for(session, number) {
-            self.go_on_waiting(context, wait);
+            self.wait_or_answer(context, wait);
         }
     }
 
@@ -87,7 +87,7 @@ impl Leader<'_> {
             .listeners
             .take_late_waits(self.state.clock.now(context.observed))
         {
-            self.go_on_waiting(context, wait);
+            self.wait_or_answer(context, wait);
         }
     }
 
@@ -103,10 +103,14 @@ impl Leader<'_> {
     }
 
     /// Waits for the next receiver that lacks its events. Answers if there is none.
-    fn go_on_waiting<S: Environment>(&mut self, context: &mut ShardContext<S>, mut wait: Wait) {
+    fn wait_or_answer<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        mut wait: ReceiptWait,
+    ) {
         let (session, sequence) = wait.command;
         let Some(awaited) = self.machine.host.awaited(session, sequence) else {
-            return self.answer_from_table(context, wait);
+            return self.answer_from_cache(context, wait);
         };
         let Outcome::Decided { index, .. } = self.machine.host.outcome(session, sequence) else {
             unreachable!("a command that waits has its output");
@@ -128,14 +132,14 @@ impl Leader<'_> {
             wait.is_unreceived |= index <= self.listeners.lost_by(receiver);
             wait.passed += 1;
         }
-        self.answer_from_table(context, wait);
+        self.answer_from_cache(context, wait);
     }
 
     fn wait_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         event: (SessionId, u64),
-        wait: Wait,
+        wait: ReceiptWait,
         until: LogTime,
     ) {
         if self.listeners.waiting_count() >= WAITERS_MAX {
@@ -143,10 +147,10 @@ impl Leader<'_> {
             return self.refuse_not_ready(context, wait.to);
         }
         self.listeners.wait(event, wait, until);
-        context.upkeep.add(self.id());
+        context.housekeeping.add(self.id());
     }
 
-    fn answer_from_table<S: Environment>(&self, context: &mut ShardContext<S>, wait: Wait) {
+    fn answer_from_cache<S: Environment>(&self, context: &mut ShardContext<S>, wait: ReceiptWait) {
         let (to, (session, sequence)) = (wait.to, wait.command);
         let Outcome::Decided {
             index,

@@ -3,7 +3,7 @@
 //! Events leave right after their entry. If a connection is full they stay in the host, whose bounds then decide.
 
 use crate::shard::parts::{Environment, Outbox, Requester};
-use crate::shard::replica::group::events::listeners::Way;
+use crate::shard::replica::group::events::listeners::EventRoute;
 use crate::shard::replica::{Group, ShardContext};
 use margay_machine::Host;
 use margay_types::mutant::{self, Mutant};
@@ -16,14 +16,14 @@ use std::collections::BTreeSet;
 const SPARE_BYTES: usize = OUTPUT_BYTES_MAX + (64 << 10);
 
 /// Events that a session has not acknowledged. Only this holds events back if another shard has the connection.
-const UNDER_WAY_BYTES: u64 = 8 << 20;
+const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
 
 /// How sending has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Sent {
-    AsFarAsPossible,
+enum SendOutcome {
+    Done,
     /// The next event is gone, and the session wants to end rather than lose one.
-    NotPastGap,
+    FatalGap,
 }
 
 fn ends_at_gap(host: &Host, session: SessionId) -> bool {
@@ -36,15 +36,15 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
-        way: Way,
+        route: EventRoute,
         session: SessionId,
         listen: &Listen,
     ) -> Result<(), Refusal> {
-        match way {
-            Way::Reader => self.check_readers()?,
-            Way::Leader | Way::Elsewhere(_) => self.leading().map(drop)?,
+        match route {
+            EventRoute::Reader => self.check_readers()?,
+            EventRoute::Leader | EventRoute::Elsewhere(_) => self.require_leader().map(drop)?,
         }
-        self.listeners.on_listen(to, way, session, listen);
+        self.listeners.on_listen(to, route, session, listen);
         self.send_events(context, session);
         self.on_received(context, session, listen.received);
         Ok(())
@@ -58,20 +58,20 @@ impl Group {
         session: SessionId,
         receipt: &Receipt,
     ) -> Result<(), Refusal> {
-        let way = match receipt.node == context.node {
-            true => Way::Leader,
-            false => Way::Elsewhere(receipt.node),
+        let route = match receipt.node == context.node {
+            true => EventRoute::Leader,
+            false => EventRoute::Elsewhere(receipt.node),
         };
         let listen = &receipt.listen;
         let Some(state) = &mut self.leader else {
             self.listeners.forget_before(session, listen.binding);
             return Err(self.routing().not_leader());
         };
-        if way != Way::Leader && !self.listeners.are_at(receipt.node) {
-            state.told_commit = Index::ZERO;
-            self.will_apply(context);
+        if route != EventRoute::Leader && !self.listeners.has_any_at(receipt.node) {
+            state.notified_commit = Index::ZERO;
+            self.schedule_apply(context);
         }
-        self.listeners.on_listen(to, way, session, listen);
+        self.listeners.on_listen(to, route, session, listen);
         self.listeners.on_lost(session, receipt.lost);
         self.send_events(context, session);
         self.on_received(context, session, listen.received);
@@ -79,15 +79,15 @@ impl Group {
     }
 
     /// Ends the bindings of some ways. Their clients are told, and listen elsewhere.
-    pub(crate) fn send_away<S: Environment>(
+    pub(crate) fn evict_listeners<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         refusal: &Refusal,
-        is_meant: impl Fn(Way) -> bool,
+        is_selected: impl Fn(EventRoute) -> bool,
     ) {
         let listeners = self.listeners.sessions.iter();
-        let meant = listeners.filter(|(_, listener)| is_meant(listener.way));
-        for session in meant.map(|(it, _)| *it).collect::<Vec<SessionId>>() {
+        let selected = listeners.filter(|(_, listener)| is_selected(listener.route));
+        for session in selected.map(|(it, _)| *it).collect::<Vec<SessionId>>() {
             self.end_binding(context, session, refusal);
         }
     }
@@ -112,7 +112,7 @@ impl Group {
         context: &mut ShardContext<S>,
         session: SessionId,
     ) {
-        if self.try_send_events(context, session) == Sent::NotPastGap {
+        if self.try_send_events(context, session) == SendOutcome::FatalGap {
             // Its client attaches again, and says what it really has.
             self.end_binding(context, session, &Refusal::UnknownAttachment);
         }
@@ -130,34 +130,34 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
-    ) -> Sent {
+    ) -> SendOutcome {
         let group = self.id();
         let Some(listener) = self.listeners.sessions.get_mut(&session) else {
-            return Sent::AsFarAsPossible;
+            return SendOutcome::Done;
         };
-        if matches!(listener.way, Way::Elsewhere(_)) {
-            return Sent::AsFarAsPossible;
+        if matches!(listener.route, EventRoute::Elsewhere(_)) {
+            return SendOutcome::Done;
         }
         // A host that stopped within an entry has events of that entry, which may never count.
         if !self.machine.state.is_running() || !context.attachments.is_open(listener.to.connection)
         {
-            return Sent::AsFarAsPossible;
+            return SendOutcome::Done;
         }
         for (number, event) in self.machine.host.events_after(session, listener.sent) {
-            if listener.under_way_bytes >= UNDER_WAY_BYTES {
+            if listener.in_flight_bytes >= IN_FLIGHT_BYTES_MAX {
                 break;
             }
             if !context
                 .outbox
                 .has_capacity(listener.to.connection, event.bytes.len() + SPARE_BYTES)
             {
-                self.listeners.behind.insert(session);
-                context.upkeep.add(group);
+                self.listeners.blocked.insert(session);
+                context.housekeeping.add(group);
                 break;
             }
             let lost = number - 1 - listener.sent;
             if lost > 0 && ends_at_gap(&self.machine.host, session) {
-                return Sent::NotPastGap;
+                return SendOutcome::FatalGap;
             }
             let lost = match mutant::is(Mutant::LossMiscounted) {
                 true => lost.saturating_sub(1),
@@ -178,24 +178,24 @@ impl Group {
                 listener.lost = event.index;
             }
             listener.sent = number;
-            listener.under_way_bytes += (size_of_val(&event) + event.payload.len()) as u64;
+            listener.in_flight_bytes += (size_of_val(&event) + event.payload.len()) as u64;
         }
-        Sent::AsFarAsPossible
+        SendOutcome::Done
     }
 
     /// Goes on with the sessions whose connections were full. Their own receipts usually do that sooner.
-    pub(crate) fn send_events_behind<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        for session in std::mem::take(&mut self.listeners.behind) {
+    pub(crate) fn resume_blocked_events<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        for session in std::mem::take(&mut self.listeners.blocked) {
             self.send_events(context, session);
         }
     }
 
     /// The host was replaced, and may hold events of entries that were never applied here.
-    pub(crate) fn look_at_listeners<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn recheck_listeners<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let sessions = self.listeners.sessions.keys().copied();
         let (open, gone): (BTreeSet<SessionId>, _) =
             sessions.partition(|session| self.machine.host.session(*session).is_some());
-        self.listeners.behind = open;
+        self.listeners.blocked = open;
         for session in gone {
             self.end_binding(context, session, &Refusal::UnknownAttachment);
         }

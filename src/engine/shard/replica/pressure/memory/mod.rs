@@ -10,7 +10,7 @@
 //! No mark changes what an entry comes to: it is refused before it is appended, or applied later. Group 0 is exempt,
 //! so keyspaces can always be deleted.
 
-mod copies;
+mod allowances;
 mod reserve;
 mod unloading;
 
@@ -27,12 +27,12 @@ use crate::shard::parts::{Environment, Notice, SiblingPayload};
 use crate::shard::replica::group::leader::LeaderState;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::Disk;
-use copies::Copies;
+use allowances::CheckpointAllowances;
 use margay_raft::Replica;
 use margay_types::{GroupId, ReplicaNumber, ShardId};
-use reserve::Reserve;
+use reserve::MemoryReserve;
 
-pub(crate) use unloading::Unloading;
+pub(crate) use unloading::ReloadState;
 
 /// A command is heavy if it takes this share of the limit.
 const HEAVY_SHARE: u64 = 1_000;
@@ -41,9 +41,9 @@ const SHRUNK_SHARE: u64 = 20;
 
 /// What a shard knows of the memory of its process.
 #[derive(Debug)]
-pub(crate) struct Memory {
+pub(crate) struct MemoryMonitor {
     mark: MemoryMark,
-    under_way_bytes_max: usize,
+    in_flight_bytes_max: usize,
     usage: Option<MemoryUse>,
     /// While memory is exhausted: the tick at which the next state is unloaded.
     unload_tick: Option<u64>,
@@ -51,34 +51,34 @@ pub(crate) struct Memory {
     has_lone_holder: bool,
     /// What the last heavy command would take, and the ticks since it was admitted.
     heavy: Option<(u64, u64)>,
-    reserve: Reserve,
-    copies: Copies,
+    reserve: MemoryReserve,
+    allowances: CheckpointAllowances,
     candidates: Candidates,
 }
 
-impl Default for Memory {
+impl Default for MemoryMonitor {
     fn default() -> Self {
         Self {
             mark: MemoryMark::Free,
-            under_way_bytes_max: PROPOSAL_BYTES_MAX,
+            in_flight_bytes_max: PROPOSAL_BYTES_MAX,
             usage: None,
             unload_tick: None,
             has_lone_holder: false,
             heavy: None,
-            reserve: Reserve::default(),
-            copies: Copies::default(),
+            reserve: MemoryReserve::default(),
+            allowances: CheckpointAllowances::default(),
             candidates: Candidates::default(),
         }
     }
 }
 
-impl Memory {
+impl MemoryMonitor {
     pub(crate) fn is_full(&self) -> bool {
         self.mark >= MemoryMark::Full
     }
 
     /// May a group that is led here refuse commands for lack of memory, though no peer says that it is full?
-    pub(crate) fn holds_up_a_group(&self) -> bool {
+    pub(crate) fn may_block_a_group(&self) -> bool {
         self.is_full() || self.has_lone_holder
     }
 
@@ -95,7 +95,7 @@ impl Memory {
     /// Returns whether a command may take so much more than its own size now. Near the marks, a heavy one waits until
     /// the last one shows in the measure.
     #[cold]
-    pub(crate) fn take_growth(&mut self, bytes: u64) -> bool {
+    pub(crate) fn admit_growth(&mut self, bytes: u64) -> bool {
         let Some(usage) = self
             .usage
             .filter(|it| bytes >= it.limit_bytes / HEAVY_SHARE)
@@ -114,7 +114,7 @@ impl Memory {
 
     /// Would the node stay below the full mark with so much more?
     #[cold]
-    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+    pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
         self.usage
             .is_none_or(|it| it.bytes_below(MEMORY_FULL_PERCENT) >= bytes)
     }
@@ -130,32 +130,32 @@ impl Memory {
             .usage
             .filter(|it| group != GroupId::SYSTEM && !is_tiny(state_bytes, it.limit_bytes))
         {
-            self.copies.begin(
+            self.allowances.begin(
                 group,
                 MemoryUse::new(usage.used_bytes + self.reserve.bytes(), usage.limit_bytes),
             );
         }
     }
 
-    pub(crate) fn hurries(&self, group: GroupId) -> bool {
-        self.mark > MemoryMark::Free || self.copies.pace(group) > CheckpointPace::Usual
+    pub(crate) fn must_hurry(&self, group: GroupId) -> bool {
+        self.mark > MemoryMark::Free || self.allowances.pace(group) > CheckpointPace::Usual
     }
 
     /// Has the checkpoint of this group taken all the memory that it may?
     #[inline]
-    pub(crate) fn slows(&self, group: GroupId) -> bool {
-        self.copies.slows(group)
+    pub(crate) fn is_slowed(&self, group: GroupId) -> bool {
+        self.allowances.is_slowed(group)
     }
 
     /// Returns whether such a group may take a command that grows its state.
     #[cold]
-    pub(crate) fn take_slowed(
+    pub(crate) fn admit_slowed(
         &mut self,
         group: GroupId,
         payload_bytes: usize,
         now_ns: u64,
     ) -> bool {
-        self.copies.take(group, payload_bytes, now_ns)
+        self.allowances.take(group, payload_bytes, now_ns)
     }
 
     pub(crate) fn on_largest_states(&mut self, sibling: ShardId, largest: LargestStates) {
@@ -167,8 +167,8 @@ impl Memory {
     }
 
     /// The most bytes that the commands under way in one group may have.
-    pub(crate) fn under_way_bytes_max(&self) -> usize {
-        self.under_way_bytes_max
+    pub(crate) fn in_flight_bytes_max(&self) -> usize {
+        self.in_flight_bytes_max
     }
 
     /// What the node keeps free, and nothing may grow into.
@@ -182,7 +182,7 @@ impl Memory {
     }
 
     /// What operators should know. The memory is that of the whole node, so only its first shard tells.
-    pub(crate) fn news(&self, shard: ShardId) -> Option<Notice> {
+    pub(crate) fn notice(&self, shard: ShardId) -> Option<Notice> {
         let (code, effect) = match self.mark {
             MemoryMark::Free => return None,
             MemoryMark::Low => (
@@ -198,7 +198,7 @@ impl Memory {
             }
             MemoryMark::Exhausted => (Code::MemoryFull, "its followers apply nothing".to_owned()),
         };
-        let text = format!("{}; {effect}", self.figures());
+        let text = format!("{}; {effect}", self.usage_text());
         (shard == ShardId::FIRST).then_some(Notice {
             code,
             group: None,
@@ -207,7 +207,7 @@ impl Memory {
     }
 
     /// `it uses 470 of 512 MiB (91 %)`.
-    fn figures(&self) -> String {
+    fn usage_text(&self) -> String {
         let MemoryUse {
             used_bytes,
             limit_bytes,
@@ -239,7 +239,7 @@ impl Memory {
             .heavy
             .map(|(bytes, ticks)| (bytes, ticks + 1))
             .filter(|(_, ticks)| *ticks < GROWTH_REMEMBERED_TICKS);
-        self.under_way_bytes_max = marks::in_flight_bytes_max(usage, self.reserve.bytes());
+        self.in_flight_bytes_max = marks::in_flight_bytes_max(usage, self.reserve.bytes());
         self.usage = Some(usage);
         std::mem::replace(&mut self.mark, mark) != mark
     }
@@ -247,7 +247,7 @@ impl Memory {
 
 /// What a leader knows of whether a quorum has the state of its group in memory.
 #[derive(Debug, Default)]
-pub(crate) struct Holders {
+pub(crate) struct StateHolders {
     /// The looks in a row that have found too few. One alone may have met a restart.
     misses: u8,
     /// Does a member that drops the state gain much room?
@@ -256,20 +256,20 @@ pub(crate) struct Holders {
     builders: Vec<ReplicaNumber>,
 }
 
-impl Holders {
+impl StateHolders {
     pub(crate) const fn are_too_few(&self) -> bool {
         self.misses > 1
     }
 
     /// Has the member dropped a large state? Then it has room again, but not for this group.
-    pub(crate) fn lack(&self, replica: &Replica, number: ReplicaNumber) -> bool {
+    pub(crate) fn has_dropped(&self, replica: &Replica, number: ReplicaNumber) -> bool {
         self.is_large && has_no_machine(replica, number) && !self.builders.contains(&number)
     }
 
-    fn on_look(&mut self, replica: &Replica, is_building: impl Fn(ReplicaNumber) -> bool) {
+    fn update(&mut self, replica: &Replica, is_building: impl Fn(ReplicaNumber) -> bool) {
         let members = replica.progress().map(|it| it.number);
         self.builders = members.filter(|it| is_building(*it)).collect();
-        let is_alone = !replica.is_true_of_quorum(|number| !self.lack(replica, number));
+        let is_alone = !replica.is_true_of_quorum(|number| !self.has_dropped(replica, number));
         self.misses = if is_alone {
             self.misses.saturating_add(1)
         } else {
@@ -286,7 +286,7 @@ fn has_no_machine(leader: &Replica, number: ReplicaNumber) -> bool {
 }
 
 /// Each tick: looks at the memory, and acts on its marks.
-pub(crate) fn watch<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
+pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let Some(usage) = context.log.disk().memory() else {
         return;
     };
@@ -297,27 +297,30 @@ pub(crate) fn watch<S: Environment>(groups: &mut Groups, context: &mut ShardCont
         .reserve
         .on_tick(tick, groups, context.memory.mark, &mut context.log);
     if context.memory.measure(usage) {
-        let text = format!("there is enough memory again: {}", context.memory.figures());
-        let relief = (shard == ShardId::FIRST).then_some(Notice {
+        let text = format!(
+            "there is enough memory again: {}",
+            context.memory.usage_text()
+        );
+        let all_clear = (shard == ShardId::FIRST).then_some(Notice {
             code: Code::LittleMemory,
             group: None,
             text,
         });
-        if let Some(news) = context.memory.news(shard).or(relief) {
-            context.news.push(news);
+        if let Some(notice) = context.memory.notice(shard).or(all_clear) {
+            context.notices.push(notice);
         }
     }
     let used_bytes = usage.used_bytes + context.memory.reserve.bytes();
-    for id in context.memory.copies.on_tick(groups, used_bytes) {
-        if context.memory.slows(id) {
-            context.news.push(Notice::of_slowing(id));
+    for id in context.memory.allowances.on_tick(groups, used_bytes) {
+        if context.memory.is_slowed(id) {
+            context.notices.push(Notice::of_slowing(id));
         } else if let Some(group) = groups.get_mut(&id) {
             group.resume_applying(context);
         }
     }
     let is_relieved = !context.memory.is_exhausted() && context.memory.unload_tick.take().is_some();
     if is_relieved {
-        tell_largest(context, LargestStates::default());
+        broadcast_largest(context, LargestStates::default());
     } else if context.memory.is_exhausted() {
         unload_largest(groups, context, usage);
     }
@@ -360,7 +363,7 @@ fn unload_largest<S: Environment>(
             && it.must_wait_for_memory(&context.memory)
     });
     let largest = waiting.max_by_key(|it| it.memory_bytes());
-    tell_largest(
+    broadcast_largest(
         context,
         LargestStates::new(
             bytes,
@@ -374,25 +377,25 @@ fn unload_largest<S: Environment>(
             return;
         }
         context
-            .news
+            .notices
             .push(Notice::of_state_not_fitting(largest.id()));
     }
     context.memory.unload_tick = Some(tick + UNLOAD_TICKS);
 }
 
-fn tell_largest<S: Environment>(context: &mut ShardContext<S>, largest: LargestStates) {
+fn broadcast_largest<S: Environment>(context: &mut ShardContext<S>, largest: LargestStates) {
     if context.memory.candidates.set(context.facts.shard, largest) {
-        context.tell_siblings(|| SiblingPayload::LargestStates(largest));
+        context.notify_siblings(|| SiblingPayload::LargestStates(largest));
     }
 }
 
 /// The checkpoint of a state that has shrunk is renewed. Otherwise a restart would need the memory of the old state,
 /// and a member that has no room for that would never be offered the new one.
 fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
-    group.weigh_state(&context.memory);
+    group.classify_state_size(&context.memory);
     if let Some(leader) = group.as_leader() {
         let LeaderState { holders, kept, .. } = &mut *leader.state;
-        holders.on_look(&leader.replica, |it| kept.is_rebuilding(it, context.now_ns));
+        holders.update(&leader.replica, |it| kept.is_rebuilding(it, context.now_ns));
         context.memory.has_lone_holder |= leader.state.holders.are_too_few();
     }
     let is_awaited = group.is_leading()
@@ -413,14 +416,14 @@ fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, u
             .machine
             .triggers
             .on_size(fullness.state_bytes, worth_bytes);
-        group.arrange_visit(context);
+        group.schedule_visit(context);
     }
 }
 
 impl Group {
     /// Does exhausted memory hold up this replica? A leader goes on to the last mark, because somebody must serve
     /// the deletions. A new one, too: to read a state in takes a little more than to hold it.
-    pub(crate) fn must_wait_for_memory(&self, memory: &Memory) -> bool {
+    pub(crate) fn must_wait_for_memory(&self, memory: &MemoryMonitor) -> bool {
         self.id() != GroupId::SYSTEM
             && (!self.is_leading() || memory.is_above(MEMORY_CRITICAL_PERCENT))
     }
@@ -430,11 +433,11 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
     ) {
-        self.weigh_state(&context.memory);
+        self.classify_state_size(&context.memory);
         self.resume_applying(context);
     }
 
-    fn weigh_state(&mut self, memory: &Memory) {
+    fn classify_state_size(&mut self, memory: &MemoryMonitor) {
         let is_large = self.is_leading()
             && memory
                 .usage

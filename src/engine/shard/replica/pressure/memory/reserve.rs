@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 const SHARD_BYTES_MAX: u64 = 1 << 48;
 
 #[derive(Debug, Default)]
-pub(super) struct Reserve {
+pub(super) struct MemoryReserve {
     /// The groups whose machines ask for one. Only they are looked at often.
     groups: BTreeSet<GroupId>,
     /// While the cache is kept small: the memory that the log had before.
@@ -25,7 +25,7 @@ pub(super) struct Reserve {
     node_bytes: u64,
 }
 
-impl Reserve {
+impl MemoryReserve {
     /// What all shards of the node keep free.
     pub(super) const fn bytes(&self) -> u64 {
         self.node_bytes
@@ -33,7 +33,7 @@ impl Reserve {
 
     /// A fast writer could fill the node before the next look at all groups.
     pub(super) fn on_new_machine(&mut self, group: &Group) {
-        if asked_bytes(group).is_some() {
+        if requested_bytes(group).is_some() {
             self.groups.insert(group.id());
         }
     }
@@ -49,7 +49,7 @@ impl Reserve {
             self.log_bytes.take_if(|_| mark < MemoryMark::Full);
             self.groups = groups
                 .values()
-                .filter(|it| asked_bytes(it).is_some())
+                .filter(|it| requested_bytes(it).is_some())
                 .map(|it| it.id())
                 .collect();
         }
@@ -61,11 +61,11 @@ impl Reserve {
                 log.shrink_cache();
                 before.saturating_sub(log.memory_bytes())
             });
-            let asked = self
+            let requested = self
                 .groups
                 .iter()
-                .filter_map(|id| asked_bytes(groups.get(id)?));
-            let bytes = asked
+                .filter_map(|id| requested_bytes(groups.get(id)?));
+            let bytes = requested
                 .fold(cache_bytes, u64::saturating_add)
                 .min(SHARD_BYTES_MAX);
             self.node_bytes = log
@@ -75,6 +75,6 @@ impl Reserve {
     }
 }
 
-fn asked_bytes(group: &Group) -> Option<u64> {
+fn requested_bytes(group: &Group) -> Option<u64> {
     group.machine.host.fullness()?.reserve_bytes
 }

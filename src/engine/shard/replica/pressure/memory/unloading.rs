@@ -13,9 +13,9 @@ use crate::codes::Code;
 use crate::limits::RELOAD_PAUSE_NS;
 use crate::shard::capacity::load_attempt::LoadAttempt;
 use crate::shard::parts::{Environment, Notice};
-use crate::shard::replica::checkpoint::{DecodedState, NotRead};
+use crate::shard::replica::checkpoint::{DecodeFailure, DecodedState};
 use crate::shard::replica::group::machine_state::MachineState;
-use crate::shard::replica::{ColdDone, Group, ShardContext, Task};
+use crate::shard::replica::{ColdResult, Group, ShardContext, Task};
 use crate::storage::memory_left_for_states;
 use margay_machine::Host;
 use margay_raft::Configuration;
@@ -23,21 +23,21 @@ use margay_types::Index;
 
 /// How a replica gets back a state that it has dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Unloading {
+pub(crate) struct ReloadState {
     /// Only from when the state is dropped, until it has caught up again.
-    attempts: Option<Box<Attempts>>,
+    attempts: Option<Box<ReloadAttempts>>,
 }
 
-impl Unloading {
+impl ReloadState {
     pub(crate) fn has_begun(&self) -> bool {
         self.attempts.is_some()
     }
 
     /// An offered state was too large, or is installed and may yet turn out to be. A stream that ends for another
     /// reason says nothing about the memory.
-    pub(crate) fn on_offer_tried(&mut self, state_bytes: u64, room_bytes: u64, at_ns: u64) {
-        if room_bytes < u64::MAX {
-            LoadAttempt::new(state_bytes, room_bytes, at_ns)
+    pub(crate) fn on_offer_tried(&mut self, state_bytes: u64, free_bytes: u64, at_ns: u64) {
+        if free_bytes < u64::MAX {
+            LoadAttempt::new(state_bytes, free_bytes, at_ns)
                 .replace_previous(&mut self.attempts.get_or_insert_default().offered);
         }
     }
@@ -45,25 +45,25 @@ impl Unloading {
 
 /// What a replica has tried in order to get a machine again.
 #[derive(Debug, Default)]
-struct Attempts {
+struct ReloadAttempts {
     /// With its own checkpoint.
     own: Option<LoadAttempt>,
     /// With a state of the leader.
     offered: Option<LoadAttempt>,
-    again_ns: u64,
+    retry_ns: u64,
     is_reading: bool,
 }
 
 /// An unloaded replica reads its checkpoint when that may fit. One that has caught up forgets its attempts.
-impl Task for Unloading {
+impl Task for ReloadState {
     const PREVENTS_QUIESCENCE: bool = false;
 
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
-        group.unloading.attempts.is_some()
+        group.reload_state.attempts.is_some()
     }
 
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
-        if group.unloading.attempts.is_none() || group.is_being_refilled() {
+        if group.reload_state.attempts.is_none() || group.is_being_refilled() {
             return;
         }
         if group.is_unloaded() {
@@ -78,7 +78,7 @@ impl Task for Unloading {
             && !group.is_rebuilding()
             && !context.memory.is_exhausted()
         {
-            group.unloading.attempts = None;
+            group.reload_state.attempts = None;
         }
     }
 }
@@ -110,13 +110,13 @@ impl Group {
         );
         let host = Host::being_built(&self.identity.created().machine, self.checkpoints.index());
         self.drop_machine(context, host);
-        self.touch(context);
+        self.mark_ready(context);
     }
 
     fn drop_machine<S: Environment>(&mut self, context: &mut ShardContext<S>, host: Host) {
         let stopped = host.stopped().cloned().expect("it has no machine");
         // The checkpoint has a share in the state.
-        self.give_up_checkpoint(context);
+        self.cancel_checkpoint(context);
         self.end_reads(context);
         self.replace_host(context, host, self.machine.applied_configuration.clone());
         self.stop_serving(context, MachineState::of(stopped));
@@ -124,8 +124,9 @@ impl Group {
 
     /// The replica has no machine for lack of memory.
     pub(crate) fn on_unloaded<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        self.unloading.attempts.get_or_insert_default().again_ns = context.now_ns + RELOAD_PAUSE_NS;
-        self.arrange_visit(context);
+        self.reload_state.attempts.get_or_insert_default().retry_ns =
+            context.now_ns + RELOAD_PAUSE_NS;
+        self.schedule_visit(context);
     }
 
     /// Is a state of the leader worth its transfer?
@@ -134,15 +135,19 @@ impl Group {
         context: &ShardContext<S>,
         state_bytes: u64,
     ) -> bool {
-        self.attempt(context, state_bytes)
-            .is_worth_trying(self.unloading.attempts.as_ref().and_then(|it| it.offered))
+        self.attempt(context, state_bytes).is_worth_trying(
+            self.reload_state
+                .attempts
+                .as_ref()
+                .and_then(|it| it.offered),
+        )
     }
 
     /// Is the own checkpoint worth reading, or is it being read?
     pub(crate) fn may_own_state_fit<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let (attempt, before) = (
             self.attempt(context, self.state_bytes_at_checkpoint()),
-            self.unloading.attempts.as_ref(),
+            self.reload_state.attempts.as_ref(),
         );
         before.is_some_and(|it| it.is_reading)
             || attempt.is_worth_trying(before.and_then(|it| it.own))
@@ -150,8 +155,8 @@ impl Group {
 
     /// Puts off reading the own checkpoint, which would be in the way of a state that the replica cannot do without.
     pub(crate) fn delay_reload<S: Environment>(&mut self, context: &ShardContext<S>) {
-        if let Some(unloading) = &mut self.unloading.attempts {
-            unloading.again_ns = context.now_ns + RELOAD_PAUSE_NS;
+        if let Some(attempts) = &mut self.reload_state.attempts {
+            attempts.retry_ns = context.now_ns + RELOAD_PAUSE_NS;
         }
     }
 
@@ -166,17 +171,17 @@ impl Group {
     fn reload<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let attempt = self.attempt(context, self.state_bytes_at_checkpoint());
         let is_writing = self.is_writing_checkpoint();
-        let unloading = self.unloading.attempts.get_or_insert_default();
+        let attempts = self.reload_state.attempts.get_or_insert_default();
         if is_writing
-            || unloading.is_reading
-            || context.now_ns < unloading.again_ns
-            || !attempt.is_worth_trying(unloading.own)
+            || attempts.is_reading
+            || context.now_ns < attempts.retry_ns
+            || !attempt.is_worth_trying(attempts.own)
         {
             return;
         }
         let (group, replica) = (self.identity.group(), self.replica.number());
         if self.checkpoints.index() == Index::ZERO {
-            attempt.replace_previous(&mut unloading.own);
+            attempt.replace_previous(&mut attempts.own);
             let description = self.identity.description();
             let host = description
                 .host_of(&context.registry, self.identity.created())
@@ -184,9 +189,9 @@ impl Group {
             let members = description.configuration().map(|it| (Index::ZERO, it));
             self.load_host(context, host.zip(members));
         } else if let Some(chunks) = context.log.read_newest_checkpoint(group) {
-            attempt.replace_previous(&mut unloading.own);
-            unloading.is_reading = true;
-            context.decode_checkpoint(group, chunks, move |result| ColdDone::Reloaded {
+            attempt.replace_previous(&mut attempts.own);
+            attempts.is_reading = true;
+            context.decode_checkpoint(group, chunks, move |result| ColdResult::Reloaded {
                 group,
                 replica,
                 result,
@@ -198,30 +203,30 @@ impl Group {
     pub(crate) fn on_reloaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        result: Result<Box<DecodedState>, NotRead>,
+        result: Result<Box<DecodedState>, DecodeFailure>,
     ) {
-        if let Some(unloading) = &mut self.unloading.attempts {
-            unloading.is_reading = false;
+        if let Some(attempts) = &mut self.reload_state.attempts {
+            attempts.is_reading = false;
         }
         self.delay_reload(context);
         let base = match result {
             Ok(state) if state.is_at(self.checkpoints.index()) => state
                 .restore(&context.registry)
                 .map_err(|it| it.to_string()),
-            Err(NotRead::Bad(reason)) => Err(reason),
-            Err(NotRead::Unfit(error)) => Err(error.to_string()),
-            Err(NotRead::NoMemory) => return,
-            Ok(_) | Err(NotRead::GivenUp) => {
-                return self.unloading.attempts.get_or_insert_default().own = None;
+            Err(DecodeFailure::Unreadable(reason)) => Err(reason),
+            Err(DecodeFailure::Unsupported(error)) => Err(error.to_string()),
+            Err(DecodeFailure::NoMemory) => return,
+            Ok(_) | Err(DecodeFailure::Cancelled) => {
+                return self.reload_state.attempts.get_or_insert_default().own = None;
             }
         };
         match base {
             Ok(base) if self.is_unloaded() && !self.is_set_aside() => {
                 self.load_host(context, Some(base))
             }
-            Ok((host, _)) => context.drop_apart(host, self.state_bytes()),
+            Ok((host, _)) => context.drop_host(host, self.state_bytes()),
             Err(reason) => context
-                .news
+                .notices
                 .push(Notice::of_unusable_state(self.id(), &reason)),
         }
     }
@@ -242,17 +247,17 @@ impl Group {
         if let Some(mut leader) = self.as_leader() {
             leader.wait_for_replay();
         }
-        self.touch(context);
+        self.mark_ready(context);
     }
 
     /// What operators should know of an unloaded replica.
-    pub(crate) fn news_of_memory<S: Environment>(
+    pub(crate) fn unloaded_notice<S: Environment>(
         &self,
         context: &ShardContext<S>,
     ) -> Option<Notice> {
-        let (keyspace, figures) = (
+        let (keyspace, usage) = (
             self.identity.description().keyspace(),
-            context.memory.figures(),
+            context.memory.usage_text(),
         );
         let (code, text) = match self.is_being_refilled() {
             true => (
@@ -263,14 +268,14 @@ impl Group {
                 Code::StateDoesNotFit,
                 format!(
                     "its replica of keyspace {keyspace} votes and stores, but does not apply; \
-                     without that state {figures}"
+                     without that state {usage}"
                 ),
             ),
         };
-        let is_meant = self.is_unloaded()
-            || (self.unloading.attempts.is_some()
+        let lacks_memory = self.is_unloaded()
+            || (self.reload_state.attempts.is_some()
                 && matches!(self.machine.state, MachineState::AwaitingState(_)));
-        is_meant.then(|| Notice {
+        lacks_memory.then(|| Notice {
             code,
             group: Some(self.id()),
             text,

@@ -17,7 +17,7 @@ pub(super) enum Consent {
 
 /// Given where the member could be stopped, too. Full memory does not count against that: the member goes on storing,
 /// and the others have the same holes.
-pub(super) fn ask<S: Environment>(
+pub(super) fn decide<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
     member: ReplicaNumber,
@@ -37,7 +37,7 @@ pub(super) fn ask<S: Environment>(
     };
     if group.tenure.is_new(context.alarms.tick())
         || replica.is_transferring()
-        || state.hold.is_begun()
+        || state.hold.is_active()
         || others().any(|it| state.kept.is_rebuilding(it.number, context.now_ns))
     {
         return Consent::Later;
@@ -55,8 +55,8 @@ pub(super) fn ask<S: Environment>(
             && (number == own || others().any(|it| it.number == number && is_ready(&it)))
     };
     // What keeps one member from getting its machine back would do the same to the next.
-    let do_all_apply = serves(group, context) && others().filter(is_up).all(|it| it.applies);
-    match do_all_apply && group.is_settled() && replica.is_true_of_quorum(stays) {
+    let are_all_applying = serves(group, context) && others().filter(is_up).all(|it| it.applies);
+    match are_all_applying && group.is_settled() && replica.is_true_of_quorum(stays) {
         true => Consent::Given,
         false => Consent::Refused,
     }
@@ -69,7 +69,7 @@ pub(super) fn serves<S: Environment>(group: &Group, context: &ShardContext<S>) -
             || group.is_rebuilding()
             || group.is_replaying()
             || group.is_being_refilled())
-        && group.news_of_lost_entries(context.now_ns).is_none()
+        && group.lost_entries_notice(context.now_ns).is_none()
         && !context.log.has_damaged_segments()
 }
 

@@ -10,51 +10,51 @@
 //! States share pages, so dropping one may free none. The thread that builds it again therefore gets the holes of the
 //! shard, among them those that the state has just left.
 
+mod attempt;
 mod consent;
-mod turn;
 
 use crate::codes::Code;
 use crate::limits::{MemoryMark, MemoryUse};
 use crate::shard::capacity::dropping::is_tiny;
 use crate::shard::capacity::fragmentation::{self, Fragmentation};
 use crate::shard::parts::{Environment, Notice};
-use crate::shard::replica::checkpoint::Builds;
+use crate::shard::replica::checkpoint::MachineBuilds;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::Disk;
+use attempt::{RepackAction, RepackAttempt};
 use consent::Consent;
 use margay_types::{GroupId, Index, Rules};
 use margay_wire::peer::{Envelope, KeptSays, Repack};
 use std::collections::BTreeMap;
-use turn::{Step, Turn};
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(crate) struct Repacking {
-    holes: Fragmentation,
-    pass: Option<Pass>,
+pub(crate) struct Repacker {
+    fragmentation: Fragmentation,
+    pass: Option<RepackPass>,
     /// The states that the last pass had to leave out, and the checkpoints that they need.
     skipped: BTreeMap<GroupId, Index>,
 }
 
 /// One way through the states of a shard.
 #[derive(Debug, Default)]
-struct Pass {
+struct RepackPass {
     /// With the index that each had applied when the holes were found.
     waiting: BTreeMap<GroupId, Index>,
-    turn: Option<Turn>,
+    attempt: Option<RepackAttempt>,
     skipped: BTreeMap<GroupId, Index>,
     /// The replica that does not serve again yet.
     dropped: Option<GroupId>,
     state_count: usize,
 }
 
-impl Repacking {
+impl Repacker {
     /// Periodic. `may_begin` is false while the node stops, or has no room on its disk for checkpoints.
-    pub(crate) fn tend<S: Environment>(
+    pub(crate) fn maintain<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
-        builds: &mut Builds,
+        builds: &mut MachineBuilds,
         may_begin: bool,
     ) {
         let Some(usage) = context.memory.usage() else {
@@ -64,7 +64,7 @@ impl Repacking {
             self.skipped.clear();
         }
         let Some(pass) = &mut self.pass else {
-            if self.holes.on_sample(usage, context.now_ns) {
+            if self.fragmentation.on_sample(usage, context.now_ns) {
                 self.begin(groups, usage);
             }
             return;
@@ -75,13 +75,13 @@ impl Repacking {
         if pass.dropped.is_some() {
             return;
         }
-        if (pass.turn.is_some() || !pass.waiting.is_empty()) && !fragmentation::is_low(usage) {
+        if (pass.attempt.is_some() || !pass.waiting.is_empty()) && !fragmentation::is_low(usage) {
             // Reading takes a little, and only a state that shares no pages is sure to free that much.
-            let has_room = !context.memory.is_tight() || pass.state_count == 1;
-            let may_begin = may_begin && has_room && context.versions.rules() >= Rules::KEEPING;
-            pass.take_turn(groups, context, builds, may_begin);
+            let has_memory = !context.memory.is_tight() || pass.state_count == 1;
+            let may_begin = may_begin && has_memory && context.versions.rules() >= Rules::KEEPING;
+            pass.advance(groups, context, builds, may_begin);
         } else {
-            self.holes
+            self.fragmentation
                 .on_pass(usage, pass.skipped.is_empty(), context.now_ns);
             self.skipped = std::mem::take(&mut pass.skipped);
             self.pass = None;
@@ -89,36 +89,36 @@ impl Repacking {
     }
 
     fn begin(&mut self, groups: &Groups, usage: MemoryUse) {
-        let is_meant = |it: &Group| {
+        let is_candidate = |it: &Group| {
             it.id() != GroupId::SYSTEM && !is_tiny(it.memory_bytes(), usage.limit_bytes)
         };
-        let all = groups.values().filter(|it| is_meant(it));
-        let waiting = match self.skipped.is_empty() || self.holes.has_grown(usage) {
+        let all = groups.values().filter(|it| is_candidate(it));
+        let waiting = match self.skipped.is_empty() || self.fragmentation.has_grown(usage) {
             true => all
                 .map(|it| (it.id(), it.machine.host.applied_index()))
                 .collect(),
             false => self.skipped.clone(),
         };
-        self.pass = Some(Pass {
+        self.pass = Some(RepackPass {
             waiting,
-            state_count: groups.values().filter(|it| is_meant(it)).count(),
-            ..Pass::default()
+            state_count: groups.values().filter(|it| is_candidate(it)).count(),
+            ..RepackPass::default()
         });
     }
 
     /// A member asks this leader, or the leader answers.
-    pub(crate) fn on_word<S: Environment>(
+    pub(crate) fn on_message<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
-        (envelope, word): (Envelope, Repack),
+        (envelope, message): (Envelope, Repack),
     ) {
         let Some(group) = groups.get_mut(&envelope.group) else {
             return;
         };
-        if let Repack::Asks(asked_ns) = word {
+        if let Repack::Asks(asked_ns) = message {
             let answer = match (
-                consent::ask(group, context, envelope.from),
+                consent::decide(group, context, envelope.from),
                 group.as_leader(),
             ) {
                 (Consent::Given, Some(leader)) => {
@@ -136,9 +136,9 @@ impl Repacking {
         } else if group.replica.leader() != Some(envelope.from) {
             return;
         }
-        let turn = self.pass.as_mut().and_then(|it| it.turn.as_mut());
-        if let Some(turn) = turn.filter(|it| it.group() == envelope.group) {
-            turn.on_word(word, context.now_ns);
+        let attempt = self.pass.as_mut().and_then(|it| it.attempt.as_mut());
+        if let Some(attempt) = attempt.filter(|it| it.group() == envelope.group) {
+            attempt.on_message(message, context.now_ns);
         }
     }
 
@@ -158,39 +158,39 @@ impl Repacking {
     }
 }
 
-impl Pass {
-    fn take_turn<S: Environment>(
+impl RepackPass {
+    fn advance<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
-        builds: &mut Builds,
+        builds: &mut MachineBuilds,
         may_begin: bool,
     ) {
         let now_ns = context.now_ns;
         let next = || {
             self.waiting
                 .pop_first()
-                .map(|(id, index)| Turn::new(id, index, now_ns))
+                .map(|(id, index)| RepackAttempt::new(id, index, now_ns))
         };
-        let Some(mut turn) = self.turn.take().or_else(next) else {
+        let Some(mut attempt) = self.attempt.take().or_else(next) else {
             return;
         };
-        let id = turn.group();
+        let id = attempt.group();
         let Some(group) = groups.get_mut(&id) else {
             return;
         };
         match if may_begin {
-            turn.step(group, context)
+            attempt.step(group, context)
         } else {
-            Step::Skip
+            RepackAction::Skip
         } {
-            Step::Wait => self.turn = Some(turn),
-            Step::Skip => self.skipped.extend([(id, turn.checkpoint_min())]),
-            Step::Drop => {
+            RepackAction::Wait => self.attempt = Some(attempt),
+            RepackAction::Skip => self.skipped.extend([(id, attempt.checkpoint_min())]),
+            RepackAction::Drop => {
                 builds.add(id, group.memory_bytes());
                 group.drop_for_build(context);
                 self.dropped = Some(id);
-                context.news.push(Notice::of_repacking(id));
+                context.notices.push(Notice::of_repacking(id));
             }
         }
     }

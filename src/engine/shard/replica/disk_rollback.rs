@@ -24,8 +24,8 @@ const ALL_CREATIONS: Index = Index::new(u64::MAX);
 
 /// What a shard knows of the age of its node's disk.
 #[derive(Debug, Default)]
-pub(crate) struct OlderDisk {
-    proof: Proof,
+pub(crate) struct DiskRollback {
+    evidence: RollbackEvidence,
     /// The node may have carried out the creations of group 0 up to here before, and forgotten them.
     doubted_up_to: Index,
     /// The groups whose replicas could not be fenced, until an operator acknowledges it.
@@ -33,33 +33,36 @@ pub(crate) struct OlderDisk {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Proof {
+enum RollbackEvidence {
     #[default]
     None,
     /// A replica of this shard got it in this turn.
-    New,
+    Local,
     /// Another shard told of it in this turn.
-    Heard,
+    FromSibling,
     ActedOn,
 }
 
-impl OlderDisk {
+impl DiskRollback {
     /// A replica of this shard has lost promises. The end of the turn acts on it. If the replica was whole although the
     /// fence had fallen, the process has gone back in time once more.
-    pub(crate) fn on_proof(&mut self, was_whole: bool) {
-        if self.proof == Proof::None || was_whole {
-            self.proof = Proof::New;
+    pub(crate) fn on_rollback_detected(&mut self, was_intact: bool) {
+        if self.evidence == RollbackEvidence::None || was_intact {
+            self.evidence = RollbackEvidence::Local;
         }
     }
 
     /// A replica of another shard has.
-    pub(crate) fn on_proof_of_sibling(&mut self) {
-        self.proof = Proof::Heard;
+    pub(crate) fn on_rollback_reported_by_sibling(&mut self) {
+        self.evidence = RollbackEvidence::FromSibling;
     }
 
     /// Must the end of this turn call [`fence_all`]?
-    pub(crate) fn is_news(&self) -> bool {
-        matches!(self.proof, Proof::New | Proof::Heard)
+    pub(crate) fn must_fence(&self) -> bool {
+        matches!(
+            self.evidence,
+            RollbackEvidence::Local | RollbackEvidence::FromSibling
+        )
     }
 
     /// From shard 0: the creations that the node may have forgotten.
@@ -73,17 +76,19 @@ impl OlderDisk {
     }
 
     /// What no operator has acknowledged yet.
-    pub(crate) fn news(&self, groups: &Groups) -> Vec<Notice> {
+    pub(crate) fn notices(&self, groups: &Groups) -> Vec<Notice> {
         let unfenced = self.unfenced.iter().filter(|id| groups.contains_key(id));
-        unfenced.map(|id| news_of(*id)).collect()
+        unfenced.map(|id| unfenced_notice(*id)).collect()
     }
 }
 
 /// Fences all replicas of this shard, and has the other shards do the same.
 #[cold]
 pub(crate) fn fence_all<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
-    if std::mem::replace(&mut context.older_disk.proof, Proof::ActedOn) == Proof::New {
-        context.tell_siblings(|| SiblingPayload::DiskRollback);
+    if std::mem::replace(&mut context.rollback.evidence, RollbackEvidence::ActedOn)
+        == RollbackEvidence::Local
+    {
+        context.notify_siblings(|| SiblingPayload::DiskRollback);
     }
     if groups.contains_key(&GroupId::SYSTEM) {
         doubt_creations(context, ALL_CREATIONS);
@@ -95,7 +100,7 @@ pub(crate) fn fence_all<S: Environment>(groups: &mut Groups, context: &mut Shard
 
 /// A replica from the disk starts late, after its repair.
 pub(crate) fn on_repaired<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
-    if context.older_disk.proof == Proof::ActedOn {
+    if context.rollback.evidence == RollbackEvidence::ActedOn {
         fence(group, context);
     }
 }
@@ -106,7 +111,7 @@ pub(crate) fn on_created<S: Environment>(
     context: &mut ShardContext<S>,
     created: Index,
 ) {
-    if Index::ZERO < created && created <= context.older_disk.doubted_up_to {
+    if Index::ZERO < created && created <= context.rollback.doubted_up_to {
         fence(group, context);
     }
 }
@@ -120,7 +125,7 @@ pub(crate) fn resume<S: Environment>(groups: &Groups, context: &mut ShardContext
 }
 
 /// Periodic: keeps the replicas silent while other shards start, and ends the doubt about creations.
-pub(crate) fn tend<S: Environment>(
+pub(crate) fn maintain<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     have_all_started: bool,
@@ -130,7 +135,7 @@ pub(crate) fn tend<S: Environment>(
             group.step(context, |replica, _| replica.extend_silent_start());
         }
     }
-    if context.older_disk.doubted_up_to == ALL_CREATIONS
+    if context.rollback.doubted_up_to == ALL_CREATIONS
         && let Some(system) = groups.get(&GroupId::SYSTEM)
         && system.replica.standing() == Standing::Intact
         && system.replica.leader().is_some()
@@ -143,20 +148,20 @@ pub(crate) fn tend<S: Environment>(
 }
 
 fn doubt_creations<S: Environment>(context: &mut ShardContext<S>, up_to: Index) {
-    context.older_disk.doubt_up_to(up_to);
-    context.tell_siblings(|| SiblingPayload::CreationsDoubted(up_to));
+    context.rollback.doubt_up_to(up_to);
+    context.notify_siblings(|| SiblingPayload::CreationsDoubted(up_to));
 }
 
 fn fence<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     if !group.step(context, Replica::on_disk_rollback) {
         // That reason is durable, and stays after a restart.
         group.step(context, Replica::note_tail_lost);
-        context.older_disk.unfenced.insert(group.id());
-        context.news.push(news_of(group.id()));
+        context.rollback.unfenced.insert(group.id());
+        context.notices.push(unfenced_notice(group.id()));
     }
 }
 
-fn news_of(group: GroupId) -> Notice {
+fn unfenced_notice(group: GroupId) -> Notice {
     let text = "the disk of this node went back in time, and the group cannot do without its replica: it may have \
                 lost acknowledged writes";
     Notice {

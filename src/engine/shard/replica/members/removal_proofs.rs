@@ -30,7 +30,7 @@ impl Leader<'_> {
     pub(super) fn send_proof<S: Environment>(&self, context: &mut ShardContext<S>, node: NodeId) {
         if let Some(proof) = self.proof_for(node) {
             let peer = context.peers.peer_of(node, self.id());
-            send(context, peer, &RemovalWord::Proofs(vec![proof]));
+            send_removal_message(context, peer, &RemovalWord::Proofs(vec![proof]));
         }
     }
 }
@@ -38,7 +38,7 @@ impl Leader<'_> {
 impl Group {
     /// Has this replica, which is no member any more, committed entries of its own? An only voter cannot have missed
     /// its removal, so its disk went back, whatever the lineages still show.
-    pub(crate) fn went_on_beside(&self, proof: &Proof) -> bool {
+    pub(crate) fn has_committed_separately(&self, proof: &Proof) -> bool {
         let lineage = Lineage::decode(&proof.lineage).unwrap_or_default();
         let own = self.replica.committed_lineage();
         let configuration = self.replica.configuration();
@@ -47,13 +47,13 @@ impl Group {
     }
 }
 
-pub(crate) fn send<S: Environment>(
+pub(crate) fn send_removal_message<S: Environment>(
     context: &mut ShardContext<S>,
     peer: PeerId,
-    word: &RemovalWord,
+    message: &RemovalWord,
 ) {
     let mut frame = Vec::new();
-    if write_removal_word(&mut frame, word).is_ok() {
+    if write_removal_word(&mut frame, message).is_ok() {
         context.peers.send_frame(peer, &frame, &mut context.outbox);
     }
 }

@@ -4,7 +4,7 @@ use crate::codes::Code;
 use crate::limits::{JOURNAL_LINES_MAX, JOURNAL_WINDOW_NS};
 use crate::shard::parts::Notice;
 use crate::shard::parts::notice::Notices;
-use crate::shard::replica::journal::Moment;
+use crate::shard::replica::journal::FlushMode;
 use margay_types::GroupId;
 use std::collections::BTreeMap;
 
@@ -13,32 +13,32 @@ const LINE_CHARACTERS_MAX: usize = 600;
 
 /// The lines of one code in this window.
 #[derive(Debug, Default)]
-struct Counts {
-    told: u32,
+struct LineCounts {
+    written: u32,
     left_out: u64,
 }
 
 /// The lines of the present window.
 #[derive(Debug, Default)]
-pub(super) struct Lines {
+pub(super) struct LineLimiter {
     since_ns: u64,
-    counts: BTreeMap<Code, Counts>,
+    counts: BTreeMap<Code, LineCounts>,
 }
 
-impl Lines {
-    pub(super) fn tell(
+impl LineLimiter {
+    pub(super) fn write(
         &mut self,
         code: Code,
         group: Option<GroupId>,
         text: &str,
-        news: &mut Notices,
+        notices: &mut Notices,
     ) {
         let counts = self.counts.entry(code).or_default();
-        if counts.told >= JOURNAL_LINES_MAX {
+        if counts.written >= JOURNAL_LINES_MAX {
             counts.left_out += 1;
             return;
         }
-        counts.told += 1;
+        counts.written += 1;
         // A line end in a name would forge a line.
         let printable = |it: char| {
             if it.is_control() {
@@ -52,11 +52,11 @@ impl Lines {
             .take(LINE_CHARACTERS_MAX)
             .map(printable)
             .collect();
-        news.push(Notice { code, group, text });
+        notices.push(Notice { code, group, text });
     }
 
-    pub(super) fn told(&self, code: Code) -> usize {
-        self.counts.get(&code).map_or(0, |it| it.told as usize)
+    pub(super) fn written(&self, code: Code) -> usize {
+        self.counts.get(&code).map_or(0, |it| it.written as usize)
     }
 
     pub(super) fn leave_out(&mut self, code: Code) {
@@ -64,17 +64,17 @@ impl Lines {
     }
 
     /// Begins another window if it is time, and says what was left out.
-    pub(super) fn end_window(&mut self, now_ns: u64, moment: Moment, news: &mut Notices) {
-        if now_ns < self.since_ns + JOURNAL_WINDOW_NS && moment == Moment::Running {
+    pub(super) fn end_window(&mut self, now_ns: u64, mode: FlushMode, notices: &mut Notices) {
+        if now_ns < self.since_ns + JOURNAL_WINDOW_NS && mode == FlushMode::Periodic {
             return;
         }
         self.since_ns = now_ns;
-        for (of, Counts { left_out, .. }) in std::mem::take(&mut self.counts) {
+        for (of, LineCounts { left_out, .. }) in std::mem::take(&mut self.counts) {
             if left_out > 0 {
                 let noun = if left_out == 1 { "line" } else { "lines" };
                 let text = format!("left out {left_out} {noun} with code {of}");
                 let (code, group) = (Code::LinesLeftOut, None);
-                news.push(Notice { code, group, text });
+                notices.push(Notice { code, group, text });
             }
         }
     }

@@ -20,7 +20,7 @@ use margay_types::GroupId;
 
 /// The groups of a shard that have work to do. Each is at most once in a list, in the order in which it was added.
 #[derive(Debug, Default)]
-pub(crate) struct Agenda {
+pub(crate) struct ReadyList {
     to_send: Vec<GroupId>,
     to_apply: Vec<GroupId>,
     /// The memory of the list that was finished last, for reuse.
@@ -29,17 +29,17 @@ pub(crate) struct Agenda {
 
 /// The lists that contain a group.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct OnAgenda {
+pub(crate) struct ReadyFlags {
     sends: bool,
     applies: bool,
 }
 
-impl OnAgenda {
+impl ReadyFlags {
     /// Enters the list of groups that may send.
-    pub(super) fn will_send(&mut self, group: GroupId, agenda: &mut Agenda) {
+    pub(super) fn schedule_send(&mut self, group: GroupId, ready_list: &mut ReadyList) {
         if !self.sends {
             self.sends = true;
-            agenda.to_send.push(group);
+            ready_list.to_send.push(group);
         }
     }
 
@@ -54,7 +54,7 @@ impl OnAgenda {
     }
 }
 
-impl Agenda {
+impl ReadyList {
     /// Whether no group has work to do.
     pub(crate) fn is_empty(&self) -> bool {
         self.to_send.is_empty() && self.to_apply.is_empty()
@@ -65,13 +65,13 @@ impl Agenda {
         (self.to_send.len(), self.to_apply.len())
     }
 
-    /// Takes the groups that may send. The caller must call [`Group::take_send`] for each of them.
+    /// Takes the groups that may send. The caller must call [`Group::clear_send_flag`] for each of them.
     pub(crate) fn take_to_send(&mut self) -> Vec<GroupId> {
         let next = std::mem::take(&mut self.spare);
         std::mem::replace(&mut self.to_send, next)
     }
 
-    /// Takes the groups whose machines may continue. The caller must call [`Group::take_apply`] for each of them.
+    /// Takes the groups whose machines may continue. The caller must call [`Group::clear_apply_flag`] for each of them.
     pub(crate) fn take_to_apply(&mut self) -> Vec<GroupId> {
         let next = std::mem::take(&mut self.spare);
         std::mem::replace(&mut self.to_apply, next)
@@ -84,7 +84,7 @@ impl Agenda {
     }
 
     /// Returns a finished list, whose memory is reused.
-    pub(crate) fn give_back(&mut self, mut list: Vec<GroupId>) {
+    pub(crate) fn recycle(&mut self, mut list: Vec<GroupId>) {
         list.clear();
         self.spare = list;
     }
@@ -97,41 +97,42 @@ impl Agenda {
 
 impl Group {
     /// The lists that contain this group.
-    pub(crate) fn on_agenda(&self) -> OnAgenda {
-        self.on_agenda
+    pub(crate) fn ready_flags(&self) -> ReadyFlags {
+        self.ready_flags
     }
 
     /// Puts the group on the agenda for both sending and applying.
-    pub(crate) fn touch<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        self.will_send(context);
-        self.will_apply(context);
+    pub(crate) fn mark_ready<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        self.schedule_send(context);
+        self.schedule_apply(context);
     }
 
     /// Puts the group on the agenda for sending, because its core may have messages to send.
-    pub(crate) fn will_send<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        self.on_agenda.will_send(self.id, &mut context.agenda);
+    pub(crate) fn schedule_send<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        self.ready_flags
+            .schedule_send(self.id, &mut context.ready_list);
     }
 
     /// Puts the group on the agenda for applying. This includes answering queries and continuing a checkpoint.
-    pub(crate) fn will_apply<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if !self.on_agenda.applies {
-            self.on_agenda.applies = true;
-            context.agenda.to_apply.push(self.id());
+    pub(crate) fn schedule_apply<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        if !self.ready_flags.applies {
+            self.ready_flags.applies = true;
+            context.ready_list.to_apply.push(self.id());
         }
     }
 
     /// Takes the group off the agenda for sending, just before it sends. Later events put it back.
-    pub(crate) fn take_send(&mut self) {
-        self.on_agenda.sends = false;
+    pub(crate) fn clear_send_flag(&mut self) {
+        self.ready_flags.sends = false;
     }
 
     /// Takes the group off the agenda for applying, just before it applies.
-    pub(crate) fn take_apply(&mut self) {
-        self.on_agenda.applies = false;
+    pub(crate) fn clear_apply_flag(&mut self) {
+        self.ready_flags.applies = false;
     }
 
     /// Puts the group on the agenda that the effects of an input require. Returns whether they require sending.
-    pub(super) fn enter_agenda<S: Environment>(
+    pub(super) fn schedule_for_effects<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         effects: &[Effect],
@@ -158,10 +159,10 @@ impl Group {
             }
         }
         if sends {
-            self.will_send(context);
+            self.schedule_send(context);
         }
         if applies {
-            self.will_apply(context);
+            self.schedule_apply(context);
         }
         sends
     }

@@ -2,7 +2,7 @@
 
 use crate::limits::{STREAM_CHUNKS_MAX, STREAM_REPEAT_NS};
 use crate::shard::replica::checkpoint::decoding::DecodedState;
-use crate::shard::replica::checkpoint::fetching::Fetch;
+use crate::shard::replica::checkpoint::fetching::EntryFetch;
 use crate::storage::Sequence;
 use margay_raft::Position;
 use margay_types::mutant::{self, Mutant};
@@ -10,20 +10,20 @@ use margay_wire::peer::StreamOffer;
 use xxhash_rust::xxh3::Xxh3;
 
 /// How far a stream has come.
-pub(super) enum Stage {
+pub(super) enum ReceiveStage {
     /// Chunks are missing.
     Receiving,
     /// All chunks are in the log, the last one in this batch.
     Stored(Sequence),
     /// The chunks are being read back.
-    Reading,
+    Decoding,
     /// The state was read, and can be installed.
-    Read(Box<DecodedState>),
+    Decoded(Box<DecodedState>),
 }
 
 /// Where a stream comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sender {
+pub(super) enum StreamSource {
     Leader,
     /// An operator restores the group. Nothing is installed yet, because the backup may still turn out to be damaged.
     Operator,
@@ -44,18 +44,18 @@ impl StreamNumber {
 }
 
 /// A stream that is being received. Its chunks are already in the log.
-pub(super) struct Incoming {
+pub(super) struct IncomingStream {
     pub(super) number: StreamNumber,
     pub(super) at: Position,
     pub(super) offer: StreamOffer,
-    pub(super) stage: Stage,
-    pub(super) sender: Sender,
+    pub(super) stage: ReceiveStage,
+    pub(super) source: StreamSource,
     /// While the state is read, and entries that live at it are missing.
-    pub(super) fetch: Option<Fetch>,
+    pub(super) fetch: Option<EntryFetch>,
     /// The next chunk to store.
     pub(super) next: u32,
     /// The chunks before this one were asked for.
-    asked: u32,
+    requested: u32,
     /// Of the chunks so far.
     hash: Xxh3,
     /// Of those that an operator has sent: all but the preamble.
@@ -69,27 +69,27 @@ pub(super) struct Incoming {
     /// Since when there is no space for the next chunk.
     pub(super) without_space_ns: Option<u64>,
     /// The memory that was free for the state when its reading began.
-    pub(super) room_bytes: u64,
+    pub(super) free_memory_bytes: u64,
 }
 
-impl Incoming {
+impl IncomingStream {
     pub(crate) fn new(number: StreamNumber, at: Position, offer: StreamOffer, now_ns: u64) -> Self {
         Self {
             number,
             at,
             offer,
-            stage: Stage::Receiving,
-            sender: Sender::Leader,
+            stage: ReceiveStage::Receiving,
+            source: StreamSource::Leader,
             fetch: None,
             next: 0,
-            asked: 0,
+            requested: 0,
             hash: Xxh3::new(),
             sent_hash: Xxh3::new(),
             stored_bytes: 0,
             stored_ns: now_ns,
             asked_ns: now_ns,
             without_space_ns: None,
-            room_bytes: u64::MAX,
+            free_memory_bytes: u64::MAX,
         }
     }
 
@@ -105,23 +105,23 @@ impl Incoming {
 
     /// The chunks to ask for now: the first one, and how many.
     pub(crate) fn take_wanted(&mut self) -> Option<(u32, u32)> {
-        let Stage::Receiving = self.stage else {
+        let ReceiveStage::Receiving = self.stage else {
             return None;
         };
-        let under_way = self.asked - self.next;
+        let in_flight = self.requested - self.next;
         let end = self.offer.chunks.min(self.next + STREAM_CHUNKS_MAX);
-        let is_worth_it = under_way <= STREAM_CHUNKS_MAX / 2;
-        let first = self.asked;
+        let is_worth_it = in_flight <= STREAM_CHUNKS_MAX / 2;
+        let first = self.requested;
         if !is_worth_it || first >= end {
             return None;
         }
-        self.asked = end;
+        self.requested = end;
         Some((first, end - first))
     }
 
     /// What was asked for and did not arrive is asked for again.
     pub(super) fn ask_again(&mut self, now_ns: u64) {
-        self.asked = self.next;
+        self.requested = self.next;
         self.asked_ns = now_ns;
     }
 
@@ -134,8 +134,8 @@ impl Incoming {
     /// May another state take its place? Not when this one is complete, or still arrives.
     pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
         let is_stuck = now_ns.saturating_sub(self.stored_ns) > STREAM_REPEAT_NS;
-        let is_fetch_stuck = |it: &Fetch| now_ns - it.advanced_ns > 2 * STREAM_REPEAT_NS;
-        matches!(self.stage, Stage::Receiving) && (self.next == 0 || is_stuck)
+        let is_fetch_stuck = |it: &EntryFetch| now_ns - it.advanced_ns > 2 * STREAM_REPEAT_NS;
+        matches!(self.stage, ReceiveStage::Receiving) && (self.next == 0 || is_stuck)
             || self.fetch.as_ref().is_some_and(is_fetch_stuck)
     }
 
@@ -144,15 +144,15 @@ impl Incoming {
     pub(super) fn on_stored(&mut self, chunk: &[u8], batch: Sequence, now_ns: u64) -> bool {
         self.hash.update(chunk);
         self.stored_bytes += chunk.len() as u64;
-        if self.sender != Sender::Leader && self.next > 0 {
+        if self.source != StreamSource::Leader && self.next > 0 {
             self.sent_hash.update(chunk);
         }
         self.next += 1;
-        self.asked = self.asked.max(self.next);
+        self.requested = self.requested.max(self.next);
         self.stored_ns = now_ns;
         self.without_space_ns = None;
         if mutant::is(Mutant::StreamEndsEarly) && self.next + 1 == self.offer.chunks {
-            self.stage = Stage::Stored(batch);
+            self.stage = ReceiveStage::Stored(batch);
         }
         let batch = match mutant::is(Mutant::ChunksNotAwaited) {
             true => Sequence(0),
@@ -161,9 +161,9 @@ impl Incoming {
         if self.next < self.offer.chunks {
             return true;
         }
-        self.stage = Stage::Stored(batch);
+        self.stage = ReceiveStage::Stored(batch);
         let hash = self.hash.digest128().to_le_bytes();
-        if self.sender != Sender::Leader {
+        if self.source != StreamSource::Leader {
             self.offer.hash = hash;
         }
         hash == self.offer.hash

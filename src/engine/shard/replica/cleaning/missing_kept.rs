@@ -11,7 +11,7 @@ use crate::limits::{
     STREAM_REPEAT_NS, TICK_NS,
 };
 use crate::shard::parts::{Environment, Notice};
-use crate::shard::replica::cleaning::{Next, id_of};
+use crate::shard::replica::cleaning::{StepTiming, id_of};
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record::{self, RecordKind, RecordView};
 use crate::storage::{EntryId, LoadedKeptEntries, RelocationReason};
@@ -22,12 +22,12 @@ use std::collections::BTreeSet;
 
 /// The kept entries that a replica cannot read. Members are asked for them in rounds, a part at a time.
 #[derive(Debug, Default)]
-pub(super) struct Lacking {
+pub(super) struct MissingKept {
     ids: BTreeSet<EntryId>,
     /// Since when none has arrived.
     since_ns: u64,
     /// When the members are asked next.
-    ask_ns: u64,
+    next_request_ns: u64,
     /// Where the round goes on.
     next: EntryId,
     /// The rounds that have ended since one arrived or was added. The first may have begun before that.
@@ -36,7 +36,7 @@ pub(super) struct Lacking {
     searched: Index,
 }
 
-impl Lacking {
+impl MissingKept {
     pub(super) fn has(&self, id: EntryId) -> bool {
         self.ids.contains(&id)
     }
@@ -49,17 +49,17 @@ impl Group {
         context: &mut ShardContext<S>,
         loaded: &LoadedKeptEntries,
     ) {
-        let lacking = &mut self.kept.lacking;
-        if lacking.ids.is_empty() {
-            lacking.since_ns = context.now_ns;
+        let missing = &mut self.kept.missing;
+        if missing.ids.is_empty() {
+            missing.since_ns = context.now_ns;
         } else {
             for record in record::trusted_records(&loaded.bytes) {
-                lacking.ids.remove(&EntryId::of(&record));
+                missing.ids.remove(&EntryId::of(&record));
             }
         }
-        lacking.ids.extend(&loaded.missing);
+        missing.ids.extend(&loaded.missing);
         if !loaded.missing.is_empty() {
-            context.clean(self.id());
+            context.queue_cleaning(self.id());
         }
     }
 
@@ -78,23 +78,27 @@ impl Group {
 
     /// Are the members still being asked for this entry?
     pub(crate) fn lacks_kept(&self, id: EntryId) -> bool {
-        self.kept.lacking.has(id)
+        self.kept.missing.has(id)
     }
 
     /// The first of the entries that no member has sent, although all were asked for a while.
     pub(crate) fn lost_entries(&self, now_ns: u64) -> Vec<Index> {
-        let lacking = &self.kept.lacking;
-        let is_late = now_ns - lacking.since_ns >= KEPT_REPAIR_TIMEOUT_NS;
-        let is_known = is_late && !self.has_to_search();
-        let lost = lacking.ids.iter().filter(|_| is_known);
+        let missing = &self.kept.missing;
+        let is_late = now_ns - missing.since_ns >= KEPT_REPAIR_TIMEOUT_NS;
+        let is_known = is_late && !self.must_search_missing();
+        let lost = missing.ids.iter().filter(|_| is_known);
         lost.take(KEPT_IDS_MAX).map(|id| id.index).collect()
     }
 
     /// Has the log this entry, or a machine that has not stopped its effect?
-    pub(crate) fn holds<S: Environment>(&self, context: &ShardContext<S>, index: Index) -> bool {
+    pub(crate) fn has_entry_or_effect<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+        index: Index,
+    ) -> bool {
         let live = self.kept.live_at_checkpoint().get(index).map(id_of);
         let is_readable = |id: EntryId| {
-            context.log.kept_bytes(self.id(), id).is_some() && !self.kept.lacking.ids.contains(&id)
+            context.log.kept_bytes(self.id(), id).is_some() && !self.kept.missing.ids.contains(&id)
         };
         let is_applied =
             self.machine.state.is_running() && index <= self.machine.host.applied_index();
@@ -102,66 +106,67 @@ impl Group {
         is_applied || is_in_tail || live.is_some_and(is_readable)
     }
 
-    fn has_to_search(&self) -> bool {
-        let lacking = &self.kept.lacking;
-        let mut rest = self.kept.live_at_checkpoint().from(lacking.searched.next());
-        self.is_rebuilding() && rest.next().is_some()
+    fn must_search_missing(&self) -> bool {
+        let missing = &self.kept.missing;
+        let mut remaining = self.kept.live_at_checkpoint().from(missing.searched.next());
+        self.is_rebuilding() && remaining.next().is_some()
     }
 
     /// A rebuild does not read past an entry that it lacks. Members must be asked for later ones, too, before an
     /// operator gives any up.
-    fn search_lacking<S: Environment>(&mut self, context: &ShardContext<S>) {
-        let (group, mut lacking) = (self.id(), std::mem::take(&mut self.kept.lacking));
-        let rest = self.kept.live_at_checkpoint().from(lacking.searched.next());
-        for id in rest.take(RELOCATION_SLOTS_PER_STEP / 8).map(id_of) {
-            if context.log.kept_bytes(group, id).is_none() && lacking.ids.insert(id) {
-                (lacking.since_ns, lacking.rounds) = (context.now_ns, 0);
+    fn search_missing<S: Environment>(&mut self, context: &ShardContext<S>) {
+        let (group, mut missing) = (self.id(), std::mem::take(&mut self.kept.missing));
+        let remaining = self.kept.live_at_checkpoint().from(missing.searched.next());
+        for id in remaining.take(RELOCATION_SLOTS_PER_STEP / 8).map(id_of) {
+            if context.log.kept_bytes(group, id).is_none() && missing.ids.insert(id) {
+                (missing.since_ns, missing.rounds) = (context.now_ns, 0);
             }
-            lacking.searched = id.index;
+            missing.searched = id.index;
         }
-        self.kept.lacking = lacking;
+        self.kept.missing = missing;
     }
 
     /// Says that the machine runs on entries that a restart would not find.
-    pub(crate) fn news_of_lost_entries(&self, now_ns: u64) -> Option<Notice> {
+    pub(crate) fn lost_entries_notice(&self, now_ns: u64) -> Option<Notice> {
         let lost = self.lost_entries(now_ns);
         (!lost.is_empty() && !self.is_rebuilding())
             .then(|| Notice::of_lost_entries(self.id(), &lost))
     }
 
-    pub(super) fn ask_for_lacking<S: Environment>(
+    pub(super) fn ask_for_missing_kept<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-    ) -> Next {
-        if self.kept.lacking.ids.is_empty() {
-            return Next::Never;
+    ) -> StepTiming {
+        if self.kept.missing.ids.is_empty() {
+            return StepTiming::Never;
         }
-        let mut next = Next::Later;
-        if self.has_to_search() {
-            self.search_lacking(context);
-            next = Next::Soon;
+        let mut next = StepTiming::Later;
+        if self.must_search_missing() {
+            self.search_missing(context);
+            next = StepTiming::Soon;
         }
         let (group, now_ns) = (self.id(), context.now_ns);
-        let (lacking, sweeps) = (&mut self.kept.lacking, &self.kept.sweeps);
-        if lacking.ask_ns > now_ns {
+        let (missing, sweeps) = (&mut self.kept.missing, &self.kept.sweeps);
+        if missing.next_request_ns > now_ns {
             return next;
         }
-        let mut part = lacking.ids.range(lacking.next..).copied();
+        let mut part = missing.ids.range(missing.next..).copied();
         let mut ids: Vec<EntryId> = part.by_ref().take(KEPT_IDS_MAX).collect();
         match part.next() {
-            Some(first) if lacking.rounds < 2 => (lacking.next, lacking.since_ns) = (first, now_ns),
-            Some(first) => lacking.next = first,
+            Some(first) if missing.rounds < 2 => (missing.next, missing.since_ns) = (first, now_ns),
+            Some(first) => missing.next = first,
             None => {
-                (lacking.next, lacking.ask_ns) = (EntryId::default(), now_ns + STREAM_REPEAT_NS);
-                lacking.rounds = lacking.rounds.saturating_add(1);
+                (missing.next, missing.next_request_ns) =
+                    (EntryId::default(), now_ns + STREAM_REPEAT_NS);
+                missing.rounds = missing.rounds.saturating_add(1);
             }
         }
-        lacking.ask_ns = lacking
-            .ask_ns
+        missing.next_request_ns = missing
+            .next_request_ns
             .max(now_ns + HOUSEKEEPING_TICKS * TICK_NS / 2);
         let is_needed = |id: EntryId| sweeps.has(id) || context.log.kept_bytes(group, id).is_some();
         for id in ids.extract_if(.., |id| !is_needed(*id)) {
-            lacking.ids.remove(&id);
+            missing.ids.remove(&id);
         }
         self.ask_for_kept(context, None, &ids);
         next
@@ -174,16 +179,16 @@ impl Group {
         member: Option<ReplicaNumber>,
         ids: &[EntryId],
     ) {
-        let says = KeptSays::Wants(ids.iter().map(|id| (id.index, id.checksum)).collect());
+        let content = KeptSays::Wants(ids.iter().map(|id| (id.index, id.checksum)).collect());
         let all = self.replica.configuration().members().map(|it| it.number);
         let others = all.filter(|it| member.is_none() && *it != self.replica.number());
         // A new replica may not have the configuration that names its leader.
-        let mut asked: Vec<ReplicaNumber> =
+        let mut recipients: Vec<ReplicaNumber> =
             others.chain(member.or(self.replica.leader())).collect();
-        asked.sort_unstable();
-        asked.dedup();
-        for to in asked {
-            self.send_kept(context, to, &says);
+        recipients.sort_unstable();
+        recipients.dedup();
+        for to in recipients {
+            self.send_kept(context, to, &content);
         }
     }
 
@@ -195,24 +200,24 @@ impl Group {
         let (group, kind) = (self.id(), RecordKind::Entry(EntryKind::CommandKeeping));
         let entries = record::records(records).map_while(Result::ok);
         let entries = entries.filter(|it| it.group() == group && it.kind() == kind);
-        let (mended, others): (Vec<RecordView<'_>>, _) =
-            entries.partition(|it| self.kept.lacking.ids.contains(&EntryId::of(it)));
+        let (repaired, others): (Vec<RecordView<'_>>, _) =
+            entries.partition(|it| self.kept.missing.ids.contains(&EntryId::of(it)));
         self.on_fetched(context, others);
         let written = context
             .log
-            .write_relocated(group, &mended, RelocationReason::Repair);
+            .write_relocated(group, &repaired, RelocationReason::Repair);
         let count = *written.as_ref().unwrap_or(&0);
         context.fail_on_error(written);
-        let lacking = &mut self.kept.lacking;
-        for entry in &mended[..count] {
-            lacking.ids.remove(&EntryId::of(entry));
+        let missing = &mut self.kept.missing;
+        for entry in &repaired[..count] {
+            missing.ids.remove(&EntryId::of(entry));
         }
         if count > 0 {
-            (lacking.since_ns, lacking.ask_ns) = (context.now_ns, context.now_ns);
-            (lacking.next, lacking.rounds) = (EntryId::of(&mended[0]), 0);
+            (missing.since_ns, missing.next_request_ns) = (context.now_ns, context.now_ns);
+            (missing.next, missing.rounds) = (EntryId::of(&repaired[0]), 0);
             self.retry_rebuild(context);
             // It may have died meanwhile.
-            self.sweep_again(context);
+            self.request_sweep(context);
         }
     }
 }

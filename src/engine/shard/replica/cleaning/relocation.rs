@@ -5,8 +5,8 @@ use crate::limits::{
     RELOCATION_RETRY_NS, RELOCATION_SLOTS_PER_STEP,
 };
 use crate::shard::parts::Environment;
-use crate::shard::replica::cleaning::Next;
-use crate::shard::replica::cold::Cleaned;
+use crate::shard::replica::cleaning::StepTiming;
+use crate::shard::replica::cold::CleaningResult;
 use crate::shard::replica::{Groups, ShardContext};
 use crate::storage::record::{self, RecordView};
 use crate::storage::{
@@ -18,27 +18,27 @@ use std::collections::BTreeMap;
 
 /// The copying of a shard.
 #[derive(Debug, Default)]
-pub(super) struct Copier {
+pub(super) struct Relocator {
     source: Option<RelocationSource>,
     /// The entries for the next read, and their size.
     found: BTreeMap<GroupId, Vec<EntryId>>,
     found_bytes: usize,
     is_reading: bool,
     /// Is the next source chosen as soon as the copies of the last one are covered?
-    goes_on: bool,
+    continues: bool,
     /// The next read begins no earlier.
     next_ns: u64,
     /// Segments that were a source a moment ago, and until when they are passed over. One that is still in use has
     /// damaged entries, or found no room.
-    resting: BTreeMap<SegmentName, u64>,
+    skipped_until: BTreeMap<SegmentName, u64>,
     /// The groups that were asked for a checkpoint, so that what they have released is not copied.
-    asked: Vec<GroupId>,
-    asked_ns: Option<u64>,
+    awaited_groups: Vec<GroupId>,
+    requested_ns: Option<u64>,
 }
 
-impl Copier {
+impl Relocator {
     pub(super) fn waits_for(&self, group: GroupId) -> bool {
-        self.asked.contains(&group)
+        self.awaited_groups.contains(&group)
     }
 
     /// One segment is emptied at a time, by one read at a time.
@@ -57,7 +57,7 @@ impl Copier {
             "the search for entries to copy went on during a read"
         );
         assert!(
-            !has_source || self.asked.is_empty(),
+            !has_source || self.awaited_groups.is_empty(),
             "a segment is being emptied before the checkpoints that it waits for"
         );
     }
@@ -66,8 +66,8 @@ impl Copier {
 /// Begins with the next segment, if the log has one to clean. Hurries the present one if that has become urgent.
 pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let (log, now_ns) = (&context.log, context.now_ns);
-    let copier = &mut context.cleaner.copier;
-    if let Some(source) = &mut copier.source {
+    let relocator = &mut context.cleaner.relocator;
+    if let Some(source) = &mut relocator.source {
         // Beside many busy shards a source takes most of a minute, and garbage may outgrow it meanwhile.
         let best = || log.segment_to_clean(|_| true);
         source.is_urgent = source.is_urgent
@@ -75,13 +75,18 @@ pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut Shard
             || best().is_some_and(|it| it.is_urgent);
         return;
     }
-    let since_ns = copier.asked_ns.map_or(u64::MAX, |at_ns| now_ns - at_ns);
+    let since_ns = relocator
+        .requested_ns
+        .map_or(u64::MAX, |at_ns| now_ns - at_ns);
     if since_ns < RELOCATION_CHECKPOINT_WAIT_NS {
         return;
     }
-    copier.asked.clear();
-    copier.resting.retain(|_, until_ns| *until_ns > now_ns);
-    let Some(source) = log.segment_to_clean(|name| !copier.resting.contains_key(&name)) else {
+    relocator.awaited_groups.clear();
+    relocator
+        .skipped_until
+        .retain(|_, until_ns| *until_ns > now_ns);
+    let Some(source) = log.segment_to_clean(|name| !relocator.skipped_until.contains_key(&name))
+    else {
         return;
     };
     // Of a group that cannot be swept, everything is copied: later segments may wait for this one.
@@ -98,21 +103,24 @@ pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut Shard
             group.is_some_and(|it| it.unswept_bytes().min(*bytes) > it.checkpoints.bytes())
         };
         let keepers = log.kept_bytes_by_group(source.name).filter(may_save);
-        copier.asked = keepers.map(|(id, _)| id).collect();
+        relocator.awaited_groups = keepers.map(|(id, _)| id).collect();
     }
-    match copier.asked.is_empty() {
-        true => copier.source = Some(source),
-        false => copier.asked_ns = Some(now_ns),
+    match relocator.awaited_groups.is_empty() {
+        true => relocator.source = Some(source),
+        false => relocator.requested_ns = Some(now_ns),
     }
 }
 
 /// Searches the next entries of the source, and reads them when they are enough.
-pub(super) fn step_copying<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) -> Next {
-    if context.cleaner.copier.goes_on {
+pub(super) fn step_relocation<S: Environment>(
+    groups: &Groups,
+    context: &mut ShardContext<S>,
+) -> StepTiming {
+    if context.cleaner.relocator.continues {
         if context.log.has_uncovered_relocations() {
-            return Next::Soon;
+            return StepTiming::Soon;
         }
-        context.cleaner.copier.goes_on = false;
+        context.cleaner.relocator.continues = false;
         if context.log.space_level() > SpaceLevel::Free {
             // Frees the last source now. Otherwise more copies would reach the hard mark, which refuses deletions.
             context.log.reclaim_segments();
@@ -120,36 +128,36 @@ pub(super) fn step_copying<S: Environment>(groups: &Groups, context: &mut ShardC
         choose_source(groups, context);
     }
     let (log, now_ns) = (&context.log, context.now_ns);
-    let copier = &mut context.cleaner.copier;
-    let Some(source) = copier.source.as_mut().filter(|_| !copier.is_reading) else {
-        return Next::Never;
+    let relocator = &mut context.cleaner.relocator;
+    let Some(source) = relocator.source.as_mut().filter(|_| !relocator.is_reading) else {
+        return StepTiming::Never;
     };
-    if now_ns < copier.next_ns && !source.is_urgent {
-        return Next::Soon;
+    if now_ns < relocator.next_ns && !source.is_urgent {
+        return StepTiming::Soon;
     }
     let piece_bytes = log.kept_piece_bytes();
     log.search_source(source, RELOCATION_SLOTS_PER_STEP, |group, id, bytes| {
-        copier.found.entry(group).or_default().push(id);
-        copier.found_bytes += bytes;
-        copier.found_bytes < piece_bytes
+        relocator.found.entry(group).or_default().push(id);
+        relocator.found_bytes += bytes;
+        relocator.found_bytes < piece_bytes
     });
-    if copier.found_bytes < piece_bytes && !source.is_exhausted() {
-        return Next::Soon;
+    if relocator.found_bytes < piece_bytes && !source.is_exhausted() {
+        return StepTiming::Soon;
     }
-    (copier.found_bytes, copier.is_reading) = (0, true);
-    let found = std::mem::take(&mut copier.found).into_iter();
+    (relocator.found_bytes, relocator.is_reading) = (0, true);
+    let found = std::mem::take(&mut relocator.found).into_iter();
     let found = found.filter(|(id, _)| log.last_kept(*id).is_some());
     let loads: Vec<_> = found
         .map(|(id, ids)| (id, log.load_kept(id, &ids)))
         .collect();
-    context.for_cleaning(async move {
+    context.spawn_cleaning(async move {
         let mut loaded = Vec::new();
         for (group, load) in loads {
             loaded.push((group, load.await.ok()?));
         }
-        Some(Cleaned::ToCopy(loaded))
+        Some(CleaningResult::ToRelocate(loaded))
     });
-    Next::Later
+    StepTiming::Later
 }
 
 /// Writes the intact entries. Damaged ones stay where they are, until a member has sent them.
@@ -158,15 +166,15 @@ pub(super) fn on_source_read<S: Environment>(
     context: &mut ShardContext<S>,
     loaded: Vec<(GroupId, LoadedKeptEntries)>,
 ) {
-    context.cleaner.copier.is_reading = false;
-    let Some(source) = context.cleaner.copier.source else {
+    context.cleaner.relocator.is_reading = false;
+    let Some(source) = context.cleaner.relocator.source else {
         return;
     };
     // Each byte is read and written.
     let moved_bytes = loaded.iter().map(|it| 2 * it.1.bytes.len()).sum();
-    let mut has_room = true;
+    let mut has_space = true;
     for (id, loaded) in loaded {
-        context.doubt_segments(&loaded.damaged);
+        context.mark_damaged_segments(&loaded.damaged);
         if let Some(group) = groups.get_mut(&id) {
             group.on_kept_read(context, &loaded);
         }
@@ -178,19 +186,19 @@ pub(super) fn on_source_read<S: Environment>(
             context
                 .log
                 .write_relocated(id, &entries, RelocationReason::Cleaning(source.name));
-        has_room &= written.as_ref().is_ok_and(|count| *count == entries.len());
+        has_space &= written.as_ref().is_ok_and(|count| *count == entries.len());
         context.fail_on_error(written);
     }
     let pause_ns = match source.is_urgent {
         true => 0,
-        false => context.pace_ns(BackgroundIo::Relocation, moved_bytes, RELOCATION_PAUSE_NS),
+        false => context.book_pause_ns(BackgroundIo::Relocation, moved_bytes, RELOCATION_PAUSE_NS),
     };
-    let (copier, now_ns) = (&mut context.cleaner.copier, context.now_ns);
-    copier.next_ns = now_ns + pause_ns;
-    if source.is_exhausted() || !has_room {
-        (copier.source, copier.goes_on) = (None, has_room);
-        copier
-            .resting
+    let (relocator, now_ns) = (&mut context.cleaner.relocator, context.now_ns);
+    relocator.next_ns = now_ns + pause_ns;
+    if source.is_exhausted() || !has_space {
+        (relocator.source, relocator.continues) = (None, has_space);
+        relocator
+            .skipped_until
             .insert(source.name, now_ns + RELOCATION_RETRY_NS);
     }
 }

@@ -7,29 +7,29 @@ const STALLED_CHECKS: u8 = 5;
 
 /// The commit index at the last two checks.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Committed {
+pub(super) struct CommitProgress {
     before: Index,
     last: Index,
-    has_looked: bool,
+    has_checked: bool,
     stalled_checks: u8,
 }
 
-impl Committed {
+impl CommitProgress {
     /// The state when a leader begins.
     pub(super) const fn new(commit: Index) -> Self {
         let (before, last) = (commit, commit);
-        let has_looked = false;
+        let has_checked = false;
         Self {
             before,
             last,
-            has_looked,
+            has_checked,
             stalled_checks: 0,
         }
     }
 
     /// Before the first check, 0 does not count: a new leader does not know yet what the others have.
-    pub(super) fn is_missed_by(&self, proved: Index) -> bool {
-        proved < self.before && (proved > Index::ZERO || self.has_looked)
+    pub(super) fn is_missed_by(&self, match_index: Index) -> bool {
+        match_index < self.before && (match_index > Index::ZERO || self.has_checked)
     }
 
     pub(super) fn is_stalled_at(&self, commit: Index) -> bool {
@@ -43,6 +43,6 @@ impl Committed {
         };
         self.before = self.last;
         self.last = commit;
-        self.has_looked = true;
+        self.has_checked = true;
     }
 }

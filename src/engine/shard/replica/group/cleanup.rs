@@ -17,10 +17,10 @@ pub(crate) fn clean_up_full_groups<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
 ) {
-    let may_lack_room = context.log.space_level() > SpaceLevel::Free
-        || context.memory.holds_up_a_group()
+    let may_lack_space = context.log.space_level() > SpaceLevel::Free
+        || context.memory.may_block_a_group()
         || context.peers.is_any_full();
-    if may_lack_room {
+    if may_lack_space {
         groups
             .values_mut()
             .for_each(|group| clean_up(group, context));
@@ -38,18 +38,18 @@ fn clean_up<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     let tick = context.alarms.tick();
     if leader
         .state
-        .freeing
+        .cleanup_budget
         .on_full(tick, context.memory.is_tight())
         && may_append
         && let Some(payload) = leader.machine.host.cleanup()
-        && leader.admit_upkeep(context, payload.len()).is_ok()
+        && leader.admit_housekeeping(context, payload.len()).is_ok()
         && leader
             .append(context, EntryKind::CommandPlain, &payload)
             .is_ok()
     {
         leader
             .state
-            .freeing
+            .cleanup_budget
             .on_cleanup(tick, context.log.segment_bytes());
     }
 }
@@ -61,6 +61,7 @@ impl Leader<'_> {
         context: &ShardContext<S>,
     ) -> bool {
         let has_space = self.has_space_for_commands(context);
-        context.log.space_level() < SpaceLevel::Hard && self.state.freeing.take_tick(has_space)
+        context.log.space_level() < SpaceLevel::Hard
+            && self.state.cleanup_budget.take_tick(has_space)
     }
 }

@@ -8,7 +8,7 @@
 //! entries.
 //!
 //! To add periodic work for a group, implement [`Task`] on the subject's state and name it in `tasks!`. Work for the
-//! whole shard goes into `turn::upkeep`.
+//! whole shard goes into `turn::housekeeping`.
 
 use crate::shard::parts::Environment;
 use crate::shard::parts::versions::Versions;
@@ -18,7 +18,7 @@ use crate::shard::replica::group::events::listeners::Listeners;
 use crate::shard::replica::group::machine::MachineInstance;
 use crate::shard::replica::group::reads::Reads;
 use crate::shard::replica::members::reconfiguration::Reconfiguration;
-use crate::shard::replica::pressure::memory::Unloading;
+use crate::shard::replica::pressure::memory::ReloadState;
 use crate::shard::replica::skip::Skips;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use margay_types::GroupId;
@@ -36,8 +36,8 @@ pub(crate) trait Task {
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>);
 }
 
-/// Generates `has_due_task`, `needs_upkeep` and `run_tasks` from one list, so that they cannot disagree. The calls stay
-/// direct.
+/// Generates `has_due_task`, `needs_housekeeping` and `run_tasks` from one list, so that they cannot disagree. The
+/// calls stay direct.
 macro_rules! tasks {
     ($($task:ty),+ $(,)?) => {
         impl Group {
@@ -47,7 +47,10 @@ macro_rules! tasks {
             }
 
             /// Is a task due for which the group must stay awake?
-            pub(crate) fn needs_upkeep<S: Environment>(&self, context: &ShardContext<S>) -> bool {
+            pub(crate) fn needs_housekeeping<S: Environment>(
+                &self,
+                context: &ShardContext<S>,
+            ) -> bool {
                 ($((<$task>::PREVENTS_QUIESCENCE && <$task>::is_due(self, context)))||+)
                     && !self.is_set_aside()
             }
@@ -65,7 +68,7 @@ tasks![
     Listeners,
     Skips,
     MachineInstance,
-    Unloading,
+    ReloadState,
     Checkpoints,
     Versions,
     Reconfiguration,
@@ -75,16 +78,16 @@ tasks![
 /// What a group knows of the next visit.
 #[derive(Debug, Default)]
 pub(crate) struct NextVisit {
-    is_arranged: bool,
+    is_scheduled: bool,
 }
 
 impl Group {
     /// Lists the group if a task is due. One that is listed is not asked again, because its tasks lie all over its
     /// memory.
-    pub(crate) fn arrange_visit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if !self.next_visit.is_arranged && self.has_due_task(context) {
-            self.next_visit.is_arranged = true;
-            context.upkeep.add(self.id());
+    pub(crate) fn schedule_visit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        if !self.next_visit.is_scheduled && self.has_due_task(context) {
+            self.next_visit.is_scheduled = true;
+            context.housekeeping.add(self.id());
         }
     }
 }
@@ -94,13 +97,13 @@ pub(crate) const NEVER: u64 = u64::MAX;
 
 /// The groups that need attention.
 #[derive(Debug, Default)]
-pub(crate) struct Upkeep {
+pub(crate) struct HousekeepingQueue {
     /// By observed time.
     by_time: BTreeSet<(u64, GroupId)>,
-    now_and_then: BTreeSet<GroupId>,
+    periodic: BTreeSet<GroupId>,
 }
 
-impl Upkeep {
+impl HousekeepingQueue {
     /// Lists a group to be visited at the observed time `at`, instead of `before`.
     pub(crate) fn set_time(&mut self, group: GroupId, before: u64, at: u64) {
         self.by_time.remove(&(before, group));
@@ -121,23 +124,23 @@ impl Upkeep {
 
     /// Adds a group that must be visited at intervals.
     pub(crate) fn add(&mut self, group: GroupId) {
-        self.now_and_then.insert(group);
+        self.periodic.insert(group);
     }
 
     /// The replica of this group ended, and needs no attention. It was listed at the observed time `at`.
     pub(crate) fn forget(&mut self, group: GroupId, at: u64) {
         self.by_time.remove(&(at, group));
-        self.now_and_then.remove(&group);
+        self.periodic.remove(&group);
     }
 
     /// Whether a group is visited at intervals.
     pub(crate) fn contains(&self, group: GroupId) -> bool {
-        self.now_and_then.contains(&group)
+        self.periodic.contains(&group)
     }
 
     /// Takes all groups that are visited at intervals. Those with work left are added again.
     pub(crate) fn take_all(&mut self) -> BTreeSet<GroupId> {
-        std::mem::take(&mut self.now_and_then)
+        std::mem::take(&mut self.periodic)
     }
 }
 
@@ -147,7 +150,7 @@ pub(crate) fn visit<S: Environment>(
     context: &mut ShardContext<S>,
     holders: Vec<GroupId>,
 ) {
-    let mut ids = context.upkeep.take_all();
+    let mut ids = context.housekeeping.take_all();
     ids.extend(holders);
 
     for id in &ids {
@@ -155,7 +158,7 @@ pub(crate) fn visit<S: Environment>(
             group.next_visit = NextVisit::default();
             group.advance_ticks(context);
             group.run_tasks(context);
-            group.arrange_upkeep(context);
+            group.schedule_housekeeping(context);
         }
     }
 }
@@ -165,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_group_is_due_once_at_the_time_that_was_set_last() {
-        let mut upkeep = Upkeep::default();
+        let mut upkeep = HousekeepingQueue::default();
         let (one, two) = (GroupId::new(1), GroupId::new(2));
         upkeep.set_time(one, NEVER, 50);
         upkeep.set_time(two, NEVER, 20);

@@ -14,14 +14,14 @@ use std::rc::Rc;
 const FOLLOWERS_FIRST_NS: u64 = 1_000_000_000;
 
 /// The outcome of reading a checkpoint back.
-type Verified = Rc<OnceCell<Result<(), StorageError>>>;
+type VerifyResult = Rc<OnceCell<Result<(), StorageError>>>;
 
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct RepackAttempt {
     group: GroupId,
     /// The replay behind an older checkpoint would make the same holes again.
     checkpoint_min: Index,
-    verified: Option<(Index, Verified)>,
+    verified: Option<(Index, VerifyResult)>,
     /// When anything last went on.
     progress_ns: u64,
     /// Until then, a leader waits for its followers.
@@ -31,13 +31,13 @@ pub(super) struct Turn {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum RepackAction {
     Wait,
     Drop,
     Skip,
 }
 
-impl Turn {
+impl RepackAttempt {
     pub(super) const fn new(group: GroupId, checkpoint_min: Index, now_ns: u64) -> Self {
         Self {
             group,
@@ -57,8 +57,8 @@ impl Turn {
         self.checkpoint_min
     }
 
-    pub(super) fn on_word(&mut self, word: Repack, now_ns: u64) {
-        match word {
+    pub(super) fn on_message(&mut self, message: Repack, now_ns: u64) {
+        match message {
             Repack::Asks(_) => self.yields_until_ns = now_ns + FOLLOWERS_FIRST_NS,
             Repack::Admitted(asked_ns) if asked_ns <= now_ns => {
                 self.admitted_until_ns = asked_ns + 2 * STREAM_REPEAT_NS
@@ -72,13 +72,13 @@ impl Turn {
         &mut self,
         group: &mut Group,
         context: &mut ShardContext<S>,
-    ) -> Step {
+    ) -> RepackAction {
         let now_ns = context.now_ns;
         if now_ns - self.progress_ns > REPACK_TIMEOUT_NS
             || !consent::serves(group, context)
             || !consent::is_possible(group, context)
         {
-            return Step::Skip;
+            return RepackAction::Skip;
         }
         // The machine goes back to the checkpoint, and the members that it has applied stay.
         self.checkpoint_min = self
@@ -91,14 +91,14 @@ impl Turn {
         } else if let Some(verified) = self.verify(group, context) {
             match verified.get() {
                 None => self.on_progress(now_ns),
-                Some(Ok(())) => return self.ask(group, context),
+                Some(Ok(())) => return self.request_consent(group, context),
                 Some(Err(error)) => {
-                    context.on_unread(error);
-                    return Step::Skip;
+                    context.on_read_error(error);
+                    return RepackAction::Skip;
                 }
             }
         }
-        Step::Wait
+        RepackAction::Wait
     }
 
     const fn on_progress(&mut self, now_ns: u64) {
@@ -110,12 +110,12 @@ impl Turn {
         &mut self,
         group: &Group,
         context: &ShardContext<S>,
-    ) -> Option<Verified> {
+    ) -> Option<VerifyResult> {
         let newest = group.checkpoints.index();
         if self.verified.as_ref().is_none_or(|it| it.0 != newest) {
             let (chunks, verified) = (
                 context.log.read_newest_checkpoint(self.group)?,
-                Verified::default(),
+                VerifyResult::default(),
             );
             self.verified = Some((newest, Rc::clone(&verified)));
             context.log.disk().spawn(Box::pin(async move {
@@ -126,23 +126,29 @@ impl Turn {
         self.verified.as_ref().map(|it| Rc::clone(&it.1))
     }
 
-    fn ask<S: Environment>(&mut self, group: &mut Group, context: &mut ShardContext<S>) -> Step {
+    fn request_consent<S: Environment>(
+        &mut self,
+        group: &mut Group,
+        context: &mut ShardContext<S>,
+    ) -> RepackAction {
         let (now_ns, own) = (context.now_ns, group.replica.number());
         match group.replica.leader() {
-            Some(leader) if leader == own => match consent::ask(group, context, own) {
+            Some(leader) if leader == own => match consent::decide(group, context, own) {
                 Consent::Given if now_ns >= self.yields_until_ns => {
                     group.hand_over(context, |it| it.applies)
                 }
                 Consent::Later if !group.replica.is_transferring() => self.progress_ns = now_ns,
                 Consent::Given | Consent::Later | Consent::Refused => {}
             },
-            Some(_) if now_ns < self.admitted_until_ns && !group.is_loading() => return Step::Drop,
+            Some(_) if now_ns < self.admitted_until_ns && !group.is_loading() => {
+                return RepackAction::Drop;
+            }
             Some(leader) => {
                 group.send_kept(context, leader, &KeptSays::Repack(Repack::Asks(now_ns)))
             }
             None => {}
         }
-        Step::Wait
+        RepackAction::Wait
     }
 }
 

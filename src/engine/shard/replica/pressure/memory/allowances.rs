@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 
 /// The checkpoints that a shard is writing.
 #[derive(Debug, Default)]
-pub(super) struct Copies {
+pub(super) struct CheckpointAllowances {
     is_any_slowed: bool,
     writing: BTreeMap<GroupId, (MemoryAllowance, CheckpointPace)>,
 }
 
-impl Copies {
+impl CheckpointAllowances {
     pub(super) fn begin(&mut self, group: GroupId, usage: MemoryUse) {
         let allowance = MemoryAllowance::new(usage);
         self.writing
@@ -29,7 +29,7 @@ impl Copies {
     }
 
     #[inline]
-    pub(super) fn slows(&self, group: GroupId) -> bool {
+    pub(super) fn is_slowed(&self, group: GroupId) -> bool {
         self.is_any_slowed && self.pace(group) == CheckpointPace::Slowed
     }
 

@@ -3,8 +3,8 @@
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, KEPT_REQUESTS_WAITING_MAX, LAG_SEGMENTS_MIN};
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::checkpoint::waits_for_stream;
-use crate::shard::replica::cleaning::Next;
-use crate::shard::replica::cold::Cleaned;
+use crate::shard::replica::cleaning::StepTiming;
+use crate::shard::replica::cold::CleaningResult;
 use crate::shard::replica::{Group, Groups, ShardContext};
 use crate::storage::{EntryId, LoadedKeptEntries, SpaceLevel};
 use margay_types::ReplicaNumber;
@@ -13,13 +13,13 @@ use std::collections::VecDeque;
 
 /// What members have asked of a shard.
 #[derive(Debug, Default)]
-pub(super) struct Lendings {
+pub(super) struct KeptRequests {
     /// With the envelope for the answer.
     waiting: VecDeque<((PeerId, Envelope), Vec<EntryId>)>,
     reads: usize,
 }
 
-impl Lendings {
+impl KeptRequests {
     /// Members cannot make a shard hold or read without bounds.
     pub(super) fn check_invariants(&self) {
         let (waiting, reads) = (self.waiting.len(), self.reads);
@@ -39,27 +39,27 @@ impl Group {
         &self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
-        says: &KeptSays<'_>,
+        content: &KeptSays<'_>,
     ) {
         let routing = self.routing();
         if let Some(node) = routing.node_of(to).filter(|_| to != self.replica.number()) {
             let to = (context.peers.peer_of(node, self.id()), routing.envelope(to));
-            context.peers.send_kept(to, says, &mut context.outbox);
+            context.peers.send_kept(to, content, &mut context.outbox);
         }
     }
 }
 
 /// A member wants kept entries, or sends some. Returns a word that is for `repacking`.
-pub(crate) fn on_kept_word<S: Environment>(
+pub(crate) fn on_kept_message<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
     body: &[u8],
 ) -> Option<(Envelope, Repack)> {
-    let (envelope, says) = peer::kept(body).ok()?;
+    let (envelope, content) = peer::kept(body).ok()?;
     let group = groups.receiver_of(context, peer, &envelope)?;
-    match says {
-        KeptSays::Repack(word) => return Some((envelope, word)),
+    match content {
+        KeptSays::Repack(message) => return Some((envelope, message)),
         KeptSays::Sends(records) => group.on_kept_entries(context, records),
         KeptSays::Rebuilds(bytes) if let Some(leader) = group.as_leader() => {
             leader
@@ -68,17 +68,17 @@ pub(crate) fn on_kept_word<S: Environment>(
                 .on_rebuilding(envelope.from, bytes, context.now_ns);
         }
         KeptSays::Wants(ids)
-            if context.cleaner.lendings.waiting.len() < KEPT_REQUESTS_WAITING_MAX =>
+            if context.cleaner.requests.waiting.len() < KEPT_REQUESTS_WAITING_MAX =>
         {
             let ids = ids.into_iter().take(KEPT_IDS_MAX);
             let ids = ids.map(|(index, checksum)| EntryId { index, checksum });
             let to = (peer, group.routing().envelope(envelope.from));
             context
                 .cleaner
-                .lendings
+                .requests
                 .waiting
                 .push_back((to, ids.collect()));
-            context.plan_cleaning(Next::Now);
+            context.schedule_cleaning(StepTiming::Now);
         }
         // The member asks again.
         KeptSays::Wants(_) | KeptSays::Rebuilds(_) | _ => {}
@@ -87,26 +87,29 @@ pub(crate) fn on_kept_word<S: Environment>(
 }
 
 /// Reads what members have asked for, at the pace of other catch-ups.
-pub(super) fn step_lending<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) -> Next {
-    while context.cleaner.lendings.reads < KEPT_READS_MAX
-        && let Some((to, ids)) = context.cleaner.lendings.waiting.pop_front()
+pub(super) fn step_kept_requests<S: Environment>(
+    groups: &Groups,
+    context: &mut ShardContext<S>,
+) -> StepTiming {
+    while context.cleaner.requests.reads < KEPT_READS_MAX
+        && let Some((to, ids)) = context.cleaner.requests.waiting.pop_front()
     {
         let (group, log, now_ns) = (to.1.group, &context.log, context.now_ns);
-        let Some(lender) = groups.get(&group) else {
+        let Some(holder) = groups.get(&group) else {
             continue;
         };
         // Behind a state, the log is kept and grows.
-        let is_hurried = log.space_level() > SpaceLevel::Free
+        let is_urgent = log.space_level() > SpaceLevel::Free
             || log.segments_for_members(group) > LAG_SEGMENTS_MIN
-            || waits_for_stream(&lender.replica);
+            || waits_for_stream(&holder.replica);
         context.pacer.on_durable(log.durable(), now_ns);
-        let is_paced = !is_hurried && !context.pacer.is_idle(now_ns);
+        let is_paced = !is_urgent && !context.pacer.is_idle(now_ns);
         if is_paced && !context.pacer.try_take(now_ns) {
-            context.cleaner.lendings.waiting.push_front((to, ids));
-            return Next::Soon;
+            context.cleaner.requests.waiting.push_front((to, ids));
+            return StepTiming::Soon;
         }
         let (mut found, mut bytes) = (Vec::new(), 0);
-        for id in ids.into_iter().filter(|id| !lender.kept.lacking.has(*id)) {
+        for id in ids.into_iter().filter(|id| !holder.kept.missing.has(*id)) {
             match log.kept_bytes(group, id) {
                 Some(more) if bytes > 0 && bytes + more > log.kept_piece_bytes() => break,
                 Some(more) => {
@@ -121,10 +124,10 @@ pub(super) fn step_lending<S: Environment>(groups: &Groups, context: &mut ShardC
         if is_paced {
             context.on_paced_piece(bytes);
         }
-        context.cleaner.lendings.reads += 1;
-        context.for_cleaning(async move { Some(Cleaned::ToLend(to, load.await.ok()?)) });
+        context.cleaner.requests.reads += 1;
+        context.spawn_cleaning(async move { Some(CleaningResult::ToSend(to, load.await.ok()?)) });
     }
-    Next::Never
+    StepTiming::Never
 }
 
 pub(super) fn on_read_for_member<S: Environment>(
@@ -133,11 +136,11 @@ pub(super) fn on_read_for_member<S: Environment>(
     to: (PeerId, Envelope),
     loaded: LoadedKeptEntries,
 ) {
-    context.doubt_segments(&loaded.damaged);
-    context.cleaner.lendings.reads -= 1;
+    context.mark_damaged_segments(&loaded.damaged);
+    context.cleaner.requests.reads -= 1;
     if let Some(leader) = groups.get_mut(&to.1.group).and_then(|it| it.as_leader()) {
         leader.state.kept.on_sent(to.1.to, loaded.bytes.len());
     }
-    let says = KeptSays::Sends(&loaded.bytes);
-    context.peers.send_kept(to, &says, &mut context.outbox);
+    let content = KeptSays::Sends(&loaded.bytes);
+    context.peers.send_kept(to, &content, &mut context.outbox);
 }

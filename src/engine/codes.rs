@@ -221,7 +221,7 @@ codes! {
     /// The shards have less processor time than they need, or helper threads are confined to their cores.
     CoresCrowded = 191, Done, "the cores are crowded";
     /// The messages to the service manager cannot be sent.
-    ManagerNotTold = 192, Done, "the service manager cannot be told";
+    ManagerNotNotified = 192, Done, "the service manager cannot be told";
     /// Each write to the log needs new room, so a full disk ends the node.
     CopyOnWrite = 193, Done, "the room of the log is not reserved";
     /// The page cache writes more than a batch, including batches that were acknowledged.

@@ -60,7 +60,7 @@ pub(super) fn connect_when_ready<T>(
             let text = format!(
                 "waiting for the cluster: {}: {}",
                 code.title(),
-                failure.known()
+                failure.facts_line()
             );
             tracing::warn!(%code, "{text}");
             service_manager::tell_status(&text);

@@ -25,8 +25,8 @@ pub(super) struct Audit {
 }
 
 impl Audit {
-    fn stored(&self, life: ProcessLife) -> u64 {
-        self.stored.get(&life).copied().unwrap_or(0)
+    fn stored(&self, boot_id: ProcessLife) -> u64 {
+        self.stored.get(&boot_id).copied().unwrap_or(0)
     }
 
     fn next(&self) -> u64 {
@@ -35,9 +35,9 @@ impl Audit {
 
     fn append(&mut self, records: Vec<AuditRecord>, version: u32) {
         for record in records {
-            let (life, count) = record.id;
-            if count > self.stored(life) {
-                self.stored.insert(life, count);
+            let (boot_id, count) = record.id;
+            if count > self.stored(boot_id) {
+                self.stored.insert(boot_id, count);
                 self.records.insert(self.next(), record);
             }
             if version < SHARED_SINCE {
@@ -69,10 +69,10 @@ impl Audit {
     }
 
     fn drop_record(&mut self, number: u64) {
-        if let Some((life, count)) = self.records.take(&number).map(|it| it.id)
-            && self.stored(life) == count
+        if let Some((boot_id, count)) = self.records.take(&number).map(|it| it.id)
+            && self.stored(boot_id) == count
         {
-            self.stored.remove(&life);
+            self.stored.remove(&boot_id);
         }
     }
 
@@ -120,9 +120,9 @@ mod tests {
     #[test]
     fn the_audit_keeps_each_record_once_and_only_the_newest() {
         let mut audit = Audit::default();
-        for life in 0..AUDIT_RECORDS_MAX + 10 {
+        for boot_id in 0..AUDIT_RECORDS_MAX + 10 {
             let mut record = AuditRecord::default();
-            record.id = (ProcessLife::new(life), 1);
+            record.id = (ProcessLife::new(boot_id), 1);
             audit.append(vec![record.clone(), record], SHARED_SINCE);
         }
         let counts = [audit.records.len(), audit.stored.len()];

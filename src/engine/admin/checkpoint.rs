@@ -6,7 +6,7 @@ use super::audit::Audit;
 use super::backup_times::BackupTimes;
 use super::deletions::Deletions;
 use super::eras::Eras;
-use super::keyspace_creation::Founded;
+use super::keyspace_creation::CreationSettings;
 use super::nodes::Table;
 use super::placements::Placements;
 use super::policies::StoredPolicies;
@@ -68,7 +68,7 @@ struct FrozenSystem4 {
 struct FrozenSystem3 {
     keyspaces: shared::Map<String, Keyspace>,
     groups: shared::Map<u32, Creation>,
-    founded: shared::Map<String, Founded>,
+    founded: shared::Map<String, CreationSettings>,
     machines: shared::Map<String, u32>,
     slots: shared::Map<String, Slots>,
 }
@@ -78,7 +78,7 @@ struct FrozenSystem3 {
 struct FrozenSystem2 {
     keyspaces: shared::Map<String, Keyspace>,
     groups: shared::Map<u32, Creation>,
-    founded: shared::Map<String, Founded>,
+    founded: shared::Map<String, CreationSettings>,
     machines: shared::Map<String, u32>,
 }
 
@@ -154,7 +154,7 @@ impl Residual for System {
             return Ok(Self {
                 keyspaces: frozen.keyspaces,
                 groups: frozen.groups,
-                founded: frozen.founded,
+                creation_settings: frozen.founded,
                 machines: frozen.machines,
                 ..Self::new(options)
             });
@@ -224,13 +224,13 @@ impl System {
             first: FrozenSystem3 {
                 keyspaces: self.keyspaces.clone(),
                 groups: self.groups.clone(),
-                founded: self.founded.clone(),
+                founded: self.creation_settings.clone(),
                 machines: self.machines.clone(),
                 slots: self.slots.clone(),
             },
             stamps: self.stamps.clone(),
             deletions: self.deletions.clone(),
-            places: self.places.clone(),
+            places: self.replacements.clone(),
         }
     }
 
@@ -263,10 +263,10 @@ impl System {
         let mut system = Self {
             stamps: frozen.stamps,
             deletions: frozen.deletions,
-            places: frozen.places,
+            replacements: frozen.places,
             ..Self::restore_3(options, frozen.first)
         };
-        system.follow_places();
+        system.apply_replacements();
         system
     }
 
@@ -274,7 +274,7 @@ impl System {
         Self {
             keyspaces: frozen.keyspaces,
             groups: frozen.groups,
-            founded: frozen.founded,
+            creation_settings: frozen.founded,
             machines: frozen.machines,
             slots: frozen.slots,
             ..Self::new(options)

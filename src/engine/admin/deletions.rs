@@ -114,7 +114,7 @@ impl Apply<KeyspaceDelete> for System {
         }
         if context.version() >= eras::VERSION {
             let recoveries = self.recoveries_of(&keyspace);
-            let settings = self.founded.get(&name).map(|it| &it.settings[..]);
+            let settings = self.creation_settings.get(&name).map(|it| &it.settings[..]);
             self.eras.on_deleted(&name, settings, recoveries);
         }
         for group in &keyspace.groups {
@@ -123,7 +123,7 @@ impl Apply<KeyspaceDelete> for System {
             self.policies.forget(*group, commit.index);
         }
         self.keyspaces.remove(&name);
-        self.founded.remove(&name);
+        self.creation_settings.remove(&name);
         self.slots.remove(&name);
         self.stamps.remove(&name);
         KeyspaceDeleted::Deleted(keyspace)
@@ -136,7 +136,10 @@ impl Apply<GroupsCountOn> for System {
 
     fn apply(&mut self, commit: Commit<GroupsCountOn>, context: &mut Context<Self>) {
         if context.version() >= eras::VERSION {
-            let living = self.founded.iter().map(|(_, it)| &it.settings[..]);
+            let living = self
+                .creation_settings
+                .iter()
+                .map(|(_, it)| &it.settings[..]);
             self.eras.on_recovered(living);
         }
         // Whatever is asked, there must be numbers left.

@@ -29,7 +29,7 @@ fn hash_of(name: &str) -> u16 {
 }
 
 /// The first era above those of a keyspace that began in `first`.
-pub(super) fn after(first: u32, recoveries: usize) -> u32 {
+pub(super) fn first_era_after(first: u32, recoveries: usize) -> u32 {
     // A forced recovery usually takes one era. But a group that starts again empty skips two eras for each recovery in
     // its history, and group 0 does not know which kind each one was.
     let last = first.saturating_add(u32::try_from(2 * recoveries).unwrap_or(u32::MAX));
@@ -38,9 +38,9 @@ pub(super) fn after(first: u32, recoveries: usize) -> u32 {
 
 impl Eras {
     /// The settings with which the groups of a new keyspace begin, if they are not those that were asked for.
-    pub(super) fn settings_of(&self, name: &str, asked: &Settings<'_>) -> Option<Vec<u8>> {
+    pub(super) fn settings_of(&self, name: &str, requested: &Settings<'_>) -> Option<Vec<u8>> {
         let era = self.next_of(name);
-        (era > asked.era()).then(|| asked.encode_in_era(era))
+        (era > requested.era()).then(|| requested.encode_in_era(era))
     }
 
     /// The first era that no keyspace of this name has used.
@@ -59,7 +59,7 @@ impl Eras {
     pub(super) fn on_deleted(&mut self, name: &str, settings: Option<&[u8]>, recoveries: usize) {
         let first = settings.and_then(Settings::decode).map_or(0, |it| it.era());
         let next = self.next.get_or_insert_with(&hash_of(name), || 0);
-        *next = after(first, recoveries).max(*next);
+        *next = first_era_after(first, recoveries).max(*next);
     }
 
     /// Group 0 was recovered, and may have forgotten a keyspace of any name. `living` has the settings of the others.

@@ -18,11 +18,11 @@ use serde::{Deserialize, Serialize};
 pub(super) const GROUPS_PER_CLUSTER_MAX: usize = 24_576;
 
 /// The nodes that the leader chose for each group, in the order of their replica numbers. `None` in older commands.
-type Chosen<'a> = Option<&'a [Vec<NodeId>]>;
+type ChosenMembers<'a> = Option<&'a [Vec<NodeId>]>;
 
 /// How a keyspace was created.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Founded {
+pub(super) struct CreationSettings {
     /// The options as the user typed them. With them, a repeated request is recognised even if a later version has
     /// other defaults.
     asked: Vec<u8>,
@@ -32,7 +32,7 @@ pub(super) struct Founded {
 
 impl System {
     /// With chosen members, the leader has checked the limit of each node.
-    pub(super) fn groups_max(&self, chosen: Chosen<'_>) -> u32 {
+    pub(super) fn groups_max(&self, chosen: ChosenMembers<'_>) -> u32 {
         let used = u32::try_from(self.groups.len()).unwrap_or(u32::MAX);
         let max = chosen.map_or(GROUPS_PER_NODE_MAX, |_| GROUPS_PER_CLUSTER_MAX);
         u32::try_from(max)
@@ -45,7 +45,7 @@ impl System {
         &self,
         wanted: &KeyspaceCreate,
         replicas: u16,
-        chosen: Chosen<'_>,
+        chosen: ChosenMembers<'_>,
     ) -> Result<(), KeyspaceRefusal> {
         if check_name("keyspace name", &wanted.name).is_err() {
             return Err(KeyspaceRefusal::BadName);
@@ -134,7 +134,7 @@ impl System {
         &mut self,
         created: Index,
         wanted: KeyspaceCreate,
-        chosen: Chosen<'_>,
+        chosen: ChosenMembers<'_>,
     ) -> KeyspaceCreated {
         let nodes = u16::try_from(self.nodes.len()).unwrap_or(u16::MAX);
         let replicas = if wanted.replicas == 0 {
@@ -175,20 +175,20 @@ impl System {
     }
 
     /// Creates a keyspace and records its settings, unless its name already exists.
-    fn found(
+    fn create_with_settings(
         &mut self,
         created: Index,
         command: KeyspaceFound,
-        keys: Keys,
-        chosen: Chosen<'_>,
+        keys: KeyDistribution,
+        chosen: ChosenMembers<'_>,
     ) -> KeyspaceCreated {
         let KeyspaceFound { asked, settings } = command;
         let Some(in_force) = Settings::decode(&settings) else {
             return KeyspaceCreated::Refused(KeyspaceRefusal::BadOptions);
         };
-        let options = Options::Both {
+        let options = ExpectedOptions::Both {
             asked: &asked.options,
-            whole: in_force.options,
+            with_defaults: in_force.options,
         };
         if let Some(existing) = self.existing(&asked, options, keys) {
             return existing;
@@ -208,8 +208,9 @@ impl System {
         let are_spread = keys.are_spread_over(wanted.groups);
         let created = self.create(created, wanted, chosen);
         if let KeyspaceCreated::Created(keyspace) = &created {
-            let founded = Founded { asked, settings };
-            self.founded.insert(keyspace.name.clone(), founded);
+            let founded = CreationSettings { asked, settings };
+            self.creation_settings
+                .insert(keyspace.name.clone(), founded);
             self.machines
                 .get_or_insert_with(&keyspace.machine, || machine_version);
             if are_spread && let Some(slots) = Slots::even(&keyspace.groups) {
@@ -220,19 +221,19 @@ impl System {
     }
 
     /// The same, with the members that the leader chose.
-    pub(super) fn place(
+    pub(super) fn create_with_members(
         &mut self,
         index: Index,
         time: LogTime,
-        place: KeyspacePlace,
-        keys: Keys,
+        command: KeyspacePlace,
+        keys: KeyDistribution,
         version: u32,
     ) -> KeyspaceCreated {
-        let is_default = place.found.asked.replicas == 0;
-        let created = self.found(index, place.found, keys, Some(&place.members));
+        let is_default = command.found.asked.replicas == 0;
+        let created = self.create_with_settings(index, command.found, keys, Some(&command.members));
         self.stamp(&created, time, 6);
         if let KeyspaceCreated::Created(keyspace) = &created {
-            self.confirm(keyspace, place.replicas, place.ballot);
+            self.confirm(keyspace, command.replicas, command.ballot);
             if is_default && version >= policies::VERSION {
                 self.policies.set_default_targets(keyspace, index);
             }
@@ -245,8 +246,8 @@ impl System {
     pub(super) fn existing(
         &self,
         wanted: &KeyspaceCreate,
-        options: Options<'_>,
-        keys: Keys,
+        options: ExpectedOptions<'_>,
+        keys: KeyDistribution,
     ) -> Option<KeyspaceCreated> {
         let known = self.keyspaces.get(&wanted.name)?;
         let is_same = known.machine == wanted.machine
@@ -260,13 +261,18 @@ impl System {
         })
     }
 
-    fn has_options(&self, keyspace: &Keyspace, options: Options<'_>) -> bool {
-        let Options::Both { asked, whole } = options else {
+    fn has_options(&self, keyspace: &Keyspace, options: ExpectedOptions<'_>) -> bool {
+        let ExpectedOptions::Both {
+            asked,
+            with_defaults,
+        } = options
+        else {
             return true;
         };
-        if let Some(founded) = self.founded.get(&keyspace.name) {
+        if let Some(founded) = self.creation_settings.get(&keyspace.name) {
             let known = Settings::decode(&founded.settings);
-            return founded.asked == asked || known.is_some_and(|known| known.options == whole);
+            return founded.asked == asked
+                || known.is_some_and(|known| known.options == with_defaults);
         }
         let first = keyspace.groups.first();
         let first = first.and_then(|first| self.groups.get(&first.number()));
@@ -276,21 +282,24 @@ impl System {
 
 /// The options that a repeated request must have.
 #[derive(Clone, Copy)]
-pub(super) enum Options<'a> {
+pub(super) enum ExpectedOptions<'a> {
     /// Any options, as in version 1.
     Ignored,
     /// The same as before, either as typed or with the defaults filled in.
-    Both { asked: &'a [u8], whole: &'a [u8] },
+    Both {
+        asked: &'a [u8],
+        with_defaults: &'a [u8],
+    },
 }
 
 /// Where the keys of a keyspace are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Keys {
+pub(super) enum KeyDistribution {
     InFirstGroup,
     Spread,
 }
 
-impl Keys {
+impl KeyDistribution {
     /// With a single group, that group has all slots in any case.
     pub(super) fn are_spread_over(self, groups: u32) -> bool {
         self == Self::Spread && groups > 1
@@ -308,7 +317,11 @@ impl Apply<KeyspaceCreate> for System {
         context: &mut Context<Self>,
     ) -> KeyspaceCreated {
         let wanted = commit.command;
-        if let Some(existing) = self.existing(&wanted, Options::Ignored, Keys::InFirstGroup) {
+        if let Some(existing) = self.existing(
+            &wanted,
+            ExpectedOptions::Ignored,
+            KeyDistribution::InFirstGroup,
+        ) {
             return existing;
         }
         if context.version() > 1
@@ -331,7 +344,12 @@ impl Apply<KeyspaceFound> for System {
         commit: Commit<KeyspaceFound>,
         context: &mut Context<Self>,
     ) -> KeyspaceCreated {
-        let created = self.found(commit.index, commit.command, Keys::InFirstGroup, None);
+        let created = self.create_with_settings(
+            commit.index,
+            commit.command,
+            KeyDistribution::InFirstGroup,
+            None,
+        );
         self.stamp(&created, commit.time, context.version());
         created
     }
@@ -347,7 +365,7 @@ impl Apply<KeyspaceFoundSpread> for System {
         context: &mut Context<Self>,
     ) -> SpreadCreated {
         let KeyspaceFoundSpread(found) = commit.command;
-        let created = self.found(commit.index, found, Keys::Spread, None);
+        let created = self.create_with_settings(commit.index, found, KeyDistribution::Spread, None);
         self.stamp(&created, commit.time, context.version());
         SpreadCreated::Answered(created)
     }
@@ -363,11 +381,11 @@ impl Apply<KeyspacePlace> for System {
         commit: Commit<KeyspacePlace>,
         context: &mut Context<Self>,
     ) -> KeyspaceCreated {
-        self.place(
+        self.create_with_members(
             commit.index,
             commit.time,
             commit.command,
-            Keys::InFirstGroup,
+            KeyDistribution::InFirstGroup,
             context.version(),
         )
     }
@@ -383,8 +401,14 @@ impl Apply<KeyspacePlaceSpread> for System {
         commit: Commit<KeyspacePlaceSpread>,
         context: &mut Context<Self>,
     ) -> SpreadCreated {
-        let KeyspacePlaceSpread(place) = commit.command;
+        let KeyspacePlaceSpread(command) = commit.command;
         let version = context.version();
-        SpreadCreated::Answered(self.place(commit.index, commit.time, place, Keys::Spread, version))
+        SpreadCreated::Answered(self.create_with_members(
+            commit.index,
+            commit.time,
+            command,
+            KeyDistribution::Spread,
+            version,
+        ))
     }
 }

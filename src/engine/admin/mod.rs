@@ -8,9 +8,9 @@ mod deletions;
 mod eras;
 mod founding;
 mod keyspace_creation;
+mod node_replacements;
 mod nodes;
 mod placements;
-mod places;
 mod policies;
 #[doc(hidden)]
 pub mod recovery;

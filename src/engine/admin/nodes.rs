@@ -41,7 +41,9 @@ impl System {
 
     /// All rows, tombstones included.
     pub(super) fn table(&self) -> Table {
-        self.table.clone().unwrap_or_else(|| self.table_of_places())
+        self.table
+            .clone()
+            .unwrap_or_else(|| self.table_from_replacements())
     }
 
     /// Puts a table in force. `nodes` follows it.
@@ -163,7 +165,7 @@ impl Table {
     /// Adds a row under the next number. A repeat may correct the address and the zone, while the node is joining.
     fn join(&mut self, mut new: NodeRow) -> Result<(), NodeRefusal> {
         check_row(&new)?;
-        self.demand_free(&new.address, new.incarnation)?;
+        self.require_free_address(&new.address, new.incarnation)?;
         if let Ok(row) = self.row(new.incarnation) {
             let is_same = row.address == new.address && row.zone == new.zone;
             if row.state == NodeState::Joining {
@@ -183,7 +185,7 @@ impl Table {
     }
 
     /// Checks that no node but `own` has an address.
-    fn demand_free(&self, address: &str, own: Incarnation) -> Result<(), NodeRefusal> {
+    fn require_free_address(&self, address: &str, own: Incarnation) -> Result<(), NodeRefusal> {
         let mut others = self.members().filter(|row| row.incarnation != own);
         match others.find(|row| row.address == address) {
             Some(row) => Err(NodeRefusal::AddressTaken(row.clone())),
@@ -202,7 +204,7 @@ impl Table {
             }
         }
         let mut addresses = addresses.iter();
-        addresses.try_for_each(|new| self.demand_free(&new.address, new.incarnation))
+        addresses.try_for_each(|new| self.require_free_address(&new.address, new.incarnation))
     }
 
     /// Tombstones come first, so that a node that replaced another one finds its number free.
@@ -224,11 +226,11 @@ impl Table {
                 }
                 continue;
             }
-            let has_room = self.members().count() < CLUSTER_NODES_MAX
+            let has_vacancy = self.members().count() < CLUSTER_NODES_MAX
                 && self.members().all(|row| row.node != theirs.node);
             match theirs.end {
                 Some(_) => {}
-                None if has_room => theirs.state = NodeState::Joining,
+                None if has_vacancy => theirs.state = NodeState::Joining,
                 None => theirs.end_as(NodeEnd::Removed),
             }
             theirs.since = index;

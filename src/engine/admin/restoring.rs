@@ -2,14 +2,16 @@
 //! opens. Group 0 does not follow how far they are: only they can know.
 
 use super::eras;
-use super::keyspace_creation::Keys;
+use super::keyspace_creation::KeyDistribution;
 use super::system::System;
 use margay_machine::{Answer, Apply, Commit, Context, Host, Settings, View, era_of};
 use margay_wire::admin::backup::{KeyspaceRestore, KeyspaceRestored, RestorePlace, Seed};
 use margay_wire::admin::{KeyspaceCreated, KeyspaceRefusal};
 
-fn keys_of(restore: &KeyspaceRestore) -> Keys {
-    restore.spread.map_or(Keys::InFirstGroup, |_| Keys::Spread)
+fn keys_of(restore: &KeyspaceRestore) -> KeyDistribution {
+    restore
+        .spread
+        .map_or(KeyDistribution::InFirstGroup, |_| KeyDistribution::Spread)
 }
 
 impl System {
@@ -63,7 +65,7 @@ impl System {
                 .map(|(name, it)| (self.first_era_of(name), it));
             let others = living.filter(|(first, _)| Some(*first) != spared);
             others
-                .map(|(first, it)| eras::after(first, self.recoveries_of(it)))
+                .map(|(first, it)| eras::first_era_after(first, self.recoveries_of(it)))
                 .fold(least, u32::max)
         };
         let shared = restore.beside.as_ref().map(|name| self.first_era_of(name));
@@ -74,7 +76,7 @@ impl System {
 
     fn first_era_of(&self, name: &str) -> u32 {
         let settings = self
-            .founded
+            .creation_settings
             .get(name)
             .and_then(|it| Settings::decode(&it.settings));
         settings.map_or(0, |it| it.era())
@@ -115,7 +117,7 @@ impl Apply<RestorePlace> for System {
         }
         place.found.settings = settings.encode_in_era(era);
         let (keys, version) = (keys_of(&restore), context.version());
-        let created = self.place(commit.index, commit.time, place, keys, version);
+        let created = self.create_with_members(commit.index, commit.time, place, keys, version);
         if let KeyspaceCreated::Created(keyspace) = &created {
             for (group, state) in keyspace.groups.iter().zip(restore.states) {
                 if let (Some(state), Some(mut creation)) =

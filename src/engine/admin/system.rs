@@ -25,7 +25,7 @@ use super::audit::Audit;
 use super::backup_times::BackupTimes;
 use super::deletions::Deletions;
 use super::eras::Eras;
-use super::keyspace_creation::Founded;
+use super::keyspace_creation::CreationSettings;
 use super::nodes::Table;
 use super::placements::Placements;
 use super::policies::StoredPolicies;
@@ -64,7 +64,7 @@ pub struct System {
     /// The groups by id, which is also the order of creation.
     pub(super) groups: shared::Map<u32, Creation>,
     /// How each keyspace was created, by name. Keyspaces that version 1 created are missing.
-    pub(super) founded: shared::Map<String, Founded>,
+    pub(super) creation_settings: shared::Map<String, CreationSettings>,
     /// For each machine that keyspaces use, the version that all nodes have.
     pub(super) machines: shared::Map<String, u32>,
     /// The slots of each keyspace, by name. Keyspaces whose first group has all slots are missing.
@@ -74,7 +74,7 @@ pub struct System {
     pub(super) deletions: Deletions,
     pub(super) eras: Eras,
     /// The nodes whose data directory is not that of the genesis, by number.
-    pub(super) places: shared::Map<u16, Placed>,
+    pub(super) replacements: shared::Map<u16, Placed>,
     pub(super) placements: Placements,
     pub(super) grants: Grants,
     pub(super) audit: Audit,
@@ -143,13 +143,13 @@ impl Machine for System {
             table: None,
             keyspaces: shared::Map::new(),
             groups: shared::Map::new(),
-            founded: shared::Map::new(),
+            creation_settings: shared::Map::new(),
             machines: shared::Map::new(),
             slots: shared::Map::new(),
             stamps: shared::Map::new(),
             deletions: Deletions::default(),
             eras: Eras::default(),
-            places: shared::Map::new(),
+            replacements: shared::Map::new(),
             placements: Placements::new(options.rules()),
             grants: Grants::default(),
             audit: Audit::default(),
@@ -174,8 +174,8 @@ impl Answer<BirthSettings> for System {
     type Output<'a> = Option<Vec<u8>>;
 
     fn answer(&self, query: BirthSettings, _: &View) -> Option<Vec<u8>> {
-        let founded = self.founded.get(&query.keyspace);
-        founded.map(|founded| founded.settings.clone())
+        let creation_settings = self.creation_settings.get(&query.keyspace);
+        creation_settings.map(|creation_settings| creation_settings.settings.clone())
     }
 }
 

@@ -1,6 +1,6 @@
 use super::*;
 use crate::admin::deletions::DELETIONS_MAX;
-use crate::admin::keyspace_creation::{GROUPS_PER_CLUSTER_MAX, Keys, Options};
+use crate::admin::keyspace_creation::{ExpectedOptions, GROUPS_PER_CLUSTER_MAX, KeyDistribution};
 use crate::limits::{GROUPS_PER_KEYSPACE_MAX, GROUPS_PER_NODE_MAX};
 use margay_machine::{
     Answers, CommandHeader, CommandView, Host, Input, Limits, Registry, Settings,
@@ -42,7 +42,7 @@ fn apply_at<C: SystemCommand>(host: &mut Host, time: LogTime, command: &C) -> C:
     margay_wire::admin::decode("answer", output).unwrap()
 }
 
-/// A request with these options. With defaults filled in, they become `whole`.
+/// A request with these options. With defaults filled in, they become `with_defaults`.
 fn found(options: &[u8], whole: &[u8]) -> KeyspaceFound {
     let settings = Settings {
         rules: Rules::NEWEST,
@@ -281,9 +281,12 @@ fn a_keyspace_that_is_there_is_asked_for_again_with_the_same_options_only() {
     system.keyspaces.insert("jobs".to_owned(), keyspace.clone());
     system.groups.insert(1, creation);
     let again = |options: &[u8]| {
-        let (asked, whole) = (options, options);
-        let options = Options::Both { asked, whole };
-        system.existing(&wanted(asked), options, Keys::InFirstGroup)
+        let (asked, with_defaults) = (options, options);
+        let options = ExpectedOptions::Both {
+            asked,
+            with_defaults,
+        };
+        system.existing(&wanted(asked), options, KeyDistribution::InFirstGroup)
     };
     assert_eq!(again(&[7]), Some(KeyspaceCreated::Existed(keyspace)));
     let refused = KeyspaceCreated::Refused(KeyspaceRefusal::Exists);

@@ -5,28 +5,28 @@
 
 mod backup;
 mod cluster;
+mod cluster_health;
 mod configuration;
 mod connections;
 mod dev;
 mod directory;
 mod door;
-mod forgetting;
 mod history;
 mod host;
 mod journal;
 mod lock;
 mod log;
+mod lost_state;
 mod machines;
 mod memory;
 mod monitor;
 mod nodes;
 mod outage;
 mod process;
-mod reaching;
+mod reachability;
 mod security;
 mod tuning;
 mod twins;
-mod whole;
 
 use super::Code;
 use serde::Serialize;
@@ -100,16 +100,16 @@ impl Code {
             Self::DoubtfulValue => &host::DOUBTFUL_VALUE,
             Self::FileOverridden => &host::FILE_OVERRIDDEN,
             Self::CoresCrowded => &host::CORES_CROWDED,
-            Self::ManagerNotTold => &host::MANAGER_NOT_TOLD,
-            Self::NameNotResolved => &reaching::NAME_NOT_RESOLVED,
-            Self::Unreachable => &reaching::UNREACHABLE,
-            Self::TimedOut => &reaching::TIMED_OUT,
-            Self::OtherProtocol => &reaching::OTHER_PROTOCOL,
-            Self::NotMargay => &reaching::NOT_MARGAY,
-            Self::OutcomeUnknown => &reaching::OUTCOME_UNKNOWN,
-            Self::OtherAddress => &reaching::OTHER_ADDRESS,
-            Self::WrongCluster => &reaching::WRONG_CLUSTER,
-            Self::OutOfReach => &reaching::OUT_OF_REACH,
+            Self::ManagerNotNotified => &host::MANAGER_NOT_NOTIFIED,
+            Self::NameNotResolved => &reachability::NAME_NOT_RESOLVED,
+            Self::Unreachable => &reachability::UNREACHABLE,
+            Self::TimedOut => &reachability::TIMED_OUT,
+            Self::OtherProtocol => &reachability::OTHER_PROTOCOL,
+            Self::NotMargay => &reachability::NOT_MARGAY,
+            Self::OutcomeUnknown => &reachability::OUTCOME_UNKNOWN,
+            Self::OtherAddress => &reachability::OTHER_ADDRESS,
+            Self::WrongCluster => &reachability::WRONG_CLUSTER,
+            Self::OutOfReach => &reachability::OUT_OF_REACH,
             Self::NodeNotBlank => &cluster::NODE_NOT_BLANK,
             Self::DuplicateNode => &cluster::DUPLICATE_NODE,
             Self::Refused => &cluster::REFUSED,
@@ -139,14 +139,14 @@ impl Code {
             Self::NotOneMoment => &backup::NOT_ONE_MOMENT,
             Self::LogDeviceFailed => &log::LOG_DEVICE_FAILED,
             Self::ReplicaDiverged => &log::REPLICA_DIVERGED,
-            Self::ReplicaForgot => &forgetting::REPLICA_FORGOT,
-            Self::GroupSplit => &forgetting::GROUP_SPLIT,
-            Self::GroupRecovered => &forgetting::GROUP_RECOVERED,
-            Self::StateReplaced => &forgetting::STATE_REPLACED,
-            Self::CommandsMayBeLost => &forgetting::COMMANDS_MAY_BE_LOST,
+            Self::ReplicaForgot => &lost_state::REPLICA_FORGOT,
+            Self::GroupSplit => &lost_state::GROUP_SPLIT,
+            Self::GroupRecovered => &lost_state::GROUP_RECOVERED,
+            Self::StateReplaced => &lost_state::STATE_REPLACED,
+            Self::CommandsMayBeLost => &lost_state::COMMANDS_MAY_BE_LOST,
             Self::CommitsNothing => &log::COMMITS_NOTHING,
             Self::DiskHangs => &log::DISK_HANGS,
-            Self::TooFewReplicas => &whole::TOO_FEW_REPLICAS,
+            Self::TooFewReplicas => &cluster_health::TOO_FEW_REPLICAS,
             Self::KeptEntriesLost => &log::KEPT_ENTRIES_LOST,
             Self::PollingOff => &tuning::POLLING_OFF,
             Self::WritesDelayed => &tuning::WRITES_DELAYED,
@@ -199,10 +199,10 @@ impl Code {
             Self::AccessDenied => &security::ACCESS_DENIED,
             Self::TlsRefused => &security::TLS_REFUSED,
             Self::CertificateOfOtherCluster => &security::CERTIFICATE_OF_OTHER_CLUSTER,
-            Self::GroupNotLed => &whole::GROUP_NOT_LED,
-            Self::NoQuorum => &whole::NO_QUORUM,
-            Self::ChangeStuck => &whole::CHANGE_STUCK,
-            Self::ChangeUnfinished => &whole::CHANGE_UNFINISHED,
+            Self::GroupNotLed => &cluster_health::GROUP_NOT_LED,
+            Self::NoQuorum => &cluster_health::NO_QUORUM,
+            Self::ChangeStuck => &cluster_health::CHANGE_STUCK,
+            Self::ChangeUnfinished => &cluster_health::CHANGE_UNFINISHED,
             Self::ZoneStopsGroups => &outage::ZONE_STOPS_GROUPS,
             Self::NodeStopsGroups => &outage::NODE_STOPS_GROUPS,
             Self::DrainForgotten => &outage::DRAIN_FORGOTTEN,

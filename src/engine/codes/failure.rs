@@ -65,7 +65,7 @@ impl Failure {
 
     /// All facts on one line, without what to do.
     #[must_use]
-    pub fn known(&self) -> String {
+    pub fn facts_line(&self) -> String {
         let known = self.facts();
         let known = known.map(|(key, value)| format!("{key} {}", value.replace('\n', " ")));
         known.collect::<Vec<_>>().join(", ")

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 /// The name of the program in the texts of this crate.
-const WRITTEN: &str = "margay";
+const DEFAULT_NAME: &str = "margay";
 
 /// The name that the program was started with. Until it is known, texts stay unchanged.
 static STARTED_AS: OnceLock<String> = OnceLock::new();
@@ -18,7 +18,7 @@ pub fn remember(name: &OsStr) {
 }
 
 fn started_as() -> &'static str {
-    STARTED_AS.get().map_or(WRITTEN, String::as_str)
+    STARTED_AS.get().map_or(DEFAULT_NAME, String::as_str)
 }
 
 /// Replaces `margay` in the commands of a text with the name that this program was started with.
@@ -34,19 +34,19 @@ pub fn short_commands(text: &str) -> String {
 /// The name of the program, without its folder.
 pub fn name() -> &'static str {
     let name = Path::new(started_as()).file_name().and_then(OsStr::to_str);
-    name.unwrap_or(WRITTEN)
+    name.unwrap_or(DEFAULT_NAME)
 }
 
 fn renamed(text: &str, name: &str) -> String {
     let mut renamed = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some((before, behind)) = rest.split_once(WRITTEN) {
+    while let Some((before, behind)) = rest.split_once(DEFAULT_NAME) {
         renamed += before;
         // Names of folders and files may contain the word, too, and must stay.
         let last = renamed.chars().next_back();
         let begins = last.is_none_or(|last| last.is_whitespace() || last == '`');
         let is_command = begins && behind.starts_with(' ');
-        renamed += if is_command { name } else { WRITTEN };
+        renamed += if is_command { name } else { DEFAULT_NAME };
         rest = behind;
     }
     renamed + rest

@@ -125,7 +125,10 @@ fn home(config: &Config, layers: &Layers) -> Option<Problem> {
     let node = match node {
         Ok(node) => node,
         Err(failure) => {
-            let told = (failure.known(), failure.advice().map(ToOwned::to_owned));
+            let told = (
+                failure.facts_line(),
+                failure.advice().map(ToOwned::to_owned),
+            );
             return problem(DATA, failure.code(), told);
         }
     };
@@ -157,7 +160,7 @@ fn services(config: &Config, layers: &Layers) -> Option<Problem> {
         subject: Subject::Setting(key.to_owned()),
         value: Some(value.to_owned()),
         source: Some(source.clone()),
-        reason: Some(failure.known()),
+        reason: Some(failure.facts_line()),
         nearest: None,
         remedy: Some(Vec::from_iter(failure.remedies()).join(" ")).filter(|it| !it.is_empty()),
     })

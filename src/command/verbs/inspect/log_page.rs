@@ -10,7 +10,7 @@ use super::data_directory::{DataDirectory, LogDirectory};
 use super::manifest_view::{SegmentView, counted, or_dash, segment_name, segment_table, size};
 use super::verdict::segments;
 use crate::terminal::{Envelope, Output};
-use margay_engine::admin::recovery::entries_in_words;
+use margay_engine::admin::recovery::format_entries;
 use margay_engine::storage::directory::RunClass;
 use margay_engine::storage::log_manifest::LogManifest;
 use margay_engine::storage::record::RecordKind;
@@ -230,7 +230,7 @@ fn detail(content: &Content) -> String {
             pointer.floor.index
         ),
         Content::Relocated(found) if found.is_empty() => "no intact entry".to_owned(),
-        Content::Relocated(_) => format!("kept {}", entries_in_words(&copies(content))),
+        Content::Relocated(_) => format!("kept {}", format_entries(&copies(content))),
         Content::Entry(_)
         | Content::Keeping(_)
         | Content::Configuration(_)

@@ -3,7 +3,7 @@
 use super::data_directory::LogDirectory;
 use super::manifest_view::{CopiesView, SegmentView, counted, or_dash, segment_name, size, span};
 use crate::terminal::table;
-use margay_engine::admin::recovery::entries_in_words;
+use margay_engine::admin::recovery::format_entries;
 use margay_engine::storage::EntryId;
 use margay_engine::storage::recovery::inspecting::flaws::{Flaw, FlawKind};
 use margay_engine::storage::recovery::inspecting::outline::{BatchOutcome, Outline};
@@ -374,7 +374,7 @@ impl GroupView {
             (None, _, _) if !self.lacking_entries.is_empty() => {
                 format!(
                     "damaged: lacks the kept {}",
-                    entries_in_words(&self.lacking_entries)
+                    format_entries(&self.lacking_entries)
                 )
             }
             (None, _, _) => match &self.refused {

@@ -130,7 +130,7 @@ impl<'a> Refill<'a> {
             .with("node", node_name(&self.map, self.node))
             .with("reason", reason);
         for trouble in troubles.values().take(TROUBLES_NAMED_MAX) {
-            failure = failure.with("lacks", trouble.known());
+            failure = failure.with("lacks", trouble.facts_line());
         }
         Err(failure
             .remedy("margay health   shows what these groups wait for")

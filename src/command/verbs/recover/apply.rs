@@ -10,7 +10,7 @@ use crate::cluster::{LossPolicy, NamedNode, at_once, attempts};
 use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_engine::admin::recovery::{
-    Choice, Nodes, Scene, Wishes, entries_in_words, refused, unfilled,
+    Choice, GroupSurvivors, Nodes, RecoveryOptions, format_entries, refused, unfilled_failure,
 };
 use margay_engine::codes::{Code, Exit, Failure};
 use margay_types::{GroupId, Index, NodeId};
@@ -89,7 +89,7 @@ struct Kept {
 }
 
 impl Kept {
-    fn of(scene: &Scene, choice: Choice) -> Option<Self> {
+    fn of(scene: &GroupSurvivors, choice: Choice) -> Option<Self> {
         let (node, last) = match choice {
             Choice::Keep(node, last) => (node.number(), last.index.number()),
             Choice::Empty(node) => (node.number(), 0),
@@ -114,7 +114,7 @@ impl Kept {
             }
             _ => format!(
                 "group {group} continues with {node}, without the kept {}",
-                entries_in_words(&self.lost_entries)
+                format_entries(&self.lost_entries)
             ),
         }
     }
@@ -173,7 +173,7 @@ impl Apply {
         &self,
         console: &Console,
         runner: Runner<'_>,
-        scenes: &[Scene],
+        scenes: &[GroupSurvivors],
     ) -> Result<Option<Recovered>, Failure> {
         let nodes = runner.nodes;
         let wishes = self.wishes(&runner)?;
@@ -229,7 +229,7 @@ impl Apply {
                 return Err(refused(scene.group, "its replicas have changed meanwhile"));
             }
         }
-        let mut chosen: Vec<(&Scene, Choice)> = scenes.iter().zip(choices).collect();
+        let mut chosen: Vec<(&GroupSurvivors, Choice)> = scenes.iter().zip(choices).collect();
         for (scene, choice) in chosen.extract_if(.., |(scene, _)| scene.group == GroupId::SYSTEM) {
             carry_out(&runner, scene, choice)?;
         }
@@ -245,7 +245,7 @@ impl Apply {
         }))
     }
 
-    fn wishes(&self, runner: &Runner<'_>) -> Result<Wishes, Failure> {
+    fn wishes(&self, runner: &Runner<'_>) -> Result<RecoveryOptions, Failure> {
         let nodes = runner.nodes;
         let lost = self.lost.iter().map(|named| nodes::resolve(nodes, named));
         let keep = self
@@ -253,20 +253,23 @@ impl Apply {
             .0
             .as_ref()
             .map(|named| nodes::resolve(nodes, named));
-        Ok(Wishes {
+        Ok(RecoveryOptions {
             keep: keep.transpose()?,
             lost: lost.collect::<Result<_, _>>()?,
             may_lose_committed: self.lose_committed,
             may_start_empty: self.empty,
-            homes: match self.empty {
-                true => scenes::named(GroupId::SYSTEM, runner)?.homes(),
+            restart_nodes: match self.empty {
+                true => scenes::named(GroupId::SYSTEM, runner)?.restart_nodes(),
                 false => Vec::new(),
             },
         })
     }
 
     /// The groups to recover, and those that are left out.
-    fn scenes(&self, runner: &Runner<'_>) -> Result<(Vec<Scene>, Vec<Scene>), Failure> {
+    fn scenes(
+        &self,
+        runner: &Runner<'_>,
+    ) -> Result<(Vec<GroupSurvivors>, Vec<GroupSurvivors>), Failure> {
         if !self.all {
             let mut groups: Vec<GroupId> = self.groups.iter().copied().map(GroupId::new).collect();
             groups.sort_unstable();
@@ -278,15 +281,24 @@ impl Apply {
     }
 }
 
-fn demand_none(left_out: &[Scene], is_gone: impl Fn(&NodeId) -> bool) -> Outcome {
+fn demand_none(left_out: &[GroupSurvivors], is_gone: impl Fn(&NodeId) -> bool) -> Outcome {
     let Some(first) = left_out.first() else {
         return Ok(Exit::Done);
     };
     let count = counted(left_out.len(), "group");
-    Err(unfilled(first, &format!("; left out: {count}"), is_gone))
+    Err(unfilled_failure(
+        first,
+        &format!("; left out: {count}"),
+        is_gone,
+    ))
 }
 
-fn unconfirmed(scenes: &[Scene], kept: &[Kept], lost: &[NodeId], runner: &Runner<'_>) -> Failure {
+fn unconfirmed(
+    scenes: &[GroupSurvivors],
+    kept: &[Kept],
+    lost: &[NodeId],
+    runner: &Runner<'_>,
+) -> Failure {
     let nodes = runner.nodes;
     let mut failure = Failure::new(Code::Unconfirmed);
     for node in nodes.up.keys() {
@@ -308,9 +320,9 @@ fn unconfirmed(scenes: &[Scene], kept: &[Kept], lost: &[NodeId], runner: &Runner
             failure = failure.with("beware", warning);
         }
     }
-    for scene in scenes.iter().filter(|it| it.is_starved()) {
+    for scene in scenes.iter().filter(|it| it.is_blocked_by_lost_entries()) {
         for kept in kept.iter().filter(|it| it.group == scene.group.number()) {
-            let entries = scene.lost_entries.in_words(NodeId::new(kept.node));
+            let entries = scene.lost_entries.describe(NodeId::new(kept.node));
             failure = failure.with(
                 "would lose",
                 format!("of group {}, the {entries}", kept.group),
@@ -330,7 +342,7 @@ fn unconfirmed(scenes: &[Scene], kept: &[Kept], lost: &[NodeId], runner: &Runner
         .remedy("repeat with --yes")
 }
 
-fn carry_out(runner: &Runner<'_>, scene: &Scene, choice: Choice) -> Result<(), Failure> {
+fn carry_out(runner: &Runner<'_>, scene: &GroupSurvivors, choice: Choice) -> Result<(), Failure> {
     match choice {
         Choice::Keep(node, last) => take_over(runner, scene, node, last),
         Choice::Empty(node) => start_empty(runner, scene.group, node),
@@ -341,7 +353,7 @@ fn carry_out(runner: &Runner<'_>, scene: &Scene, choice: Choice) -> Result<(), F
 /// Lets all others stand aside, and the chosen one lead.
 fn take_over(
     runner: &Runner<'_>,
-    scene: &Scene,
+    scene: &GroupSurvivors,
     node: NodeId,
     last: LogEnd,
 ) -> Result<(), Failure> {

@@ -1,7 +1,9 @@
 //! What `recover` makes of the answers of the nodes.
 
 use super::report::{Report, Summary};
-use margay_engine::admin::recovery::{Choice, Nodes, Scene, Told, Wishes};
+use margay_engine::admin::recovery::{
+    Choice, GroupSurvivors, KeptEntryStatus, Nodes, RecoveryOptions,
+};
 use margay_types::{Ballot, GroupId, History, Index, NodeId, ReplicaNumber, Term};
 use margay_wire::admin::RemainsState::{self, Forgot, Whole};
 use margay_wire::admin::{LogEnd, Remains, Survivor};
@@ -38,25 +40,25 @@ fn nodes(up: &[u16]) -> Nodes {
     }
 }
 
-fn scene(replicas: &[Survivor]) -> (Scene, Nodes) {
+fn scene(replicas: &[Survivor]) -> (GroupSurvivors, Nodes) {
     let up: Vec<u16> = replicas.iter().map(|it| it.remains.node.number()).collect();
     let nodes = nodes(&up);
     (
-        Scene::new(GroupId::new(7), replicas.to_vec(), &nodes),
+        GroupSurvivors::new(GroupId::new(7), replicas.to_vec(), &nodes),
         nodes,
     )
 }
 
-fn wishes(keep: Option<u16>, lost: &[u16]) -> Wishes {
-    Wishes {
+fn wishes(keep: Option<u16>, lost: &[u16]) -> RecoveryOptions {
+    RecoveryOptions {
         keep: keep.map(NodeId::new),
         lost: lost.iter().copied().map(NodeId::new).collect(),
-        ..Wishes::default()
+        ..RecoveryOptions::default()
     }
 }
 
 /// The node that is kept, or what is said.
-fn kept(wishes: &Wishes, replicas: &[Survivor]) -> Result<u16, String> {
+fn kept(wishes: &RecoveryOptions, replicas: &[Survivor]) -> Result<u16, String> {
     let (scene, nodes) = scene(replicas);
     match wishes.choose(&scene, &nodes).map_err(|it| it.to_string())? {
         Choice::Keep(node, _) | Choice::Empty(node) => Ok(node.number()),
@@ -64,7 +66,7 @@ fn kept(wishes: &Wishes, replicas: &[Survivor]) -> Result<u16, String> {
     }
 }
 
-fn assert_refused(wishes: &Wishes, replicas: &[Survivor], reason: &str) {
+fn assert_refused(wishes: &RecoveryOptions, replicas: &[Survivor], reason: &str) {
     let said = kept(wishes, replicas).unwrap_err();
     assert!(said.contains(reason), "{said}");
 }
@@ -99,7 +101,7 @@ fn a_silent_node_must_be_given_up_by_name() {
 #[test]
 fn if_a_voter_has_ended_every_silent_node_must_be_given_up() {
     let nodes = nodes(&[1, 2, 3]);
-    let scene = Scene::new(GroupId::new(7), vec![replica(1, Whole, 9)], &nodes);
+    let scene = GroupSurvivors::new(GroupId::new(7), vec![replica(1, Whole, 9)], &nodes);
     assert_eq!(scene.silent, [4, 5].map(NodeId::new));
 }
 
@@ -157,7 +159,7 @@ fn a_group_is_stuck_if_its_outgoing_voters_have_no_majority() {
 #[test]
 fn a_group_without_any_replica_starts_again_only_if_that_is_asked_for() {
     let nodes = nodes(&[4]);
-    let scene = Scene::new(GroupId::new(7), Vec::new(), &nodes);
+    let scene = GroupSurvivors::new(GroupId::new(7), Vec::new(), &nodes);
     let mut wishes = wishes(None, &[1, 2, 3]);
     assert!(wishes.choose(&scene, &nodes).is_err());
     wishes.may_start_empty = true;
@@ -217,44 +219,44 @@ fn a_new_replica_of_a_later_history_does_not_hide_a_whole_log() {
 /// A node whose replica of group 0 is set aside would never be ready for it.
 #[test]
 fn a_group_starts_again_only_where_group_0_will_work() {
-    let homes = |replicas: &[Survivor]| scene(replicas).0.homes();
+    let homes = |replicas: &[Survivor]| scene(replicas).0.restart_nodes();
     let mut system = [replica(1, Forgot, 9), replica(2, Forgot, 8)];
     assert_eq!(homes(&system), [NodeId::new(1)]);
     system[1] = recovered(replica(2, Whole, 10), 1);
     system[1].remains.leader = system[1].remains.replica;
-    let wishes = Wishes {
+    let wishes = RecoveryOptions {
         may_start_empty: true,
-        homes: homes(&system),
+        restart_nodes: homes(&system),
         ..wishes(None, &[3, 4, 5])
     };
     let nodes = nodes(&[1, 2]);
     for group in [7, 8].map(GroupId::new) {
-        let choice = wishes.choose(&Scene::new(group, Vec::new(), &nodes), &nodes);
+        let choice = wishes.choose(&GroupSurvivors::new(group, Vec::new(), &nodes), &nodes);
         assert_eq!(choice.unwrap(), Choice::Empty(NodeId::new(2)));
     }
 }
 
 /// Node 1 leads, and the machines of all three have stopped for lack of entry 5, until `change` says otherwise.
-fn starved(change: impl FnOnce(&mut Told)) -> (Scene, Nodes) {
+fn starved(change: impl FnOnce(&mut KeptEntryStatus)) -> (GroupSurvivors, Nodes) {
     let mut replicas = [1, 2, 3].map(|node| replica(node, Whole, 9));
     for it in &mut replicas {
         it.remains.leader = Some(ReplicaNumber::new(1));
     }
     let (mut scene, nodes) = scene(&replicas);
-    let mut told = [(); 3].map(|()| Told {
+    let mut told = [(); 3].map(|()| KeptEntryStatus {
         lost: vec![Index::new(5)],
         held: Some(Vec::new()),
-        ..Told::default()
+        ..KeptEntryStatus::default()
     });
     change(&mut told[1]);
     scene.lost_entries.0 = (1..).map(NodeId::new).zip(told).collect();
     (scene, nodes)
 }
 
-fn losing() -> Wishes {
-    Wishes {
+fn losing() -> RecoveryOptions {
+    RecoveryOptions {
         may_lose_committed: true,
-        ..Wishes::default()
+        ..RecoveryOptions::default()
     }
 }
 
@@ -266,7 +268,9 @@ fn lost_entries_are_named_and_given_up_only_on_the_word_of_the_operator() {
         advice.contains("kept entry 5") && advice.ends_with("--keep 3 --lose-committed"),
         "{advice}"
     );
-    let refused = Wishes::default().choose(&scene, &nodes).unwrap_err();
+    let refused = RecoveryOptions::default()
+        .choose(&scene, &nodes)
+        .unwrap_err();
     assert!(
         refused.to_string().contains("--lose-committed"),
         "{refused}"
@@ -284,8 +288,9 @@ fn lost_entries_are_named_and_given_up_only_on_the_word_of_the_operator() {
 
 #[test]
 fn no_entry_is_given_up_while_a_member_has_it_or_its_effect() {
-    let refusal =
-        |(scene, nodes): (Scene, Nodes)| losing().choose(&scene, &nodes).unwrap_err().to_string();
+    let refusal = |(scene, nodes): (GroupSurvivors, Nodes)| {
+        losing().choose(&scene, &nodes).unwrap_err().to_string()
+    };
     let runs = starved(|it| (it.lost, it.runs_at) = (Vec::new(), Some(Index::new(9))));
     assert!(refusal(runs).contains("has not stopped on node 2"));
     for held in [Some(vec![Index::new(5)]), None] {
@@ -329,7 +334,7 @@ fn if_no_replica_was_filled_the_refusal_names_the_ways_out() {
     }
     // Group 0 never starts again empty.
     let nodes = nodes(&[1]);
-    let system = Scene::new(GroupId::SYSTEM, replicas.to_vec(), &nodes);
+    let system = GroupSurvivors::new(GroupId::SYSTEM, replicas.to_vec(), &nodes);
     let said = wishes(None, &[2, 3]).choose(&system, &nodes).unwrap_err();
     let said = said.to_string() + &Report::new(&system, &nodes).advice;
     assert!(said.contains(start) && !said.contains("--empty"), "{said}");

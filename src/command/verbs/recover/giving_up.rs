@@ -5,7 +5,7 @@ use super::steps::{PAUSE, Runner};
 use crate::cluster::{LossPolicy, ask_on_line, retry};
 use crate::terminal::{Console, refused};
 use margay_client::operator::Deadline;
-use margay_engine::admin::recovery::{Choice, Scene};
+use margay_engine::admin::recovery::{Choice, GroupSurvivors};
 use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::QuorumsRequest;
@@ -32,7 +32,7 @@ pub(super) fn demand_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(), 
 }
 
 /// Warns if a plan counts a node as silent that a survivor hears.
-pub(super) fn warn_of_heard(scenes: &[Scene], runner: &Runner<'_>, console: &Console) {
+pub(super) fn warn_of_heard(scenes: &[GroupSurvivors], runner: &Runner<'_>, console: &Console) {
     let silent: BTreeSet<NodeId> = scenes.iter().flat_map(|it| &it.silent).copied().collect();
     if !silent.is_empty()
         && let Some((survivor, heard)) = heard_of(&Vec::from_iter(silent), runner)
@@ -59,24 +59,24 @@ fn heard_of(silent: &[NodeId], runner: &Runner<'_>) -> Option<(NodeId, NodeId)> 
 /// Lists the other groups.
 pub(super) fn demand_no_other_loss(
     lost: &[NodeId],
-    recovered: &[Scene],
+    recovered: &[GroupSurvivors],
     runner: &Runner<'_>,
     policy: LossPolicy<'_>,
 ) -> Result<(), Failure> {
     let nodes = runner.nodes;
-    let needs_lost = |scene: &Scene| {
+    let needs_lost = |scene: &GroupSurvivors| {
         let mapped = nodes.map.iter().filter_map(|map| map.group(scene.group));
         let mut members = mapped.flat_map(|it| &it.members).chain(&scene.silent);
         members.any(|it| lost.contains(it))
     };
-    let is_left_out = |scene: &Scene| {
+    let is_left_out = |scene: &GroupSurvivors| {
         recovered
             .binary_search_by_key(&scene.group, |it| it.group)
             .is_err()
     };
     let stuck = scenes::all_stuck(runner)?.into_iter();
     let stuck = stuck.filter(|it| is_left_out(it) && needs_lost(it) && !it.awaits_restore());
-    let named = |scene: Scene| {
+    let named = |scene: GroupSurvivors| {
         (
             scene.group,
             nodes.keyspace_of(scene.group).unwrap_or_default(),
@@ -95,7 +95,7 @@ pub(super) fn demand_no_other_loss(
 
 /// Names the groups that a run may take on without some acknowledged writes.
 pub(super) fn announce_losses(
-    recovered: &[Scene],
+    recovered: &[GroupSurvivors],
     choices: &[Choice],
     runner: &Runner<'_>,
     console: &Console,

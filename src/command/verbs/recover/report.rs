@@ -1,7 +1,7 @@
 //! What an operator sees of groups that cannot go on by themselves.
 
 use crate::terminal::{Envelope, table};
-use margay_engine::admin::recovery::{Nodes, RESTORE_FIRST, Scene, leads, lost_option};
+use margay_engine::admin::recovery::{GroupSurvivors, Nodes, RESTORE_FIRST, leads, lost_flag};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
 use margay_wire::admin::{RemainsState, Survivor};
 use serde::{Serialize, Serializer};
@@ -66,7 +66,7 @@ struct Replica {
 }
 
 impl Replica {
-    fn of(survivor: &Survivor, scene: &Scene, nodes: &Nodes) -> Self {
+    fn of(survivor: &Survivor, scene: &GroupSurvivors, nodes: &Nodes) -> Self {
         let remains = &survivor.remains;
         let ballots = survivor.history.recoveries().iter();
         Self {
@@ -84,7 +84,7 @@ impl Replica {
             committed: remains.committed.number(),
             leads: leads(remains),
             reason: remains.reason.clone().or_else(|| {
-                let lacks = || format!("lacks the {}", scene.lost_entries.in_words(remains.node));
+                let lacks = || format!("lacks the {}", scene.lost_entries.describe(remains.node));
                 scene.has_lost_entries(survivor).then(lacks)
             }),
             lost_entries: scene.lost_entries.of(remains.node).to_vec(),
@@ -95,7 +95,7 @@ impl Replica {
 }
 
 impl<'a> Summary<'a> {
-    pub(super) fn new(scenes: &[Scene], nodes: &'a Nodes) -> Self {
+    pub(super) fn new(scenes: &[GroupSurvivors], nodes: &'a Nodes) -> Self {
         Self {
             groups: scenes.iter().map(|it| Report::new(it, nodes)).collect(),
         }
@@ -148,13 +148,13 @@ impl<'a> Summary<'a> {
              you can: then nothing is lost.\nOtherwise each group can continue with its newest log:\n  \
              margay recover apply --all{}{empty}{special}",
             table(&header, rows),
-            lost_option(&silent)
+            lost_flag(&silent)
         )
     }
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn new(scene: &Scene, nodes: &'a Nodes) -> Self {
+    pub(super) fn new(scene: &GroupSurvivors, nodes: &'a Nodes) -> Self {
         let (well, needed) = scene.quorum();
         let replicas = scene
             .replicas
@@ -169,7 +169,7 @@ impl<'a> Report<'a> {
             well,
             needed,
             advice: advice(scene, nodes),
-            is_starved: scene.is_starved(),
+            is_starved: scene.is_blocked_by_lost_entries(),
             awaits_restore: scene.awaits_restore(),
             replicas: replicas.collect(),
             nodes,
@@ -221,7 +221,7 @@ fn dash() -> String {
     "-".to_owned()
 }
 
-fn advice(scene: &Scene, nodes: &Nodes) -> String {
+fn advice(scene: &GroupSurvivors, nodes: &Nodes) -> String {
     let group = scene.group;
     if scene.is_forked() {
         return format!(
@@ -233,7 +233,7 @@ fn advice(scene: &Scene, nodes: &Nodes) -> String {
     let running = scene.lost_entries.running();
     let mut advice = match scene.leader() {
         _ if scene.awaits_restore() => advice_when_unrestored(scene, nodes),
-        _ if scene.is_starved() => advice_when_starved(scene, nodes),
+        _ if scene.is_blocked_by_lost_entries() => advice_when_starved(scene, nodes),
         _ if !scene.is_stuck() && !running.is_empty() => format!(
             "Its machine has not stopped on {}. If it is being rebuilt there, look again. Otherwise do not restart \
              it: overwrite or delete the data of the lost entries, and the other replicas get its state.",
@@ -259,7 +259,7 @@ fn advice(scene: &Scene, nodes: &Nodes) -> String {
     advice
 }
 
-fn advice_when_unrestored(scene: &Scene, nodes: &Nodes) -> String {
+fn advice_when_unrestored(scene: &GroupSurvivors, nodes: &Nodes) -> String {
     let first = match scene.silent.is_empty() {
         true => String::new(),
         false => format!(
@@ -270,7 +270,7 @@ fn advice_when_unrestored(scene: &Scene, nodes: &Nodes) -> String {
     format!("{first}No replica that answers has got its state from the backup: {RESTORE_FIRST}.")
 }
 
-fn advice_when_starved(scene: &Scene, nodes: &Nodes) -> String {
+fn advice_when_starved(scene: &GroupSurvivors, nodes: &Nodes) -> String {
     let Some(best) = scene.best().map(|it| it.remains.node) else {
         return "no replica that answers can be kept: start another node".to_owned();
     };
@@ -288,14 +288,14 @@ fn advice_when_starved(scene: &Scene, nodes: &Nodes) -> String {
         "No machine runs, and no node that answers has the {}.\n{first}The group can continue without them, and \
          loses their data; its sessions end, and all other replicas are replaced:\n  \
          margay recover apply {} --keep {best}{} --lose-committed",
-        scene.lost_entries.in_words(best),
+        scene.lost_entries.describe(best),
         scene.group,
-        lost_option(&scene.silent)
+        lost_flag(&scene.silent)
     )
 }
 
-fn advice_when_stuck(scene: &Scene, nodes: &Nodes) -> String {
-    let (group, lost) = (scene.group, lost_option(&scene.silent));
+fn advice_when_stuck(scene: &GroupSurvivors, nodes: &Nodes) -> String {
+    let (group, lost) = (scene.group, lost_flag(&scene.silent));
     let mut first = String::new();
     if scene
         .current()

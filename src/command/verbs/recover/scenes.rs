@@ -3,7 +3,7 @@
 use super::nodes;
 use super::steps::{Runner, insist, rules_needed};
 use crate::cluster::{at_once, demand_known, endpoint_failure};
-use margay_engine::admin::recovery::{LostEntries, Scene, Told};
+use margay_engine::admin::recovery::{GroupSurvivors, KeptEntryStatus, LostEntries};
 use margay_engine::codes::Failure;
 use margay_types::{GroupId, NodeId, Stamp};
 use margay_wire::admin::{
@@ -19,7 +19,7 @@ pub(super) const GROUPS_AT_ONCE: usize = 16;
 ///
 /// # Errors
 /// As for [`of`], and if there is no such group.
-pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<Scene, Failure> {
+pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failure> {
     let scene = of(group, runner)?;
     if let Some(map) = runner
         .nodes
@@ -36,7 +36,7 @@ pub(super) fn named(group: GroupId, runner: &Runner<'_>) -> Result<Scene, Failur
 ///
 /// # Errors
 /// As for [`of`].
-pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<Scene>, Failure> {
+pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<GroupSurvivors>, Failure> {
     let groups = nodes::groups(runner.nodes, runner.deadline())?.into_iter();
     let unled: Vec<GroupId> = groups.filter(|(_, led)| !led).map(|(id, _)| id).collect();
     let mut scenes = all_of(&unled, runner)?;
@@ -49,7 +49,10 @@ pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<Scene>, Failure> {
 ///
 /// # Errors
 /// As for [`named`].
-pub(super) fn all_of(groups: &[GroupId], runner: &Runner<'_>) -> Result<Vec<Scene>, Failure> {
+pub(super) fn all_of(
+    groups: &[GroupId],
+    runner: &Runner<'_>,
+) -> Result<Vec<GroupSurvivors>, Failure> {
     let chunks = groups.chunks(GROUPS_AT_ONCE);
     let scenes = chunks.flat_map(|it| at_once(it, |group| named(*group, runner)));
     scenes.collect()
@@ -59,7 +62,7 @@ pub(super) fn all_of(groups: &[GroupId], runner: &Runner<'_>) -> Result<Vec<Scen
 ///
 /// # Errors
 /// If the cluster goes by rules without recoveries, or a node that ran a moment ago cannot say what it has.
-fn of(group: GroupId, runner: &Runner<'_>) -> Result<Scene, Failure> {
+fn of(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failure> {
     let look = RecoveryAction::Step(RecoverStep::Look);
     let up: Vec<&String> = runner.nodes.up.values().collect();
     let answers = at_once(&up, |at| runner.ask(at, group, Stamp::default(), look));
@@ -73,7 +76,7 @@ fn of(group: GroupId, runner: &Runner<'_>) -> Result<Scene, Failure> {
             replicas.push(*survivor);
         }
     }
-    let mut scene = Scene::new(group, replicas, runner.nodes);
+    let mut scene = GroupSurvivors::new(group, replicas, runner.nodes);
     if group != GroupId::SYSTEM {
         let current: Vec<&Survivor> = scene.current().collect();
         scene.lost_entries = lost_entries(group, &current, runner)?;
@@ -113,10 +116,10 @@ fn ask_replica(
     replica: &Survivor,
     asked: &KeptRequest,
     runner: &Runner<'_>,
-) -> Result<(NodeId, Told), Failure> {
+) -> Result<(NodeId, KeptEntryStatus), Failure> {
     let remains = &replica.remains;
     if remains.state == RemainsState::Damaged {
-        return Ok((remains.node, Told::default()));
+        return Ok((remains.node, KeptEntryStatus::default()));
     }
     let address = runner
         .nodes
@@ -124,9 +127,9 @@ fn ask_replica(
         .get(&remains.node)
         .map_or("", String::as_str);
     let told = match insist(address, asked, runner.deadline()) {
-        Ok(report) => Told::from(report),
+        Ok(report) => KeptEntryStatus::from(report),
         // It is too old to keep entries, or its replica has just ended.
-        Err(error) if error.refusal().is_some() => Told::default(),
+        Err(error) if error.refusal().is_some() => KeptEntryStatus::default(),
         Err(error) => return Err(endpoint_failure(error).with("group", asked.group)),
     };
     Ok((remains.node, told))

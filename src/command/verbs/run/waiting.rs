@@ -62,7 +62,7 @@ pub(super) fn in_one_line(failure: &Failure) -> String {
     let remedies = remedies
         .iter()
         .map(|it| format!("; {}", it.trim_end_matches([',', ';'])));
-    title + &failure.known() + &String::from_iter(remedies)
+    title + &failure.facts_line() + &String::from_iter(remedies)
 }
 
 /// Returns the remedy for a failed request of a node. The usual remedies of these codes name options of the command

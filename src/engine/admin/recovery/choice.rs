@@ -1,7 +1,7 @@
 //! Which replica a group continues with, or why the operator may not choose it.
 
+use super::group_survivors::GroupSurvivors;
 use super::nodes::Nodes;
-use super::scene::Scene;
 use crate::codes::{Code, Failure};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{LogEnd, Survivor};
@@ -11,7 +11,7 @@ pub const RESTORE_FIRST: &str = "repeat the restore first, or delete the keyspac
 
 /// What the operator has said.
 #[derive(Debug, Default)]
-pub struct Wishes {
+pub struct RecoveryOptions {
     /// `None` keeps the newest log of each group.
     pub keep: Option<NodeId>,
     /// The silent nodes that are given up.
@@ -21,7 +21,7 @@ pub struct Wishes {
     /// `--empty`.
     pub may_start_empty: bool,
     /// The nodes on which groups can start again. If none is known, all that answer are taken.
-    pub homes: Vec<NodeId>,
+    pub restart_nodes: Vec<NodeId>,
 }
 
 /// What is done with a group.
@@ -35,86 +35,92 @@ pub enum Choice {
     Done,
 }
 
-impl Wishes {
+impl RecoveryOptions {
     /// What follows for a group.
     ///
     /// # Errors
     /// If the group needs no recovery, or this one would lose more than the operator has accepted.
-    pub fn choose(&self, scene: &Scene, nodes: &Nodes) -> Result<Choice, Failure> {
-        let refused = |reason: &str| refused(scene.group, reason);
-        if scene.is_forked() {
+    pub fn choose(&self, survivors: &GroupSurvivors, nodes: &Nodes) -> Result<Choice, Failure> {
+        let refused = |reason: &str| refused(survivors.group, reason);
+        if survivors.is_forked() {
             return Err(refused("it was recovered twice, and has two histories"));
         }
-        if scene.current().any(|it| it.is_taking_over) {
+        if survivors.current().any(|it| it.is_taking_over) {
             return Err(refused("another run has just chosen a replica for it"));
         }
-        if scene.awaits_restore() {
+        if survivors.awaits_restore() {
             return Err(
                 refused("no replica that answers has got its state from the backup")
                     .remedy(RESTORE_FIRST),
             );
         }
-        let running = scene.lost_entries.running();
-        if !scene.is_stuck() && !running.is_empty() {
+        let running = survivors.lost_entries.running();
+        if !survivors.is_stuck() && !running.is_empty() {
             let running = nodes.names(&running);
             return Err(refused(&format!(
                 "its machine has not stopped on {running}: no entry is given up"
             )));
         }
-        if !scene.is_stuck() {
-            return match scene.leader().map(|leader| nodes.name(leader)) {
-                _ if scene.was_recovered() => Ok(Choice::Done),
+        if !survivors.is_stuck() {
+            return match survivors.leader().map(|leader| nodes.name(leader)) {
+                _ if survivors.was_recovered() => Ok(Choice::Done),
                 Some(leader) => Err(refused(&format!("{leader} leads it: it needs no recovery"))),
                 None => Err(refused(
                     "enough replicas are well: they elect a leader by themselves",
                 )),
             };
         }
-        if let Some(alive) = self.lost.iter().find(|node| scene.at(**node).is_some()) {
+        if let Some(alive) = self.lost.iter().find(|node| survivors.at(**node).is_some()) {
             let alive = nodes.name(*alive);
             return Err(refused(&format!("{alive} is not lost: it answers")));
         }
-        let choice = match scene.replicas.is_empty() {
-            true => Choice::Empty(self.home_of_empty(scene.group, nodes)?),
+        let choice = match survivors.replicas.is_empty() {
+            true => Choice::Empty(self.node_for_empty_restart(survivors.group, nodes)?),
             false => {
-                let kept = &self.kept(scene, nodes)?.remains;
+                let kept = &self.survivor_to_keep(survivors, nodes)?.remains;
                 Choice::Keep(kept.node, kept.last)
             }
         };
-        let mut unnamed = scene.silent.clone();
+        let mut unnamed = survivors.silent.clone();
         unnamed.retain(|node| !self.lost.contains(node));
         if unnamed.is_empty() {
             return Ok(choice);
         }
-        let (names, option) = (nodes.names(&unnamed), lost_option(&unnamed));
+        let (names, option) = (nodes.names(&unnamed), lost_flag(&unnamed));
         let failure = refused(&format!(
             "{names} may come back, and go on with the old log"
         ));
         Err(failure.remedy(format!("if the data there is lost for good, add{option}")))
     }
 
-    fn kept<'a>(&self, scene: &'a Scene, nodes: &Nodes) -> Result<&'a Survivor, Failure> {
-        let refused = |reason: &str| refused(scene.group, reason);
-        if scene.has_only_new() && scene.best().is_none() {
-            return Err(unfilled(scene, "", |it| nodes.gone.contains(it)));
+    fn survivor_to_keep<'a>(
+        &self,
+        survivors: &'a GroupSurvivors,
+        nodes: &Nodes,
+    ) -> Result<&'a Survivor, Failure> {
+        let refused = |reason: &str| refused(survivors.group, reason);
+        if survivors.has_only_new() && survivors.best().is_none() {
+            return Err(unfilled_failure(survivors, "", |it| {
+                nodes.gone.contains(it)
+            }));
         }
-        if !scene.are_voters_known() {
+        if !survivors.are_voters_known() {
             return Err(refused(
                 "no node that answers knows which nodes have a vote: start another one",
             ));
         }
         let kept = match self.keep {
-            None if scene.has_two_groups() => {
+            None if survivors.has_two_groups() => {
                 let failure = refused("the nodes have different groups by this number");
                 return Err(failure.remedy("recover group 0 first, or choose with --keep NODE"));
             }
-            None => scene.best().ok_or_else(|| {
+            None => survivors.best().ok_or_else(|| {
                 refused("the replicas that answer are new, and may lack anything")
             })?,
-            Some(node) => named(scene, node, nodes)?,
+            Some(node) => named_survivor(survivors, node, nodes)?,
         };
-        self.demand_consent(scene, kept, nodes)?;
-        let ahead = scene.ahead_of(kept);
+        self.require_consent(survivors, kept, nodes)?;
+        let ahead = survivors.ahead_of(kept);
         if ahead.is_empty() || self.may_lose_committed {
             return Ok(kept);
         }
@@ -130,18 +136,23 @@ impl Wishes {
     }
 
     /// Kept entries are given up only if nobody has them or their effect, and the operator accepts that.
-    fn demand_consent(&self, scene: &Scene, kept: &Survivor, nodes: &Nodes) -> Result<(), Failure> {
-        let (node, entries) = (kept.remains.node, &scene.lost_entries);
-        let refused = |reason: String| refused(scene.group, reason);
-        if scene.has_lost_entries(kept) != scene.is_starved() {
-            let why = match scene.is_starved() {
+    fn require_consent(
+        &self,
+        survivors: &GroupSurvivors,
+        kept: &Survivor,
+        nodes: &Nodes,
+    ) -> Result<(), Failure> {
+        let (node, entries) = (kept.remains.node, &survivors.lost_entries);
+        let refused = |reason: String| refused(survivors.group, reason);
+        if survivors.has_lost_entries(kept) != survivors.is_blocked_by_lost_entries() {
+            let why = match survivors.is_blocked_by_lost_entries() {
                 true => "waits for something else than the lost entries",
                 false => "has lost kept entries, and another one may still run",
             };
             let failure = refused(format!("the machine on {} {why}", nodes.name(node)));
             return Err(failure.remedy("leave out --keep"));
         }
-        if !scene.is_starved() {
+        if !survivors.is_blocked_by_lost_entries() {
             return Ok(());
         }
         if let Some(objection) = entries.objection(node, nodes) {
@@ -152,12 +163,12 @@ impl Wishes {
         }
         let failure = refused(format!(
             "no node that answers has its {}",
-            entries.in_words(node)
+            entries.describe(node)
         ));
         Err(failure.remedy("accept the loss of answered commands: add --lose-committed"))
     }
 
-    fn home_of_empty(&self, group: GroupId, nodes: &Nodes) -> Result<NodeId, Failure> {
+    fn node_for_empty_restart(&self, group: GroupId, nodes: &Nodes) -> Result<NodeId, Failure> {
         let failure = refused(group, "no node that answers has a replica of it");
         if group == GroupId::SYSTEM || !self.may_start_empty {
             let failure = failure.remedy("start the other nodes, with their data");
@@ -166,23 +177,28 @@ impl Wishes {
                 false => failure.remedy("if that is lost for good, add --empty"),
             });
         }
-        let is_home = |node: &&NodeId| self.homes.is_empty() || self.homes.contains(node);
-        let homes = nodes.up.keys().filter(is_home);
-        let spread = || homes.cycle().nth(group.number() as usize % 64);
+        let is_eligible =
+            |node: &&NodeId| self.restart_nodes.is_empty() || self.restart_nodes.contains(node);
+        let restart_nodes = nodes.up.keys().filter(is_eligible);
+        let spread = || restart_nodes.cycle().nth(group.number() as usize % 64);
         let named = self.keep.filter(|node| nodes.up.contains_key(node));
         named.or_else(|| spread().copied()).ok_or(failure)
     }
 }
 
 /// The refusal for a group of which nothing can be kept, with the ways out. `more` is added to the reason.
-pub fn unfilled(scene: &Scene, more: &str, is_gone: impl Fn(&NodeId) -> bool) -> Failure {
-    let group = scene.group;
+pub fn unfilled_failure(
+    survivors: &GroupSurvivors,
+    more: &str,
+    is_gone: impl Fn(&NodeId) -> bool,
+) -> Failure {
+    let group = survivors.group;
     let reason = format!("no node that answers has a filled replica of it{more}");
-    let failure = match !scene.silent.is_empty() && scene.silent.iter().all(is_gone) {
+    let failure = match !survivors.silent.is_empty() && survivors.silent.iter().all(is_gone) {
         true => refused(group, reason),
         false => refused(group, reason).remedy("start the other nodes, with their data"),
     };
-    match scene.replicas.first().map(|it| it.remains.node) {
+    match survivors.replicas.first().map(|it| it.remains.node) {
         _ if group == GroupId::SYSTEM => failure,
         None => failure.remedy("if that is lost for good, add --empty"),
         Some(node) => failure.remedy(format!(
@@ -191,10 +207,14 @@ pub fn unfilled(scene: &Scene, more: &str, is_gone: impl Fn(&NodeId) -> bool) ->
     }
 }
 
-fn named<'a>(scene: &'a Scene, node: NodeId, nodes: &Nodes) -> Result<&'a Survivor, Failure> {
+fn named_survivor<'a>(
+    survivors: &'a GroupSurvivors,
+    node: NodeId,
+    nodes: &Nodes,
+) -> Result<&'a Survivor, Failure> {
     let name = nodes.name(node);
-    let reason = match scene.at(node) {
-        Some(kept) if scene.can_keep(kept) => return Ok(kept),
+    let reason = match survivors.at(node) {
+        Some(kept) if survivors.can_keep(kept) => return Ok(kept),
         Some(it) if it.lacks_first_state() => {
             format!("the replica of {name} has not got its state from the backup")
         }
@@ -202,7 +222,7 @@ fn named<'a>(scene: &'a Scene, node: NodeId, nodes: &Nodes) -> Result<&'a Surviv
         None if !nodes.up.contains_key(&node) => format!("{name} does not answer"),
         None => format!("{name} has no replica of this group"),
     };
-    let failure = refused(scene.group, reason);
+    let failure = refused(survivors.group, reason);
     Err(failure.remedy("leave out --keep, and each group keeps its newest log"))
 }
 
@@ -217,7 +237,7 @@ pub fn refused(group: GroupId, reason: impl Into<String>) -> Failure {
 }
 
 /// Gives up these nodes.
-pub fn lost_option(nodes: &[NodeId]) -> String {
+pub fn lost_flag(nodes: &[NodeId]) -> String {
     let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
     match names.is_empty() {
         true => String::new(),

@@ -1,9 +1,9 @@
 //! What `recover apply` decides, without its connections, so that the operators of the simulator decide the same.
 
-use super::choice::{Choice, Wishes};
+use super::choice::{Choice, RecoveryOptions};
+use super::group_survivors::GroupSurvivors;
 use super::node_tables::dropped_rows;
 use super::nodes::Nodes;
-use super::scene::Scene;
 use margay_types::{ClusterId, GroupId, NodeId, Stamp};
 use margay_wire::admin::{KnownNodes, Map, NodeChange, NodeInfo, NodeTable, RecoverStep, Survivor};
 
@@ -11,7 +11,7 @@ use margay_wire::admin::{KnownNodes, Map, NodeChange, NodeInfo, NodeTable, Recov
 #[derive(Debug)]
 pub struct Decisions {
     nodes: Nodes,
-    wishes: Wishes,
+    options: RecoveryOptions,
 }
 
 /// What is done with one group.
@@ -31,20 +31,21 @@ impl Decisions {
         lost: Vec<NodeId>,
         keep: Option<NodeId>,
     ) -> Self {
-        let wishes = Wishes {
+        let options = RecoveryOptions {
             keep,
             lost,
             may_lose_committed: keep.is_some(),
             may_start_empty: true,
-            homes: Vec::new(),
+            restart_nodes: Vec::new(),
         };
         let nodes = Nodes::of_answers(answers);
-        Self { nodes, wishes }
+        Self { nodes, options }
     }
 
     /// Takes note of the replicas of group 0, before anything is decided.
     pub fn learn_system(&mut self, replicas: Vec<Survivor>) {
-        self.wishes.homes = Scene::new(GroupId::SYSTEM, replicas, &self.nodes).homes();
+        self.options.restart_nodes =
+            GroupSurvivors::new(GroupId::SYSTEM, replicas, &self.nodes).restart_nodes();
     }
 
     /// The cluster of the nodes.
@@ -67,14 +68,14 @@ impl Decisions {
     /// Were these replicas never filled? `--all` then leaves out their group, until they are dropped.
     #[must_use]
     pub fn are_all_new(&self, group: GroupId, replicas: &[Survivor]) -> bool {
-        Scene::new(group, replicas.to_vec(), &self.nodes).has_only_new()
+        GroupSurvivors::new(group, replicas.to_vec(), &self.nodes).has_only_new()
     }
 
     /// Does the group that has these replicas need an operator's decision?
     #[must_use]
     pub fn is_stuck(&self, group: GroupId, replicas: &[Survivor]) -> bool {
-        let scene = Scene::new(group, replicas.to_vec(), &self.nodes);
-        scene.is_stuck() && !scene.is_unknown()
+        let survivors = GroupSurvivors::new(group, replicas.to_vec(), &self.nodes);
+        survivors.is_stuck() && !survivors.is_unknown()
     }
 
     /// What is done with the group that has these replicas.
@@ -82,9 +83,11 @@ impl Decisions {
     /// # Errors
     /// Why the command refuses.
     pub fn decide(&self, group: GroupId, replicas: Vec<Survivor>) -> Result<Decision, String> {
-        let scene = Scene::new(group, replicas, &self.nodes);
-        match self.wishes.choose(&scene, &self.nodes) {
-            Ok(Choice::Keep(node, last)) => Ok(Decision::Steps(scene.steps_to_keep(node, last))),
+        let survivors = GroupSurvivors::new(group, replicas, &self.nodes);
+        match self.options.choose(&survivors, &self.nodes) {
+            Ok(Choice::Keep(node, last)) => {
+                Ok(Decision::Steps(survivors.steps_to_keep(node, last)))
+            }
             Ok(Choice::Empty(node)) => Ok(Decision::Empty(node)),
             Ok(Choice::Done) => Ok(Decision::Steps(Vec::new())),
             Err(failure) => Err(format!("{failure:?}")),
@@ -96,7 +99,7 @@ impl Decisions {
     pub fn merge(&self, table: &NodeTable) -> NodeChange {
         NodeChange::Merge {
             rows: dropped_rows(table, &self.nodes.tables),
-            lost: self.nodes.incarnations_of(&self.wishes.lost),
+            lost: self.nodes.incarnations_of(&self.options.lost),
         }
     }
 }

@@ -10,11 +10,11 @@ const ENTRIES_NAMED_MAX: usize = 8;
 
 /// What the replicas of a group say about their kept entries. Empty unless one has stopped for lack of some.
 #[derive(Debug, Default)]
-pub struct LostEntries(pub BTreeMap<NodeId, Told>);
+pub struct LostEntries(pub BTreeMap<NodeId, KeptEntryStatus>);
 
 /// What one replica says.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct KeptEntryStatus {
     /// The entries for lack of which its machine has stopped.
     pub lost: Vec<Index>,
     /// Whether it may lack more than it lists.
@@ -52,7 +52,8 @@ impl LostEntries {
     /// The other nodes that have, or may have, an entry that this one has lost.
     pub(super) fn holders(&self, node: NodeId) -> Vec<NodeId> {
         let is_lost = |index: &Index| self.of(node).binary_search(index).is_ok();
-        let holds = |it: &Told| it.held.as_ref().is_none_or(|held| held.iter().any(is_lost));
+        let holds =
+            |it: &KeptEntryStatus| it.held.as_ref().is_none_or(|held| held.iter().any(is_lost));
         let holders = self
             .0
             .iter()
@@ -72,16 +73,16 @@ impl LostEntries {
     }
 
     /// Names the entries that this node has lost.
-    pub fn in_words(&self, node: NodeId) -> String {
+    pub fn describe(&self, node: NodeId) -> String {
         let more = match self.0.get(&node).is_some_and(|it| it.may_lack_more) {
             true => ", and later ones that no member has sent either",
             false => "",
         };
-        format!("kept {}{more}", entries_in_words(self.of(node)))
+        format!("kept {}{more}", format_entries(self.of(node)))
     }
 }
 
-impl From<KeptReport> for Told {
+impl From<KeptReport> for KeptEntryStatus {
     fn from(report: KeptReport) -> Self {
         let waits = report.is_stopped && report.rebuilding_at.is_some();
         Self {
@@ -94,7 +95,7 @@ impl From<KeptReport> for Told {
 }
 
 /// `entry 5`, or `entries 5, 9 and 20 more`.
-pub fn entries_in_words(entries: &[Index]) -> String {
+pub fn format_entries(entries: &[Index]) -> String {
     let named = entries.iter().take(ENTRIES_NAMED_MAX).map(Index::to_string);
     let named = named.collect::<Vec<_>>().join(", ");
     match entries.len() {

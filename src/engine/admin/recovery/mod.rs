@@ -7,13 +7,13 @@
 
 mod choice;
 pub mod decisions;
+mod group_survivors;
 mod lost_entries;
 mod node_tables;
 mod nodes;
-mod scene;
 
-pub use choice::{Choice, RESTORE_FIRST, Wishes, lost_option, refused, unfilled};
-pub use lost_entries::{LostEntries, Told, entries_in_words};
+pub use choice::{Choice, RESTORE_FIRST, RecoveryOptions, lost_flag, refused, unfilled_failure};
+pub use group_survivors::{GroupSurvivors, leads};
+pub use lost_entries::{KeptEntryStatus, LostEntries, format_entries};
 pub use node_tables::{dropped_rows, newest_table};
 pub use nodes::Nodes;
-pub use scene::{Scene, leads};

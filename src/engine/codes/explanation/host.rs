@@ -86,7 +86,7 @@ pub(super) const CORES_CROWDED: Explanation = Explanation {
     concerns: &["shards.cores", "CPUQuota=", "CPUAffinity="],
 };
 
-pub(super) const MANAGER_NOT_TOLD: Explanation = Explanation {
+pub(super) const MANAGER_NOT_NOTIFIED: Explanation = Explanation {
     meaning: "NOTIFY_SOCKET is set, but the node cannot send to it. The variable may be inherited, or a sandbox hides \
               the socket. Names that begin with @ are not supported.",
     danger: "A service manager that waits for the node never sees it ready, or ends it when its watchdog runs out.",

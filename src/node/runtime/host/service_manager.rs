@@ -82,7 +82,7 @@ fn tell(states: &[NotifyState<'_>]) -> bool {
     if let Err(error) = &sent
         && !HAS_FAILED.swap(true, Ordering::Relaxed)
     {
-        tracing::warn!(code = %Code::ManagerNotTold, %error, "cannot write to NOTIFY_SOCKET");
+        tracing::warn!(code = %Code::ManagerNotNotified, %error, "cannot write to NOTIFY_SOCKET");
     }
     sent.is_ok()
 }
@@ -118,7 +118,7 @@ impl Notifier {
         let thread = thread
             .spawn(move || report(&shards, &ended))
             .inspect_err(|error| {
-                tracing::error!(code = %Code::ManagerNotTold, %error, "cannot start a thread");
+                tracing::error!(code = %Code::ManagerNotNotified, %error, "cannot start a thread");
             });
         let thread = Some(thread.ok()?);
         Some(Self { end, thread })

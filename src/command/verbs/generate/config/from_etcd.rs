@@ -71,7 +71,7 @@ impl FromEtcd {
         let Typed { door } = Typed::try_parse_from(words)
             .map_err(|it| failure(Code::ValueRefused, first_line(it)))?;
         door.retention()
-            .map_err(|it| failure(Code::ValueRefused, it.known()))?;
+            .map_err(|it| failure(Code::ValueRefused, it.facts_line()))?;
         let listen = Vec::from_iter(etcd.listen.iter().map(ToString::to_string));
         draft.settings.extend([
             ("etcd.listen", listen.join(",").into()),
@@ -139,7 +139,7 @@ fn check_store(draft: &mut Draft, bytes: u64, quota_bytes: Option<u64>) {
 
 fn check_own_certificate(draft: &mut Draft, door: &DoorOptions) {
     match (door.admission.certificates(), door.advertised()) {
-        (Err(failure), _) => draft.misfits.push(failure.known()),
+        (Err(failure), _) => draft.misfits.push(failure.facts_line()),
         (Ok(Some(store)), Some(address)) if !store.current().certificate().is_for(&address) => {
             draft.misfits.push(format!(
                 "cert-file is not for {address}, which clients are told to use"

@@ -9,8 +9,8 @@ use margay_wire::admin::{CLUSTER_NODES_MAX, MapNode, NodeEnd, NodeRow, NodeState
 
 impl System {
     /// Puts the nodes in force that replaced those of the genesis.
-    pub(super) fn follow_places(&mut self) {
-        for (_, placed) in self.places.iter() {
+    pub(super) fn apply_replacements(&mut self) {
+        for (_, placed) in self.replacements.iter() {
             let mut nodes = self.nodes.iter_mut();
             if let Some(node) = nodes.find(|node| node.node == placed.node.node) {
                 *node = placed.node.clone();
@@ -19,12 +19,12 @@ impl System {
     }
 
     /// The table of a cluster whose nodes have not changed under version 6.
-    pub(super) fn table_of_places(&self) -> Table {
+    pub(super) fn table_from_replacements(&self) -> Table {
         let mut table = Table {
             changed: Index::ZERO,
             rows: self.founders.iter().map(NodeRow::from).collect(),
         };
-        for (_, placed) in self.places.iter() {
+        for (_, placed) in self.replacements.iter() {
             let rows = table.rows.iter_mut();
             let rows = rows.filter(|row| row.node == placed.node.node);
             rows.for_each(|row| row.end_as(NodeEnd::Replaced));
@@ -40,7 +40,12 @@ impl System {
     }
 
     /// The table in which another data directory has the number and the zone of a lost one. `None` if it cannot.
-    fn table_with(&self, lost: Incarnation, new: &MapNode, since: Index) -> Option<Table> {
+    fn table_with_replacement(
+        &self,
+        lost: Incarnation,
+        new: &MapNode,
+        since: Index,
+    ) -> Option<Table> {
         let mut table = self.table();
         let old = table.row(lost).ok();
         let old = old.filter(|old| old.node == new.node && old.has_number())?;
@@ -63,7 +68,7 @@ impl Apply<PlaceChange> for System {
     fn apply(&mut self, commit: Commit<PlaceChange>, context: &mut Context<Self>) {
         let (PlaceChange { lost, new }, since) = (commit.command, commit.index);
         if context.version() >= 6 {
-            if let Some(table) = self.table_with(lost, &new, since) {
+            if let Some(table) = self.table_with_replacement(lost, &new, since) {
                 self.change_table(table, since);
             }
             return;
@@ -71,11 +76,12 @@ impl Apply<PlaceChange> for System {
         let mut nodes = self.nodes.iter();
         let is_known = nodes.any(|node| (node.node, node.incarnation) == (new.node, lost));
         let mut nodes = self.nodes.iter();
-        let is_placed = nodes.any(|node| node.incarnation == new.incarnation);
-        if is_known && !is_placed {
+        let is_in_use = nodes.any(|node| node.incarnation == new.incarnation);
+        if is_known && !is_in_use {
             let number = new.node.number();
-            self.places.insert(number, Placed { node: new, since });
-            self.follow_places();
+            self.replacements
+                .insert(number, Placed { node: new, since });
+            self.apply_replacements();
         }
     }
 }
@@ -85,8 +91,8 @@ impl Answer<Places> for System {
 
     fn answer(&self, _: Places, _: &View) -> Vec<Placed> {
         let Some(table) = &self.table else {
-            let places = self.places.iter();
-            return places.map(|(_, placed)| placed.clone()).collect();
+            let replacements = self.replacements.iter();
+            return replacements.map(|(_, placed)| placed.clone()).collect();
         };
         let later = table.members().filter(|row| row.since > Index::ZERO);
         let placed = |row: &NodeRow| Placed {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 /// The replicas of a group that could be asked.
 #[derive(Debug)]
-pub struct Scene {
+pub struct GroupSurvivors {
     /// Its number.
     pub group: GroupId,
     /// By node.
@@ -21,18 +21,18 @@ pub struct Scene {
     answered: BTreeSet<NodeId>,
 }
 
-impl Scene {
+impl GroupSurvivors {
     /// The scene of a group, from the replicas that the nodes have told of.
     pub fn new(group: GroupId, replicas: Vec<Survivor>, nodes: &Nodes) -> Self {
-        let mut scene = Self {
+        let mut survivors = Self {
             group,
             replicas,
             silent: Vec::new(),
             lost_entries: LostEntries::default(),
             answered: nodes.up.keys().copied().collect(),
         };
-        scene.silent = scene.find_silent(nodes);
-        scene
+        survivors.silent = survivors.find_silent(nodes);
+        survivors
     }
 
     fn find_silent(&self, nodes: &Nodes) -> Vec<NodeId> {
@@ -160,17 +160,18 @@ impl Scene {
         let Some(newest) = self.newest() else {
             return (0, 1);
         };
-        let count =
-            |voters: &[(ReplicaNumber, NodeId)]| (self.well(voters).count(), voters.len() / 2 + 1);
-        let (well, needed) = count(&newest.outgoing);
-        match !newest.outgoing.is_empty() && well < needed {
-            true => (well, needed),
+        let count = |voters: &[(ReplicaNumber, NodeId)]| {
+            (self.intact_voters(voters).count(), voters.len() / 2 + 1)
+        };
+        let (intact, needed) = count(&newest.outgoing);
+        match !newest.outgoing.is_empty() && intact < needed {
+            true => (intact, needed),
             false => count(&newest.voters),
         }
     }
 
     /// The nodes on which these voters are well.
-    fn well<'a>(
+    fn intact_voters<'a>(
         &'a self,
         voters: &'a [(ReplicaNumber, NodeId)],
     ) -> impl Iterator<Item = NodeId> + 'a {
@@ -192,7 +193,7 @@ impl Scene {
         let mut nodes = BTreeSet::new();
         for voters in sets() {
             let covered: Vec<NodeId> = self
-                .well(voters)
+                .intact_voters(voters)
                 .filter(|it| last(*it) <= last(kept))
                 .collect();
             let others = || {
@@ -213,12 +214,12 @@ impl Scene {
 
     /// Can the group not go on by itself?
     pub fn is_stuck(&self) -> bool {
-        let (well, needed) = self.quorum();
-        self.is_starved() || self.leader().is_none() && well < needed
+        let (intact, needed) = self.quorum();
+        self.is_blocked_by_lost_entries() || self.leader().is_none() && intact < needed
     }
 
     /// Is no machine left that could go on, because kept entries are lost? A leader that does not answer may have one.
-    pub fn is_starved(&self) -> bool {
+    pub fn is_blocked_by_lost_entries(&self) -> bool {
         let answers = |leader| self.current().any(|it| it.remains.replica == Some(leader));
         self.lost_entries.first().is_some()
             && self.lost_entries.running().is_empty()
@@ -237,21 +238,22 @@ impl Scene {
     /// what another replica knows to be committed is not the best: old copies of disks can go on in later terms. A
     /// replica that has lost kept entries is the best only if no machine runs, and then one whose entries nobody has.
     pub fn best(&self) -> Option<&Survivor> {
-        let is_fit =
-            |it: &&Survivor| self.can_keep(it) && self.has_lost_entries(it) == self.is_starved();
+        let is_fit = |it: &&Survivor| {
+            self.can_keep(it) && self.has_lost_entries(it) == self.is_blocked_by_lost_entries()
+        };
         let candidates = || self.replicas.iter().filter(is_fit);
         let committed = candidates().map(|it| it.committed.index).max()?;
         let complete = candidates().filter(|it| it.remains.last.index >= committed);
         complete.max_by_key(|it| {
-            let is_whole = it.remains.state == RemainsState::Whole;
+            let is_intact = it.remains.state == RemainsState::Whole;
             let is_unrivalled = self.lost_entries.holders(it.remains.node).is_empty();
-            (is_unrivalled, it.remains.last, is_whole, self.has_vote(it))
+            (is_unrivalled, it.remains.last, is_intact, self.has_vote(it))
         })
     }
 
     /// Of group 0: the nodes that have a working replica once it has a leader. Only they can start a group again, and
     /// one that is set aside stays so until an operator drops it.
-    pub fn homes(&self) -> Vec<NodeId> {
+    pub fn restart_nodes(&self) -> Vec<NodeId> {
         let kept = self.best().map(|it| it.remains.last);
         let will_work = |it: &&Survivor| match self.is_stuck() {
             true => Some(it.remains.last) == kept,
